@@ -21,25 +21,24 @@ endif()
 # skiff_add_pchs(NAME [HEADER...]): adds two precompiled headers with the flags of the current directory: NAME_base, and
 # NAME_client with the API client and the generated views. Both also contain the HEADERs.
 function(skiff_add_pchs name)
-  set(headers base/pch.hpp ${ARGN})
+  set(headers lib/base/pch.hpp ${ARGN})
   foreach(target ${name}_base ${name}_client)
     add_library(${target} OBJECT ${CMAKE_SOURCE_DIR}/cmake/pch.cpp)
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR}/include)
     target_link_libraries(${target} PRIVATE skiff::asio)
-    # src/linux must not hide the kernel's headers.
     target_compile_options(${target} PRIVATE "SHELL:-iquote \"${CMAKE_SOURCE_DIR}/src\"")
     foreach(header IN LISTS headers)
       target_precompile_headers(${target} PRIVATE "\"${header}\"")
       target_compile_options(${target} PRIVATE "$<$<CXX_COMPILER_ID:Clang>:SHELL:-include ${header}>")
     endforeach()
-    list(APPEND headers client/pch.hpp)
+    list(APPEND headers api/client/pch.hpp)
   endforeach()
   target_link_libraries(${name}_client PRIVATE skiff_api)
   set(SKIFF_PCH ${name} PARENT_SCOPE)
 endfunction()
 
 # Selects one of the precompiled headers that SKIFF_PCH names, by the libraries that TARGET links.
-set(SKIFF_MODULES_WITHOUT_CLIENT base linux http grpc pki api wellknown store s3 raft etcd runtime)
+set(SKIFF_MODULES_WITHOUT_CLIENT base linux http grpc pki api wellknown store raft etcd runtime)
 function(skiff_use_pch target)
   get_target_property(libraries ${target} LINK_LIBRARIES)
   list(JOIN SKIFF_MODULES_WITHOUT_CLIENT "|" lower)

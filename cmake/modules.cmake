@@ -1,8 +1,8 @@
-# skiff_module(NAME [FEATURE] [COLD] MODULES <modules it depends on> LIBS <third-party libraries>)
+# skiff_module(FOLDER [COLD] MODULES <modules it depends on> LIBS <third-party libraries>)
 #
-# A module is the static library of src/NAME/**.cpp, or of src/features/NAME/**.cpp for a FEATURE. Its property
-# SKIFF_FOLDER holds that path below src. Its dependencies are linked PUBLIC. A COLD module is not on the path of a
-# request, and is optimized less. src/NAME/module.cmake may add generated sources, and may list in `separate` the files and
+# A module is the static library of the sources below src/FOLDER, and is named after the last part of that path. Its property
+# SKIFF_FOLDER holds the path. Its dependencies are linked PUBLIC. A COLD module is not on the path of a
+# request, and is optimized less. Its module.cmake may add generated sources, and may list in `separate` the files and
 # folders that need a translation unit of their own. See docs/decisions/0023-layout-and-build-time.md.
 define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
 
@@ -49,8 +49,8 @@ endfunction()
 
 add_custom_target(skiff_schema)  # all generated views and editors
 
-# Compiles each PACKAGE.schema in the folder of a feature to skiff/NAME/views/PACKAGE.hpp and
-# skiff/NAME/editors/PACKAGE.hpp (src/api/schema/README.md).
+# Compiles each PACKAGE.schema in the folder of a feature to skiff/features/NAME/views/PACKAGE.hpp and
+# skiff/features/NAME/editors/PACKAGE.hpp (src/api/schema/README.md).
 function(skiff_add_feature_schemas name root)
   file(GLOB schemas CONFIGURE_DEPENDS ${root}/*.schema)
   if(NOT schemas)
@@ -58,7 +58,7 @@ function(skiff_add_feature_schemas name root)
   endif()
   get_target_property(compiler skiff_api SKIFF_SCHEMA_COMPILER)
   get_target_property(imports skiff_api SKIFF_SCHEMAS)
-  set(directory ${CMAKE_BINARY_DIR}/generated/include/skiff/${name})
+  set(directory ${CMAKE_BINARY_DIR}/generated/include/skiff/features/${name})
   file(MAKE_DIRECTORY ${directory}/views ${directory}/editors)
   set(headers)
   foreach(schema IN LISTS schemas)
@@ -66,7 +66,7 @@ function(skiff_add_feature_schemas name root)
     list(APPEND headers ${directory}/views/${package}.hpp ${directory}/editors/${package}.hpp)
   endforeach()
   add_custom_command(OUTPUT ${headers}
-    COMMAND ${compiler} --feature ${name} ${directory} ${schemas} --imports ${imports}
+    COMMAND ${compiler} --feature features/${name} ${directory} ${schemas} --imports ${imports}
     DEPENDS ${compiler} ${schemas} ${imports}
     COMMENT "Compiling the schema of ${name}")
   add_custom_target(skiff_${name}_schema DEPENDS ${headers})
@@ -75,38 +75,35 @@ function(skiff_add_feature_schemas name root)
   add_dependencies(skiff_schema skiff_${name}_schema)
 endfunction()
 
-function(skiff_module name)
-  cmake_parse_arguments(ARG "FEATURE;COLD" "" "MODULES;LIBS" ${ARGN})
+# Sets VARIABLE to the .cpp files in the module's FOLDER below TOP, relative to that folder.
+function(skiff_glob_sources variable top folder)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${top}/${folder} ${top}/${folder}/*.cpp)
+  list(FILTER sources EXCLUDE REGEX "^tool/")  # programs that the build runs
+  if(folder STREQUAL "api")
+    list(FILTER sources EXCLUDE REGEX "^(client|wellknown)/")  # modules of their own
+  endif()
+  set(${variable} ${sources} PARENT_SCOPE)
+endfunction()
+
+function(skiff_module folder)
+  cmake_path(GET folder FILENAME name)
+  cmake_parse_arguments(ARG "COLD" "" "MODULES;LIBS" ${ARGN})
   if(SKIFF_SANITIZER AND NOT name MATCHES "^(base|http|api|store)$")
     set(ARG_COLD ON)  # optimizing instrumented code takes long, and pays off only in the most used modules
   endif()
-  set(folder ${name})
-  if(ARG_FEATURE)
-    set(folder features/${name})
-  endif()
-  foreach(module IN LISTS ARG_MODULES)
-    if(EXISTS ${CMAKE_SOURCE_DIR}/src/features/${module})
-      if(NOT ARG_FEATURE)
-        message(FATAL_ERROR "The core module ${name} must not depend on the feature ${module}")
-      endif()
-    elseif(NOT TARGET skiff_${module})
-      message(FATAL_ERROR "${name} depends on ${module}, which is neither a feature nor an earlier module")
-    endif()
-  endforeach()
   set(root ${CMAKE_SOURCE_DIR}/src/${folder})
   add_library(skiff_${name} STATIC)
   set_target_properties(skiff_${name} PROPERTIES SKIFF_FOLDER ${folder})
   target_include_directories(skiff_${name} PUBLIC ${CMAKE_SOURCE_DIR}/include PRIVATE ${root})
   list(TRANSFORM ARG_MODULES PREPEND skiff_)
   target_link_libraries(skiff_${name} PUBLIC ${ARG_LIBS} ${ARG_MODULES})
-  if(ARG_FEATURE)
+  if(folder MATCHES "^features/")
     skiff_add_feature_schemas(${name} ${root})
   endif()
   set(separate)
   include(${root}/module.cmake OPTIONAL)
 
-  file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${root} ${root}/*.cpp)
-  list(FILTER sources EXCLUDE REGEX "^tool/")  # tool/ holds programs that run at build time
+  skiff_glob_sources(sources ${CMAKE_SOURCE_DIR}/src ${folder})
   if(SKIFF_UNITY)
     list(REMOVE_ITEM sources ${separate})
     skiff_add_unity_sources(${name} ${sources})
@@ -137,8 +134,8 @@ function(skiff_module name)
   set_property(GLOBAL APPEND PROPERTY SKIFF_MODULES ${name})
 endfunction()
 
-# Includes src/features/NAME/feature.cmake, which calls skiff_module(NAME FEATURE ...), for every feature, and sets
-# SKIFF_FEATURE_LIBRARIES. The generated header skiff/NAME/feature.hpp declares skiff::NAME::make_feature(), which the
+# Includes src/features/NAME/feature.cmake, which calls skiff_module(features/NAME ...), for every feature, and sets
+# SKIFF_FEATURE_LIBRARIES. The generated header skiff/features/NAME/feature.hpp declares skiff::NAME::make_feature(), which the
 # feature defines, and skiff/features.hpp includes all of those.
 function(skiff_add_features)
   file(GLOB declarations CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/features/*/feature.cmake)
@@ -149,8 +146,8 @@ function(skiff_add_features)
     include(${declaration})
     cmake_path(GET declaration PARENT_PATH folder)
     cmake_path(GET folder FILENAME feature)
-    configure_file(cmake/feature.hpp.in ${generated}/${feature}/feature.hpp @ONLY)
-    string(APPEND includes "#include \"skiff/${feature}/feature.hpp\"\n")
+    configure_file(cmake/feature.hpp.in ${generated}/features/${feature}/feature.hpp @ONLY)
+    string(APPEND includes "#include \"skiff/features/${feature}/feature.hpp\"\n")
     list(APPEND libraries skiff_${feature})
   endforeach()
   file(CONFIGURE OUTPUT ${generated}/features.hpp CONTENT "// Generated: skiff's own features.\n#pragma once\n\n${includes}")

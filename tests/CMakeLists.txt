@@ -1,4 +1,4 @@
-# tests/unit/<module>/*.cpp make one program per module; tests/support is what they share.
+# tests/unit mirrors src, with one program per module; tests/support is what they share.
 find_package(Catch2 3 REQUIRED)
 get_property(modules GLOBAL PROPERTY SKIFF_MODULES)
 
@@ -33,7 +33,7 @@ target_include_directories(skiff_source_path PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 target_compile_definitions(skiff_source_path PRIVATE SKIFF_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 link_libraries(skiff_source_path)
 
-# The history and watch checkers depend on no module. unit/store and sim share them.
+# The history and watch checkers depend on no module. unit/storage/store and sim share them.
 add_library(skiff_support_store STATIC support/linearizability.cpp support/watch_checker.cpp)
 target_link_libraries(skiff_support_store PUBLIC skiff_base)
 target_compile_options(skiff_support_store PRIVATE -O2)  # the search dominates the time of unit.store
@@ -48,7 +48,8 @@ set_tests_properties(link.modules PROPERTIES LABELS link)
 add_custom_target(unit_tests)
 foreach(module IN LISTS modules)
   get_target_property(folder skiff_${module} SKIFF_FOLDER)
-  file(GLOB_RECURSE sources CONFIGURE_DEPENDS unit/${folder}/*.cpp)
+  skiff_glob_sources(sources ${CMAKE_CURRENT_SOURCE_DIR}/unit ${folder})
+  list(TRANSFORM sources PREPEND unit/${folder}/)
   if(NOT sources)
     continue()
   endif()

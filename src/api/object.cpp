@@ -4,7 +4,7 @@
 #include "shared_parts.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/log.hpp"
+#include "skiff/lib/base/log.hpp"
 
 namespace skiff::api {
 namespace {

@@ -5,7 +5,7 @@
 #include <limits>
 #include <optional>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

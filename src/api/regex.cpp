@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <map>
 
-#include "skiff/base/offload.hpp"
+#include "skiff/lib/base/offload.hpp"
 
 namespace skiff::api {
 namespace {

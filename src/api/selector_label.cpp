@@ -5,7 +5,7 @@
 #include "formats/formats.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

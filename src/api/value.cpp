@@ -7,7 +7,7 @@
 #include <set>
 
 #include "skiff/api/sharing.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,7 +1,7 @@
 # Benchmarks, run by tests/bench/run. Build them with the release flags.
 add_executable(bench_store store_bench.cpp compaction_pause.cpp timed_vfs.cpp etcd_load.cpp)
 target_link_libraries(bench_store PRIVATE skiff_store)
-target_include_directories(bench_store PRIVATE ${CMAKE_SOURCE_DIR}/src/store)
+target_include_directories(bench_store PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/store)
 add_executable(bench_api api_bench.cpp)
 target_link_libraries(bench_api PRIVATE skiff_api)
 add_executable(bench_http http_bench.cpp)

@@ -12,7 +12,7 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/selector.hpp"
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 using namespace skiff;
 using namespace skiff::api;

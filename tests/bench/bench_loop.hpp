@@ -8,10 +8,10 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/clock.hpp"
-#include "skiff/base/env.hpp"
-#include "skiff/base/task.hpp"
-#include "skiff/store/log.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/task.hpp"
+#include "skiff/storage/store/log.hpp"
 
 namespace skiff::bench {
 

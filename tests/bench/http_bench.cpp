@@ -16,8 +16,8 @@
 #include <string>
 #include <vector>
 
-#include "skiff/http/client.hpp"
-#include "skiff/http/server.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/lib/http/server.hpp"
 
 namespace {
 

@@ -12,10 +12,10 @@
 #include <filesystem>
 #include <thread>
 
-#include "skiff/base/text.hpp"
-#include "skiff/pki/certificate.hpp"
-#include "skiff/raft/http_network.hpp"
-#include "skiff/store/store.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/storage/raft/http_network.hpp"
+#include "skiff/storage/store/store.hpp"
 
 namespace {
 

@@ -15,9 +15,9 @@
 #include <sstream>
 
 #include "skiff/api/value.hpp"
-#include "skiff/linux/cgroup.hpp"
-#include "skiff/runtime/runtime.hpp"
-#include "skiff/runtime/shim.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/node/runtime/runtime.hpp"
+#include "skiff/node/runtime/shim.hpp"
 #include "support/source_path.hpp"
 
 extern char** environ;  // NOLINT

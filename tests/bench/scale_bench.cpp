@@ -13,8 +13,8 @@
 #include <fstream>
 
 #include "scale_plot.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/simulated/cluster.hpp"
+#include "skiff/features/simulated/cluster.hpp"
+#include "skiff/lib/base/log.hpp"
 
 namespace skiff::bench {
 namespace {

@@ -9,9 +9,9 @@
 #include <ctime>
 
 #include "bench_loop.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/registry/direct_client.hpp"
-#include "skiff/scheduler/scheduler.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/controlplane/scheduler/scheduler.hpp"
+#include "skiff/lib/base/log.hpp"
 
 namespace skiff::bench {
 namespace {

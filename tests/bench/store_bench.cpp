@@ -19,7 +19,7 @@
 #include "bench_loop.hpp"
 #include "compaction_pause.hpp"
 #include "etcd_load.hpp"
-#include "skiff/store/store.hpp"
+#include "skiff/storage/store/store.hpp"
 
 namespace {
 

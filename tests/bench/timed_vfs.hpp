@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::bench {
 

@@ -10,9 +10,9 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/clock.hpp"
-#include "skiff/base/env.hpp"
-#include "skiff/store/store.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/storage/store/store.hpp"
 
 namespace {
 std::size_t allocations = 0;

@@ -3,9 +3,9 @@
 #include <fstream>
 
 #include "counter.hpp"
-#include "skiff/scheduler/scheduler.hpp"
+#include "skiff/controlplane/scheduler/scheduler.hpp"
 #include "support/source_path.hpp"
-#include "unit/apiserver/cluster.hpp"
+#include "unit/controlplane/apiserver/cluster.hpp"
 
 namespace skiff::budgets {
 namespace {

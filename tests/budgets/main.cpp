@@ -7,7 +7,7 @@
 #include <sstream>
 
 #include "counter.hpp"
-#include "skiff/base/log.hpp"
+#include "skiff/lib/base/log.hpp"
 
 namespace skiff::budgets {
 namespace {

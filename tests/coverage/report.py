@@ -12,9 +12,9 @@ PROGRAMS = ("tests/test_*", "tests/sim/sim", "tests/sim/control", "skiff")
 
 def module_of(path):
     """Returns None for a file outside the modules."""
-    for parent in ("src/features", "src", "include/skiff"):
+    for parent in "src", "include/skiff":
         if path.is_relative_to(ROOT / parent):
-            return path.relative_to(ROOT / parent).parts[0]
+            return "/".join(path.parent.relative_to(ROOT / parent).parts[:2])
     return None
 
 

@@ -7,7 +7,7 @@
 
 #include "fuzz.hpp"
 #include "memory_limit.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 #include "support/source_path.hpp"
 
 namespace {

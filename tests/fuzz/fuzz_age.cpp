@@ -1,6 +1,6 @@
 // Fuzzes age decryption: any input yields either an error or exactly the encrypted data.
 #include "fuzz.hpp"
-#include "skiff/pki/age.hpp"
+#include "skiff/lib/pki/age.hpp"
 
 using namespace skiff;
 using namespace skiff::pki;

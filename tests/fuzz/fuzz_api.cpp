@@ -1,7 +1,7 @@
 // Fuzzes an in-memory API server: every request gets a valid response and never a server error.
 #include "fuzz.hpp"
 #include "shared_cluster.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 using namespace skiff;
 

@@ -2,7 +2,7 @@
 // server-side apply, tables and OpenAPI.
 #include "fuzz.hpp"
 #include "shared_cluster.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 using namespace skiff;
 using api::Value;

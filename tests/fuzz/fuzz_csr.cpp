@@ -5,8 +5,8 @@
 
 #include "fuzz.hpp"
 #include "seeded_signatures.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 #include "support/loop.hpp"
 
 using namespace skiff;

@@ -1,7 +1,7 @@
 // DNS packets, from pods and from other servers; resolv.conf.
 #include "fuzz.hpp"
 #include "message.hpp"
-#include "skiff/linux/resolv_conf.hpp"
+#include "skiff/lib/linux/resolv_conf.hpp"
 
 using namespace skiff;
 using namespace std::string_view_literals;

@@ -12,8 +12,8 @@
 #include "message.hpp"
 #include "network_namespace.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/dns/dns.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/node/dns/dns.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 

@@ -3,7 +3,7 @@
 #include "fuzz.hpp"
 #include "http2_frames.hpp"
 #include "scripted_server.hpp"
-#include "skiff/http/h2c_client.hpp"
+#include "skiff/lib/http/h2c_client.hpp"
 
 using namespace skiff;
 using namespace skiff::http;

@@ -1,7 +1,7 @@
 // Fuzzes history blocks: each is either decoded completely or rejected.
 #include "fuzz.hpp"
 #include "history_block.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 using namespace skiff::store;
 

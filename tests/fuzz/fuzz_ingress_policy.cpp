@@ -1,7 +1,7 @@
 // Fuzzes what the ingress proxy's policies read from a client: passwords, cookies, origins, nginx
 // variables and certificates. An input is a request, followed by the client's certificate in DER.
 #include "fuzz.hpp"
-#include "http/parser.hpp"
+#include "lib/http/parser.hpp"
 #include "policy/access_control.hpp"
 #include "policy/cors.hpp"
 #include "policy/traffic_split.hpp"
@@ -9,8 +9,8 @@
 #include "routing/router.hpp"
 #include "seeded_signatures.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 #include "support/loop.hpp"
 
 using namespace skiff;

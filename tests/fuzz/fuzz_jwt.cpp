@@ -2,8 +2,8 @@
 // that mutations get past the signature check.
 #include "authn/jwt_issuer.hpp"
 #include "fuzz.hpp"
-#include "skiff/apiserver/apiserver.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "support/loop.hpp"
 
 using namespace skiff;

@@ -4,7 +4,7 @@
 #include "fuzz.hpp"
 #include "node/pressure.hpp"
 #include "pod/static_pods.hpp"
-#include "skiff/grpc/message.hpp"
+#include "skiff/lib/grpc/message.hpp"
 #include "spec/environment.hpp"
 
 using namespace skiff;

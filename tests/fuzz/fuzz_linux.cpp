@@ -1,9 +1,9 @@
 // Fuzzes parsers of kernel and flag text: mounts, cgroups, addresses, signals and times.
 #include "fuzz.hpp"
-#include "skiff/base/clock.hpp"
-#include "skiff/linux/cgroup.hpp"
-#include "skiff/linux/netlink.hpp"
-#include "skiff/linux/system.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/system.hpp"
 
 using namespace skiff;
 

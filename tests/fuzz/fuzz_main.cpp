@@ -11,8 +11,8 @@
 
 #include "corpus.hpp"
 #include "fuzz.hpp"
-#include "skiff/base/clock.hpp"
-#include "skiff/base/random.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/random.hpp"
 
 namespace {
 

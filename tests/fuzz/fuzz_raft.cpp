@@ -2,7 +2,7 @@
 #include "frames.hpp"
 #include "fuzz.hpp"
 #include "posts.hpp"
-#include "skiff/store/checksum.hpp"
+#include "skiff/storage/store/checksum.hpp"
 #include "storage/segments.hpp"
 
 using namespace skiff;

@@ -5,7 +5,7 @@
 #include "image/digest.hpp"
 #include "image/registry.hpp"
 #include "scripted_server.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 using namespace skiff;
 using namespace skiff::runtime;

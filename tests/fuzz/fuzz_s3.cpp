@@ -1,8 +1,8 @@
 // Fuzzes S3 responses and settings.
-#include "error_response.hpp"
 #include "fuzz.hpp"
-#include "skiff/s3/settings.hpp"
-#include "xml.hpp"
+#include "s3/error_response.hpp"
+#include "s3/settings.hpp"
+#include "s3/xml.hpp"
 
 using namespace skiff;
 using namespace skiff::s3;

@@ -1,5 +1,5 @@
 #include "fuzz.hpp"
-#include "skiff/scheduler/scheduler.hpp"
+#include "skiff/controlplane/scheduler/scheduler.hpp"
 
 using namespace skiff;
 

@@ -1,6 +1,6 @@
 // Fuzzes the envelope and key file of encryption at rest.
 #include "fuzz.hpp"
-#include "skiff/pki/encryption.hpp"
+#include "skiff/lib/pki/encryption.hpp"
 
 using namespace skiff;
 using namespace skiff::pki;

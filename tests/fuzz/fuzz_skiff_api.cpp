@@ -6,10 +6,10 @@
 #include "history/history_route.hpp"
 #include "seeded_signatures.hpp"
 #include "shared_cluster.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/membership/join.hpp"
-#include "skiff/membership/shared_tokens.hpp"
-#include "skiff/server/cluster_api.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/shared_tokens.hpp"
+#include "skiff/program/server/cluster_api.hpp"
 
 using namespace skiff;
 using namespace skiff::server;
@@ -43,7 +43,7 @@ struct Server {
     SKIFF_ASSERT(::mkdtemp(directory.data()) != nullptr, "a data directory");
     const std::vector<std::string> flags = {"--data-dir", directory,   "--node-name",
                                             "server",     "--node-ip", "192.0.2.10"};
-    options = process::parse_server_options(flags, {}).value();
+    options = daemon::parse_server_options(flags, {}).value();
     Env& env = cluster.env();
     identity = membership::load_or_create_identity(env, options, "10.43.0.1").value();
     encryption = membership::Encryption::open(env, options).value();
@@ -83,7 +83,7 @@ struct Server {
 
   std::string directory = "/tmp/skiff-fuzz-XXXXXX";
   test::Cluster cluster{{}, add_feature_routes};
-  process::ServerOptions options;
+  daemon::ServerOptions options;
   membership::Identity identity;
   std::unique_ptr<membership::Encryption> encryption;
   OpenMembership membership;

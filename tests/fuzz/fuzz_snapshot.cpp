@@ -6,7 +6,7 @@
 #include <fstream>
 
 #include "fuzz.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 #include "snapshot_format.hpp"
 
 using namespace skiff::store;

@@ -6,15 +6,15 @@
 #include <fcntl.h>
 
 #include "fuzz.hpp"
-#include "http/parser.hpp"
-#include "http/streaming/spdy_frames.hpp"
+#include "lib/http/parser.hpp"
+#include "lib/http/streaming/spdy_frames.hpp"
 #include "server/streams.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/base/unique_fd.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
-#include "unit/kubelet/builders.hpp"
-#include "unit/kubelet/fake_runtime.hpp"
+#include "unit/node/kubelet/builders.hpp"
+#include "unit/node/kubelet/fake_runtime.hpp"
 
 using namespace skiff;
 using namespace skiff::kubelet;

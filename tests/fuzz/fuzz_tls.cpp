@@ -4,8 +4,8 @@
 #include <openssl/ssl.h>
 
 #include "fuzz.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 #include "support/loop.hpp"
 #include "tls_context.hpp"
 

@@ -4,8 +4,8 @@
 
 #include "fuzz.hpp"
 #include "scripted_server.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/membership/tunnel_client.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/program/membership/tunnel_client.hpp"
 
 using namespace skiff;
 using namespace skiff::membership;

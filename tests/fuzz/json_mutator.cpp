@@ -5,8 +5,8 @@
 
 #include "fuzz.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/random.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/random.hpp"
+#include "skiff/lib/base/text.hpp"
 
 extern "C" std::size_t LLVMFuzzerMutate(std::uint8_t* data, std::size_t size, std::size_t max_size);
 

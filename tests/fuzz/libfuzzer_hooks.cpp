@@ -4,7 +4,7 @@
 
 #include "fuzz.hpp"
 #include "memory_limit.hpp"
-#include "skiff/base/log.hpp"
+#include "skiff/lib/base/log.hpp"
 
 extern "C" {
 

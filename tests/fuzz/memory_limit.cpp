@@ -11,7 +11,7 @@
 #include <cstdlib>
 #include <new>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace {
 

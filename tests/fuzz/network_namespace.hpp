@@ -8,8 +8,8 @@
 
 #include <cstring>
 
-#include "skiff/base/result.hpp"
-#include "skiff/base/unique_fd.hpp"
+#include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::test {
 

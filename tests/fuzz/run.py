@@ -21,10 +21,10 @@ EXPOSED = [
 ]
 # The short string literals in these folders of src are a target's dictionary.
 KEYWORDS = {
-    "api": ["apiserver/handlers"],
+    "api": ["controlplane/apiserver/handlers"],
     "cel": ["api/cel"],
     "crd": ["api/crd", "api/cel", "api/formats"],
-    "jwt": ["apiserver/authn", "api/cel"],
+    "jwt": ["controlplane/apiserver/authn", "api/cel"],
     "patch": ["api/patch"],
 }
 

@@ -6,7 +6,7 @@
 #include <sys/socket.h>
 
 #include "network_namespace.hpp"
-#include "skiff/base/unique_fd.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "support/loop.hpp"
 
 namespace skiff::test {

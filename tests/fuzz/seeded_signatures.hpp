@@ -4,7 +4,7 @@
 
 #include <openssl/rand.h>
 
-#include "skiff/base/random.hpp"
+#include "skiff/lib/base/random.hpp"
 
 // OpenSSL has deprecated RAND_METHOD, but its replacement is a whole provider.
 #pragma GCC diagnostic push

@@ -3,7 +3,7 @@
 
 #include <cstdio>
 
-#include "unit/apiserver/cluster.hpp"
+#include "unit/controlplane/apiserver/cluster.hpp"
 
 namespace skiff::test {
 

@@ -13,14 +13,14 @@ add_executable(integration_network network_test.cpp routes_test.cpp dns_test.cpp
                network_fixture.cpp)
 target_link_libraries(integration_network PRIVATE skiff_network skiff_proxy skiff_dns skiff_test_support
                       Catch2::Catch2WithMain)
-target_include_directories(integration_network PRIVATE ${CMAKE_SOURCE_DIR}/src/dns)
+target_include_directories(integration_network PRIVATE ${CMAKE_SOURCE_DIR}/src/node/dns)
 skiff_use_pch(integration_network)
 add_test(NAME integration.network COMMAND integration_network)
 set_tests_properties(integration.network PROPERTIES LABELS integration)
 
 add_executable(integration_images images_test.cpp network_fixture.cpp)
 target_link_libraries(integration_images PRIVATE skiff_runtime Catch2::Catch2WithMain)
-target_include_directories(integration_images PRIVATE ${CMAKE_SOURCE_DIR}/src/runtime)
+target_include_directories(integration_images PRIVATE ${CMAKE_SOURCE_DIR}/src/node/runtime)
 skiff_use_pch(integration_images)
 add_test(NAME integration.images COMMAND integration_images)
 set_tests_properties(integration.images PROPERTIES LABELS integration)

@@ -10,7 +10,7 @@
 
 #include "message.hpp"
 #include "network_cluster.hpp"
-#include "skiff/dns/dns.hpp"
+#include "skiff/node/dns/dns.hpp"
 
 using namespace skiff;
 using namespace skiff::dns;

@@ -1,6 +1,6 @@
 // Tests dual-stack and IPv6-only pods, Services and NetworkPolicies with real packets.
 #include "network_cluster.hpp"
-#include "skiff/network/policies.hpp"
+#include "skiff/node/network/policies.hpp"
 
 using namespace skiff;
 using lab::Namespace;

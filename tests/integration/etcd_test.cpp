@@ -2,8 +2,8 @@
 #include <filesystem>
 
 #include "etcd_fixture.hpp"
-#include "skiff/http/client.hpp"
-#include "skiff/store/data_keys.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/storage/store/data_keys.hpp"
 
 using namespace skiff;
 using namespace skiff::etcd;

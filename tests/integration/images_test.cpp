@@ -11,9 +11,9 @@
 #include <fstream>
 
 #include "network_fixture.hpp"
-#include "skiff/http/client.hpp"
-#include "skiff/runtime/images.hpp"
-#include "unit/runtime/image/fixture.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/node/runtime/images.hpp"
+#include "unit/node/runtime/image/fixture.hpp"
 
 // A private header of the module, included because the registry needs digests.
 #include "image/digest.hpp"

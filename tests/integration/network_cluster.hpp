@@ -6,9 +6,9 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "network_fixture.hpp"
-#include "skiff/client/informer.hpp"
-#include "skiff/network/network.hpp"
-#include "skiff/proxy/proxy.hpp"
+#include "skiff/api/client/informer.hpp"
+#include "skiff/node/network/network.hpp"
+#include "skiff/node/proxy/proxy.hpp"
 #include "support/fake_client.hpp"
 
 #define SKIP_UNLESS_ABLE() \

@@ -11,8 +11,8 @@
 #include <catch2/catch_test_macros.hpp>
 #include <cerrno>
 
-#include "skiff/linux/netlink.hpp"
-#include "skiff/linux/nftables.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/nftables.hpp"
 
 namespace skiff::lab {
 namespace {

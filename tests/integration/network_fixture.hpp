@@ -10,8 +10,8 @@
 #include <thread>
 #include <vector>
 
-#include "skiff/base/env.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::lab {
 

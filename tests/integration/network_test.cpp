@@ -10,8 +10,8 @@
 #include <thread>
 
 #include "network_cluster.hpp"
-#include "skiff/linux/netlink.hpp"
-#include "skiff/linux/nftables.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/nftables.hpp"
 
 using namespace skiff;
 using lab::Cluster;

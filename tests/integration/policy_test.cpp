@@ -2,9 +2,9 @@
 #include <catch2/generators/catch_generators.hpp>
 
 #include "network_cluster.hpp"
-#include "skiff/linux/ip_header.hpp"
-#include "skiff/linux/nftables.hpp"
-#include "skiff/network/policies.hpp"
+#include "skiff/lib/linux/ip_header.hpp"
+#include "skiff/lib/linux/nftables.hpp"
+#include "skiff/node/network/policies.hpp"
 
 using namespace skiff;
 using lab::Namespace;

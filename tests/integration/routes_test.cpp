@@ -6,9 +6,9 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "network_fixture.hpp"
-#include "skiff/client/informer.hpp"
-#include "skiff/linux/netlink.hpp"
-#include "skiff/network/routes.hpp"
+#include "skiff/api/client/informer.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/node/network/routes.hpp"
 #include "support/fake_client.hpp"
 
 using namespace skiff;

@@ -11,7 +11,7 @@
 #include <iostream>
 #include <sstream>
 
-#include "skiff/linux/cgroup.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
 #include "support/source_path.hpp"
 
 namespace skiff::test {

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/env.hpp"
-#include "skiff/runtime/runtime.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::test {
 

@@ -3,7 +3,7 @@
 #include <cstring>
 
 #include "runtime_fixture.hpp"
-#include "skiff/runtime/shim.hpp"
+#include "skiff/node/runtime/shim.hpp"
 
 int main(int argc, char** argv) {
   if (argc > 1 && std::strcmp(argv[1], "shim") == 0) {

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::sim {
 namespace {

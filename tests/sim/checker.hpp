@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/store/store.hpp"
+#include "skiff/storage/store/store.hpp"
 #include "world.hpp"
 
 namespace skiff::sim {

@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "host.hpp"
-#include "skiff/raft/raft.hpp"
+#include "skiff/storage/raft/raft.hpp"
 
 namespace skiff::sim {
 

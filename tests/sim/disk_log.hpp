@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "host.hpp"
-#include "skiff/store/log.hpp"
+#include "skiff/storage/store/log.hpp"
 
 namespace skiff::sim {
 

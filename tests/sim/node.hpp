@@ -12,8 +12,8 @@
 #include "disk_log.hpp"
 #include "host.hpp"
 #include "net.hpp"
-#include "skiff/raft/raft.hpp"
-#include "skiff/store/store.hpp"
+#include "skiff/storage/raft/raft.hpp"
+#include "skiff/storage/store/store.hpp"
 
 namespace skiff::sim {
 

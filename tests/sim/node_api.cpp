@@ -1,7 +1,7 @@
 // A simulated server's registry and API server. Requests bypass only TLS and HTTP framing.
 #include "node.hpp"
 #include "node_process.hpp"
-#include "unit/apiserver/cluster.hpp"
+#include "unit/controlplane/apiserver/cluster.hpp"
 
 namespace skiff::sim {
 

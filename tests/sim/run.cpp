@@ -4,7 +4,7 @@
 
 #include "api_client.hpp"
 #include "nemesis.hpp"
-#include "skiff/base/offload.hpp"
+#include "skiff/lib/base/offload.hpp"
 
 namespace skiff::sim {
 namespace {

@@ -9,7 +9,7 @@
 #include <cstring>
 
 #include "run.hpp"
-#include "skiff/base/log.hpp"
+#include "skiff/lib/base/log.hpp"
 
 namespace {
 

@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "skiff/base/env.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::sim {
 

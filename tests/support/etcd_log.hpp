@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/etcd/etcd.hpp"
+#include "skiff/storage/etcd/etcd.hpp"
 
 namespace skiff::etcd::test {
 

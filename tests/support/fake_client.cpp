@@ -1,8 +1,8 @@
 #include "support/fake_client.hpp"
 
+#include "skiff/api/client/reflector.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/api/selector.hpp"
-#include "skiff/client/reflector.hpp"
 
 namespace skiff::test {
 

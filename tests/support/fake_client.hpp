@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/client/client.hpp"
+#include "skiff/api/client/client.hpp"
 
 namespace skiff::test {
 

@@ -1,7 +1,7 @@
 // An event loop with virtual time and a complete Env.
 #pragma once
 
-#include "skiff/base/env.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::test {
 

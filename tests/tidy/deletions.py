@@ -9,12 +9,12 @@ FILES = re.compile(
 )
 OBJECTS = re.compile(r"\bclient\w*(\.|->)remove\(|co_await remove\(|\.remove\(\w+, &?outcome\b")
 BEYOND_UPSTREAM = (
-    *(f"src/{module}/" for module in ("cli", "process", "membership", "agent", "server", "commands", "feature")),
+    "src/program/",
     *(
         f"src/features/{feature}/"
         for feature in ("backup", "diagnostics", "envtest", "helm", "install", "localcluster", "manifests")
     ),
-    "src/controllers/storage/local_path.cpp",
+    "src/controlplane/controllers/storage/local_path.cpp",
 )
 LIST = "tests/tidy/deletions.txt"
 PAGE = "docs/reference/deletion.md"

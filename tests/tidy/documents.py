@@ -96,10 +96,10 @@ def missing_security_tests(tests):
     text = (ROOT / "docs/security.md").read_text()
     known = (
         tests
-        | {"unit." + path.name for path in (*ROOT.glob("tests/unit/*"), *ROOT.glob("tests/unit/features/*"))}
+        | {"unit." + path.name for path in (*ROOT.glob("tests/unit/*"), *ROOT.glob("tests/unit/*/*"))}
         | {path.stem for path in ROOT.glob("tests/**/*_test.cpp")}
     )
-    known |= {"testdata/" + path.name for path in ROOT.glob("tests/unit/*/testdata/*")}
+    known |= {"testdata/" + path.name for path in ROOT.glob("tests/unit/**/testdata/*")}
     known |= set(
         re.findall(r"def (?:test_)?(\w+)", (ROOT / "tests/e2e/node/test_runtime_advisories.py").read_text(), re.M)
     )

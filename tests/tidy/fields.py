@@ -9,7 +9,7 @@ PLACES = (
     "apiserver/authz/node_",
     "apiserver/admission/node_",
     "apiserver/printers",
-    "src/scheduler/",
+    "src/controlplane/scheduler/",
     "controllers/",
     "dns/",
     "kubelet/",
@@ -60,9 +60,9 @@ TYPED_ONLY = (
     "api/defaults/",
     "api/helpers/",
     "api/validation/",
-    "src/proxy/",
-    "src/dns/",
-    "src/network/",
+    "src/node/proxy/",
+    "src/node/dns/",
+    "src/node/network/",
     "agent/blocked_ports.",
     "agent/offline_client.",
     "agent/pod_cidr.",
@@ -119,7 +119,7 @@ TYPED_ONLY = (
     "registry/write/plan_pod.",
     "registry/write/plan_subresources.",
     "kubelet/",
-    "src/scheduler/",
+    "src/controlplane/scheduler/",
     "controllers/",
 )
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
@@ -191,7 +191,7 @@ def string_keys(path, text):
 def problems(schema, path, text):
     """Yields the lines of `text` with a chain of keys that the schema does not have."""
     yield from string_keys(path, text)
-    below = path.removeprefix("src/").removeprefix("features/")
+    below = re.sub(r"^src/(api/(?=client|wellknown)|(?!api/)\w+/)?", "", path)  # from the module's name on
     if below == path or not below.startswith(PLACES) or below.startswith(OTHERS):
         return
     for chain in CHAIN.finditer(text):

@@ -3,13 +3,14 @@ the dependencies between modules have no cycle."""
 import os
 import re
 
+import modules
+
 
 def included_folders(root):
     """Yields (folder, included folder, file) for the includes of private headers, relative to src."""
     source = root / "src"
     for path in sorted(source.rglob("*.?pp")):
-        parts = path.relative_to(source).parts
-        module = source.joinpath(*parts[: 2 if parts[0] == "features" else 1])
+        module = source / modules.FOLDERS.get(modules.module_of(path.relative_to(root)), "")
         for name in re.findall(r'^#include "([^"]+)"', path.read_text(), re.M):
             header = next((base / name for base in (path.parent, module) if (base / name).is_file()), None)
             if header:

@@ -1,8 +1,8 @@
 // Input for `clang -verify`: the marked lines must be errors, and no others.
 #include "skiff/api/editor.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/task.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/task.hpp"
+#include "skiff/lib/base/text.hpp"
 
 using namespace skiff;
 using api::Value;

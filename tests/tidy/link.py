@@ -1,12 +1,12 @@
-"""usage: link.py BUILD_DIRECTORY. Checks that each module uses symbols only of the modules that it declares."""
+"""usage: link.py BUILD_DIRECTORY. Checks that each module uses symbols only of the modules that it declares, and
+declares only those that its layer allows."""
 import subprocess
 import sys
 
-from tidy import module_dependencies
+import modules
 
-dependencies = module_dependencies()
 owners, uses = {}, set()
-for module in dependencies.keys() - {"cmd"}:  # main.cpp is no library
+for module in modules.FOLDERS:
     command = ["nm", "--extern-only", "--portability", "--no-sort", f"{sys.argv[1]}/libskiff_{module}.a"]
     for line in subprocess.check_output(command, text=True).splitlines():
         match line.split():
@@ -20,6 +20,6 @@ assert edges, "failed to read the output of nm"
 problems = [
     f"{module} uses {symbol} of {owner}, which it does not depend on"
     for module, symbol, owner in edges
-    if owner != module and owner not in dependencies[module]
+    if owner not in modules.dependencies(module)
 ]
-sys.exit("\n".join(problems) or None)
+sys.exit("\n".join([*modules.problems(), *problems]) or None)

@@ -11,6 +11,7 @@ import definitions
 import deletions
 import fields
 import folders
+import modules
 import terms
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -20,31 +21,6 @@ MAX_TEST_FUNCTION = 120  # tables
 MAX_LINE = 100
 
 
-def module_dependencies():
-    """module -> modules it may see, directly or through others."""
-    text = "".join(path.read_text() for path in [ROOT / "CMakeLists.txt", *ROOT.glob("src/features/*/feature.cmake")])
-    direct = {}
-    for match in re.finditer(r"skiff_module\((\w+)\s+([^)]*)\)", text):
-        words = match.group(2).split()
-        modules = []
-        if "MODULES" in words:
-            start = words.index("MODULES") + 1
-            end = words.index("LIBS") if "LIBS" in words else len(words)
-            modules = words[start:end]
-        direct[match.group(1)] = set(modules)
-    reach = {}
-    for module in direct:
-        seen, todo = set(), [module]
-        while todo:
-            for below in direct[todo.pop()]:
-                if below not in seen:
-                    seen.add(below)
-                    todo.append(below)
-        reach[module] = seen | {module, "base"}
-    reach["cmd"] = reach["commands"]  # main.cpp also includes the generated skiff/features.hpp
-    return reach
-
-
 def sources():
     for top in ("src", "include", "tests"):
         for path in sorted((ROOT / top).rglob("*")):
@@ -52,22 +28,11 @@ def sources():
                 yield path
 
 
-def module_of(path):
-    parts = path.relative_to(ROOT).parts
-    if parts[0] == "src":
-        return parts[2] if parts[1] == "features" else parts[1]
-    if parts[0] == "include" and len(parts) > 3:
-        return parts[2]
-    return None
-
-
-def check_includes(path, module, text, reach, out):
+def check_includes(path, module, text, out):
     for number, line in enumerate(text.splitlines(), 1):
-        match = re.match(r'#include "skiff/(\w+)/', line)
-        if match and match.group(1) not in reach.get(module, set()):
-            out.append(f"{path}:{number}: module {module} may not see {match.group(1)}")
-        if line == '#include "skiff/features.hpp"' and module != "cmd":
-            out.append(f"{path}:{number}: only src/cmd/main.cpp names features")
+        match = re.match(r'#include "(skiff/.*)"', line)
+        if match and modules.module_of("include/" + match[1]) not in modules.dependencies(module):
+            out.append(f"{path}:{number}: module {module} may not include {match[1]}")
 
 
 FORBIDDEN = [
@@ -80,7 +45,7 @@ FORBIDDEN = [
     (re.compile(r"\b(TODO|FIXME|XXX)\b"), "unfinished work"),
 ]
 # The memory budgets are the only state that connection threads share (docs/decisions/0049-connection-threads.md).
-ALLOWED = {("src/http/server/memory_budget.cpp", "a mutex outside base")}
+ALLOWED = {("src/lib/http/server/memory_budget.cpp", "a mutex outside base")}
 
 
 def check_words(path, text, out):
@@ -121,7 +86,6 @@ def missing_descriptions():
 
 
 def main():
-    reach = module_dependencies()
     schema = fields.Schema(ROOT / "src/api/schema")
     breaches = definitions.twice_defined(ROOT) + list(missing_descriptions()) + list(deletions.problems(ROOT))
     breaches += folders.problems(ROOT)
@@ -131,11 +95,11 @@ def main():
         text = path.read_text()
         shown = path.relative_to(ROOT)
         lines = text.splitlines()
-        module = module_of(path)
+        module = modules.module_of(shown)
         if len(lines) > MAX_FILE:
             breaches.append(f"{shown}: {len(lines)} lines, at most {MAX_FILE}")
         if module and module != "base":
-            check_includes(shown, module, text, reach, breaches)
+            check_includes(shown, module, text, breaches)
             check_words(shown, text, breaches)
         check_functions(shown, lines, breaches)
         breaches += [f"{shown}:{number}: {what}" for number, what in fields.problems(schema, str(shown), text)]

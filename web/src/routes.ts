@@ -9,7 +9,7 @@ export interface Route {
   forward?: number; // the port of this object that the dashboard can forward
 }
 
-// Where the ports of a local cluster's nodes are on the host; see include/skiff/wellknown/forwarded_ports.hpp.
+// Where the ports of a local cluster's nodes are on the host; see include/skiff/api/wellknown/forwarded_ports.hpp.
 export interface Forwarding {
   address: string;
   ports: Record<string, number>;

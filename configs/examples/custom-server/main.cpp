@@ -1,10 +1,10 @@
 // A complete server and agent with a scheduler plugin and a controller of its own.
 #include <skiff/api/editors/core.hpp>
-#include <skiff/commands/dispatch.hpp>
-#include <skiff/controllers/controller.hpp>
-#include <skiff/registry/extensions.hpp>
-#include <skiff/scheduler/scheduler.hpp>
-#include <skiff/simulated/feature.hpp>
+#include <skiff/controlplane/controllers/controller.hpp>
+#include <skiff/controlplane/registry/extensions.hpp>
+#include <skiff/controlplane/scheduler/scheduler.hpp>
+#include <skiff/features/simulated/feature.hpp>
+#include <skiff/program/commands/dispatch.hpp>
 
 namespace example {
 
@@ -60,7 +60,7 @@ class ExampleFeature final : public Feature {
   }
 
   // The controller acts as the ServiceAccount kube-system/node-annotator.
-  Result<void> add_controllers(const process::ServerOptions&, Controllers& out) const override {
+  Result<void> add_controllers(const daemon::ServerOptions&, Controllers& out) const override {
     out.push_back(
         {.name = "node-annotator", .account = "node-annotator", .make = [](controllers::Context c) {
            return std::make_unique<NodeAnnotator>(c);

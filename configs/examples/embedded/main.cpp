@@ -1,9 +1,9 @@
 // Embeds a three-node cluster with a custom scheduler plugin and a custom controller.
 #include <cstdio>
+#include <skiff/api/client/reconcile.hpp>
+#include <skiff/api/client/typed_informer.hpp>
 #include <skiff/api/editors/core.hpp>
-#include <skiff/client/reconcile.hpp>
-#include <skiff/client/typed_informer.hpp>
-#include <skiff/simulated/cluster.hpp>
+#include <skiff/features/simulated/cluster.hpp>
 using namespace skiff;
 namespace corev1 = api::corev1;
 

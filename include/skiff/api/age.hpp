@@ -4,7 +4,7 @@
 #include <string>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::api {
 

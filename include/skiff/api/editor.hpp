@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "skiff/api/view.hpp"
-#include "skiff/base/lifetime.hpp"
+#include "skiff/lib/base/lifetime.hpp"
 
 namespace skiff::api {
 

@@ -11,7 +11,7 @@
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/version.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::api {
 

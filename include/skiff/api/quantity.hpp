@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::api {
 

@@ -10,7 +10,7 @@
 
 #include "skiff/api/object.hpp"
 #include "skiff/api/pod_resources.hpp"
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::api {
 

@@ -11,7 +11,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/base/task.hpp"
+#include "skiff/lib/base/task.hpp"
 
 namespace re2 {
 class RE2;

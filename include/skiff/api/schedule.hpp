@@ -6,8 +6,8 @@
 #include <optional>
 #include <string_view>
 
-#include "skiff/base/clock.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::api {
 

@@ -7,8 +7,8 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/base/clock.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::api {
 

@@ -13,8 +13,8 @@
 #include <utility>
 #include <vector>
 
-#include "skiff/base/lifetime.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/lifetime.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::api {
 

@@ -21,7 +21,7 @@
 #include <utility>
 
 #include "skiff/api/object.hpp"
-#include "skiff/base/lifetime.hpp"
+#include "skiff/lib/base/lifetime.hpp"
 
 namespace skiff::api {
 

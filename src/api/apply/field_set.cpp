@@ -5,7 +5,7 @@
 #include <cstring>
 
 #include "codec/json_text.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {

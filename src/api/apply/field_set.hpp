@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/budget.hpp"
+#include "skiff/lib/base/budget.hpp"
 
 namespace skiff::api {
 

@@ -5,7 +5,7 @@
 
 #include "skiff/api/json_skip.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {

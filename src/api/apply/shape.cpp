@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {

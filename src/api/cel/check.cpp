@@ -3,8 +3,8 @@
 #include "cel/lexer.hpp"
 #include "cel/signatures.hpp"
 #include "cel/syntax.hpp"
-#include "skiff/base/budget.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::cel {
 namespace {

@@ -5,9 +5,9 @@
 #include <optional>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/base/loop_allowance.hpp"
-#include "skiff/base/step_limit.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
+#include "skiff/lib/base/step_limit.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {

@@ -12,7 +12,7 @@
 
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::api::cel {
 

@@ -4,7 +4,7 @@
 #include "cel/functions.hpp"
 #include "cel/lexer.hpp"
 #include "cel/syntax.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 

@@ -7,7 +7,7 @@
 #include "cel/data.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/api/cel.hpp"
-#include "skiff/base/loop_allowance.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
 
 namespace skiff::api::cel {
 

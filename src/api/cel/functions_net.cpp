@@ -7,7 +7,7 @@
 #include "cel/functions.hpp"
 #include "formats/formats.hpp"
 #include "formats/openapi.hpp"
-#include "skiff/base/c_string.hpp"
+#include "skiff/lib/base/c_string.hpp"
 
 namespace skiff::api::cel {
 namespace {

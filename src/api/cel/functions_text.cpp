@@ -6,7 +6,7 @@
 #include "formats/formats.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <charconv>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {

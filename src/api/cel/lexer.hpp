@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "cel/data.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::api::cel {
 

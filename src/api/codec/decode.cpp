@@ -9,8 +9,8 @@
 #include "field_reports.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/patch.hpp"
-#include "skiff/base/budget.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

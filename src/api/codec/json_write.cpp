@@ -9,7 +9,7 @@
 
 #include "codec/json_text.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {

@@ -4,7 +4,7 @@
 #include <charconv>
 
 #include "skiff/api/quantity.hpp"
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::api {
 namespace {

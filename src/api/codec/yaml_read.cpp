@@ -12,8 +12,8 @@
 #include "field_reports.hpp"
 #include "member_index.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/budget.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

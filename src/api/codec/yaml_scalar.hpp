@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 

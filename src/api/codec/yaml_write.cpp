@@ -8,7 +8,7 @@
 
 #include "codec/yaml_scalar.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {

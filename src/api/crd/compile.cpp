@@ -4,7 +4,7 @@
 #include "crd/custom.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

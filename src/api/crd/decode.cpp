@@ -3,7 +3,7 @@
 #include "crd/custom.hpp"
 #include "field_reports.hpp"
 #include "member_index.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::custom {
 namespace {

@@ -5,8 +5,8 @@
 #include "crd/custom.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/api/views/apiextensions.hpp"
-#include "skiff/base/step_limit.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/step_limit.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::custom {
 namespace {

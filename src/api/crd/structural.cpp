@@ -9,8 +9,8 @@
 #include "formats/openapi.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/base/budget.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {

@@ -5,7 +5,7 @@
 #include "crd/custom.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::custom {
 namespace {

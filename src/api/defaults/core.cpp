@@ -4,7 +4,7 @@
 
 #include "defaults/defaults.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

@@ -12,7 +12,7 @@
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/api/views/resource.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

@@ -7,7 +7,7 @@
 #include <optional>
 
 #include "skiff/api/feature_gates.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,7 +1,7 @@
 // Formats object ages as kubectl does.
 #include "skiff/api/age.hpp"
 
-#include "skiff/base/seconds.hpp"
+#include "skiff/lib/base/seconds.hpp"
 
 namespace skiff::api {
 namespace {

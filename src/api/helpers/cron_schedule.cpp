@@ -1,6 +1,6 @@
 // Parses and evaluates CronJob schedules.
 #include "skiff/api/schedule.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 #include <algorithm>
 #include <array>

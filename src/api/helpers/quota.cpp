@@ -8,7 +8,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/volume_match.hpp"
-#include "skiff/base/seconds.hpp"
+#include "skiff/lib/base/seconds.hpp"
 
 namespace skiff::api {
 namespace {

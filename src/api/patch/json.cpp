@@ -2,8 +2,8 @@
 #include <optional>
 
 #include "skiff/api/patch.hpp"
-#include "skiff/base/budget.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

@@ -5,7 +5,7 @@
 #include "member_index.hpp"
 #include "patch/strategic_directives.hpp"
 #include "skiff/api/sharing.hpp"
-#include "skiff/base/budget.hpp"
+#include "skiff/lib/base/budget.hpp"
 
 namespace skiff::api {
 namespace strategic {

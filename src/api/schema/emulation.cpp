@@ -9,7 +9,7 @@
 #include "schema/schema_tables.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/feature_gates.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {

@@ -67,7 +67,7 @@ int main(int argc, char** argv) {
   if (separator == files.end()) {
     std::fputs(
         "usage: schema_compiler TABLES_FILE HEADER_DIRECTORY SCHEMA... --unserved SCHEMA...\n"
-        "       schema_compiler --feature NAME HEADER_DIRECTORY SCHEMA... --imports SCHEMA...\n",
+        "       schema_compiler --feature FOLDER HEADER_DIRECTORY SCHEMA... --imports SCHEMA...\n",
         stderr);
     return 1;
   }

@@ -6,7 +6,7 @@
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

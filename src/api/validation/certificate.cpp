@@ -4,7 +4,7 @@
 #include <algorithm>
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/certificates.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

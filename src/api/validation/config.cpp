@@ -1,7 +1,7 @@
 // Validates ConfigMap, Secret, LimitRange and ResourceQuota.
 #include <set>
 #include "skiff/api/quantity.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

@@ -4,7 +4,7 @@
 
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/base/step_limit.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

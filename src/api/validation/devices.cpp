@@ -4,7 +4,7 @@
 #include <algorithm>
 
 #include "skiff/api/device_selector.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::devices {
 namespace {

@@ -1,7 +1,7 @@
 // Validates environment variables and downward API references.
 #include <array>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

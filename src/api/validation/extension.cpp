@@ -7,7 +7,7 @@
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/api/views/storagemigration.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

@@ -6,7 +6,7 @@
 #include "skiff/api/views/node.hpp"
 #include "skiff/api/views/policy.hpp"
 #include "skiff/api/views/storage.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

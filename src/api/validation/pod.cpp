@@ -7,7 +7,7 @@
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/devices.hpp"
 #include "validation/pod_annotations.hpp"
 #include "validation/validation.hpp"

@@ -3,7 +3,7 @@
 
 #include <set>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

@@ -4,7 +4,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

@@ -6,7 +6,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/storage.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

@@ -9,7 +9,7 @@
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/emulation.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/devices.hpp"
 
 namespace skiff::api {

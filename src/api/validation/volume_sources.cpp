@@ -1,6 +1,6 @@
 // Validates the storage-backed volume sources of pods and PersistentVolumes.
 #include "formats/openapi.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

@@ -5,7 +5,7 @@
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/networking.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {

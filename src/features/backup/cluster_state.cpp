@@ -1,12 +1,12 @@
-#include "skiff/backup/cluster_state.hpp"
+#include "skiff/features/backup/cluster_state.hpp"
 
 #include <algorithm>
 #include <filesystem>
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/membership/shared_tokens.hpp"
-#include "skiff/registry/stored_items.hpp"
-#include "skiff/store/data_keys.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/program/membership/shared_tokens.hpp"
+#include "skiff/storage/store/data_keys.hpp"
 
 namespace skiff::backup {
 namespace {

@@ -10,12 +10,12 @@
 #include <fstream>
 #include <memory>
 
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/membership/encryption.hpp"
-#include "skiff/pki/age.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/pki/age.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/membership/encryption.hpp"
 
 namespace skiff::backup {
 namespace {

@@ -4,15 +4,15 @@
 //
 //   about.json       {"format": 1, "cluster", "revision", "time", "keys", "settings"}
 //   pki/NAME         the files of DATA_DIR/pki
-//   state.snapshot   see skiff/store/snapshot.hpp
+//   state.snapshot   see skiff/storage/store/snapshot.hpp
 #pragma once
 
 #include <string>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/random.hpp"
-#include "skiff/store/data_keys.hpp"
-#include "skiff/store/snapshot.hpp"
+#include "skiff/lib/base/random.hpp"
+#include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/snapshot.hpp"
 
 namespace skiff::backup {
 

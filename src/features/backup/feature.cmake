@@ -1,1 +1,1 @@
-skiff_module(backup FEATURE COLD MODULES s3 server LIBS skiff::archive)
+skiff_module(features/backup COLD MODULES server LIBS skiff::archive)

@@ -1,5 +1,5 @@
 // The backup feature: a server's snapshots, and the commands that save, restore and copy its state.
-#include "skiff/backup/feature.hpp"
+#include "skiff/features/backup/feature.hpp"
 
 #include <optional>
 
@@ -7,8 +7,8 @@
 #include "fork_nodes.hpp"
 #include "routes.hpp"
 #include "server_snapshots.hpp"
-#include "skiff/apiserver/apiserver.hpp"
-#include "skiff/base/supervisor.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/lib/base/supervisor.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -22,7 +22,7 @@ class BackupFeature final : public Feature {
              "back up and restore cluster state, using files or S3"}};
   }
 
-  void add_flags(cli::Flags& flags, Role role) override {
+  void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role == Role::server) add_snapshot_flags(flags, settings_);
   }
 
@@ -63,7 +63,7 @@ class BackupFeature final : public Feature {
     }
   }
 
-  std::string recovery_advice(const process::ServerOptions& server) const override {
+  std::string recovery_advice(const daemon::ServerOptions& server) const override {
     const std::string directory = settings_.directory_for(server.data_dir);
     const std::vector<std::string> snapshots = list_snapshots(directory);
     if (snapshots.empty()) {

@@ -11,11 +11,11 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/membership/encryption.hpp"
-#include "skiff/server/server.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/server/server.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup {
@@ -35,7 +35,7 @@ constexpr const char* kForkUsage =
 constexpr std::size_t kMaxLineLength = 16U << 20U;
 
 struct ForkArguments {
-  cli::ClusterSelector cluster;
+  cmdutil::ClusterSelector cluster;
   std::int64_t https_port = 7443;
   std::int64_t revision = 0;
   std::string log_level = "warn";
@@ -88,7 +88,7 @@ Result<void> parse_state_line(const std::string& line, State* state) {
 }
 
 Task<Result<void>> read_state(Env env, ForkArguments arguments, State* state) {
-  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, arguments.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/state";
   if (arguments.revision > 0) request.url += "?revision=" + std::to_string(arguments.revision);
@@ -148,7 +148,7 @@ void apply_isolation(ClusterState& state, WallTime now) {
 }
 
 Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
-                                       process::ServerOptions options, State* state,
+                                       daemon::ServerOptions options, State* state,
                                        std::string* service_cidr) {
   SKIFF_CO_CHECK(co_await read_state(env, arguments, state));
   *service_cidr = state->service_cidr;
@@ -174,7 +174,7 @@ int run_fork(const ForkArguments& arguments, const std::string& directory) {
                                        "--node-ip=127.0.0.1",
                                        "--disable=kubelet,network,proxy",
                                        "--disable-admission-plugins=TaintNodesByCondition"};
-  auto options = process::parse_server_options(flags);
+  auto options = daemon::parse_server_options(flags);
   if (!options) {
     std::fprintf(stderr, "skiff fork: %s\n", options.error().message.c_str());
     return 1;
@@ -182,7 +182,7 @@ int run_fork(const ForkArguments& arguments, const std::string& directory) {
   options->fork = true;
   State state;
   std::string service_cidr;
-  const int code = cli::run_command("fork", [&](Env env) {
+  const int code = cmdutil::run_command("fork", [&](Env env) {
     return build_fork_database(env, arguments, *options, &state, &service_cidr);
   });
   if (code != 0) return code;
@@ -199,7 +199,7 @@ int run_fork(const ForkArguments& arguments, const std::string& directory) {
 
 int fork_main(std::vector<std::string> args) {
   ForkArguments arguments;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   arguments.cluster.add_flags(flags);
   flags.add("https-port", &arguments.https_port, "PORT",
             "API server port of the copy (default 7443)");

@@ -1,7 +1,7 @@
 // Fake kubelets for `skiff fork`, which report pods as running without running them.
 #pragma once
 
-#include "skiff/client/client.hpp"
+#include "skiff/api/client/client.hpp"
 
 namespace skiff::backup {
 

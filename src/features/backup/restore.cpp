@@ -9,18 +9,18 @@
 
 #include "encrypted_snapshot.hpp"
 #include "s3_upload.hpp"
-#include "skiff/backup/staging_directory.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/membership/certificates.hpp"
-#include "skiff/membership/encryption.hpp"
-#include "skiff/membership/join.hpp"
-#include "skiff/membership/trust.hpp"
-#include "skiff/process/data_dir.hpp"
-#include "skiff/process/process.hpp"
-#include "skiff/store/history_fork.hpp"
+#include "skiff/features/backup/staging_directory.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/trust.hpp"
+#include "skiff/storage/store/history_fork.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
 
@@ -41,7 +41,7 @@ struct VerifiedSnapshot {
   api::Value settings;
 };
 
-Result<process::ServerOptions> options_of(const RestoreRequest& r, const std::string& data_dir) {
+Result<daemon::ServerOptions> options_of(const RestoreRequest& r, const std::string& data_dir) {
   std::vector<std::string> flags{"--data-dir", data_dir};
   if (!r.encryption_keys.empty()) {
     flags.insert(flags.end(), {"--encryption-keys", r.encryption_keys});
@@ -49,7 +49,7 @@ Result<process::ServerOptions> options_of(const RestoreRequest& r, const std::st
   if (!r.encryption_keys_command.empty()) {
     flags.insert(flags.end(), {"--encryption-keys-command", r.encryption_keys_command});
   }
-  return process::parse_server_options(flags);
+  return daemon::parse_server_options(flags);
 }
 
 // Returns the existing database's last revision, or kUnknownRevision if that is unknown. Fails if a
@@ -59,7 +59,7 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   std::error_code ec;
   // An empty file would open as a new database, whose revision is unrelated to the lost one.
   if (fs::file_size(path, ec) == 0 || ec) co_return kUnknownRevision;
-  SKIFF_CO_TRY(const process::ServerOptions options, options_of(r, r.data_dir));
+  SKIFF_CO_TRY(const daemon::ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;
   sqlite.path = path;
   const auto encryption = membership::Encryption::open(env, options);
@@ -194,7 +194,7 @@ struct Encryptors {
 Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
                                    const VerifiedSnapshot& verified, const std::string& stage) {
   using membership::Encryption;
-  SKIFF_TRY(process::ServerOptions options, options_of(r, r.data_dir));
+  SKIFF_TRY(daemon::ServerOptions options, options_of(r, r.data_dir));
   const auto local = Encryption::open(env, options);
   const bool own_keys = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
   // A damaged file of generated keys is replaced by the one in the snapshot.
@@ -224,7 +224,7 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
 
 // Returns the cluster's non-default network flags.
 std::string non_default_flags(const api::Value& settings) {
-  const api::Value defaults = membership::cluster_settings(process::ServerOptions());
+  const api::Value defaults = membership::cluster_settings(daemon::ServerOptions());
   std::string out;
   for (const api::Member& m : settings.members()) {
     const std::string flag{std::string_view(m.name)};
@@ -257,7 +257,7 @@ Result<std::string> install_files(const VerifiedSnapshot& verified, const Restor
     if (!fs::exists(staged_database + part, ec)) continue;
     SKIFF_CHECK(files::rename_durably(staged_database + part, database + part));
   }
-  SKIFF_CHECK(process::forget_datastore(r.data_dir));
+  SKIFF_CHECK(daemon::forget_datastore(r.data_dir));
   return backups;
 }
 
@@ -286,7 +286,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   std::error_code ec;
   const bool is_new = fs::create_directories(r.data_dir, ec);
   if (ec) co_return errno_error(ec.value(), r.data_dir);
-  SKIFF_CO_TRY(const UniqueFd lock, co_await process::lock_data_dir(env.clock, r.data_dir));
+  SKIFF_CO_TRY(const UniqueFd lock, co_await daemon::lock_data_dir(env.clock, r.data_dir));
   const ScopeExit remove_if_empty([&] {
     if (is_new) ::rmdir(r.data_dir.c_str());
   });

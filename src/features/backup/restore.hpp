@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "skiff/base/env.hpp"
-#include "skiff/s3/bucket.hpp"
+#include "s3/bucket.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::backup {
 

@@ -4,7 +4,7 @@
 //   GET /skiff/v1/snapshots  retained snapshots and the schedule; POST takes a new one
 #pragma once
 
-#include "skiff/apiserver/extensions.hpp"
+#include "skiff/controlplane/apiserver/extensions.hpp"
 
 namespace skiff::backup {
 

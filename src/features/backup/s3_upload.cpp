@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <set>
 
-#include "skiff/base/backoff.hpp"
-#include "skiff/base/created_files.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/created_files.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup {

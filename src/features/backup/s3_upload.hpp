@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "s3/bucket.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/s3/bucket.hpp"
 
 namespace skiff::backup {
 

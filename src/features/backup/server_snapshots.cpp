@@ -2,7 +2,7 @@
 
 #include "encrypted_snapshot.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/membership/join.hpp"
+#include "skiff/program/membership/join.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -11,7 +11,7 @@ constexpr const char* kLocal = "directory";
 constexpr const char* kRemote = "s3";
 
 Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
-    Env env, const process::ServerOptions& options, const SnapshotSettings& settings,
+    Env env, const daemon::ServerOptions& options, const SnapshotSettings& settings,
     const membership::Identity& identity, const membership::Encryption& encryption) {
   SnapshotSchedulerOptions o;
   o.directory = settings.directory_for(options.data_dir);
@@ -39,7 +39,7 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
 
 }  // namespace
 
-ServerSnapshots::ServerSnapshots(Env env, const process::ServerOptions& options,
+ServerSnapshots::ServerSnapshots(Env env, const daemon::ServerOptions& options,
                                  SnapshotSchedulerOptions scheduler, SnapshotScheduler::Save save,
                                  store::Store& store)
     : env_(env),
@@ -50,7 +50,7 @@ ServerSnapshots::ServerSnapshots(Env env, const process::ServerOptions& options,
 Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::ServerContext& server,
                                                                const SnapshotSettings& settings) {
   const Env env = server.env;
-  const process::ServerOptions& options = server.options;
+  const daemon::ServerOptions& options = server.options;
   store::Store& store = server.registry.store();
   SKIFF_TRY(SnapshotSchedulerOptions scheduler,
             snapshot_scheduler_options(env, options, settings, server.identity, server.encryption));

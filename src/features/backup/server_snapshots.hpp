@@ -6,10 +6,10 @@
 #include <string>
 
 #include "s3_upload.hpp"
-#include "skiff/client/reconcile.hpp"
-#include "skiff/membership/certificates.hpp"
-#include "skiff/membership/encryption.hpp"
-#include "skiff/registry/direct_client.hpp"
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/encryption.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
 
@@ -32,9 +32,8 @@ class ServerSnapshots {
   void start(TaskGroup& group, registry::Registry& registry);
 
  private:
-  ServerSnapshots(Env env, const process::ServerOptions& options,
-                  SnapshotSchedulerOptions scheduler, SnapshotScheduler::Save save,
-                  store::Store& store);
+  ServerSnapshots(Env env, const daemon::ServerOptions& options, SnapshotSchedulerOptions scheduler,
+                  SnapshotScheduler::Save save, store::Store& store);
   void report_result(const char* target, const std::string& failure);
 
   Env env_;

@@ -6,12 +6,12 @@
 #include <vector>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/backup/cluster_state.hpp"
-#include "skiff/base/isolated_calls.hpp"
-#include "skiff/base/mutex.hpp"
-#include "skiff/store/data_keys.hpp"
-#include "skiff/store/snapshot.hpp"
-#include "skiff/store/store.hpp"
+#include "skiff/features/backup/cluster_state.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
+#include "skiff/lib/base/mutex.hpp"
+#include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/snapshot.hpp"
+#include "skiff/storage/store/store.hpp"
 #include "snapshot_names.hpp"
 
 namespace skiff::backup {

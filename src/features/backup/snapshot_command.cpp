@@ -13,18 +13,18 @@
 #include "encrypted_snapshot.hpp"
 #include "restore.hpp"
 #include "s3_upload.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/cli/output_flag.hpp"
-#include "skiff/membership/certificates.hpp"
-#include "skiff/membership/encryption.hpp"
-#include "skiff/membership/trust.hpp"
-#include "skiff/process/process.hpp"
-#include "skiff/raft/raft.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/membership/trust.hpp"
+#include "skiff/storage/raft/raft.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
 
@@ -47,13 +47,13 @@ constexpr const char* kSnapshotUsage =
 struct SnapshotArguments {
   std::string verb;
   std::string path;
-  cli::ClusterSelector cluster;
+  cmdutil::ClusterSelector cluster;
   std::string data_dir;  // of the selected cluster; "" if it is remote
   std::string passphrase_file;
   std::string encryption_keys;
   std::string encryption_keys_command;
   s3::Settings s3;
-  cli::OutputFlag output;
+  cmdutil::OutputFlag output;
   bool force = false;
   bool local = false;  // a cluster of skiff up
 };
@@ -65,7 +65,7 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
 }
 
 Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
-  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, arguments.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/snapshot";
   request.timeout = 10min;  // until the first byte: the server writes its file first
@@ -96,7 +96,7 @@ Result<std::string> cluster_of(const std::string& data_dir) {
   return membership::read_permanent_id(data_dir + "/pki");
 }
 
-Result<process::ServerOptions> options_of(const SnapshotArguments& arguments) {
+Result<daemon::ServerOptions> options_of(const SnapshotArguments& arguments) {
   std::vector<std::string> flags{"--data-dir", arguments.data_dir};
   if (!arguments.encryption_keys.empty()) {
     flags.insert(flags.end(), {"--encryption-keys", arguments.encryption_keys});
@@ -104,7 +104,7 @@ Result<process::ServerOptions> options_of(const SnapshotArguments& arguments) {
   if (!arguments.encryption_keys_command.empty()) {
     flags.insert(flags.end(), {"--encryption-keys-command", arguments.encryption_keys_command});
   }
-  return process::parse_server_options(flags);
+  return daemon::parse_server_options(flags);
 }
 
 // After a crash, a Raft member's latest writes are only in its log.
@@ -128,8 +128,8 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
 
 // Saves a snapshot from the database of a stopped server.
 Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
-  SKIFF_CO_TRY(const UniqueFd lock, co_await process::lock_data_dir(env.clock, arguments.data_dir));
-  SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
+  SKIFF_CO_TRY(const UniqueFd lock, co_await daemon::lock_data_dir(env.clock, arguments.data_dir));
+  SKIFF_CO_TRY(const daemon::ServerOptions options, options_of(arguments));
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
   const store::EncryptorPtr encryptor = encryption->encryptor();
   const std::string entries = arguments.data_dir + "/raft";
@@ -165,11 +165,12 @@ Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments arguments) {
 Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   ClusterKeys out;
   out.directory = arguments.data_dir + "/pki";
-  const auto client = co_await cli::make_client(env, arguments.cluster);
+  const auto client = co_await cmdutil::make_client(env, arguments.cluster);
   Result<Value> encryption = Error{Code::unavailable, ""};
-  if (client) encryption = co_await cli::get_json(client->get(), "/skiff/v1/encryption?local=true");
+  if (client)
+    encryption = co_await cmdutil::get_json(client->get(), "/skiff/v1/encryption?local=true");
   if (!encryption && encryption.error().code == Code::unavailable) {
-    SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
+    SKIFF_CO_TRY(const daemon::ServerOptions options, options_of(arguments));
     SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, options));
     out.encryption = opened->keys_for_snapshot();
     co_return out;
@@ -177,12 +178,12 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   if (!encryption) co_return encryption.error();
   if ((*encryption)["source"].as_string() != "command") {
     std::string path = (*encryption)["from"].as_string();
-    if (arguments.local && path.starts_with(cli::kHostRoot + std::string("/"))) {
-      path.erase(0, std::strlen(cli::kHostRoot));
+    if (arguments.local && path.starts_with(cmdutil::kHostRoot + std::string("/"))) {
+      path.erase(0, std::strlen(cmdutil::kHostRoot));
     }
     SKIFF_CO_TRY(out.encryption, files::read(path));
   }
-  const auto ca_info = co_await cli::get_json(client->get(), "/skiff/v1/ca");
+  const auto ca_info = co_await cmdutil::get_json(client->get(), "/skiff/v1/ca");
   if (ca_info) out.settings = (*ca_info)["settings"];
   co_return out;
 }
@@ -271,8 +272,8 @@ Task<Result<void>> save(Env env, SnapshotArguments arguments) {
   co_return Result<void>();
 }
 
-void print_list(const Value& items, const cli::OutputFlag& output) {
-  if (output.json()) return cli::print_json(Value::object({{"items", items}}));
+void print_list(const Value& items, const cmdutil::OutputFlag& output) {
+  if (output.json()) return cmdutil::print_json(Value::object({{"items", items}}));
   std::size_t width = 30;
   for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
   const int w = static_cast<int>(width);
@@ -324,7 +325,7 @@ void print_failure(const char* what, const Value& report) {
 Result<store::EncryptorPtr> find_decryptor(Env env, SnapshotArguments arguments) {
   const auto target = arguments.cluster.select_data_dir();
   arguments.data_dir = target ? target->data_dir : ".";
-  SKIFF_TRY(const process::ServerOptions options, options_of(arguments));
+  SKIFF_TRY(const daemon::ServerOptions options, options_of(arguments));
   const auto encryption = membership::Encryption::open(env, options);
   const bool own_keys =
       !arguments.encryption_keys.empty() || !arguments.encryption_keys_command.empty();
@@ -347,10 +348,10 @@ Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
     print_list(items, arguments.output);
     co_return Result<void>();
   }
-  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, arguments.cluster));
-  SKIFF_CO_TRY(const Value report, co_await cli::get_json(client.get(), "/skiff/v1/snapshots"));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
+  SKIFF_CO_TRY(const Value report, co_await cmdutil::get_json(client.get(), "/skiff/v1/snapshots"));
   if (arguments.output.json()) {
-    cli::print_json(report);
+    cmdutil::print_json(report);
     co_return Result<void>();
   }
   const std::int64_t every = report["everySeconds"].as_int();
@@ -389,7 +390,7 @@ Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
   if (arguments.verb == "ls") return {};
   const bool restores = arguments.verb == "restore";
   const bool needs_files = restores || !arguments.passphrase_file.empty();
-  SKIFF_TRY(const cli::ClusterTarget target,
+  SKIFF_TRY(const cmdutil::ClusterTarget target,
             needs_files ? arguments.cluster.select_data_dir() : arguments.cluster.select());
   if (needs_files && ::access((target.data_dir + "/agent.json").c_str(), F_OK) == 0) {
     return bad_request(target.data_dir +
@@ -422,7 +423,7 @@ Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments arguments
 int snapshot_main(std::vector<std::string> args) {
   SnapshotArguments arguments;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   arguments.cluster.add_flags(flags);
   flags.add("passphrase-file", &arguments.passphrase_file, "FILE",
             "file whose first line is the passphrase that encrypts or decrypts the snapshot");
@@ -449,8 +450,8 @@ int snapshot_main(std::vector<std::string> args) {
     return help ? 0 : 1;
   }
   SnapshotArguments copy = arguments;
-  return cli::run_command("snapshot " + arguments.verb,
-                          [copy](Env env) { return execute_snapshot_command(env, copy); });
+  return cmdutil::run_command("snapshot " + arguments.verb,
+                              [copy](Env env) { return execute_snapshot_command(env, copy); });
 }
 
 }  // namespace skiff::backup

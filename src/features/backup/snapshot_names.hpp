@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/store/log.hpp"
+#include "skiff/storage/store/log.hpp"
 
 namespace skiff::backup {
 

@@ -1,8 +1,8 @@
 #include "snapshot_options.hpp"
 
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/process/options.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -11,7 +11,7 @@ constexpr std::size_t kMinPassphrase = 12;
 
 }  // namespace
 
-void add_s3_flags(cli::Flags& f, s3::Settings& s) {
+void add_s3_flags(cmdutil::Flags& f, s3::Settings& s) {
   f.add("s3-endpoint", &s.endpoint, "URL",
         "S3 endpoint, such as https://minio.example:9000 (default: Amazon S3)");
   f.add("s3-endpoint-ca", &s.ca_file, "FILE",
@@ -25,7 +25,7 @@ void add_s3_flags(cli::Flags& f, s3::Settings& s) {
         "then ~/.aws/credentials)");
 }
 
-void add_snapshot_flags(cli::Flags& f, SnapshotSettings& settings) {
+void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
   f.group("Snapshots and backup");
   f.add("snapshot-schedule", &settings.schedule, "DURATION",
         "interval between automatic snapshots, such as 6h (default: disabled)");
@@ -45,7 +45,7 @@ void add_snapshot_flags(cli::Flags& f, SnapshotSettings& settings) {
 }
 
 Result<void> check_snapshot_flags(SnapshotSettings& settings) {
-  const auto every = process::parse_duration_flag(settings.schedule);
+  const auto every = daemon::parse_duration_flag(settings.schedule);
   if (!every) return annotate(every.error(), "--snapshot-schedule");
   settings.interval = *every;
   if (settings.retention < 1) return bad_request("--snapshot-retention: expected 1 or more");

@@ -4,9 +4,9 @@
 #include <cstdint>
 #include <string>
 
-#include "skiff/base/clock.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/s3/settings.hpp"
+#include "s3/settings.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::backup {
 
@@ -30,8 +30,8 @@ struct SnapshotSettings {
   }
 };
 
-void add_s3_flags(cli::Flags& flags, s3::Settings& settings);
-void add_snapshot_flags(cli::Flags& flags, SnapshotSettings& settings);
+void add_s3_flags(cmdutil::Flags& flags, s3::Settings& settings);
+void add_snapshot_flags(cmdutil::Flags& flags, SnapshotSettings& settings);
 // Validates the flags, and sets `settings.interval`.
 Result<void> check_snapshot_flags(SnapshotSettings& settings);
 

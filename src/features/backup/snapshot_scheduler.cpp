@@ -4,7 +4,7 @@
 #include <set>
 
 #include "encrypted_snapshot.hpp"
-#include "skiff/base/created_files.hpp"
+#include "skiff/lib/base/created_files.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup {

@@ -1,4 +1,4 @@
-#include "skiff/backup/staging_directory.hpp"
+#include "skiff/features/backup/staging_directory.hpp"
 
 #include <filesystem>
 

@@ -1,8 +1,8 @@
 #include "state_export.hpp"
 
 #include "skiff/api/codec.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/store/read_limit.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/storage/store/read_limit.hpp"
 
 namespace skiff::backup {
 namespace {

@@ -4,7 +4,7 @@
 // truncation is detected.
 #pragma once
 
-#include "skiff/apiserver/extensions.hpp"
+#include "skiff/controlplane/apiserver/extensions.hpp"
 
 namespace skiff::backup {
 

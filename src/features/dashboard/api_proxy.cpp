@@ -1,9 +1,9 @@
 #include "api_proxy.hpp"
 
 #include "request_checks.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/http/reverse_proxy.hpp"
-#include "skiff/http/websocket.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/reverse_proxy.hpp"
+#include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::dashboard {
 namespace {

@@ -1,8 +1,8 @@
 // Proxies the dashboard's requests to the API server.
 #pragma once
 
-#include "skiff/client/http_client.hpp"
-#include "skiff/http/server.hpp"
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/lib/http/server.hpp"
 
 namespace skiff::dashboard {
 

@@ -1,5 +1,5 @@
 // The dashboard's web server.
-#include "skiff/dashboard/dashboard.hpp"
+#include "skiff/features/dashboard/dashboard.hpp"
 
 #include <boost/asio/ip/address.hpp>
 
@@ -8,8 +8,8 @@
 #include "request_checks.hpp"
 #include "sessions.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/cli/peer_uid.hpp"
-#include "skiff/http/websocket.hpp"
+#include "skiff/lib/http/websocket.hpp"
+#include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::dashboard {
 namespace {
@@ -110,7 +110,7 @@ struct Dashboard::Impl {
     SKIFF_CO_TRY(Value body, api::parse_json(request.body));
     if (name == "session") {
       const bool from_owner = co_await env.blocking->run(
-          [connection = *request.connection] { return cli::is_own_connection(connection); });
+          [connection = *request.connection] { return cmdutil::is_own_connection(connection); });
       SKIFF_CO_TRY(const std::string token, sessions.begin(body["key"].as_string(), from_owner));
       co_return Value::object({{"token", token}});
     }

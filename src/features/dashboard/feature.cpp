@@ -1,5 +1,5 @@
 // The dashboard feature.
-#include "skiff/dashboard/feature.hpp"
+#include "skiff/features/dashboard/feature.hpp"
 
 #include "commands.hpp"
 

@@ -12,13 +12,13 @@
 #include "commands.hpp"
 #include "open_forwards.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/kubeconfig_file.hpp"
-#include "skiff/dashboard/dashboard.hpp"
-#include "skiff/diagnostics/health.hpp"
-#include "skiff/diagnostics/why.hpp"
-#include "skiff/history/undo.hpp"
+#include "skiff/features/dashboard/dashboard.hpp"
+#include "skiff/features/diagnostics/health.hpp"
+#include "skiff/features/diagnostics/why.hpp"
+#include "skiff/features/history/undo.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace skiff::dashboard {
 namespace {
@@ -26,7 +26,7 @@ namespace {
 using api::Value;
 
 struct OpenArguments {
-  cli::ClusterSelector cluster;
+  cmdutil::ClusterSelector cluster;
   std::string scheduler_config;
   std::string address = "127.0.0.1";
   std::int64_t port = 0;
@@ -76,7 +76,7 @@ class DashboardBackend {
 
   Task<Result<Value>> explain_scheduling(Value request) {
     const api::NamespacedName pod{request["namespace"].as_string(), request["name"].as_string()};
-    SKIFF_CO_TRY(scheduler::Options options, process::load_scheduler_options(scheduler_config_));
+    SKIFF_CO_TRY(scheduler::Options options, daemon::load_scheduler_options(scheduler_config_));
     SKIFF_CO_TRY(const scheduler::Explanation e,
                  co_await diagnostics::explain_pod(env_, client_, std::move(options), pod));
     co_return diagnostics::to_document(e, pod);
@@ -96,7 +96,7 @@ class DashboardBackend {
     // Other distributions have no such status, and it has no history.
     Result<Value> server = Value();
     path = "/skiff/v1/status";
-    if (revision == 0) server = co_await cli::get_json(client_, path);
+    if (revision == 0) server = co_await cmdutil::get_json(client_, path);
     std::vector<diagnostics::WorkloadProblem> found;
     for (const auto& w :
          diagnostics::machine_warnings(server ? *server : Value(), nodes ? *nodes : Value())) {
@@ -150,14 +150,15 @@ class DashboardBackend {
 // uses no credentials beyond that file. Root's clusters may be stopped.
 Value switchable_clusters(const std::string& kubeconfig) {
   Value out = Value::array();
-  auto config = kubeconfig.empty() ? cli::user_kubeconfig() : cli::read_kubeconfigs(kubeconfig);
+  auto config =
+      kubeconfig.empty() ? cmdutil::user_kubeconfig() : cmdutil::read_kubeconfigs(kubeconfig);
   if (!config) return out;
-  for (const cli::LocalCluster& cluster : cli::LocalCluster::all()) {
+  for (const cmdutil::LocalCluster& cluster : cmdutil::LocalCluster::all()) {
     const auto settings = cluster.settings();
     if (!settings || !cluster.require_running()) continue;
-    for (const cli::AddedContext& added : settings->contexts) {
+    for (const cmdutil::AddedContext& added : settings->contexts) {
       api::edit<api::clientcmdv1::Config>(*config).set_current_context(added.name);
-      const auto selected = cli::LocalCluster::current(*config);
+      const auto selected = cmdutil::LocalCluster::current(*config);
       if (!selected || selected->directory() != cluster.directory()) continue;
       const std::string server = "https://127.0.0.1:" + std::to_string(settings->port);
       out.push_back(
@@ -165,7 +166,7 @@ Value switchable_clusters(const std::string& kubeconfig) {
       break;
     }
   }
-  for (const cli::RootCluster& c : cli::root_clusters(*config)) {
+  for (const cmdutil::RootCluster& c : cmdutil::root_clusters(*config)) {
     out.push_back(Value::object({{"name", c.name}, {"context", c.context}, {"server", c.server}}));
   }
   return out;
@@ -187,9 +188,9 @@ class Dashboards {
   };
 
   Task<Result<Instance*>> open(OpenArguments arguments) {
-    SKIFF_CO_TRY(auto access, co_await cli::load_access(env_, arguments.cluster));
+    SKIFF_CO_TRY(auto access, co_await cmdutil::load_access(env_, arguments.cluster));
     auto instance = std::make_unique<Instance>(env_, std::move(access), arguments);
-    SKIFF_CO_TRY(const Value version, co_await cli::get_json(&instance->client, "/version"));
+    SKIFF_CO_TRY(const Value version, co_await cmdutil::get_json(&instance->client, "/version"));
     instance->version = version["gitVersion"].as_string();
     const client::ClusterAccess& wanted = instance->client.access();
     for (const auto& known : instances_) {
@@ -231,7 +232,7 @@ class Dashboards {
 
   Task<Result<Value>> link_to(Value request) {
     OpenArguments other = first_;
-    other.cluster = cli::ClusterSelector();
+    other.cluster = cmdutil::ClusterSelector();
     other.cluster.context = request["context"].as_string();
     other.cluster.kubeconfig = first_.cluster.kubeconfig;
     other.port = 0;
@@ -311,7 +312,7 @@ int fail_open(const std::string& message) {
 int open_main(std::vector<std::string> args) {
   OpenArguments arguments;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   arguments.cluster.add_flags(flags);
   flags.add("address", &arguments.address, "ADDR",
             "loopback address to listen on (default 127.0.0.1)");
@@ -341,7 +342,7 @@ int open_main(std::vector<std::string> args) {
     const auto named = arguments.cluster.set_name(positional->front());
     if (!named) return fail_open(named.error().message);
   }
-  return cli::run_command("open", [arguments](Env env) { return serve(env, arguments); });
+  return cmdutil::run_command("open", [arguments](Env env) { return serve(env, arguments); });
 }
 
 }  // namespace skiff::dashboard

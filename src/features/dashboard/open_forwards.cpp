@@ -2,7 +2,7 @@
 
 #include <cstdio>
 
-#include "skiff/cli/peer_uid.hpp"
+#include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::dashboard {
 namespace {
@@ -90,7 +90,7 @@ Task<void> PortForwards::serve(asio::ip::tcp::socket socket, kubectl::ForwardTar
   connection.local_address = local.address().to_string();
   connection.local_port = local.port();
   const bool from_owner =
-      co_await env_.blocking->run([connection] { return cli::is_own_connection(connection); });
+      co_await env_.blocking->run([connection] { return cmdutil::is_own_connection(connection); });
   if (!from_owner) co_return;
   const Result<void> result =
       co_await kubectl::forward_connection(env_, client_->access(), target, std::move(socket));

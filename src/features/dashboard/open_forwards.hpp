@@ -9,7 +9,7 @@
 #include <memory>
 #include <string>
 
-#include "skiff/kubectl/port_forward.hpp"
+#include "skiff/features/kubectl/port_forward.hpp"
 
 namespace skiff::dashboard {
 

@@ -3,7 +3,7 @@
 
 #include <string_view>
 
-#include "skiff/http/message.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::dashboard {
 

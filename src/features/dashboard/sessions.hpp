@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/env.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::dashboard {
 

@@ -8,21 +8,21 @@
 #include "check_container.hpp"
 #include "check_security.hpp"
 #include "commands.hpp"
-#include "skiff/agent/check_firewall.hpp"
-#include "skiff/agent/node_runtime.hpp"
-#include "skiff/base/program.hpp"
-#include "skiff/cli/cluster_selector.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/cli/output_flag.hpp"
-#include "skiff/client/http_client.hpp"
-#include "skiff/linux/check.hpp"
-#include "skiff/localcluster/delegation.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/network/network.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/proxy/proxy.hpp"
-#include "skiff/store/log.hpp"
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/features/localcluster/delegation.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/linux/check.hpp"
+#include "skiff/node/network/network.hpp"
+#include "skiff/node/proxy/proxy.hpp"
+#include "skiff/program/agent/check_firewall.hpp"
+#include "skiff/program/agent/node_runtime.hpp"
+#include "skiff/program/cmdutil/cluster_selector.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/storage/store/log.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -108,7 +108,7 @@ int report_requirements(const api::Value& checks, api::Value document) {
   if (!document.is_null()) {
     document.set("ok", missing == 0);
     document.set("checks", checks);
-    cli::print_json(document);
+    cmdutil::print_json(document);
     return missing == 0 ? 0 : 1;
   }
   for (const api::Value& c : checks.items()) {
@@ -205,7 +205,7 @@ int check_for_local_clusters(const std::string& data_dir, const api::Value& docu
             check_requirements(data_dir, id_mappings.rootless ? &scope : nullptr), document);
       });
   if (code) return *code;
-  const std::string reason = cli::userns_blocker();
+  const std::string reason = cmdutil::userns_blocker();
   const sys::Finding blocked{"namespaces", false, reason.empty() ? code.error().message : reason,
                              "local clusters cannot start"};
   return report_requirements(api::Value::array({describe_finding(blocked)}), document);
@@ -218,11 +218,11 @@ int check_main(std::vector<std::string> args) {
     args.erase(args.begin());
     return check_network_main(std::move(args));
   }
-  cli::ClusterSelector selector;
+  cmdutil::ClusterSelector selector;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   selector.add_flags(flags);
-  cli::OutputFlag output;
+  cmdutil::OutputFlag output;
   output.add_to(flags);
   flags.add("help", &help, "", "show this help", 'h');
   auto rest = flags.parse(args);

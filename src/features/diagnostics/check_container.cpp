@@ -5,11 +5,11 @@
 
 #include <filesystem>
 
-#include "skiff/agent/test_pods.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/program.hpp"
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/linux/host_changes.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/program/agent/test_pods.hpp"
 
 namespace skiff::diagnostics {
 namespace {

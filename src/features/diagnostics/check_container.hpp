@@ -1,7 +1,7 @@
 // The check of `skiff check` that starts a container.
 #pragma once
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::diagnostics {
 

@@ -4,22 +4,22 @@
 
 #include "commands.hpp"
 #include "probe_timeout_flag.hpp"
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/api/client/resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/output_flag.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/client/http_client.hpp"
-#include "skiff/client/resource.hpp"
-#include "skiff/diagnostics/measurement.hpp"
-#include "skiff/diagnostics/workloads.hpp"
-#include "skiff/ingress/proxy_ports.hpp"
-#include "skiff/ingress/support.hpp"
-#include "skiff/network/explain.hpp"
-#include "skiff/network/routes.hpp"
-#include "skiff/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/features/diagnostics/measurement.hpp"
+#include "skiff/features/diagnostics/workloads.hpp"
+#include "skiff/features/ingress/proxy_ports.hpp"
+#include "skiff/features/ingress/support.hpp"
+#include "skiff/node/network/explain.hpp"
+#include "skiff/node/network/routes.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -78,7 +78,7 @@ struct CheckResults {
   std::size_t failures = 0;
   Value checks = Value::array();
   void report(bool ok, const std::string& text) {
-    if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", cli::one_line(text).c_str());
+    if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", cmdutil::one_line(text).c_str());
     checks.push_back(Value::object({{"result", ok ? "pass" : "fail"}, {"detail", text}}));
     if (!ok) ++failures;
   }
@@ -315,7 +315,7 @@ Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
                                        std::chrono::milliseconds timeout, CheckResults* results) {
   SKIFF_CO_TRY(const Value nodes, co_await read_list(client, "/api/v1/nodes"));
   // Only skiff has this path.
-  const Result<Value> status = co_await cli::get_json(client, "/skiff/v1/status");
+  const Result<Value> status = co_await cmdutil::get_json(client, "/skiff/v1/status");
   const Value server = status ? *status : Value();
   for (const auto node : corev1::NodeList(nodes).items()) {
     if (!api::is_ready(node)) results->report(false, "node " + node.name() + " is not ready");
@@ -325,10 +325,11 @@ Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
   co_return Result<void>();
 }
 
-Task<Result<void>> check(Env env, cli::ClusterSelector selector, std::vector<std::string> endpoints,
-                         ProbeTimeoutFlag probe_timeout, CheckResults* results) {
+Task<Result<void>> check(Env env, cmdutil::ClusterSelector selector,
+                         std::vector<std::string> endpoints, ProbeTimeoutFlag probe_timeout,
+                         CheckResults* results) {
   SKIFF_CO_TRY(const auto timeout, probe_timeout.value());
-  SKIFF_CO_TRY(auto access, co_await cli::load_access(env, selector));
+  SKIFF_CO_TRY(auto access, co_await cmdutil::load_access(env, selector));
   client::HttpClient client(env, std::move(access));
   Cluster cluster;
   SKIFF_CO_CHECK(co_await read(&client, &cluster));
@@ -339,18 +340,19 @@ Task<Result<void>> check(Env env, cli::ClusterSelector selector, std::vector<std
     report_path(cluster, endpoints[0], endpoints[1], *results);
   }
   if (results->json)
-    cli::print_json(Value::object({{"ok", results->failures == 0}, {"checks", results->checks}}));
+    cmdutil::print_json(
+        Value::object({{"ok", results->failures == 0}, {"checks", results->checks}}));
   co_return Result<void>();
 }
 
 }  // namespace
 
 int check_network_main(std::vector<std::string> args) {
-  cli::ClusterSelector selector;
+  cmdutil::ClusterSelector selector;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   selector.add_flags(flags);
-  cli::OutputFlag output;
+  cmdutil::OutputFlag output;
   output.add_to(flags);
   ProbeTimeoutFlag probe_timeout;
   probe_timeout.add_to(flags);
@@ -372,7 +374,7 @@ int check_network_main(std::vector<std::string> args) {
   }
   CheckResults results;
   results.json = output.json();
-  const int exit_code = cli::run_command("check network", [&](Env env) {
+  const int exit_code = cmdutil::run_command("check network", [&](Env env) {
     return check(env, selector, *rest, probe_timeout, &results);
   });
   return results.failures > 0 ? 1 : exit_code;

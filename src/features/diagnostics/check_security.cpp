@@ -8,12 +8,12 @@
 
 #include <cstdio>
 
+#include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/output_flag.hpp"
-#include "skiff/client/resource.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -120,7 +120,7 @@ Task<Finding> read_only_port(const CheckContext* context) {
 }
 
 Task<Finding> profiling(const CheckContext* context) {
-  const auto response = co_await cli::get_json(context->client, "/debug/pprof/");
+  const auto response = co_await cmdutil::get_json(context->client, "/debug/pprof/");
   if (!response && response.error().code != Code::not_found)
     co_return Finding{CheckStatus::fail, response.error().message};
   co_return evaluate(!response, response ? "profiling is enabled" : "profiling is disabled");
@@ -234,14 +234,14 @@ Task<Finding> run_check(const Control* control, const CheckContext* context) {
 }
 
 Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
-  SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, data_dir));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
   CheckContext context{env, data_dir, client.get(), "", Value()};
   http::ClientRequest request;
   request.url = "/metrics";
   const auto metrics = co_await client->request(std::move(request));
   if (!metrics) co_return metrics.error();
   context.metrics = metrics->body;
-  const auto encryption = co_await cli::get_json(client.get(), "/skiff/v1/encryption");
+  const auto encryption = co_await cmdutil::get_json(client.get(), "/skiff/v1/encryption");
   if (encryption) context.encryption = *encryption;
   std::size_t failed = 0;
   Value checks = Value::array();
@@ -263,7 +263,7 @@ Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
     if (!json)
       std::printf("%-5s %-17s %s: %s\n", label, control.id, control.title, finding.detail.c_str());
   }
-  if (json) cli::print_json(Value::object({{"ok", failed == 0}, {"checks", checks}}));
+  if (json) cmdutil::print_json(Value::object({{"ok", failed == 0}, {"checks", checks}}));
   if (!json)
     std::printf(
         "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
@@ -275,8 +275,8 @@ Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
 }  // namespace
 
 int check_security(const std::string& data_dir, bool json) {
-  return cli::run_command("check security",
-                          [&](Env env) { return check_controls(env, data_dir, json); });
+  return cmdutil::run_command("check security",
+                              [&](Env env) { return check_controls(env, data_dir, json); });
 }
 
 }  // namespace skiff::diagnostics

@@ -14,10 +14,10 @@
 #include "skiff/api/views/common.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/policy.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/ingress/views/gateway.hpp"
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/ingress/views/gateway.hpp"
+#include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -88,16 +88,16 @@ class StatusCheck {
   // The object as an argument of kubectl.
   std::string argument() const {
     const api::ObjectView object(object_);
-    return (object.ns().empty() ? "" : "-n " + cli::shell_word(object.ns()) + " ") +
-           cli::shell_word(kubectl::display_name(resource_, object.name()));
+    return (object.ns().empty() ? "" : "-n " + cmdutil::shell_word(object.ns()) + " ") +
+           cmdutil::shell_word(kubectl::display_name(resource_, object.name()));
   }
 
   void add(const std::string& text, const std::string& advice = "") {
     const api::ObjectView object(object_);
     const std::string name = object.ns().empty() ? object.name() : object.key().to_string();
     out_.push_back(
-        {cli::one_line(lower(resource_.kind) + " " + name + " " + text),
-         cli::one_line(advice.empty() ? "skiff kubectl describe " + argument() : advice)});
+        {cmdutil::one_line(lower(resource_.kind) + " " + name + " " + text),
+         cmdutil::one_line(advice.empty() ? "skiff kubectl describe " + argument() : advice)});
   }
 
   void check_deletion() {
@@ -173,7 +173,7 @@ class StatusCheck {
     if (pods.empty()) {
       return add("has no pods: none that runs has the labels " + selector.to_string(),
                  "correct the selector or the labels; skiff kubectl get pods --show-labels -n " +
-                     cli::shell_word(service.ns()));
+                     cmdutil::shell_word(service.ns()));
     }
     if (std::ranges::none_of(pods, [](corev1::Pod pod) { return api::is_ready(pod); })) {
       add("has no ready pods");
@@ -293,7 +293,7 @@ std::vector<Health::Warning> explain_health(const Subject& subject, const Worklo
     out.push_back({std::move(problem.what), std::move(problem.advice)});
   }
   for (const std::string& message : related.unreadable) {
-    out.push_back({cli::one_line(message), "use credentials that can list them"});
+    out.push_back({cmdutil::one_line(message), "use credentials that can list them"});
   }
   return out;
 }

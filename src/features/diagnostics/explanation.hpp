@@ -3,7 +3,7 @@
 #pragma once
 
 #include "related_workloads.hpp"
-#include "skiff/diagnostics/health.hpp"
+#include "skiff/features/diagnostics/health.hpp"
 
 namespace skiff::diagnostics {
 

@@ -1,1 +1,1 @@
-skiff_module(diagnostics FEATURE COLD MODULES agent ingress kubectl localcluster manifests LIBS skiff::archive)
+skiff_module(features/diagnostics COLD MODULES agent ingress kubectl localcluster manifests LIBS skiff::archive)

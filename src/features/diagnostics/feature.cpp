@@ -1,5 +1,5 @@
 // The diagnostics feature: commands that explain the state of a host or a cluster.
-#include "skiff/diagnostics/feature.hpp"
+#include "skiff/features/diagnostics/feature.hpp"
 
 #include "commands.hpp"
 

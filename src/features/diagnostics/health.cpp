@@ -1,17 +1,17 @@
-#include "skiff/diagnostics/health.hpp"
+#include "skiff/features/diagnostics/health.hpp"
 
 #include <map>
 
-#include "skiff/agent/problems.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/ingress/proxy_ports.hpp"
-#include "skiff/network/host_firewall.hpp"
-#include "skiff/wellknown/forwarded_ports.hpp"
-#include "skiff/wellknown/node_metadata.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/node_metadata.hpp"
+#include "skiff/features/ingress/proxy_ports.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/node/network/host_firewall.hpp"
+#include "skiff/program/agent/problems.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -45,15 +45,15 @@ void check_node(Node node, Health& out) {
   if (ready.status() != "True" && !local_cluster.empty()) {
     out.warnings.push_back(
         {"node " + name + " is not ready: " + ready.message(),
-         "skiff up " + cli::shell_word(local_cluster) + " starts nodes that have stopped"});
+         "skiff up " + cmdutil::shell_word(local_cluster) + " starts nodes that have stopped"});
   } else if (ready.status() != "True") {
     out.warnings.push_back({"node " + name + " is not ready: " + ready.message(),
                             "restart skiff on that node; if the machine is permanently lost: skiff "
                             "kubectl delete node " +
-                                cli::shell_word(name)});
+                                cmdutil::shell_word(name)});
   } else if (node.spec().unschedulable()) {
     out.warnings.push_back(
-        {"node " + name + " is cordoned", "skiff kubectl uncordon " + cli::shell_word(name)});
+        {"node " + name + " is cordoned", "skiff kubectl uncordon " + cmdutil::shell_word(name)});
   }
   const auto annotations = node.annotations();
   if (annotations.contains(network::kFirewallProblemAnnotation)) {
@@ -78,7 +78,7 @@ void check_node(Node node, Health& out) {
 void check_members(const Value& server, Health& out) {
   const bool removable = server["datastore"].as_string() == "raft" && server["quorum"].as_bool();
   const auto removal = [](const std::string& name) {
-    return "; if it is permanently lost: skiff server remove " + cli::shell_word(name);
+    return "; if it is permanently lost: skiff server remove " + cmdutil::shell_word(name);
   };
   for (const Value& member : server["servers"].items()) {
     if (member["healthy"].as_bool()) continue;
@@ -131,9 +131,9 @@ void add_moved_ports(Node node, Health& out) {
   if (!ports || !targets) return;
   for (const auto& [port, target] : targets->members()) {
     const std::string number = std::to_string((*ports)[port].as_int());
-    out.moved_ports.push_back({cli::one_line(std::string(port)),
+    out.moved_ports.push_back({cmdutil::one_line(std::string(port)),
                                metadata.labels()[wellknown::kForwardedFrom] + ":" + number,
-                               cli::one_line(target.as_string())});
+                               cmdutil::one_line(target.as_string())});
   }
 }
 
@@ -153,13 +153,13 @@ std::vector<Health::Warning> machine_warnings(const Value& server, const Value& 
     if (const std::size_t limit = next + kMaxWarnings / 2; out.warnings.size() > limit) {
       out.warnings.resize(limit);
       out.warnings.back() = {"node " + node.name() + " reports more problems",
-                             "skiff kubectl get node -o yaml " + cli::shell_word(node.name())};
+                             "skiff kubectl get node -o yaml " + cmdutil::shell_word(node.name())};
     }
     while (next < out.warnings.size()) out.warnings[next++].node = node.name();
   }
   for (Health::Warning& warning : out.warnings) {
-    warning.what = cli::one_line(std::move(warning.what));
-    warning.advice = cli::one_line(std::move(warning.advice));
+    warning.what = cmdutil::one_line(std::move(warning.what));
+    warning.advice = cmdutil::one_line(std::move(warning.advice));
   }
   return std::move(out.warnings);
 }
@@ -196,13 +196,13 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
               std::to_string(ready) + " ready";
   std::map<std::string, std::size_t> phases;
   for (const auto pod : pods) {
-    ++phases[cli::one_line(lower(pod.status().phase()))];
+    ++phases[cmdutil::one_line(lower(pod.status().phase()))];
   }
   for (WorkloadProblem& problem : diagnose(workloads)) {
     out.warnings.push_back({std::move(problem.what), std::move(problem.advice)});
   }
   for (const std::string& message : workloads.unreadable) {
-    out.warnings.push_back({cli::one_line(message), "use credentials that can list them"});
+    out.warnings.push_back({cmdutil::one_line(message), "use credentials that can list them"});
   }
   out.pods = count_text(pods.size(), "pod");
   const char* separator = ": ";

@@ -5,7 +5,7 @@
 #include <map>
 
 #include "skiff/api/views/core.hpp"
-#include "skiff/cli/quoting.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -54,10 +54,10 @@ std::vector<WorkloadProblem> broken_ingress_backends(const Workloads& workloads)
                       backend.name(), exists ? "has no port " + port_text : "does not exist");
       const std::string advice =
           "correct the backend or the Service; skiff kubectl get services -n " +
-          cli::shell_word(ingress.ns());
+          cmdutil::shell_word(ingress.ns());
       out.push_back({"networking.k8s.io", "ingresses", ingress.ns(), ingress.name(),
-                     exists ? "PortNotFound" : "ServiceNotFound", cli::one_line(what),
-                     cli::one_line(advice)});
+                     exists ? "PortNotFound" : "ServiceNotFound", cmdutil::one_line(what),
+                     cmdutil::one_line(advice)});
       break;
     }
   }

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "skiff/api/views/networking.hpp"
-#include "skiff/diagnostics/workloads.hpp"
+#include "skiff/features/diagnostics/workloads.hpp"
 
 namespace skiff::diagnostics {
 

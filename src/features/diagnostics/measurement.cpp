@@ -1,19 +1,19 @@
-#include "skiff/diagnostics/measurement.hpp"
+#include "skiff/features/diagnostics/measurement.hpp"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 
 #include "probe_plan.hpp"
+#include "skiff/api/client/resource.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/base/fan_out.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/client/resource.hpp"
-#include "skiff/network/routes.hpp"
-#include "skiff/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/node/network/routes.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -259,7 +259,7 @@ Task<std::vector<Measurement>> measure_nodes(Env env, client::HttpClient* client
     GroupTest test(env, *client, *server, *api, timeout, std::move(group));
     co_await test.run(&out);
   }
-  for (Measurement& measurement : out) measurement.what = cli::one_line(measurement.what);
+  for (Measurement& measurement : out) measurement.what = cmdutil::one_line(measurement.what);
   co_return out;
 }
 

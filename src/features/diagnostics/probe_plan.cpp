@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <map>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::diagnostics {
 namespace {

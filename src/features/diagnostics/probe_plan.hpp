@@ -4,9 +4,9 @@
 #include <optional>
 #include <span>
 
-#include "skiff/agent/test_pods.hpp"
-#include "skiff/diagnostics/measurement.hpp"
-#include "skiff/ingress/proxy_ports.hpp"
+#include "skiff/features/diagnostics/measurement.hpp"
+#include "skiff/features/ingress/proxy_ports.hpp"
+#include "skiff/program/agent/test_pods.hpp"
 
 namespace skiff::diagnostics {
 

@@ -5,7 +5,7 @@
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/diagnostics/workloads.hpp"
+#include "skiff/features/diagnostics/workloads.hpp"
 
 namespace skiff::diagnostics {
 

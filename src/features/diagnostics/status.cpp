@@ -7,24 +7,24 @@
 
 #include "commands.hpp"
 #include "probe_timeout_flag.hpp"
+#include "skiff/api/client/http_client.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/output_flag.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/client/http_client.hpp"
-#include "skiff/diagnostics/health.hpp"
-#include "skiff/manifests/views/k3s.hpp"
-#include "skiff/process/data_dir.hpp"
-#include "skiff/process/start_error.hpp"
+#include "skiff/features/diagnostics/health.hpp"
+#include "skiff/features/manifests/views/k3s.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/start_error.hpp"
 
 namespace skiff::diagnostics {
 namespace {
 
 struct StatusArguments {
-  cli::ClusterSelector cluster;
-  cli::OutputFlag output;
+  cmdutil::ClusterSelector cluster;
+  cmdutil::OutputFlag output;
   ProbeTimeoutFlag probe_timeout;
   std::vector<std::string> positional;
 };
@@ -32,7 +32,7 @@ struct StatusArguments {
 // Prints one line, whatever the arguments contain.
 template <class... Args>
 void print_line(fmt::format_string<Args...> format, Args&&... args) {
-  std::printf("%s\n", cli::one_line(fmt::format(format, std::forward<Args>(args)...)).c_str());
+  std::printf("%s\n", cmdutil::one_line(fmt::format(format, std::forward<Args>(args)...)).c_str());
 }
 
 std::string lag_of(const api::Value& server) {
@@ -60,7 +60,7 @@ void print_table(const api::Value& status) {
   print_line("datastore {}, revision {}, history from {}; reported by {} (*)",
              status["datastore"].as_string(), status["revision"].as_int(),
              status["compacted"].as_int(), status["servedBy"].as_string());
-  if (cli::uses_etcd(status) && !status["quorum"].as_bool()) {
+  if (cmdutil::uses_etcd(status) && !status["quorum"].as_bool()) {
     std::printf("NO ETCD: writes and consistent reads fail.\n");
   } else if (!status["quorum"].as_bool()) {
     std::printf(
@@ -93,7 +93,7 @@ Task<void> print_manifests(client::HttpClient* client) {
 Task<Result<Health>> read_health(Env env, client::HttpClient* client, const api::Value* server,
                                  std::string flags, std::chrono::milliseconds probe_timeout) {
   SKIFF_CO_TRY(const auto nodes,
-               co_await cli::send_request(client, http::Method::get, "/api/v1/nodes"));
+               co_await cmdutil::send_request(client, http::Method::get, "/api/v1/nodes"));
   const std::string all_namespaces;
   SKIFF_CO_TRY(const auto workloads, co_await read_workloads(env, client, all_namespaces, 0));
   const auto measurements = co_await measure_nodes(env, client, server, &nodes, probe_timeout);
@@ -131,7 +131,7 @@ void print_warnings(const std::string& summary, const Health& health) {
 void print_health(const Result<Health>& health, const api::Value& status) {
   if (health) return print_warnings(health->nodes + "; " + health->pods, *health);
   const std::string unknown =
-      "The health of nodes and pods is unknown: " + cli::one_line(health.error().message);
+      "The health of nodes and pods is unknown: " + cmdutil::one_line(health.error().message);
   Health servers;
   servers.warnings = machine_warnings(status, api::Value());
   if (!servers.warnings.empty()) return print_warnings(unknown, servers);
@@ -169,7 +169,7 @@ api::Value describe_health(const Result<Health>& health) {
 
 // An agent's credentials give access only to its own Node.
 Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::string name) {
-  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   const client::Ref ref = client::resources::kNodes.at("", name);
   const auto node = co_await client->get(ref);
   if (!node && node.error().code == Code::not_found) {
@@ -177,7 +177,7 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::st
   }
   if (!node) {
     Error error = annotate(node.error(), "this agent cannot reach its cluster");
-    error.message += process::unreachable_advice(client->access().server, node.error());
+    error.message += daemon::unreachable_advice(client->access().server, node.error());
     co_return error;
   }
   api::Value nodes;
@@ -192,9 +192,9 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::st
 
 Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
   SKIFF_CO_TRY(const auto probe_timeout, arguments.probe_timeout.value());
-  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   SKIFF_CO_TRY(api::Value status,
-               co_await cli::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
+               co_await cmdutil::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
   // The address that a local cluster's server reports exists only inside the cluster.
   if (const auto target = arguments.cluster.select();
       target && (target->local || target->root_cluster)) {
@@ -213,7 +213,7 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
   }
   if (json) {
     status.set("health", describe_health(health));
-    cli::print_json(status);
+    cmdutil::print_json(status);
   } else {
     print_health(health, status);
     print_table(status);
@@ -227,20 +227,20 @@ Task<Result<void>> show_status(Env env, StatusArguments arguments) {
   SKIFF_CO_CHECK(arguments.output.check());
   if (!arguments.positional.empty())
     SKIFF_CO_CHECK(arguments.cluster.set_name(arguments.positional[0]));
-  const Result<cli::ClusterTarget> selected = arguments.cluster.select();
-  const Result<cli::ClusterTarget> own = arguments.cluster.select_data_dir();
+  const Result<cmdutil::ClusterTarget> selected = arguments.cluster.select();
+  const Result<cmdutil::ClusterTarget> own = arguments.cluster.select_data_dir();
   const std::string data_dir = own && !own->local ? own->data_dir : "";
   std::error_code ec;
   Result<void> result;
   if (selected && !selected->data_dir.empty() && !arguments.output.json() &&
-      selected->kubeconfig != cli::kHardenedKubeconfig &&
+      selected->kubeconfig != cmdutil::kHardenedKubeconfig &&
       std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
-    const std::string name = process::NodeRecord::read(selected->data_dir).node_name;
+    const std::string name = daemon::NodeRecord::read(selected->data_dir).node_name;
     result = co_await show_agent_status(env, arguments, name);
   } else {
     result = co_await show_cluster_status(env, arguments);
   }
-  const std::string cause = data_dir.empty() ? "" : process::last_start_error(data_dir);
+  const std::string cause = data_dir.empty() ? "" : daemon::last_start_error(data_dir);
   // A server that answers is running, whatever happened to another process.
   const bool is_agent = std::filesystem::exists(data_dir + "/agent.json", ec);
   if (cause.empty() || (result && !is_agent)) co_return result;
@@ -252,7 +252,7 @@ Task<Result<void>> show_status(Env env, StatusArguments arguments) {
 int status_main(std::vector<std::string> args) {
   StatusArguments arguments;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   arguments.cluster.add_flags(flags);
   flags.add("help", &help, "", "show this help", 'h');
   arguments.output.add_to(flags);
@@ -270,8 +270,8 @@ int status_main(std::vector<std::string> args) {
     return help ? 0 : 1;
   }
   arguments.positional = std::move(*positional);
-  return cli::run_command("status",
-                          [&](Env env) { return show_status(env, std::move(arguments)); });
+  return cmdutil::run_command("status",
+                              [&](Env env) { return show_status(env, std::move(arguments)); });
 }
 
 }  // namespace skiff::diagnostics

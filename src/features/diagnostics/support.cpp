@@ -6,19 +6,19 @@
 #include <cstdio>
 
 #include "commands.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/linux/check.hpp"
-#include "skiff/linux/program.hpp"
-#include "skiff/process/options.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/check.hpp"
+#include "skiff/lib/linux/program.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/options.hpp"
 #include "support_bundle.hpp"
 
 namespace skiff::diagnostics {
 namespace {
 
 struct SupportArguments {
-  cli::ClusterSelector cluster;
+  cmdutil::ClusterSelector cluster;
   std::string output;
 };
 
@@ -125,14 +125,14 @@ Task<Result<void>> collect(Env env, SupportArguments arguments) {
   bundle.add("machine.txt", host_checks());
   bundle.add("journal.txt", journal());
   // The bundle is most useful when the server is down, so continue without it.
-  const auto client = co_await cli::make_client(env, arguments.cluster);
+  const auto client = co_await cmdutil::make_client(env, arguments.cluster);
   if (client) {
     for (const char* path : kTextPaths) {
       const std::string text = co_await get_text(client->get(), path);
       bundle.add(name_of(path) + ".txt", text);
     }
     for (const char* path : kDocumentPaths) {
-      auto document = co_await cli::get_json(client->get(), path);
+      auto document = co_await cmdutil::get_json(client->get(), path);
       if (document) redact(*document);
       bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)
                                                    : "unavailable: " + document.error().message);
@@ -156,7 +156,7 @@ int support_main(std::vector<std::string> args) {
   SupportArguments arguments;
   arguments.output = "skiff-support.tar.gz";
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   arguments.cluster.add_flags(flags);
   flags.add("output", &arguments.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
   flags.add("help", &help, "", "show this help", 'h');
@@ -168,7 +168,7 @@ int support_main(std::vector<std::string> args) {
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  return cli::run_command("support", [arguments](Env env) { return collect(env, arguments); });
+  return cmdutil::run_command("support", [arguments](Env env) { return collect(env, arguments); });
 }
 
 }  // namespace skiff::diagnostics

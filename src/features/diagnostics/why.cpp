@@ -7,19 +7,19 @@
 
 #include "commands.hpp"
 #include "explanation.hpp"
+#include "skiff/api/client/http_client.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/views/networking.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/output_flag.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/client/http_client.hpp"
-#include "skiff/diagnostics/why.hpp"
-#include "skiff/kubectl/session.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/process/scheduler_options.hpp"
+#include "skiff/features/diagnostics/why.hpp"
+#include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/scheduler_options.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -32,12 +32,12 @@ using scheduler::NodeReport;
 constexpr std::size_t kMaxNodeRows = 5;
 
 struct WhyArguments {
-  cli::ClusterSelector cluster;
+  cmdutil::ClusterSelector cluster;
   std::string scheduler_config;
   std::string ns;
   std::vector<std::string> names;  // TYPE NAME or TYPE/NAME
   bool all_nodes = false;
-  cli::OutputFlag output;
+  cmdutil::OutputFlag output;
 };
 
 struct WhyReport {
@@ -49,9 +49,9 @@ struct WhyReport {
 };
 
 // The flags with which an advised command reaches the same cluster.
-std::string advice_flags(const cli::ClusterSelector& cluster) {
+std::string advice_flags(const cmdutil::ClusterSelector& cluster) {
   if (cluster.data_dir.empty()) return cluster.as_flags();
-  return "--kubeconfig " + cli::shell_word(cluster.data_dir + "/kubeconfig");
+  return "--kubeconfig " + cmdutil::shell_word(cluster.data_dir + "/kubeconfig");
 }
 
 std::string rejection_text(const NodeReport::Rejection& rejection, const std::string& flags) {
@@ -107,7 +107,7 @@ void print_node_table(const Explanation& e, bool all_nodes, const std::string& f
     rejected.resize(std::min(rejected.size(), kMaxNodeRows));
   }
   const auto row = [&](std::string_view node, std::string_view score, const std::string& text) {
-    fmt::print("{:<{}}  {:<5}  {}\n", node, width, score, cli::one_line(text));
+    fmt::print("{:<{}}  {:<5}  {}\n", node, width, score, cmdutil::one_line(text));
   };
   row("NODE", "SCORE", "WHY");
   std::size_t omitted = e.nodes.size() - feasible.size();
@@ -126,7 +126,7 @@ void print_node_table(const Explanation& e, bool all_nodes, const std::string& f
 }
 
 void print_report(const WhyReport& report, const WhyArguments& arguments) {
-  fmt::print("{} {}\n", cli::one_line(report.subject),
+  fmt::print("{} {}\n", cmdutil::one_line(report.subject),
              report.warnings.empty() ? "shows no problem." : "needs attention:");
   const std::size_t shown = std::min(report.warnings.size(), kMaxWarnings);
   for (const Health::Warning& w : std::span(report.warnings).first(shown)) {
@@ -135,10 +135,11 @@ void print_report(const WhyReport& report, const WhyArguments& arguments) {
   if (shown < report.warnings.size()) {
     fmt::print("(and {} more; -o json lists them)\n", report.warnings.size() - shown);
   }
-  if (!report.last_event.empty()) fmt::print("Last event: {}\n", cli::one_line(report.last_event));
+  if (!report.last_event.empty())
+    fmt::print("Last event: {}\n", cmdutil::one_line(report.last_event));
   if (!report.scheduling) return;
-  fmt::print("\n{} ({}).\n", cli::one_line(summary_of(*report.scheduling, report.pod)),
-             cli::one_line(report.scheduling->scheduler));
+  fmt::print("\n{} ({}).\n", cmdutil::one_line(summary_of(*report.scheduling, report.pod)),
+             cmdutil::one_line(report.scheduling->scheduler));
   if (!report.scheduling->gated_reason.empty() && !arguments.all_nodes) return;
   print_node_table(*report.scheduling, arguments.all_nodes, advice_flags(arguments.cluster));
 }
@@ -197,10 +198,11 @@ Task<void> check_tls_secrets(client::HttpClient* client, const Subject* subject,
     const auto secret = co_await client->get(ref);
     if (secret || secret.error().code != Code::not_found) continue;
     report->warnings.push_back(
-        {cli::one_line("ingress " + ingress.key().to_string() + " names the TLS Secret " +
-                       tls.secret_name() + ", which does not exist"),
-         cli::one_line("skiff kubectl create secret tls -n " + cli::shell_word(ingress.ns()) + " " +
-                       cli::shell_word(tls.secret_name()) + " --cert=FILE --key=FILE")});
+        {cmdutil::one_line("ingress " + ingress.key().to_string() + " names the TLS Secret " +
+                           tls.secret_name() + ", which does not exist"),
+         cmdutil::one_line("skiff kubectl create secret tls -n " +
+                           cmdutil::shell_word(ingress.ns()) + " " +
+                           cmdutil::shell_word(tls.secret_name()) + " --cert=FILE --key=FILE")});
   }
 }
 
@@ -256,7 +258,7 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
     co_return scheduling.error();
   } else if (!report.warnings.empty()) {
     report.warnings.push_back(
-        {cli::one_line("pod " + pod->to_string() + ": " + scheduling.error().message),
+        {cmdutil::one_line("pod " + pod->to_string() + ": " + scheduling.error().message),
          "check that its scheduler runs; if it is a profile of skiff's, pass --scheduler-config"});
   }
   co_return report;
@@ -265,8 +267,8 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
 Task<Result<void>> run_why(Env env, WhyArguments arguments) {
   SKIFF_CO_CHECK(arguments.output.check());
   SKIFF_CO_TRY(scheduler::Options options,
-               process::load_scheduler_options(arguments.scheduler_config));
-  SKIFF_CO_TRY(client::ClusterAccess access, co_await cli::load_access(env, arguments.cluster));
+               daemon::load_scheduler_options(arguments.scheduler_config));
+  SKIFF_CO_TRY(client::ClusterAccess access, co_await cmdutil::load_access(env, arguments.cluster));
   kubectl::Request request;
   request.ns = arguments.ns;
   kubectl::Session session(env, std::move(access), std::move(request));
@@ -274,13 +276,13 @@ Task<Result<void>> run_why(Env env, WhyArguments arguments) {
   SKIFF_CO_TRY(WhyReport report,
                co_await explain_subject(&session, &subject, &arguments, std::move(options)));
   const std::string flags = advice_flags(arguments.cluster);
-  const std::string this_command =
-      "skiff why -n " + cli::shell_word(report.pod.ns) + " " + cli::shell_word(report.pod.name);
+  const std::string this_command = "skiff why -n " + cmdutil::shell_word(report.pod.ns) + " " +
+                                   cmdutil::shell_word(report.pod.name);
   for (Health::Warning& w : report.warnings) {
     w.advice = w.advice == this_command && report.scheduling ? "see the reasons for each node below"
                                                              : with_cluster_flags(w.advice, flags);
   }
-  if (arguments.output.json()) cli::print_json(report_document(report));
+  if (arguments.output.json()) cmdutil::print_json(report_document(report));
   if (!arguments.output.json()) print_report(report, arguments);
   co_return Result<void>();
 }
@@ -343,7 +345,7 @@ Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
 int why_main(std::vector<std::string> args) {
   WhyArguments arguments;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("namespace", &arguments.ns, "NS", "the object's namespace", 'n');
   flags.add(
       "all-nodes", &arguments.all_nodes, "",
@@ -367,7 +369,7 @@ int why_main(std::vector<std::string> args) {
     return help ? 0 : 1;
   }
   arguments.names = *rest;
-  return cli::run_command("why", [&](Env env) { return run_why(env, std::move(arguments)); });
+  return cmdutil::run_command("why", [&](Env env) { return run_why(env, std::move(arguments)); });
 }
 
 }  // namespace skiff::diagnostics

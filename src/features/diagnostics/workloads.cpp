@@ -1,4 +1,4 @@
-#include "skiff/diagnostics/workloads.hpp"
+#include "skiff/features/diagnostics/workloads.hpp"
 
 #include <fmt/format.h>
 
@@ -9,10 +9,10 @@
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/base/seconds.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/wellknown/local_path.hpp"
-#include "skiff/wellknown/pull_failure.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/api/wellknown/pull_failure.hpp"
+#include "skiff/lib/base/seconds.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -46,7 +46,7 @@ std::string pull_advice(corev1::ContainerStatus c) {
   const auto waiting = c.state().waiting();
   const char* separator = c.image().starts_with('-') ? " -- " : " ";
   const std::string load =
-      "skiff image load" + (c.image().empty() ? "" : separator + cli::shell_word(c.image()));
+      "skiff image load" + (c.image().empty() ? "" : separator + cmdutil::shell_word(c.image()));
   if (waiting.reason() == "InvalidImageName") return "correct the image name";
   if (waiting.reason() == "ErrImageNeverPull") {
     return "change imagePullPolicy from Never, or put the image on the node: " + load;
@@ -135,7 +135,8 @@ class Diagnosis {
   }
 
   static std::string kubectl_arguments(api::metav1::ObjectMeta object) {
-    return "-n " + cli::shell_word(object.namespace_()) + " " + cli::shell_word(object.name());
+    return "-n " + cmdutil::shell_word(object.namespace_()) + " " +
+           cmdutil::shell_word(object.name());
   }
 
   void add(const char* group, const char* resource, const std::string& kind,
@@ -143,10 +144,10 @@ class Diagnosis {
     if (symptom.advice.empty()) {
       symptom.advice = "skiff kubectl describe " + kind + " " + kubectl_arguments(object);
     }
-    problems_.push_back(
-        {group, resource, object.namespace_(), object.name(), symptom.reason,
-         cli::one_line(kind + " " + object.namespace_() + "/" + object.name() + " " + symptom.text),
-         cli::one_line(symptom.advice)});
+    problems_.push_back({group, resource, object.namespace_(), object.name(), symptom.reason,
+                         cmdutil::one_line(kind + " " + object.namespace_() + "/" + object.name() +
+                                           " " + symptom.text),
+                         cmdutil::one_line(symptom.advice)});
   }
 
   std::optional<Symptom> check_container(corev1::Pod pod, corev1::ContainerStatus c,
@@ -182,7 +183,7 @@ class Diagnosis {
       return Symptom{loops ? "CrashLoopBackOff" : "Error", text,
                      fmt::format("skiff kubectl logs {}{}{}", restarted ? "-p " : "",
                                  kubectl_arguments(pod.metadata()),
-                                 c.name().empty() ? "" : " -c " + cli::shell_word(c.name()))};
+                                 c.name().empty() ? "" : " -c " + cmdutil::shell_word(c.name()))};
     }
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
         reason == "InvalidImageName") {
@@ -288,8 +289,8 @@ class Diagnosis {
         const auto failed = api::find_condition(job.status(), "Failed");
         add("batch", "jobs", "job", job.metadata(),
             {failed.reason(), "failed: " + failed.message(),
-             "skiff kubectl logs -n " + cli::shell_word(job.metadata().namespace_()) + " " +
-                 cli::shell_word("job/" + job.metadata().name())});
+             "skiff kubectl logs -n " + cmdutil::shell_word(job.metadata().namespace_()) + " " +
+                 cmdutil::shell_word("job/" + job.metadata().name())});
       } else {
         check_creation("batch", "jobs", "job", job.metadata(),
                        job.status().active() == 0 && !api::is_condition_true(job, "Complete"));

@@ -10,14 +10,14 @@
 #include <filesystem>
 
 #include "skiff/api/emulation.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/http/client.hpp"
-#include "skiff/http/server.hpp"
-#include "skiff/process/access_options.hpp"
-#include "skiff/server/server.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/lib/http/server.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/access_options.hpp"
+#include "skiff/program/server/server.hpp"
 
 namespace skiff::envtest {
 namespace {
@@ -110,7 +110,7 @@ std::string emulated_version_help() {
          api::kNewestRelease.text() + " (default " + api::kDefaultRelease.text() + ")";
 }
 
-void add_api_flags(cli::Flags& f, ApiFlags& a, process::ServerOptions& o) {
+void add_api_flags(cmdutil::Flags& f, ApiFlags& a, daemon::ServerOptions& o) {
   f.add("etcd-servers", &a.etcd_servers, "URL,...", "etcd endpoints");
   f.add("secure-port", &o.https_port, "PORT", "API server port");
   f.add("bind-address", &o.bind_address, "ADDR", "IP address that the API server listens on");
@@ -132,7 +132,7 @@ void add_api_flags(cli::Flags& f, ApiFlags& a, process::ServerOptions& o) {
   f.add("feature-gates", &a.feature_gates, "NAME=BOOL,...",
         "Kubernetes features to enable or disable; a warning names those that cannot be switched");
   f.add("emulated-version", &o.emulated_version, "VERSION", emulated_version_help());
-  process::add_access_flags(f, *o.access);
+  daemon::add_access_flags(f, *o.access);
   for (const char* name : kIgnored)
     f.add(name, &a.ignored, "VALUE", "accepted for compatibility and ignored");
   f.add("help", &a.help, "", "show this help", 'h');
@@ -149,7 +149,7 @@ Result<std::string> release_of_directory(const fs::path& program) {
 
 // Test suites pass gates that were meant for kube-apiserver, so those that skiff cannot switch are
 // left out with a warning.
-Result<void> complete_api_options(const ApiFlags& a, process::ServerOptions& o) {
+Result<void> complete_api_options(const ApiFlags& a, daemon::ServerOptions& o) {
   if (a.etcd_servers.empty()) return Error{Code::bad_request, "--etcd-servers must be specified"};
   if (o.emulated_version.empty()) {
     SKIFF_TRY(o.emulated_version, release_of_directory(program_invocation_name));
@@ -179,10 +179,10 @@ Task<std::string> fake_etcd_directory(Env env, std::string url) {
   co_return response && response->status == 200 ? response->body : std::string();
 }
 
-Result<void> choose_store(const ApiFlags& a, process::ServerOptions& o) {
+Result<void> choose_store(const ApiFlags& a, daemon::ServerOptions& o) {
   const std::string first = a.etcd_servers.substr(0, a.etcd_servers.find(','));
   std::string directory;
-  const int code = cli::run_command("kube-apiserver", [&](Env env) -> Task<Result<void>> {
+  const int code = cmdutil::run_command("kube-apiserver", [&](Env env) -> Task<Result<void>> {
     directory = co_await fake_etcd_directory(env, first);
     co_return Result<void>();
   });
@@ -218,7 +218,7 @@ Result<void> link_to(const fs::path& target, const fs::path& link) {
 int envtest_main(std::vector<std::string> args) {
   bool help = false;
   std::string version;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("emulated-version", &version, "VERSION", emulated_version_help());
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
@@ -271,7 +271,7 @@ int etcd_main(std::vector<std::string> args) {
   std::string ignored;
   bool unsafe = false;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("listen-client-urls", &listen, "URL", "URL to listen on for clients");
   flags.add("data-dir", &data_dir, "DIR", "data directory");
   flags.add("unsafe-no-fsync", &unsafe, "", "accepted for compatibility and ignored");
@@ -289,15 +289,15 @@ int etcd_main(std::vector<std::string> args) {
   std::error_code ec;
   fs::create_directories(data_dir, ec);
   const std::string url = listen.substr(0, listen.find(','));
-  return cli::run_command(
+  return cmdutil::run_command(
       "etcd", [&](Env env) { return serve_etcd(env, url, fs::absolute(data_dir).string()); });
 }
 
 int kube_apiserver_main(std::vector<std::string> args) {
   ApiFlags a;
-  process::ServerOptions o;
+  daemon::ServerOptions o;
   o.https_port = 6443;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   add_api_flags(flags, a, o);
   const auto rest = flags.parse(args);
   if (!rest) return fail_program("kube-apiserver", rest.error().message);

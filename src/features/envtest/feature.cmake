@@ -1,1 +1,1 @@
-skiff_module(envtest FEATURE COLD MODULES server)
+skiff_module(features/envtest COLD MODULES server)

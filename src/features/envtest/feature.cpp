@@ -1,5 +1,5 @@
 // The feature that replaces the binaries of controller-runtime's envtest.
-#include "skiff/envtest/feature.hpp"
+#include "skiff/features/envtest/feature.hpp"
 
 #include "envtest.hpp"
 

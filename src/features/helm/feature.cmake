@@ -1,1 +1,1 @@
-skiff_module(helm FEATURE COLD MODULES controllers process)
+skiff_module(features/helm COLD MODULES controllers daemon)

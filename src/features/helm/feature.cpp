@@ -1,20 +1,20 @@
 // The Helm feature: runs the controller for HelmCharts, and limits who may write them.
-#include "skiff/helm/feature.hpp"
+#include "skiff/features/helm/feature.hpp"
 
 #include <cstdlib>
 
 #include "helm.hpp"
 #include "permissions.hpp"
-#include "skiff/apiserver/apiserver.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/http/proxy.hpp"
-#include "skiff/process/options.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/proxy.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::helm {
 namespace {
 
-HelmSettings helm_settings(const process::ServerOptions& options, const std::string& job_image) {
+HelmSettings helm_settings(const daemon::ServerOptions& options, const std::string& job_image) {
   HelmSettings out;
   out.job_image = job_image;
   out.api_port = options.https_port;
@@ -38,14 +38,14 @@ class HelmFeature final : public Feature {
  public:
   Component component() const override { return {.name = "helm"}; }
 
-  void add_flags(cli::Flags& flags, Role role) override {
+  void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role != Role::server) return;
     flags.group("Add-ons");
     flags.add("helm-job-image", &job_image_, "IMAGE",
               "image that installs HelmCharts that set no jobImage (default " + job_image_ + ")");
   }
 
-  Result<void> add_controllers(const process::ServerOptions& server,
+  Result<void> add_controllers(const daemon::ServerOptions& server,
                                Controllers& out) const override {
     if (server.disabled(component().name)) return {};
     const auto make = [this, &server](controllers::Context context) {

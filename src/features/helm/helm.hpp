@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "skiff/controllers/controller.hpp"
+#include "skiff/controlplane/controllers/controller.hpp"
 
 namespace skiff::helm {
 

@@ -6,9 +6,9 @@
 // and recreated, so that two helm processes never work on one release.
 #include "helm_kinds.hpp"
 #include "helm_plan.hpp"
+#include "skiff/api/client/cached_resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/base/backoff.hpp"
-#include "skiff/client/cached_resource.hpp"
+#include "skiff/lib/base/backoff.hpp"
 #include "static_charts.hpp"
 
 namespace skiff::helm {

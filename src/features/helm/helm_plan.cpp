@@ -6,11 +6,11 @@
 #include "permissions.hpp"
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/base/seconds.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/controllers/helpers.hpp"
-#include "skiff/pki/keys.hpp"
-#include "skiff/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/controlplane/controllers/helpers.hpp"
+#include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::helm {
 namespace {

@@ -9,8 +9,8 @@
 
 #include "helm.hpp"
 #include "skiff/api/editors/batch.hpp"
-#include "skiff/helm/editors/helm.hpp"
-#include "skiff/helm/inputs.hpp"
+#include "skiff/features/helm/editors/helm.hpp"
+#include "skiff/features/helm/inputs.hpp"
 
 namespace skiff::helm {
 

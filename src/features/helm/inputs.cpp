@@ -1,8 +1,8 @@
-#include "skiff/helm/inputs.hpp"
+#include "skiff/features/helm/inputs.hpp"
 
 #include "helm_plan.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "static_charts.hpp"
 
 namespace skiff::helm {

@@ -1,7 +1,7 @@
 // What the Job of a HelmChart may do, and who may therefore write one.
 #pragma once
 
-#include "skiff/apiserver/extensions.hpp"
+#include "skiff/controlplane/apiserver/extensions.hpp"
 
 namespace skiff::helm {
 

@@ -2,9 +2,9 @@
 
 #include <map>
 
-#include "skiff/base/pacer.hpp"
-#include "skiff/registry/stored_items.hpp"
-#include "skiff/store/read_limit.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/lib/base/pacer.hpp"
+#include "skiff/storage/store/read_limit.hpp"
 
 namespace skiff::history {
 namespace {

@@ -1,7 +1,7 @@
 // Reads the changes of objects from the store's log.
 #pragma once
 
-#include "skiff/registry/registry.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::history {
 

@@ -2,7 +2,7 @@
 // kubectl`, both connect to a running server.
 #pragma once
 
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::history {
 

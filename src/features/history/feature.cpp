@@ -1,9 +1,9 @@
 // The history feature: `skiff history`, `skiff undo`, and what they need from a server.
-#include "skiff/history/feature.hpp"
+#include "skiff/features/history/feature.hpp"
 
 #include "commands.hpp"
 #include "history_route.hpp"
-#include "skiff/apiserver/apiserver.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "undo_admission.hpp"
 
 namespace skiff::history {

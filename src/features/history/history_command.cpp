@@ -5,8 +5,8 @@
 #include "diff.hpp"
 #include "history_reads.hpp"
 #include "skiff/api/view.hpp"
-#include "skiff/base/seconds.hpp"
-#include "skiff/cli/flags.hpp"
+#include "skiff/lib/base/seconds.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::history {
 namespace {
@@ -33,8 +33,8 @@ constexpr const char* kUndoUsage =
     "Flags:\n";
 
 // The flags that both commands have. They write to `request`.
-cli::Flags connection_flags(Request& request) {
-  cli::Flags flags;
+cmdutil::Flags connection_flags(Request& request) {
+  cmdutil::Flags flags;
   flags.add("kubeconfig", &request.kubeconfig, "FILE",
             "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
   flags.add("data-dir", &request.data_dir, "DIR",
@@ -47,7 +47,7 @@ cli::Flags connection_flags(Request& request) {
 }
 
 // Adds --help to `flags` and parses `args`. Returns the exit code if the command is not to be run.
-std::optional<int> parse_command_line(cli::Flags& flags, const std::vector<std::string>& args,
+std::optional<int> parse_command_line(cmdutil::Flags& flags, const std::vector<std::string>& args,
                                       const char* usage, Request& request) {
   bool help = false;
   flags.add("help", &help, "", "show this help", 'h');
@@ -167,7 +167,7 @@ void print_documents(std::vector<Value> newest_first, const HistoryOptions& opti
               options.output == "json" ? "\n" : "");
 }
 
-Result<void> check_undo_flags(const cli::Flags& flags, const UndoOptions& options) {
+Result<void> check_undo_flags(const cmdutil::Flags& flags, const UndoOptions& options) {
   const int targets = flags.given("steps") + flags.given("before-revision") +
                       flags.given("to-revision") + flags.given("to");
   if (targets > 1) {
@@ -207,7 +207,7 @@ int history_main(std::vector<std::string> args, ClusterResolver resolver) {
   request.verb = "history";
   request.resolver = resolver;
   HistoryOptions options;
-  cli::Flags flags = connection_flags(request);
+  cmdutil::Flags flags = connection_flags(request);
   flags.add("all-namespaces", &request.all_namespaces, "",
             "show the resource type in all namespaces", 'A');
   flags.add("since", &options.since, "TIME",
@@ -229,7 +229,7 @@ int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
   request.verb = "undo";
   request.resolver = resolver;
   UndoOptions options;
-  cli::Flags flags = connection_flags(request);
+  cmdutil::Flags flags = connection_flags(request);
   flags.add("steps", &options.steps, "N", "number of changes of the object to revert (default 1)");
   flags.add("before-revision", &options.before_revision, "N",
             "revert the change with this revision, and all later ones");

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "skiff/api/view.hpp"
-#include "skiff/base/seconds.hpp"
+#include "skiff/lib/base/seconds.hpp"
 
 namespace skiff::history {
 namespace {

@@ -5,10 +5,10 @@
 
 #include "change_log.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/base/memory.hpp"
-#include "skiff/base/mutex.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/registry/scan.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/mutex.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::history {
 namespace {

@@ -3,7 +3,7 @@
 // "history" (docs/decisions/0054-access-to-history.md).
 #pragma once
 
-#include "skiff/apiserver/extensions.hpp"
+#include "skiff/controlplane/apiserver/extensions.hpp"
 
 namespace skiff::history {
 

@@ -13,7 +13,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apps.hpp"
-#include "skiff/wellknown/local_path.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
 
 namespace skiff::history {
 namespace {

@@ -2,7 +2,7 @@
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "undo_admission.hpp"
 
 namespace skiff::history {

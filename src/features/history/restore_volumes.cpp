@@ -1,7 +1,7 @@
 #include "restore_volumes.hpp"
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/wellknown/local_path.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
 
 namespace skiff::history {
 namespace {

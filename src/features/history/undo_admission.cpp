@@ -1,7 +1,7 @@
 #include "undo_admission.hpp"
 
-#include "skiff/base/text.hpp"
-#include "skiff/registry/stored_items.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::history {
 namespace {

@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/registry/admission.hpp"
+#include "skiff/controlplane/registry/admission.hpp"
 
 namespace skiff::history {
 

@@ -9,10 +9,10 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/rbac.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/confirm.hpp"
-#include "skiff/history/undo.hpp"
-#include "skiff/wellknown/local_path.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/features/history/undo.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/confirm.hpp"
 #include "undo_target.hpp"
 
 namespace skiff::history {
@@ -178,7 +178,7 @@ Result<void> confirm_removals(UndoOptions options, std::span<const RestoreStep> 
     }
   }
   if (claims.empty()) return {};
-  return cli::confirm_deletion(join(claims, " and ") + ", created since that revision");
+  return cmdutil::confirm_deletion(join(claims, " and ") + ", created since that revision");
 }
 
 std::string omissions_text(const Omissions& omitted, std::int64_t revision) {

@@ -4,7 +4,7 @@
 
 #include "restore.hpp"
 #include "skiff/api/view.hpp"
-#include "skiff/base/seconds.hpp"
+#include "skiff/lib/base/seconds.hpp"
 #include "undo_admission.hpp"
 
 namespace skiff::history {

@@ -1,1 +1,1 @@
-skiff_module(ingress FEATURE MODULES controllers process)
+skiff_module(features/ingress MODULES controllers daemon)

@@ -1,6 +1,6 @@
 // The Ingress and Gateway API feature: its flags, its controllers, its additions to the API server,
 // its proxy on every node, and its cleanup.
-#include "skiff/ingress/feature.hpp"
+#include "skiff/features/ingress/feature.hpp"
 
 #include <charconv>
 #include <tuple>
@@ -15,13 +15,13 @@
 #include "server/node_access.hpp"
 #include "server/roles.hpp"
 #include "server/warnings.hpp"
-#include "skiff/apiserver/apiserver.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/controllers/component_pods.hpp"
-#include "skiff/feature/builtin_objects.hpp"
-#include "skiff/ingress/classes.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/wellknown/component_labels.hpp"
+#include "skiff/api/wellknown/component_labels.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/controlplane/controllers/component_pods.hpp"
+#include "skiff/features/ingress/classes.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/feature/builtin_objects.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -93,7 +93,7 @@ class IngressFeature final : public Feature {
              .invocation = Command::Invocation::helper_process}};
   }
 
-  void add_flags(cli::Flags& flags, Role) override {
+  void add_flags(cmdutil::Flags& flags, Role) override {
     flags.group("Networking");
     flags.add(
         "ingress-ports", &ports_, "HTTP,HTTPS",
@@ -107,7 +107,7 @@ class IngressFeature final : public Feature {
     return {};
   }
 
-  Result<void> add_controllers(const process::ServerOptions& server,
+  Result<void> add_controllers(const daemon::ServerOptions& server,
                                Controllers& out) const override {
     if (!server.disabled("ingress")) {
       out.push_back({"gateway-controller", kControllerAccount, make_gateway_controller});
@@ -143,7 +143,7 @@ class IngressFeature final : public Feature {
     return {};
   }
 
-  void add_node_controllers(const process::ServerOptions& node, Controllers& out) const override {
+  void add_node_controllers(const daemon::ServerOptions& node, Controllers& out) const override {
     if (node.fork) return;
     const std::string node_name = node.disabled("kubelet") ? "" : node.node_name;
     if (node.disabled("ingress")) {

@@ -1,8 +1,8 @@
 // The installation feature: the system service, its upgrades and its removal.
-#include "skiff/install/feature.hpp"
+#include "skiff/features/install/feature.hpp"
 
 #include "commands.hpp"
-#include "skiff/process/options.hpp"
+#include "skiff/program/daemon/options.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -17,7 +17,7 @@ class InstallFeature final : public Feature {
         {"uninstall", uninstall_main, Command::Section::nodes, "remove the service and its data"}};
   }
 
-  void on_ready(const process::ServerOptions& options) const override {
+  void on_ready(const daemon::ServerOptions& options) const override {
     confirm_upgrade(options.data_dir);
   }
 };

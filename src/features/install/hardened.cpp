@@ -4,13 +4,13 @@
 
 #include <algorithm>
 
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/client/endpoints.hpp"
-#include "skiff/linux/file_tree.hpp"
-#include "skiff/linux/program.hpp"
-#include "skiff/process/flag_list.hpp"
+#include "skiff/api/client/endpoints.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/lib/linux/program.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/flag_list.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -24,7 +24,7 @@ constexpr std::string_view kAgentOnly[] = {"data-dir", "node-name", "autonomous"
 
 // The names that k3s has for these are valid for both roles.
 bool is_node_component(std::string_view name) {
-  return process::is_agent_component(name) || name == "coredns" || name == "traefik";
+  return daemon::is_agent_component(name) || name == "coredns" || name == "traefik";
 }
 
 Result<void> divide_components(const std::string& list, HardenedSettings& out) {
@@ -50,7 +50,7 @@ Result<HardenedSettings> divide_settings(const api::Value& given, const Hardened
       continue;
     }
     if (std::ranges::count(kAgentOnly, name) == 0) out.control_plane.set(name, value);
-    if (process::is_agent_flag(name) && std::ranges::count(kControlPlaneOnly, name) == 0) {
+    if (daemon::is_agent_flag(name) && std::ranges::count(kControlPlaneOnly, name) == 0) {
       out.agent.set(name, value);
     }
   }
@@ -67,8 +67,8 @@ Result<HardenedSettings> divide_settings(const api::Value& given, const Hardened
   return out;
 }
 
-Result<void> check_hardened_options(const process::ServerOptions& control_plane,
-                                    const process::ServerOptions& agent) {
+Result<void> check_hardened_options(const daemon::ServerOptions& control_plane,
+                                    const daemon::ServerOptions& agent) {
   if (std::ranges::count(control_plane.encrypt, "secrets") == 0) {
     return bad_request("--hardened encrypts Secrets; add secrets to --encrypt");
   }
@@ -82,14 +82,14 @@ Result<void> check_hardened_options(const process::ServerOptions& control_plane,
   return {};
 }
 
-std::string local_url(const process::ServerOptions& control_plane) {
+std::string local_url(const daemon::ServerOptions& control_plane) {
   const std::string host =
       control_plane.binds_one_address() ? control_plane.bind_address : "127.0.0.1";
   return "https://" + client::host_and_port(host, control_plane.https_port);
 }
 
 // It names the files, because the control plane renews them.
-Result<void> write_admin_kubeconfig(const process::ServerOptions& control_plane) {
+Result<void> write_admin_kubeconfig(const daemon::ServerOptions& control_plane) {
   constexpr std::string_view kFormat = R"(apiVersion: v1
 kind: Config
 clusters:
@@ -109,14 +109,14 @@ contexts:
     user: skiff-admin
 current-context: skiff
 )";
-  return files::write_private(cli::kHardenedKubeconfig,
+  return files::write_private(cmdutil::kHardenedKubeconfig,
                               fmt::format(kFormat, local_url(control_plane), kControlPlaneDataDir));
 }
 
 Result<std::string> create_agent_token() {
   sys::Program command;
   command.argv = {kInstalledProgram, "token", "create",       "--agent",
-                  "--ttl",           "1h",    "--kubeconfig", cli::kHardenedKubeconfig};
+                  "--ttl",           "1h",    "--kubeconfig", cmdutil::kHardenedKubeconfig};
   SKIFF_TRY(const sys::ProgramResult result, sys::run_program(command));
   if (result.status != 0) return unavailable(result.errors);
   return std::string(trim(result.output));

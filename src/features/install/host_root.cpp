@@ -9,7 +9,7 @@
 #include <fstream>
 
 #include "service_manager.hpp"
-#include "skiff/linux/program.hpp"
+#include "skiff/lib/linux/program.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::install {
 

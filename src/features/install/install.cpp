@@ -11,25 +11,25 @@
 #include "host_root.hpp"
 #include "install_record.hpp"
 #include "service_manager.hpp"
-#include "skiff/agent/addresses.hpp"
-#include "skiff/agent/blocked_ports.hpp"
-#include "skiff/agent/check_firewall.hpp"
-#include "skiff/agent/problems.hpp"
+#include "skiff/api/client/resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/cli/config_files.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/cli/yaml_file.hpp"
-#include "skiff/client/resource.hpp"
-#include "skiff/linux/kernel.hpp"
-#include "skiff/process/data_dir.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/process/process.hpp"
-#include "skiff/process/proxy_environment.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/linux/kernel.hpp"
+#include "skiff/program/agent/addresses.hpp"
+#include "skiff/program/agent/blocked_ports.hpp"
+#include "skiff/program/agent/check_firewall.hpp"
+#include "skiff/program/agent/problems.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/proxy_environment.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -63,7 +63,7 @@ Value as_settings(const std::vector<std::string>& flags) {
     const bool path = key == "data-dir" || key == "kubeconfig" || key == "client-ca-file" ||
                       key.ends_with("token-file");
     if (path && value.is_string() && !value.as_string().empty())
-      value = cli::normal_path(value.as_string());
+      value = cmdutil::normal_path(value.as_string());
     // A repeated flag is a list.
     if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
     out.set(key, std::move(value));
@@ -83,19 +83,20 @@ std::vector<std::string> as_flags(const Value& settings) {
 Result<std::vector<std::string>> with_environment(std::vector<std::string> flags, bool agent) {
   const Value given = as_settings(flags);
   for (const auto& [name, value] :
-       process::settings_in_environment(cli::environment_variables(), agent)) {
+       daemon::settings_in_environment(cmdutil::environment_variables(), agent)) {
     if (!given.has(name)) flags.push_back("--" + name + "=" + value);
   }
   const Value saved = as_settings(flags);
   if (saved.has("config")) {
-    return bad_request(std::string("the service reads ") + cli::kInstalledConfig +
-                       "; instead of --config, put the file in " + cli::kInstalledConfig + ".d");
+    return bad_request(std::string("the service reads ") + cmdutil::kInstalledConfig +
+                       "; instead of --config, put the file in " + cmdutil::kInstalledConfig +
+                       ".d");
   }
-  SKIFF_TRY(const Value effective, cli::apply_drop_ins(cli::kInstalledConfig, saved));
+  SKIFF_TRY(const Value effective, cmdutil::apply_drop_ins(cmdutil::kInstalledConfig, saved));
   for (const auto& [name, value] : saved.members()) {
     if (effective[name] == value || effective[name].is_array()) continue;
     std::fprintf(stderr, "skiff install: warning: a file in %s.d overrides --%s\n",
-                 cli::kInstalledConfig, std::string(name).c_str());
+                 cmdutil::kInstalledConfig, std::string(name).c_str());
   }
   return flags;
 }
@@ -103,7 +104,7 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
 Result<Value> read_saved_settings(const char* path) {
   std::error_code ec;
   if (!fs::exists(path, ec)) return Value::object();
-  return cli::read_yaml_file(path);
+  return cmdutil::read_yaml_file(path);
 }
 
 // Keeps the settings of a previous installation unless `flags` overrides them.
@@ -149,9 +150,9 @@ bool has_joined(const std::string& data_dir) {
 }
 
 Task<bool> probe_api(Env env, std::string kubeconfig, const char* path) {
-  cli::ClusterSelector selector;
+  cmdutil::ClusterSelector selector;
   selector.kubeconfig = kubeconfig;
-  const auto client = co_await cli::make_client(env, selector);
+  const auto client = co_await cmdutil::make_client(env, selector);
   if (!client) co_return false;
   http::ClientRequest request;
   request.url = path;
@@ -162,7 +163,7 @@ Task<bool> probe_api(Env env, std::string kubeconfig, const char* path) {
 
 // An agent that has not joined yet may wait for its server for any time, so it only has to run,
 // unless that server is on this machine.
-Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOptions options) {
+Task<bool> wait_ready(Env env, const ServiceManager* service, daemon::ServerOptions options) {
   const bool must_join = options.agent && (service->is_hardened() || has_joined(options.data_dir));
   const TimePoint deadline = env.clock->now() + kServiceTimeout;
   while (env.clock->now() < deadline) {
@@ -183,7 +184,7 @@ Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::st
   const bool started = service->restart_control_plane().has_value();
   while (started && !ready && env.clock->now() < deadline) {
     co_await env.clock->sleep_for(100ms);
-    ready = co_await probe_api(env, cli::kHardenedKubeconfig, "/readyz");
+    ready = co_await probe_api(env, cmdutil::kHardenedKubeconfig, "/readyz");
   }
   if (!ready) {
     co_return unavailable(
@@ -193,16 +194,16 @@ Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::st
   if (has_joined(agent_dir)) co_return Result<void>();
   SKIFF_CO_TRY(const std::string token, create_agent_token());
   const std::vector<std::string> flags(1, "--token=" + token);
-  co_return write_config(cli::kInstalledConfig, flags);
+  co_return write_config(cmdutil::kInstalledConfig, flags);
 }
 
 Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
-  cli::ClusterSelector selector;
+  cmdutil::ClusterSelector selector;
   selector.data_dir = data_dir;
-  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, selector));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, selector));
   const client::Resource<api::corev1::Node> nodes(*client);
   SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{
-                                    "", process::NodeRecord::read(data_dir).node_name}));
+                                    "", daemon::NodeRecord::read(data_dir).node_name}));
   const auto ready = api::find_condition(node->status(), "Ready");
   if (ready.status() != "True") co_return unavailable(ready.message());
   co_return Result<void>();
@@ -236,26 +237,26 @@ const char* program_of(Installer installer) {
 struct Installation {
   Installer installer = Installer::skiff;
   std::vector<std::string> flags;
-  process::ServerOptions options;  // with `flags` applied
+  daemon::ServerOptions options;  // with `flags` applied
   // The same for a hardened installation's control plane. The above are then the agent's.
   std::vector<std::string> control_plane_flags;
-  std::optional<process::ServerOptions> control_plane;
+  std::optional<daemon::ServerOptions> control_plane;
 
   bool has_server() const { return !options.agent || control_plane; }
   std::string kubeconfig() const {
-    return control_plane ? cli::kHardenedKubeconfig : options.kubeconfig();
+    return control_plane ? cmdutil::kHardenedKubeconfig : options.kubeconfig();
   }
 };
 
-Result<process::ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
-  return agent ? process::parse_agent_options(flags) : process::parse_server_options(flags);
+Result<daemon::ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
+  return agent ? daemon::parse_agent_options(flags) : daemon::parse_server_options(flags);
 }
 
 // Starts the service with the installed configuration and waits until it is ready.
 Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
-  const std::vector<std::string> config_flags{"--config", cli::kInstalledConfig};
-  SKIFF_CO_TRY(const process::ServerOptions options, parse_options(agent, config_flags));
-  process::exempt_cluster_from_proxy(options);
+  const std::vector<std::string> config_flags{"--config", cmdutil::kInstalledConfig};
+  SKIFF_CO_TRY(const daemon::ServerOptions options, parse_options(agent, config_flags));
+  daemon::exempt_cluster_from_proxy(options);
   if (service->is_hardened()) {
     SKIFF_CO_CHECK(co_await start_control_plane(env, service, options.data_dir));
   }
@@ -268,19 +269,19 @@ Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
 Result<void> write_settings(const Installation& requested) {
   // Files that the administrator wrote are not recorded, and so outlive the installation.
   std::vector<sys::HostChange> created;
-  for (const char* path :
-       {cli::kInstalledConfig, kEnvironmentFile, kControlPlaneConfig, cli::kHardenedKubeconfig}) {
+  for (const char* path : {cmdutil::kInstalledConfig, kEnvironmentFile, kControlPlaneConfig,
+                           cmdutil::kHardenedKubeconfig}) {
     std::error_code ec;
     if (fs::exists(fs::symlink_status(path, ec))) continue;
     created.push_back({sys::HostChange::Kind::file, path});
     SKIFF_CHECK(install_record().add(created.back()));
   }
-  SKIFF_CHECK(write_config(cli::kInstalledConfig, requested.flags));
+  SKIFF_CHECK(write_config(cmdutil::kInstalledConfig, requested.flags));
   if (requested.control_plane) {
     SKIFF_CHECK(write_config(kControlPlaneConfig, requested.control_plane_flags));
     SKIFF_CHECK(write_admin_kubeconfig(*requested.control_plane));
   }
-  SKIFF_CHECK(process::save_proxy_environment(kEnvironmentFile));
+  SKIFF_CHECK(daemon::save_proxy_environment(kEnvironmentFile));
   for (const sys::HostChange& file : created) {
     if (::access(file.name.c_str(), F_OK) != 0) install_record().forget(file);
   }
@@ -293,11 +294,11 @@ Result<void> restart_services(ServiceManager& service) {
 }
 
 ServiceSpec service_spec(const Installation& requested, Upgrade::Scope scope = {}) {
-  const process::ServerOptions& options = requested.options;
+  const daemon::ServerOptions& options = requested.options;
   ServiceSpec spec;
   spec.hardened = requested.control_plane.has_value();
   spec.command = std::string(kInstalledProgram) + (options.agent ? " agent" : " server") +
-                 " --config " + cli::kInstalledConfig;
+                 " --config " + cmdutil::kInstalledConfig;
   std::error_code ec;
   // The previous binary does it, because the new one may not run at all.
   const std::string previous = previous_program(kInstalledProgram);
@@ -310,7 +311,7 @@ ServiceSpec service_spec(const Installation& requested, Upgrade::Scope scope = {
 Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::AtomicFile* program,
                                    Installation requested) {
   const bool agent = requested.options.agent;
-  const std::string data_dir = cli::installed_data_dir();
+  const std::string data_dir = cmdutil::installed_data_dir();
   const bool packaged = requested.installer == Installer::package;
   const std::string path = program_of(requested.installer);
   std::error_code ec;
@@ -363,7 +364,7 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
 // Rolls back an upgrade whose `skiff install` has ended before the new version started. `service`
 // is null if the service manager calls this before a start.
 Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
-  Upgrade upgrade(cli::installed_data_dir(), program_of(installer));
+  Upgrade upgrade(cmdutil::installed_data_dir(), program_of(installer));
   if (!upgrade.lock()) {
     if (service == nullptr) return {};
     return Error{Code::conflict, "another upgrade is in progress"};
@@ -383,7 +384,7 @@ Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
 Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent) {
   Installation requested;
   requested.installer = Installer::package;
-  const std::vector<std::string> config_flags{"--config", cli::kInstalledConfig};
+  const std::vector<std::string> config_flags{"--config", cmdutil::kInstalledConfig};
   SKIFF_CO_TRY(requested.options, parse_options(agent, config_flags));
   files::AtomicFile program(kPackagedProgram, ".new");
   SKIFF_CO_CHECK(stage_binary(program));
@@ -391,7 +392,7 @@ Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent)
 }
 
 Task<Result<void>> install(Env env, ServiceManager* service, Installation requested) {
-  const process::ServerOptions& options = requested.options;
+  const daemon::ServerOptions& options = requested.options;
   std::error_code ec;
   const bool in_place = fs::equivalent(kOwnProgram, kInstalledProgram, ec);
   SKIFF_CO_CHECK(record_binaries());
@@ -406,7 +407,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
     SKIFF_CO_CHECK(co_await start_service(env, service, options.agent));
   }
   std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
-              std::string(service->name()).c_str(), cli::kInstalledConfig);
+              std::string(service->name()).c_str(), cmdutil::kInstalledConfig);
   if (requested.control_plane) {
     std::printf("The control plane runs without root. Its configuration: %s\n",
                 kControlPlaneConfig);
@@ -430,8 +431,8 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
 }
 
 // Required settings may come from an earlier installation or a drop-in file.
-Result<process::ServerOptions> parse_with_saved(bool agent, std::vector<std::string> flags,
-                                                const std::string& config) {
+Result<daemon::ServerOptions> parse_with_saved(bool agent, std::vector<std::string> flags,
+                                               const std::string& config) {
   std::error_code ec;
   if (fs::exists(config, ec) || fs::exists(config + ".d", ec)) {
     flags.insert(flags.end(), {"--config", config});
@@ -442,13 +443,14 @@ Result<process::ServerOptions> parse_with_saved(bool agent, std::vector<std::str
 // Divides `out.flags` between the two services.
 Result<void> plan_control_plane(Installation& out) {
   HardenedSettings saved;
-  SKIFF_TRY(saved.agent, read_saved_settings(cli::kInstalledConfig));
+  SKIFF_TRY(saved.agent, read_saved_settings(cmdutil::kInstalledConfig));
   SKIFF_TRY(saved.control_plane, read_saved_settings(kControlPlaneConfig));
   if (::access((std::string(kControlPlaneConfig) + ".d").c_str(), F_OK) == 0) {
     return bad_request(std::string("the control plane reads no drop-in files; move them into ") +
                        kControlPlaneConfig);
   }
-  const auto current = parse_with_saved(true, {"--server=https://unused"}, cli::kInstalledConfig);
+  const auto current =
+      parse_with_saved(true, {"--server=https://unused"}, cmdutil::kInstalledConfig);
   if (!current) return annotate(current.error(), "the agent's settings");
   SKIFF_TRY(HardenedSettings settings,
             divide_settings(as_settings(out.flags), saved, current->node_name));
@@ -474,7 +476,7 @@ Result<Mode> choose_mode(const ServiceManager& service, bool agent, bool hardene
         "and --node-pod-security baseline");
   }
   if (!service.supports_hardening()) return bad_request("--hardened requires systemd");
-  if (has_joined(cli::installed_data_dir()) && !has_control_plane_data()) {
+  if (has_joined(cmdutil::installed_data_dir()) && !has_control_plane_data()) {
     return Error{Code::conflict, "this machine is an agent; run skiff uninstall first"};
   }
   return Mode::hardened;
@@ -486,7 +488,7 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
   Installation out;
   SKIFF_TRY(out.flags, with_environment(std::move(flags), mode == Mode::agent));
   if (mode == Mode::hardened) SKIFF_CHECK(plan_control_plane(out));
-  SKIFF_TRY(out.options, parse_with_saved(agent, out.flags, cli::kInstalledConfig));
+  SKIFF_TRY(out.options, parse_with_saved(agent, out.flags, cmdutil::kInstalledConfig));
   if (out.control_plane) SKIFF_CHECK(check_hardened_options(*out.control_plane, out.options));
   std::error_code ec;
   const bool has_ca_key = fs::exists(out.options.data_dir + "/pki/ca.key", ec);
@@ -524,7 +526,7 @@ int install_main(std::vector<std::string> args) {
   bool packaged = false;
   bool help = false;
   std::string host_root;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("agent", &agent, "",
             "install an agent node instead of a server; an upgrade keeps the role");
   flags.add("hardened", &hardened, "",
@@ -566,8 +568,8 @@ int install_main(std::vector<std::string> args) {
       service ? recover_upgrade(service->get(), installer) : service.error();
   if (!recovered) return fail_command("install", recovered.error().message);
   if (packaged) {
-    return cli::run_command("install",
-                            [&](Env env) { return upgrade_package(env, service->get(), agent); });
+    return cmdutil::run_command(
+        "install", [&](Env env) { return upgrade_package(env, service->get(), agent); });
   }
   // A controller may repeat its Job, and also runs one on each node that joins later.
   if (!host_root.empty() && rest->empty() && is_own_binary_installed()) {
@@ -577,8 +579,8 @@ int install_main(std::vector<std::string> args) {
   const Result<Mode> mode = choose_mode(**service, agent, hardened);
   const auto requested = mode ? plan_installation(*rest, *mode) : mode.error();
   if (!requested) return fail_command("install", requested.error().message);
-  return cli::run_command("install",
-                          [&](Env env) { return install(env, service->get(), *requested); });
+  return cmdutil::run_command("install",
+                              [&](Env env) { return install(env, service->get(), *requested); });
 }
 
 }  // namespace skiff::install

@@ -1,6 +1,6 @@
 #pragma once
 
-#include "skiff/linux/host_changes.hpp"
+#include "skiff/lib/linux/host_changes.hpp"
 
 namespace skiff::install {
 

@@ -9,8 +9,8 @@
 #include <fstream>
 
 #include "hardened.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {

@@ -7,16 +7,16 @@
 #include "hardened.hpp"
 #include "install_record.hpp"
 #include "service_manager.hpp"
-#include "skiff/agent/cleanup.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/config_files.hpp"
-#include "skiff/cli/confirm.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/process/data_ownership.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/process/process.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/agent/cleanup.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
+#include "skiff/program/cmdutil/confirm.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/data_ownership.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/process.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -30,21 +30,21 @@ struct UninstallArguments {
 };
 
 Result<std::string> data_dir_to_uninstall(const std::string& given) {
-  if (given.empty() && ::access(cli::kInstalledConfig, F_OK) == 0) {
+  if (given.empty() && ::access(cmdutil::kInstalledConfig, F_OK) == 0) {
     // The default directory is not the one that an unreadable file names.
-    SKIFF_CHECK(cli::read_config_files(cli::kInstalledConfig));
+    SKIFF_CHECK(cmdutil::read_config_files(cmdutil::kInstalledConfig));
   }
-  const std::string installed = cli::installed_data_dir();
+  const std::string installed = cmdutil::installed_data_dir();
   if (given.empty()) return installed;
-  if (install_record().exists() && cli::normal_path(given) != installed) {
+  if (install_record().exists() && cmdutil::normal_path(given) != installed) {
     return Error{Code::conflict, "the installed service uses " + installed +
                                      "; run skiff uninstall without --data-dir first"};
   }
-  return cli::normal_path(given);
+  return cmdutil::normal_path(given);
 }
 
 Result<void> confirm_data_deletion(const UninstallArguments& arguments) {
-  SKIFF_TRY(const process::DataEntries entries, process::list_data(arguments.data_dir));
+  SKIFF_TRY(const daemon::DataEntries entries, daemon::list_data(arguments.data_dir));
   if (entries.own.empty() && !arguments.with_control_plane) return {};
   if (arguments.with_control_plane) {
     std::printf("This deletes the control plane's data in %s\n", kControlPlaneDataDir);
@@ -55,7 +55,7 @@ Result<void> confirm_data_deletion(const UninstallArguments& arguments) {
   }
   std::fflush(stdout);
   return arguments.yes ? Result<void>()
-                       : cli::confirm_deletion("the data in " + arguments.data_dir);
+                       : cmdutil::confirm_deletion("the data in " + arguments.data_dir);
 }
 
 Result<void> remove_installation(const UninstallArguments& arguments,
@@ -68,8 +68,8 @@ Result<void> remove_installation(const UninstallArguments& arguments,
   if (arguments.keep_data) {
     report.push_back("Kept the data in " + arguments.data_dir);
   } else {
-    SKIFF_TRY(const process::DataEntries entries, process::list_data(arguments.data_dir));
-    SKIFF_CHECK(process::remove_data(arguments.data_dir));
+    SKIFF_TRY(const daemon::DataEntries entries, daemon::list_data(arguments.data_dir));
+    SKIFF_CHECK(daemon::remove_data(arguments.data_dir));
     if (!entries.own.empty()) report.push_back("Removed skiff's data in " + arguments.data_dir);
     if (!entries.foreign.empty()) {
       report.push_back("Kept what skiff did not create in " + arguments.data_dir + ": " +
@@ -79,7 +79,7 @@ Result<void> remove_installation(const UninstallArguments& arguments,
   // Last, because a repeated command needs the binary and the configuration.
   SKIFF_CHECK(install_record().undo(report));
   for (const std::string path :
-       {kInstalledProgram, cli::kInstalledConfig, kEnvironmentFile, kControlPlaneConfig}) {
+       {kInstalledProgram, cmdutil::kInstalledConfig, kEnvironmentFile, kControlPlaneConfig}) {
     if (::access(path.c_str(), F_OK) != 0) continue;
     report.push_back("Kept " + path + ", which skiff install did not create");
   }
@@ -97,7 +97,7 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   if (install_record().exists()) SKIFF_CO_CHECK(lock.acquire());
   // Under another init system, the administrator stops skiff.
   if (const auto service = ServiceManager::find()) SKIFF_CO_CHECK((*service)->remove());
-  const Result<UniqueFd> data_lock = co_await process::lock_data_dir(env.clock, data_dir);
+  const Result<UniqueFd> data_lock = co_await daemon::lock_data_dir(env.clock, data_dir);
   if (!data_lock && data_lock.error().code == Code::conflict) {
     co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
                                         "; stop it and try again"};
@@ -120,7 +120,7 @@ int fail_uninstall(const std::string& reason) {
 int uninstall_main(std::vector<std::string> args) {
   UninstallArguments arguments;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("data-dir", &arguments.data_dir, "DIR",
             "data directory of a node that was started without skiff install (default: the one in "
             "/etc/skiff.yaml, or /var/lib/skiff)");
@@ -139,7 +139,7 @@ int uninstall_main(std::vector<std::string> args) {
     return 0;
   }
   if (::geteuid() != 0) return fail_uninstall("must be run as root");
-  return cli::run_command("uninstall", [&](Env env) { return uninstall(env, arguments); });
+  return cmdutil::run_command("uninstall", [&](Env env) { return uninstall(env, arguments); });
 }
 
 }  // namespace skiff::install

@@ -11,11 +11,11 @@
 
 #include "hardened.hpp"
 #include "service_manager.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/store/history_fork.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/storage/store/history_fork.hpp"
 
 namespace skiff::install {
 namespace {
@@ -30,7 +30,7 @@ constexpr const char* kConfirmedMarker = "/confirmed";
 constexpr const char* kSameProgramMarker = "/same-program";
 constexpr const char* kStateFiles[] = {"/state.db", "/state.db-wal", "/state.db-mark"};
 constexpr const char* kSettingsFiles[] = {kEnvironmentFile, kControlPlaneConfig,
-                                          cli::kHardenedKubeconfig, cli::kInstalledConfig};
+                                          cmdutil::kHardenedKubeconfig, cmdutil::kInstalledConfig};
 
 std::string upgrade_directory(const std::string& data_dir) { return data_dir + "/before-upgrade"; }
 

@@ -4,8 +4,8 @@
 
 #include <string>
 
-#include "skiff/base/result.hpp"
-#include "skiff/base/unique_fd.hpp"
+#include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::install {
 

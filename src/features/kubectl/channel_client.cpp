@@ -1,7 +1,7 @@
 #include "channel_client.hpp"
 
-#include "skiff/base/mutex.hpp"
-#include "skiff/http/websocket.hpp"
+#include "skiff/lib/base/mutex.hpp"
+#include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -5,8 +5,8 @@
 
 #include "output.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -101,7 +101,7 @@ int set_context(const std::string& path, const Value& config, const Request& r,
   if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr) {
     return fail("no context exists with the name: \"" + name + "\"");
   }
-  const auto result = cli::change_kubeconfig(path, [&](Value& c) {
+  const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
     if (!namespace_given) return false;
     for (const auto entry : api::edit<clientcmdv1::Config>(c).contexts().items()) {
       if (entry.view().name() == name) entry.context().set_namespace(r.ns);
@@ -116,7 +116,7 @@ int set_context(const std::string& path, const Value& config, const Request& r,
 }  // namespace
 
 int config_main(const Request& request, bool namespace_given) {
-  const std::string path = cli::find_kubeconfig(request.kubeconfig);
+  const std::string path = cmdutil::find_kubeconfig(request.kubeconfig);
   const auto text = files::read(path);
   if (!text && text.error().code == Code::not_found) {
     return fail("stat " + path + ": no such file or directory");
@@ -148,7 +148,7 @@ int config_main(const Request& request, bool namespace_given) {
     if (find_named(clientcmdv1::Config(*config).contexts(), name) == nullptr) {
       return fail("no context exists with the name: \"" + name + "\"");
     }
-    const auto result = cli::change_kubeconfig(path, [&](Value& c) {
+    const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
       api::edit<clientcmdv1::Config>(c).set_current_context(name);
       return true;
     });

@@ -1,7 +1,7 @@
 // `kubectl config`, which needs no server.
 #pragma once
 
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

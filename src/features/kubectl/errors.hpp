@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::kubectl {
 

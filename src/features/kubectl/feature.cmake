@@ -1,1 +1,1 @@
-skiff_module(kubectl FEATURE COLD MODULES cli feature wellknown LIBS skiff::archive)
+skiff_module(features/kubectl COLD MODULES cmdutil feature wellknown LIBS skiff::archive)

@@ -1,18 +1,18 @@
 // The feature of the built-in kubectl.
-#include "skiff/kubectl/feature.hpp"
+#include "skiff/features/kubectl/feature.hpp"
 
 #include <cstdlib>
 
-#include "skiff/cli/local_user.hpp"
-#include "skiff/kubectl/kubectl.hpp"
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/kubectl.hpp"
+#include "skiff/features/kubectl/session.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
 int run_with_local_clusters(EntryPoint main, std::vector<std::string> args) {
-  if (cli::getenv_or_empty("HOME").empty()) ::setenv("HOME", cli::user_home().c_str(), 1);
-  return main(std::move(args), cli::resolve_cluster);
+  if (cmdutil::getenv_or_empty("HOME").empty()) ::setenv("HOME", cmdutil::user_home().c_str(), 1);
+  return main(std::move(args), cmdutil::resolve_cluster);
 }
 
 int kubectl_subcommand(std::vector<std::string> args) {
@@ -37,7 +37,7 @@ class KubectlFeature final : public Feature {
 }  // namespace
 
 int run_as_subcommand(EntryPoint main, std::vector<std::string> args) {
-  cli::set_default_kubeconfig();
+  cmdutil::set_default_kubeconfig();
   return run_with_local_clusters(main, std::move(args));
 }
 

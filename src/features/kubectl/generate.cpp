@@ -11,8 +11,8 @@
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "skiff/api/view.hpp"
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

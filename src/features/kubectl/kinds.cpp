@@ -6,7 +6,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/apidiscovery.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 
@@ -77,7 +77,7 @@ std::vector<std::string> known_type_names(const Session& s) {
 // Suggests a similar name for an unknown resource type.
 Error with_suggestion(const Session& s, Error error) {
   if (error.reason != kUnknownResourceType) return error;
-  const std::string suggestion = cli::closest_match(error.details->kind, known_type_names(s));
+  const std::string suggestion = cmdutil::closest_match(error.details->kind, known_type_names(s));
   if (!suggestion.empty()) error.message += "\n\nDid you mean this?\n\t" + suggestion;
   return error;
 }

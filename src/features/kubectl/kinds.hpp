@@ -1,7 +1,7 @@
 // Resolves type names on the command line to resources.
 #pragma once
 
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

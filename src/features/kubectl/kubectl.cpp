@@ -1,5 +1,5 @@
 // The entry point of `skiff kubectl`.
-#include "skiff/kubectl/kubectl.hpp"
+#include "skiff/features/kubectl/kubectl.hpp"
 
 #include <algorithm>
 #include <cstdio>
@@ -8,10 +8,10 @@
 #include "config.hpp"
 #include "errors.hpp"
 #include "output.hpp"
-#include "skiff/base/program.hpp"
-#include "skiff/base/terminal.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/terminal.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -26,7 +26,7 @@ std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
   });
 }
 
-std::string help_text(const cli::Flags& flags) {
+std::string help_text(const cmdutil::Flags& flags) {
   std::string out = "usage: skiff kubectl VERB [ARGUMENTS] [FLAGS]\n\n";
   for (const VerbEntry& e : verbs()) out += std::string("  ") + e.usage + "\n";
   return out + "\nFlags:\n" + flags.help();
@@ -42,7 +42,7 @@ int unknown_verb(const std::string& verb) {
   }
   std::vector<std::string> known;
   for (const VerbEntry& e : verbs()) known.emplace_back(e.name);
-  const std::string suggestion = cli::closest_match(verb, known);
+  const std::string suggestion = cmdutil::closest_match(verb, known);
   std::fprintf(stderr, "error: unknown command \"%s\" for \"kubectl\"\n", verb.c_str());
   if (!suggestion.empty()) {
     std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", suggestion.c_str());
@@ -154,13 +154,13 @@ int print_failure(const Error& error) {
 }
 
 Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
-  cli::ClusterFlags flags{
+  cmdutil::ClusterFlags flags{
       r->cluster, r->data_dir.empty() ? r->kubeconfig : r->data_dir + "/kubeconfig", r->context};
   const bool works_offline = r->dry_run == "client" || r->verb == "version" || r->verb == "explain";
   if (r->resolver != nullptr && !works_offline) {
     SKIFF_CO_TRY(flags, r->resolver(flags));
   }
-  const std::string path = cli::find_kubeconfig(flags.kubeconfig);
+  const std::string path = cmdutil::find_kubeconfig(flags.kubeconfig);
   co_return co_await client::load_kubeconfig(env, path, flags.context);
 }
 
@@ -212,7 +212,7 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
   }
-  cli::Flags flags;
+  cmdutil::Flags flags;
   add_flags(flags, request, &show_help);
   auto arguments = flags.parse(args);
   if (!arguments) return print_failure(arguments.error());

@@ -6,9 +6,9 @@
 #include "skiff/api/json_path.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/terminal.hpp"
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/terminal.hpp"
 
 namespace skiff::kubectl {
 namespace {

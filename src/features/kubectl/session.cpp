@@ -1,4 +1,4 @@
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 #include <unistd.h>
 
@@ -12,8 +12,8 @@
 #include "errors.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {

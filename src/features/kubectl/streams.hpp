@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 

@@ -3,8 +3,8 @@
 
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/base/terminal.hpp"
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/base/terminal.hpp"
 
 namespace skiff::kubectl {
 namespace {

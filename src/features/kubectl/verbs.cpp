@@ -265,10 +265,10 @@ bool lists_verb(const char* verbs, const std::string& verb) {
   return all.find(" " + verb + " ") != std::string::npos;
 }
 
-void add_verb_flags(cli::Flags& f, Request& r) {
+void add_verb_flags(cmdutil::Flags& f, Request& r) {
   for (const VerbFlag& flag : kVerbFlags) {
     if (!lists_verb(flag.verbs, r.verb)) continue;
-    cli::Flags::Target target;
+    cmdutil::Flags::Target target;
     if (flag.type == FlagType::text) target = r.options.add_text(flag.name, flag.default_value);
     if (flag.type == FlagType::list) target = r.options.add_list(flag.name);
     if (flag.type == FlagType::boolean)
@@ -283,7 +283,7 @@ void add_verb_flags(cli::Flags& f, Request& r) {
 
 std::span<const VerbEntry> verbs() { return kVerbs; }
 
-void add_flags(cli::Flags& f, Request& r, bool* show_help) {
+void add_flags(cmdutil::Flags& f, Request& r, bool* show_help) {
   const auto is_verb = [&](const char* verbs) { return lists_verb(verbs, r.verb); };
   f.add("kubeconfig", &r.kubeconfig, "FILE",
         "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");

@@ -3,7 +3,7 @@
 
 #include <span>
 
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 
@@ -54,7 +54,7 @@ Task<Result<int>> run_debug(Session* session);
 Task<Result<int>> run_proxy(Session* session);
 
 // Registers the flags of request.verb, with kubectl's names and defaults.
-void add_flags(cli::Flags& flags, Request& request, bool* show_help);
+void add_flags(cmdutil::Flags& flags, Request& request, bool* show_help);
 
 // A script for `shell` (bash, zsh, fish) that completes verbs, kinds and names; "" for another.
 std::string completion_script(const std::string& shell);

@@ -1,11 +1,11 @@
-#include "skiff/localcluster/delegation.hpp"
+#include "skiff/features/localcluster/delegation.hpp"
 
 #include <unistd.h>
 
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/linux/cgroup.hpp"
-#include "skiff/linux/program.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/program.hpp"
 
 namespace skiff::localcluster {
 namespace {

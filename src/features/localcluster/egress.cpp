@@ -5,9 +5,9 @@
 #include <sys/socket.h>
 
 #include "registry.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/linux/resolv_conf.hpp"
-#include "skiff/linux/system.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/resolv_conf.hpp"
+#include "skiff/lib/linux/system.hpp"
 
 namespace skiff::localcluster {
 namespace {

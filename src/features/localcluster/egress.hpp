@@ -9,7 +9,7 @@
 #include "host_names.hpp"
 #include "init_client.hpp"
 #include "port_forwarding.hpp"
-#include "skiff/base/shares.hpp"
+#include "skiff/lib/base/shares.hpp"
 #include "syn_gate.hpp"
 
 namespace skiff::localcluster {

@@ -1,5 +1,5 @@
 // The feature of local clusters: `skiff up` and the commands that manage them.
-#include "skiff/localcluster/feature.hpp"
+#include "skiff/features/localcluster/feature.hpp"
 
 #include "commands.hpp"
 #include "supervisor.hpp"

@@ -2,12 +2,12 @@
 
 #include <unistd.h>
 
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/linux/ranges.hpp"
-#include "skiff/linux/resolv_conf.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/process/options.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/ranges.hpp"
+#include "skiff/lib/linux/resolv_conf.hpp"
+#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -106,7 +106,7 @@ std::string HostNames::translate(std::string response) {
                               *IpAddress::parse(kHostAddress));
 }
 
-Result<void> update_node_resolv_conf(const cli::LocalCluster& cluster) {
+Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster) {
   std::string text = "nameserver " + std::string(kBridgeAddress) + "\n";
   const std::vector<std::string> domains = host_search_domains();
   if (!domains.empty()) text += "search " + join(domains, " ") + "\n";
@@ -115,7 +115,7 @@ Result<void> update_node_resolv_conf(const cli::LocalCluster& cluster) {
   return files::write_public(path, text);
 }
 
-std::vector<std::string> api_server_names(const cli::LocalClusterSettings& settings) {
+std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& settings) {
   std::vector<std::string> out = {kHostName, kHostAddress};
   if (settings.address == "127.0.0.1") return out;
   if (settings.address != "0.0.0.0") {
@@ -128,12 +128,12 @@ std::vector<std::string> api_server_names(const cli::LocalClusterSettings& setti
   const std::string name = lower(buffer);
   const bool valid = name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-.") == name.npos;
   // A node could not have a name that the API server's certificate has.
-  if (valid && !name.empty() && cli::node_number(name) == 0) out.push_back(name);
+  if (valid && !name.empty() && cmdutil::node_number(name) == 0) out.push_back(name);
   return out;
 }
 
-std::vector<std::string> range_overlaps(const cli::LocalClusterSettings& settings) {
-  const auto options = process::parse_server_options(settings.server_flags);
+std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& settings) {
+  const auto options = daemon::parse_server_options(settings.server_flags);
   if (!options) return {};
   const auto destinations = known_destinations();
   std::vector<std::string> out;

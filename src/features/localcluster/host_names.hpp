@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/dns/relay.hpp"
+#include "skiff/node/dns/relay.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -34,13 +34,13 @@ std::vector<std::string> host_search_domains();
 // The file in the cluster's directory to which each node's /etc/resolv.conf links.
 inline constexpr const char* kNodeResolvConf = "resolv.conf";
 // Writes that file if the host's search domains have changed.
-Result<void> update_node_resolv_conf(const cli::LocalCluster& cluster);
+Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster);
 
 // The names and addresses under which the host and other clusters reach the API server.
-std::vector<std::string> api_server_names(const cli::LocalClusterSettings& settings);
+std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& settings);
 
 // One line for each of the cluster's ranges that hides a route of the host, or a host in
 // /etc/hosts.
-std::vector<std::string> range_overlaps(const cli::LocalClusterSettings& settings);
+std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& settings);
 
 }  // namespace skiff::localcluster

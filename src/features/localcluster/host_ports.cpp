@@ -6,8 +6,8 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <filesystem>
 
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -34,7 +34,7 @@ Error listen_error(int number, const std::string& address, ClusterPort port) {
   return errno_error(number, what);
 }
 
-std::map<std::string, ClusterPort> read_port_records(const cli::LocalCluster& cluster) {
+std::map<std::string, ClusterPort> read_port_records(const cmdutil::LocalCluster& cluster) {
   std::map<std::string, ClusterPort> out;
   const Result<std::string> text = files::read(cluster.file(kPortRecordsFile));
   if (!text) return out;
@@ -64,7 +64,7 @@ Result<HostSockets> open_host_port(const std::string& address, ClusterPort port)
   return out;
 }
 
-std::vector<std::uint16_t> unavailable_ports(const cli::LocalCluster& cluster,
+std::vector<std::uint16_t> unavailable_ports(const cmdutil::LocalCluster& cluster,
                                              const std::string& address) {
   std::vector<std::uint16_t> out;
   for (const auto& [key, port] : read_port_records(cluster)) {
@@ -73,7 +73,7 @@ std::vector<std::uint16_t> unavailable_ports(const cli::LocalCluster& cluster,
   return out;
 }
 
-HostPorts::HostPorts(cli::LocalCluster cluster, std::vector<std::string> directories)
+HostPorts::HostPorts(cmdutil::LocalCluster cluster, std::vector<std::string> directories)
     : cluster_(std::move(cluster)),
       directories_(std::move(directories)),
       records_(read_port_records(cluster_)) {}
@@ -83,12 +83,13 @@ std::set<ClusterPort> HostPorts::read_reserved() const {
   std::error_code ec;
   for (const std::string& directory : directories_) {
     for (const auto& entry : std::filesystem::directory_iterator(directory, ec)) {
-      const cli::LocalCluster cluster = cli::LocalCluster::at(entry.path());
+      const cmdutil::LocalCluster cluster = cmdutil::LocalCluster::at(entry.path());
       const auto settings = cluster.settings();
       if (!settings) continue;
       for (const auto& [key, port] : read_port_records(cluster)) out.insert(port);
       for (const std::string& text : settings->publish) {
-        if (const auto port = cli::PublishedPort::parse(text)) out.insert({port->host, port->udp});
+        if (const auto port = cmdutil::PublishedPort::parse(text))
+          out.insert({port->host, port->udp});
       }
       if (std::filesystem::equivalent(entry.path(), cluster_.directory(), ec)) continue;
       for (const std::int64_t port : {settings->port, settings->registry_port}) {

@@ -10,8 +10,8 @@
 #include <set>
 
 #include "port_plan.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -28,13 +28,13 @@ struct HostSockets {
 Result<HostSockets> open_host_port(const std::string& address, ClusterPort port);
 
 // The recorded ports of a stopped cluster that another program has taken.
-std::vector<std::uint16_t> unavailable_ports(const cli::LocalCluster& cluster,
+std::vector<std::uint16_t> unavailable_ports(const cmdutil::LocalCluster& cluster,
                                              const std::string& address);
 
 class HostPorts {
  public:
   // `directories` contain the other clusters.
-  HostPorts(cli::LocalCluster cluster, std::vector<std::string> directories);
+  HostPorts(cmdutil::LocalCluster cluster, std::vector<std::string> directories);
 
   // Opens the port that `purpose`, one word, has had. If there is none or it is in use, this is
   // open_free() for `wanted`.
@@ -50,7 +50,7 @@ class HostPorts {
  private:
   std::set<ClusterPort> read_reserved() const;
 
-  cli::LocalCluster cluster_;
+  cmdutil::LocalCluster cluster_;
   std::vector<std::string> directories_;
   std::map<std::string, ClusterPort> records_;  // by protocol and purpose
   bool changed_ = false;

@@ -2,9 +2,9 @@
 
 #include <filesystem>
 
-#include "skiff/base/backoff.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/commands/cluster_images.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/program/commands/cluster_images.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -14,7 +14,8 @@ constexpr Duration kCollectionInterval = 3s;
 using IndexTimes = std::vector<std::filesystem::file_time_type>;
 
 // Changes whenever an image does, so that an idle cluster gets no requests.
-IndexTimes image_index_times(const cli::LocalCluster& cluster, const std::set<std::string>& nodes) {
+IndexTimes image_index_times(const cmdutil::LocalCluster& cluster,
+                             const std::set<std::string>& nodes) {
   IndexTimes out;
   for (const std::string& node : nodes) {
     std::error_code ec;
@@ -25,7 +26,8 @@ IndexTimes image_index_times(const cli::LocalCluster& cluster, const std::set<st
 
 }  // namespace
 
-Task<void> collect_replaced_images(Env env, cli::LocalCluster cluster, client::HttpClient* client,
+Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
+                                   client::HttpClient* client,
                                    const std::set<std::string>* running) {
   IndexTimes seen;
   Backoff backoff(kCollectionInterval, 20s);
@@ -39,7 +41,7 @@ Task<void> collect_replaced_images(Env env, cli::LocalCluster cluster, client::H
     }
     if (env.clock->now() < due) continue;
     std::vector<std::string> nodes(running->begin(), running->end());
-    std::ranges::sort(nodes, std::greater(), cli::node_number);
+    std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
     const Result<commands::PruneResult> pruned =
         co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
     due = pruned && !pruned->any_in_use ? TimePoint::max() : env.clock->now() + backoff.next();

@@ -5,14 +5,15 @@
 #include <set>
 #include <string>
 
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/client/http_client.hpp"
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 // Runs until it is cancelled. `running` has the names of the nodes that run. The pointees outlive
 // the task.
-Task<void> collect_replaced_images(Env env, cli::LocalCluster cluster, client::HttpClient* client,
+Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
+                                   client::HttpClient* client,
                                    const std::set<std::string>* running);
 
 }  // namespace skiff::localcluster

@@ -8,9 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/env.hpp"
-#include "skiff/base/relay.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/relay.hpp"
 
 namespace skiff::localcluster {
 

@@ -11,11 +11,11 @@
 #include "commands.hpp"
 #include "operations.hpp"
 #include "skiff/api/views/clientcmd.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/cluster_selector.hpp"
-#include "skiff/cli/confirm.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/cli/output_flag.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/cluster_selector.hpp"
+#include "skiff/program/cmdutil/confirm.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
 #include "staging.hpp"
 #include "translation.hpp"
 #include "up_arguments.hpp"
@@ -25,7 +25,7 @@ namespace {
 
 using api::Value;
 
-Value describe_cluster(const cli::LocalCluster& cluster) {
+Value describe_cluster(const cmdutil::LocalCluster& cluster) {
   Value out = Value::object({{"name", cluster.name()}, {"directory", cluster.directory()}});
   const auto s = cluster.settings();
   out.set("status", !s                          ? "invalid"
@@ -38,7 +38,7 @@ Value describe_cluster(const cli::LocalCluster& cluster) {
   out.set("registry", fmt::format("localhost:{}", s->registry_port));
   if (!s->contexts.empty()) out.set("context", s->contexts.back().name);
   Value& ports = out.set("ports", Value::array());
-  for (const cli::ForwardedAddress& port : cluster.forwarded_addresses()) {
+  for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
     ports.push_back(Value::object({{"name", port.name}, {"address", port.address}}));
   }
   return out;
@@ -46,10 +46,10 @@ Value describe_cluster(const cli::LocalCluster& cluster) {
 
 Value describe_clusters() {
   Value out = Value::array();
-  for (const cli::LocalCluster& cluster : cli::LocalCluster::all())
+  for (const cmdutil::LocalCluster& cluster : cmdutil::LocalCluster::all())
     out.push_back(describe_cluster(cluster));
-  const auto config = cli::user_kubeconfig();
-  for (const cli::RootCluster& c : cli::root_clusters(config ? *config : Value())) {
+  const auto config = cmdutil::user_kubeconfig();
+  for (const cmdutil::RootCluster& c : cmdutil::root_clusters(config ? *config : Value())) {
     out.push_back(Value::object(
         {{"name", c.name}, {"status", "unknown"}, {"server", c.server}, {"context", c.context}}));
   }
@@ -73,27 +73,27 @@ void print_clusters(const Value& clusters) {
 }
 
 // Waits for a `skiff save`, which needs the processes to stay as they are.
-Result<void> signal_locked(const cli::LocalCluster& cluster, int number) {
+Result<void> signal_locked(const cmdutil::LocalCluster& cluster, int number) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   return signal_cluster(cluster, number);
 }
 
-Result<void> stop(const cli::LocalCluster& cluster) {
+Result<void> stop(const cmdutil::LocalCluster& cluster) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
   return stop_supervisor(cluster, SIGTERM);
 }
 
-Result<void> down(const cli::LocalCluster& cluster) {
+Result<void> down(const cmdutil::LocalCluster& cluster) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
-  SKIFF_TRY(cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(cmdutil::LocalClusterSettings settings, cluster.settings());
   SKIFF_CHECK(
       stop_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
   const auto cluster_kubeconfig = cluster.read_kubeconfig();
   // The contexts go first: only the cluster's files show which entries are its own.
   Result<void> result;
-  for (const cli::AddedContext& added : std::exchange(settings.contexts, {})) {
+  for (const cmdutil::AddedContext& added : std::exchange(settings.contexts, {})) {
     const Result<void> removed = cluster_kubeconfig
-                                     ? cli::unmerge_kubeconfig(added, *cluster_kubeconfig)
+                                     ? cmdutil::unmerge_kubeconfig(added, *cluster_kubeconfig)
                                      : cluster_kubeconfig.error();
     if (result && !removed)
       result = annotate(removed.error(), "failed to remove context " + added.name);
@@ -109,59 +109,59 @@ int print_failure(const char* command, const Error& error) {
   return 1;
 }
 
-bool has_context_in(const cli::LocalCluster& cluster, const std::string& kubeconfig) {
+bool has_context_in(const cmdutil::LocalCluster& cluster, const std::string& kubeconfig) {
   const auto is_same_file = [&](const std::string& file) {
     std::error_code ec;
     return std::filesystem::equivalent(file, kubeconfig, ec);
   };
   const auto settings = cluster.settings();
   return is_same_file(cluster.kubeconfig()) ||
-         (settings &&
-          std::ranges::any_of(settings->contexts, is_same_file, &cli::AddedContext::kubeconfig));
+         (settings && std::ranges::any_of(settings->contexts, is_same_file,
+                                          &cmdutil::AddedContext::kubeconfig));
 }
 
 // Whether this runs under sudo, and the cluster belongs to the invoking user instead of root.
-bool belongs_to_sudo_user(const cli::LocalCluster& cluster) {
-  if (!cli::sudo_user()) return false;
+bool belongs_to_sudo_user(const cmdutil::LocalCluster& cluster) {
+  if (!cmdutil::sudo_user()) return false;
   struct stat status {};
   if (::stat(cluster.directory().c_str(), &status) == 0 && status.st_uid != 0) return true;
-  return !cluster.directory().starts_with(cli::clusters_directory());
+  return !cluster.directory().starts_with(cmdutil::clusters_directory());
 }
 
 // The cluster that `skiff down` means without a name. The current context says nothing about that:
 // any other command may have changed it.
-Result<cli::LocalCluster> only_candidate(const std::string& kubeconfig) {
-  std::vector<cli::LocalCluster> found = cli::LocalCluster::all();
-  std::erase_if(found, [&](const cli::LocalCluster& c) {
+Result<cmdutil::LocalCluster> only_candidate(const std::string& kubeconfig) {
+  std::vector<cmdutil::LocalCluster> found = cmdutil::LocalCluster::all();
+  std::erase_if(found, [&](const cmdutil::LocalCluster& c) {
     return belongs_to_sudo_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
   });
-  const auto current = cli::ClusterSelector{"", "", kubeconfig, ""}.select_local();
+  const auto current = cmdutil::ClusterSelector{"", "", kubeconfig, ""}.select_local();
   // Either there is none, or the user may mean a cluster of root.
   if (!current && (found.empty() || current.error().code == Code::forbidden))
     return current.error();
   if (found.size() == 1 && (found[0].name() == "default" || !kubeconfig.empty())) return found[0];
   if (found.empty()) found.push_back(*current);
   std::string message = "failed to choose a cluster to delete; name one of:";
-  for (const cli::LocalCluster& one : found) message += " " + one.name();
+  for (const cmdutil::LocalCluster& one : found) message += " " + one.name();
   return bad_request(message);
 }
 
 enum class LifecycleAction : std::uint8_t { start, change, remove };
 
 struct Selection {
-  std::vector<cli::LocalCluster> clusters;  // none after --help
+  std::vector<cmdutil::LocalCluster> clusters;  // none after --help
   bool yes = false;
 };
 
 // Parses the arguments and checks every name, so that a mistyped command changes nothing.
 Result<Selection> parse_clusters(const char* command, const std::vector<std::string>& args,
                                  const char* usage, LifecycleAction action) {
-  cli::ClusterSelector selector;
+  cmdutil::ClusterSelector selector;
   Selection out;
   bool all = false;
   bool help = false;
   const bool removes = action == LifecycleAction::remove;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   if (action != LifecycleAction::start)
     flags.add("all", &all, "", "act on all local clusters", 'a');
   flags.add("cluster", &selector.cluster, "NAME", "same as NAME");
@@ -180,14 +180,14 @@ Result<Selection> parse_clusters(const char* command, const std::vector<std::str
                 flags.help().c_str());
     return out;
   }
-  for (const cli::Flags::Setting& flag : flags.settings()) {
+  for (const cmdutil::Flags::Setting& flag : flags.settings()) {
     if (flag.value_name.empty()) continue;
     if (flag.value.empty()) return bad_request("--" + flag.name + ": expected " + flag.value_name);
     if (all) return bad_request("--all cannot be combined with --" + flag.name);
   }
   if (all && !names.empty()) return bad_request("--all cannot be combined with cluster names");
   if (all) {
-    out.clusters = cli::LocalCluster::all();
+    out.clusters = cmdutil::LocalCluster::all();
     if (removes) std::erase_if(out.clusters, belongs_to_sudo_user);
     return out;
   }
@@ -198,15 +198,15 @@ Result<Selection> parse_clusters(const char* command, const std::vector<std::str
     names.push_back(std::exchange(selector.cluster, ""));
   if (names.empty()) {
     const bool unnamed = removes && selector.context.empty();
-    SKIFF_TRY(cli::LocalCluster cluster,
+    SKIFF_TRY(cmdutil::LocalCluster cluster,
               unnamed ? only_candidate(selector.kubeconfig) : selector.select_local());
     out.clusters.push_back(std::move(cluster));
   }
   const std::string kubeconfig = std::exchange(selector.kubeconfig, "");
   for (const std::string& name : std::set(names.begin(), names.end())) {
-    cli::ClusterSelector one = selector;
+    cmdutil::ClusterSelector one = selector;
     SKIFF_CHECK(one.set_name(name));
-    SKIFF_TRY(cli::LocalCluster cluster, one.select_local());
+    SKIFF_TRY(cmdutil::LocalCluster cluster, one.select_local());
     if (!kubeconfig.empty() && !has_context_in(cluster, kubeconfig)) {
       return bad_request("the cluster \"" + name + "\" has no context in " + kubeconfig);
     }
@@ -217,7 +217,7 @@ Result<Selection> parse_clusters(const char* command, const std::vector<std::str
 
 Result<void> confirm_down(const Selection& selection) {
   std::vector<std::string> targets;
-  for (const cli::LocalCluster& cluster : selection.clusters) {
+  for (const cmdutil::LocalCluster& cluster : selection.clusters) {
     const std::string target = "the cluster \"" + cluster.name() + "\" in " + cluster.directory();
     if (belongs_to_sudo_user(cluster)) {
       return Error{Code::forbidden,
@@ -226,11 +226,11 @@ Result<void> confirm_down(const Selection& selection) {
     targets.push_back(has_save(cluster) ? target + " and its saved state" : target);
   }
   if (targets.empty() || selection.yes) return {};
-  return cli::confirm_deletion(join(targets, " and ") + ", with all volumes");
+  return cmdutil::confirm_deletion(join(targets, " and ") + ", with all volumes");
 }
 
 int run_on_clusters(const char* command, const char* usage, const std::vector<std::string>& args,
-                    const char* done, Result<void> (*change)(const cli::LocalCluster& cluster),
+                    const char* done, Result<void> (*change)(const cmdutil::LocalCluster& cluster),
                     LifecycleAction action = LifecycleAction::change) {
   const auto selection = parse_clusters(command, args, usage, action);
   if (!selection) return print_failure(command, selection.error());
@@ -239,7 +239,7 @@ int run_on_clusters(const char* command, const char* usage, const std::vector<st
     if (!confirmed) return print_failure(command, confirmed.error());
   }
   int code = 0;
-  for (const cli::LocalCluster& cluster : selection->clusters) {
+  for (const cmdutil::LocalCluster& cluster : selection->clusters) {
     const Result<void> changed = change(cluster);
     if (changed) std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
     if (!changed) code = print_failure(command, changed.error());
@@ -250,9 +250,9 @@ int run_on_clusters(const char* command, const char* usage, const std::vector<st
 }  // namespace
 
 int ls_main(std::vector<std::string> args) {
-  cli::OutputFlag output;
+  cmdutil::OutputFlag output;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   output.add_to(flags, true);
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
@@ -266,7 +266,7 @@ int ls_main(std::vector<std::string> args) {
   }
   const Value clusters = describe_clusters();
   if (output.json()) {
-    cli::print_json(clusters);
+    cmdutil::print_json(clusters);
   } else if (output.names()) {
     for (const Value& c : clusters.items()) std::printf("%s\n", c["name"].as_string().c_str());
   } else if (clusters.empty()) {
@@ -280,13 +280,13 @@ int ls_main(std::vector<std::string> args) {
 int pause_main(std::vector<std::string> args) {
   return run_on_clusters(
       "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume", args,
-      "is paused", [](const cli::LocalCluster& c) { return signal_locked(c, SIGSTOP); });
+      "is paused", [](const cmdutil::LocalCluster& c) { return signal_locked(c, SIGSTOP); });
 }
 
 int resume_main(std::vector<std::string> args) {
   return run_on_clusters(
       "resume", "usage: skiff resume [NAME...]      resume a paused local cluster", args, "resumed",
-      [](const cli::LocalCluster& c) { return signal_locked(c, SIGCONT); });
+      [](const cmdutil::LocalCluster& c) { return signal_locked(c, SIGCONT); });
 }
 
 int stop_main(std::vector<std::string> args) {
@@ -313,7 +313,7 @@ int start_main(std::vector<std::string> args) {
 
 int down_main(std::vector<std::string> args) {
   const auto current_context = [] {
-    const auto config = cli::user_kubeconfig();
+    const auto config = cmdutil::user_kubeconfig();
     return config ? api::clientcmdv1::Config(*config).current_context() : std::string();
   };
   const std::string before = current_context();

@@ -10,11 +10,11 @@
 #include <csignal>
 
 #include "node_root.hpp"
-#include "skiff/base/clock.hpp"
-#include "skiff/linux/nftables.hpp"
-#include "skiff/linux/system.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/process/process.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/linux/nftables.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/program/daemon/process.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -78,7 +78,7 @@ Result<void> redirect_output_to(const std::string& path) {
 
 Result<void> set_up(const MachineStart& start) {
   ::prctl(PR_SET_NAME, "skiff-machine");
-  const cli::LocalCluster cluster = cli::LocalCluster::at(start.directory);
+  const cmdutil::LocalCluster cluster = cmdutil::LocalCluster::at(start.directory);
   SKIFF_CHECK(redirect_output_to(cluster.file("log")));
   SKIFF_CHECK(join_cgroups(start.cgroup_files));
   SKIFF_CHECK(enter_node_root(cluster, start.name));
@@ -115,7 +115,7 @@ void shut_down_machine(int) {
   if (node_process <= 0) ::_exit(0);
   const int saved = errno;
   machine_stopping = 1;
-  ::close(::open(process::kShutdownMarker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+  ::close(::open(daemon::kShutdownMarker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
   ::kill(node_process, SIGTERM);
   errno = saved;
 }

@@ -1,4 +1,4 @@
-#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -18,13 +18,13 @@
 #include <filesystem>
 
 #include "machine.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/linux/file_tree.hpp"
-#include "skiff/linux/nftables.hpp"
-#include "skiff/linux/program.hpp"
-#include "skiff/linux/system.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/lib/linux/nftables.hpp"
+#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 #include "supervisor.hpp"
 #include "syn_gate.hpp"
 
@@ -49,7 +49,7 @@ struct IdRange {
 
 // The user's first range in a file of NAME-OR-UID:FIRST:COUNT lines (subuid(5)); empty if it has
 // none.
-IdRange subordinate_ids(const char* path, const cli::LocalUser& user) {
+IdRange subordinate_ids(const char* path, const cmdutil::LocalUser& user) {
   const Result<std::string> text = files::read(path);
   if (!text) return {};
   for (std::string_view rest : split(*text, '\n')) {
@@ -394,7 +394,7 @@ IdMappings find_id_mappings() {
       !have_program("/usr/bin/newgidmap")) {
     return mappings;
   }
-  const std::optional<cli::LocalUser> user = cli::user_by_id(::geteuid());
+  const std::optional<cmdutil::LocalUser> user = cmdutil::user_by_id(::geteuid());
   if (!user) return mappings;  // newuidmap refuses a user without a name
   const IdRange uids = subordinate_ids("/etc/subuid", *user);
   const IdRange gids = subordinate_ids("/etc/subgid", *user);

@@ -13,11 +13,11 @@
 #include "host_names.hpp"
 #include "node_readiness.hpp"
 #include "operations.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/process/options.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -34,13 +34,13 @@ constexpr const char* kConnectUsage =
 constexpr Duration kNodeTimeout = 60s;
 
 struct NodeArguments {
-  cli::ClusterSelector selector;
+  cmdutil::ClusterSelector selector;
   bool help = false;
   std::vector<std::string> positional;
   std::vector<std::string> command;  // after "--"
 
   // Prints the help if it is requested.
-  Result<void> parse(std::vector<std::string> args, cli::Flags& flags, const char* usage) {
+  Result<void> parse(std::vector<std::string> args, cmdutil::Flags& flags, const char* usage) {
     if (const auto dashes = std::ranges::find(args, "--"); dashes != args.end()) {
       command.assign(dashes + 1, args.end());
       args.erase(dashes, args.end());
@@ -56,8 +56,8 @@ struct NodeArguments {
     return {};
   }
 
-  Result<cli::LocalCluster> running_cluster() const {
-    SKIFF_TRY(const cli::LocalCluster cluster, selector.select_local());
+  Result<cmdutil::LocalCluster> running_cluster() const {
+    SKIFF_TRY(const cmdutil::LocalCluster cluster, selector.select_local());
     SKIFF_CHECK(cluster.become_owner());
     SKIFF_CHECK(cluster.require_running());
     return cluster;
@@ -65,8 +65,9 @@ struct NodeArguments {
 };
 
 // Records whether the supervisor should leave the node stopped, and tells it.
-Result<void> set_stopped(const cli::LocalCluster& cluster, const std::string& node, bool stopped) {
-  SKIFF_TRY(cli::LocalClusterSettings settings, cluster.settings());
+Result<void> set_stopped(const cmdutil::LocalCluster& cluster, const std::string& node,
+                         bool stopped) {
+  SKIFF_TRY(cmdutil::LocalClusterSettings settings, cluster.settings());
   std::erase(settings.stopped_nodes, node);
   if (stopped) settings.stopped_nodes.push_back(node);
   SKIFF_CHECK(cluster.save(settings));
@@ -74,8 +75,8 @@ Result<void> set_stopped(const cli::LocalCluster& cluster, const std::string& no
   return {};
 }
 
-Task<Result<void>> stop_node(Env env, cli::LocalCluster cluster, std::string node, bool force) {
-  if (cli::node_number(node) == 1) {
+Task<Result<void>> stop_node(Env env, cmdutil::LocalCluster cluster, std::string node, bool force) {
+  if (cmdutil::node_number(node) == 1) {
     co_return bad_request("node-1 runs the control plane; stop the whole cluster with skiff stop " +
                           cluster.name());
   }
@@ -96,11 +97,11 @@ Task<Result<void>> stop_node(Env env, cli::LocalCluster cluster, std::string nod
   co_return Result<void>();
 }
 
-Task<Result<void>> start_node(Env env, cli::LocalCluster cluster, std::string node) {
+Task<Result<void>> start_node(Env env, cmdutil::LocalCluster cluster, std::string node) {
   SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
-  SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, cluster.file("node-1")));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, cluster.file("node-1")));
   SKIFF_CO_CHECK(set_stopped(cluster, node, false));
-  const std::int64_t number = cli::node_number(node);
+  const std::int64_t number = cmdutil::node_number(node);
   for (const TimePoint deadline = env.clock->now() + kNodeTimeout; env.clock->now() < deadline;
        co_await env.clock->sleep_for(50ms)) {
     const bool responds = co_await node_responds(client.get(), number);
@@ -113,7 +114,7 @@ Task<Result<void>> start_node(Env env, cli::LocalCluster cluster, std::string no
 }
 
 // `kinds` are names in /proc/PID/ns. Also enters the user namespace of a rootless cluster.
-Result<void> enter_namespaces(const cli::LocalCluster& cluster, const std::string& node,
+Result<void> enter_namespaces(const cmdutil::LocalCluster& cluster, const std::string& node,
                               std::vector<std::string> kinds) {
   SKIFF_TRY(const pid_t machine, find_machine(cluster, node));
   if (::geteuid() != 0) kinds.insert(kinds.begin(), "user");
@@ -132,7 +133,7 @@ Result<void> enter_namespaces(const cli::LocalCluster& cluster, const std::strin
 // Replaces this process with `command`, or with a shell. Returns only a failure.
 Error execute(std::vector<std::string> command) {
   if (command.empty()) {
-    const std::string shell = cli::getenv_or_empty("SHELL");
+    const std::string shell = cmdutil::getenv_or_empty("SHELL");
     command.push_back(::access(shell.c_str(), X_OK) == 0 ? shell : "/bin/sh");
   }
   std::vector<char*> argv(command.size() + 1);
@@ -141,7 +142,7 @@ Error execute(std::vector<std::string> command) {
   return errno_error(errno, "failed to run " + command.front());
 }
 
-Result<int> run_node_shell(const cli::LocalCluster& cluster, const std::string& node,
+Result<int> run_node_shell(const cmdutil::LocalCluster& cluster, const std::string& node,
                            std::vector<std::string> command) {
   SKIFF_CHECK(enter_namespaces(cluster, node, {"net", "uts", "ipc", "pid", "mnt"}));
   ::setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", 1);
@@ -162,7 +163,7 @@ Result<int> run_node_shell(const cli::LocalCluster& cluster, const std::string& 
 Result<int> run_node_command(std::vector<std::string> args) {
   NodeArguments a;
   bool force = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("force", &force, "", "stop the node at once, as a power cut would");
   SKIFF_CHECK(a.parse(std::move(args), flags, kNodeUsage));
   if (a.help) return 0;
@@ -172,21 +173,21 @@ Result<int> run_node_command(std::vector<std::string> args) {
     std::fputs(kNodeUsage, stderr);
     return 1;
   }
-  SKIFF_TRY(const cli::LocalCluster cluster, a.running_cluster());
-  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, a.running_cluster());
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
   const std::string& node = a.positional[1];
-  if (cli::node_number(node) < 1 || cli::node_number(node) > settings.nodes) {
+  if (cmdutil::node_number(node) < 1 || cmdutil::node_number(node) > settings.nodes) {
     return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + node +
-                       "\"; its last node is " + cli::node_name(settings.nodes));
+                       "\"; its last node is " + cmdutil::node_name(settings.nodes));
   }
   if (verb == "shell") return run_node_shell(cluster, node, std::move(a.command));
-  return cli::run_command("node", [&](Env env) {
+  return cmdutil::run_command("node", [&](Env env) {
     return verb == "stop" ? stop_node(env, cluster, node, force) : start_node(env, cluster, node);
   });
 }
 
 // Bind-mounts a file with `text` over `path`, in this process's mount namespace.
-Result<void> mount_text_over(const cli::LocalCluster& cluster, const std::string& path,
+Result<void> mount_text_over(const cmdutil::LocalCluster& cluster, const std::string& path,
                              const std::string& text) {
   const std::string source = cluster.file("connect/" + path.substr(path.rfind('/') + 1));
   if (const auto present = files::read(source); !present || *present != text) {
@@ -197,9 +198,9 @@ Result<void> mount_text_over(const cli::LocalCluster& cluster, const std::string
 }
 
 // Resolves names as a pod in the namespace "default" does.
-Result<void> use_cluster_dns(const cli::LocalCluster& cluster) {
-  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
-  SKIFF_TRY(const auto options, process::parse_server_options(settings.server_flags));
+Result<void> use_cluster_dns(const cmdutil::LocalCluster& cluster) {
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const auto options, daemon::parse_server_options(settings.server_flags));
   const std::string servers =
       options.nameservers.empty() ? options.cluster_dns() : options.nameservers;
   if (servers.empty()) return unavailable("the cluster's DNS is disabled");
@@ -224,14 +225,14 @@ Result<void> use_cluster_dns(const cli::LocalCluster& cluster) {
 
 Result<int> run_connect(std::vector<std::string> args) {
   NodeArguments a;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   SKIFF_CHECK(a.parse(std::move(args), flags, kConnectUsage));
   if (a.help) return 0;
   if (!a.positional.empty()) {
     return bad_request("unexpected argument \"" + a.positional[0] + "\"; put -- before a command");
   }
-  SKIFF_TRY(const cli::LocalCluster cluster, a.running_cluster());
-  SKIFF_CHECK(enter_namespaces(cluster, cli::node_name(1), {"net"}));
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, a.running_cluster());
+  SKIFF_CHECK(enter_namespaces(cluster, cmdutil::node_name(1), {"net"}));
   SKIFF_CHECK(use_cluster_dns(cluster));
   return execute(std::move(a.command));
 }

@@ -8,18 +8,18 @@
 #include "node_size.hpp"
 #include "registry_logins.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/yaml_file.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/process/flag_list.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/program/daemon/flag_list.hpp"
+#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
-using FlagSetting = cli::Flags::Setting;
+using FlagSetting = cmdutil::Flags::Setting;
 
 constexpr std::pair<const char*, const char*> kReservedFlags[] = {
     {"data-dir", "set SKIFF_CLUSTERS to choose the directory"},
@@ -53,7 +53,7 @@ std::string absolute_path(const std::string& path) {
 Result<api::Value> kubelet_configuration(const std::string& path) {
   api::Value out;
   if (!path.empty()) {
-    auto given = cli::read_yaml_file(path);
+    auto given = cmdutil::read_yaml_file(path);
     if (!given) return annotate(given.error(), "--kubelet-config");
     if (!given->is_object())
       return bad_request("--kubelet-config " + path + ": expected a mapping");
@@ -78,7 +78,7 @@ Result<std::vector<std::string>> merge_server_flags(const std::vector<std::strin
                                                     const std::vector<std::string>& args) {
   std::map<std::string, std::string> merged;
   for (const auto* list : {&stored, &args}) {
-    SKIFF_TRY(const auto flags, process::list_server_flags(*list));
+    SKIFF_TRY(const auto flags, daemon::list_server_flags(*list));
     for (const FlagSetting& flag : flags) merged[flag.name] = convert_paths(flag, absolute_path);
   }
   merged.erase("config");
@@ -92,11 +92,11 @@ Result<std::vector<std::string>> merge_server_flags(const std::vector<std::strin
 }
 
 Result<void> check_server_flags(const std::vector<std::string>& flags) {
-  SKIFF_TRY(const process::ServerOptions options, process::parse_server_options(flags));
+  SKIFF_TRY(const daemon::ServerOptions options, daemon::parse_server_options(flags));
   if (options.disabled("kubelet")) {
     return bad_request("--disable kubelet cannot be set for a local cluster; use skiff server");
   }
-  const std::string manifests = process::server_flag_value(options, "manifests");
+  const std::string manifests = daemon::server_flag_value(options, "manifests");
   for (const std::string& directory : split_nonempty<std::string>(manifests, ",")) {
     std::error_code ec;
     if (std::filesystem::is_directory(directory, ec)) continue;
@@ -106,7 +106,7 @@ Result<void> check_server_flags(const std::vector<std::string>& flags) {
 }
 
 Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::string>& flags) {
-  SKIFF_TRY(const auto settings, process::list_server_flags(flags));
+  SKIFF_TRY(const auto settings, daemon::list_server_flags(flags));
   std::vector<std::string> out;
   for (const FlagSetting& flag : settings) {
     convert_paths(flag, [&](const std::string& path) { return out.emplace_back(path); });
@@ -114,22 +114,22 @@ Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::st
   return out;
 }
 
-Result<std::string> write_node_config(const cli::LocalCluster& cluster,
-                                      const cli::LocalClusterSettings& settings, int number,
+Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
+                                      const cmdutil::LocalClusterSettings& settings, int number,
                                       const std::string& login_token) {
-  SKIFF_TRY(const auto flags, process::list_server_flags(settings.server_flags));
-  SKIFF_TRY(const process::ServerOptions options,
-            process::parse_server_options(settings.server_flags));
+  SKIFF_TRY(const auto flags, daemon::list_server_flags(settings.server_flags));
+  SKIFF_TRY(const daemon::ServerOptions options,
+            daemon::parse_server_options(settings.server_flags));
   api::Value config = api::Value::object();
   for (const FlagSetting& flag : flags) {
     // An agent's --token is its join token.
-    if (number != 1 && (!process::is_agent_flag(flag.name) || flag.name.starts_with("token")))
+    if (number != 1 && (!daemon::is_agent_flag(flag.name) || flag.name.starts_with("token")))
       continue;
-    std::string value = convert_paths(flag, cli::path_on_node);
+    std::string value = convert_paths(flag, cmdutil::path_on_node);
     if (number != 1 && flag.name == "disable") {
       std::vector<std::string> components = options.disable;  // with aliases resolved
       std::erase_if(components,
-                    [](const std::string& c) { return !process::is_agent_component(c); });
+                    [](const std::string& c) { return !daemon::is_agent_component(c); });
       value = join(components, ",");
     }
     config.set(flag.name, std::move(value));
@@ -144,7 +144,7 @@ Result<std::string> write_node_config(const cli::LocalCluster& cluster,
     names.insert(names.end(), options.tls_san.begin(), options.tls_san.end());
     config.set("tls-san", join(names, ","));
   }
-  const std::string directory = cluster.file(cli::node_name(number));
+  const std::string directory = cluster.file(cmdutil::node_name(number));
   SKIFF_TRY(api::Value kubelet, kubelet_configuration(options.kubelet_config));
   for (const auto& [resource, amount] : size_of_node(settings, number)) {
     kubelet.member("skiff.io/capacity").set(resource, amount);

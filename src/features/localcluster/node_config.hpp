@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -22,8 +22,8 @@ Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::st
 
 // Prepares the data directory of node `number`, and returns the path of its --config file. Agents
 // get the server flags that they also have. `login_token` is that of RegistryLogins.
-Result<std::string> write_node_config(const cli::LocalCluster& cluster,
-                                      const cli::LocalClusterSettings& settings, int number,
+Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
+                                      const cmdutil::LocalClusterSettings& settings, int number,
                                       const std::string& login_token);
 
 }  // namespace skiff::localcluster

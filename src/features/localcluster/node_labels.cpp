@@ -1,22 +1,22 @@
 #include "node_labels.hpp"
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/base/backoff.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::localcluster {
 
 using api::Value;
 
 Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
-                                cli::LocalClusterSettings after) {
+                                cmdutil::LocalClusterSettings after) {
   std::map<std::string, Value> changes;  // by node; null removes a label
   for (const auto* labels : {&before, &after.labels}) {
     for (std::string_view rest : *labels) {
       const std::string node(next_token(rest, ':'));
       const std::string_view key = next_token(rest, '=');
-      if (cli::node_number(node) > after.nodes) continue;
+      if (cmdutil::node_number(node) > after.nodes) continue;
       changes[node].set(key, labels == &before ? Value() : Value(rest));
     }
   }
@@ -30,10 +30,10 @@ Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::str
   co_return Result<void>();
 }
 
-Task<void> restore_labels(Env env, cli::LocalCluster cluster, client::HttpClient* client,
+Task<void> restore_labels(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
                           std::string node) {
   for (Backoff backoff(1s, 1min);; co_await env.clock->sleep_for(backoff.next())) {
-    Result<cli::LocalClusterSettings> settings = cluster.settings();
+    Result<cmdutil::LocalClusterSettings> settings = cluster.settings();
     if (!settings) continue;
     std::erase_if(settings->labels,
                   [&](const auto& label) { return !label.starts_with(node + ":"); });

@@ -5,17 +5,17 @@
 #include <string>
 #include <vector>
 
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/client/http_client.hpp"
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 // Sets the node labels of `after`, and removes those that only `before` has.
 Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
-                                cli::LocalClusterSettings after);
+                                cmdutil::LocalClusterSettings after);
 
 // Sets the cluster's labels on one Node. Retries until that succeeds or the Node is gone.
-Task<void> restore_labels(Env env, cli::LocalCluster cluster, client::HttpClient* client,
+Task<void> restore_labels(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
                           std::string node);
 
 }  // namespace skiff::localcluster

@@ -1,12 +1,12 @@
 #include "node_readiness.hpp"
 
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 Task<bool> node_responds(client::HttpClient* client, std::int64_t number) {
-  const client::Ref ref = client::resources::kNodes.at("", cli::node_name(number));
+  const client::Ref ref = client::resources::kNodes.at("", cmdutil::node_name(number));
   const auto node = co_await client->get(ref);
   if (!node || !api::is_ready((*node)->root())) co_return false;
   http::ClientRequest request;

@@ -1,7 +1,7 @@
 // Whether a node of a local cluster is ready for pods.
 #pragma once
 
-#include "skiff/client/http_client.hpp"
+#include "skiff/api/client/http_client.hpp"
 
 namespace skiff::localcluster {
 

@@ -11,12 +11,12 @@
 
 #include "host_names.hpp"
 #include "node_config.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/linux/mount_attributes.hpp"
-#include "skiff/linux/system.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/pki/keys.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/linux/mount_attributes.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 #include "squash_mount.hpp"
 
 namespace skiff::localcluster {
@@ -73,7 +73,7 @@ int make_tree_read_only(sys::System& system, const fs::path& target) {
   return r;
 }
 
-Result<void> bind_into_node(cli::NodeMount mount, const std::string& host_root) {
+Result<void> bind_into_node(cmdutil::NodeMount mount, const std::string& host_root) {
   mount.source.insert(0, host_root);
   std::error_code ec;
   const fs::path target = mount.target;
@@ -91,14 +91,14 @@ Result<void> bind_into_node(cli::NodeMount mount, const std::string& host_root) 
 
 // The parts of the host that a node without all of it needs below /host: `mounts` of the user, and
 // what its settings name.
-Result<std::vector<cli::NodeMount>> plan_partial_host(const cli::LocalCluster& cluster,
-                                                      const cli::LocalClusterSettings& settings,
-                                                      std::vector<cli::NodeMount> mounts) {
-  for (cli::NodeMount& mount : mounts) mount.target = cli::kHostRoot + mount.source;
-  mounts.push_back({cluster.directory(), cli::path_on_node(cluster.directory())});
+Result<std::vector<cmdutil::NodeMount>> plan_partial_host(
+    const cmdutil::LocalCluster& cluster, const cmdutil::LocalClusterSettings& settings,
+    std::vector<cmdutil::NodeMount> mounts) {
+  for (cmdutil::NodeMount& mount : mounts) mount.target = cmdutil::kHostRoot + mount.source;
+  mounts.push_back({cluster.directory(), cmdutil::path_on_node(cluster.directory())});
   SKIFF_TRY(const std::vector<std::string> paths, paths_in_server_flags(settings.server_flags));
   for (const std::string& path : paths) {
-    const std::string target = cli::path_on_node(path);
+    const std::string target = cmdutil::path_on_node(path);
     const auto contains = [&](const auto& m) { return (target + "/").starts_with(m.target + "/"); };
     if (std::ranges::any_of(mounts, contains)) continue;
     if (existing_source(path).empty()) {
@@ -109,19 +109,19 @@ Result<std::vector<cli::NodeMount>> plan_partial_host(const cli::LocalCluster& c
     mounts.push_back({existing_source(path), target});
   }
   for (const char* name : {"SSL_CERT_FILE", "SSL_CERT_DIR"}) {
-    const std::string target = cli::getenv_or_empty(name);
-    if (!target.starts_with(cli::kHostRoot)) continue;
-    const std::string source = existing_source(target.substr(std::strlen(cli::kHostRoot)));
+    const std::string target = cmdutil::getenv_or_empty(name);
+    if (!target.starts_with(cmdutil::kHostRoot)) continue;
+    const std::string source = existing_source(target.substr(std::strlen(cmdutil::kHostRoot)));
     if (!source.empty()) mounts.push_back({source, target, true});
   }
   return mounts;
 }
 
 // In mount order, with sources resolved.
-Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster,
-                                                const cli::LocalClusterSettings& settings,
-                                                const std::string& node) {
-  std::vector<cli::NodeMount> out;
+Result<std::vector<cmdutil::NodeMount>> plan_mounts(const cmdutil::LocalCluster& cluster,
+                                                    const cmdutil::LocalClusterSettings& settings,
+                                                    const std::string& node) {
+  std::vector<cmdutil::NodeMount> out;
   const auto share = [&](const std::string& path, bool read_only) {
     const std::string source = existing_source(path);
     if (!source.empty() && source != "/") out.push_back({source, path, read_only});
@@ -129,12 +129,12 @@ Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster
   for (const char* path : kSystemPaths) share(path, true);
   for (const char* path : {"/dev", "/sys"}) share(path, false);
   for (const std::string& home : std::set{settings.home, existing_source(settings.home)}) {
-    if (settings.share_home == cli::HomeSharing::none) break;
-    share(home, settings.share_home == cli::HomeSharing::read_only);
+    if (settings.share_home == cmdutil::HomeSharing::none) break;
+    share(home, settings.share_home == cmdutil::HomeSharing::read_only);
   }
-  std::vector<cli::NodeMount> requested;
+  std::vector<cmdutil::NodeMount> requested;
   for (const std::string& text : settings.mounts) {
-    SKIFF_TRY(cli::NodeMount mount, cli::NodeMount::parse(text));
+    SKIFF_TRY(cmdutil::NodeMount mount, cmdutil::NodeMount::parse(text));
     mount.source = existing_source(mount.source);
     if (mount.source.empty()) return bad_request("--mounts " + text + ": the source is missing");
     out.push_back(mount);
@@ -142,7 +142,7 @@ Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster
     requested.push_back(std::move(mount));
   }
   share(cluster.directory(), false);
-  if (settings.share_home != cli::HomeSharing::read_write) {
+  if (settings.share_home != cmdutil::HomeSharing::read_write) {
     SKIFF_TRY(const auto partial, plan_partial_host(cluster, settings, std::move(requested)));
     out.insert(out.end(), partial.begin(), partial.end());
     share(cluster.file(node), false);  // stays writable when its parent does not
@@ -151,7 +151,7 @@ Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster
 }
 
 // The contents of the node's /etc, by path.
-std::map<std::string, std::string> plan_etc(const cli::LocalCluster& cluster,
+std::map<std::string, std::string> plan_etc(const cmdutil::LocalCluster& cluster,
                                             const std::string& node) {
   std::map<std::string, std::string> out;
   for (const char* path : kCopiedFiles) {
@@ -160,7 +160,8 @@ std::map<std::string, std::string> plan_etc(const cli::LocalCluster& cluster,
   // The host's own entries come through DNS (host_names.hpp).
   out["/etc/hosts"] = std::string("127.0.0.1 localhost\n::1 localhost\n") + kHostAddress + " " +
                       kHostName + "\n" + kHostLoopbackAddress + " " + kHostLoopbackName + "\n" +
-                      machine_address(static_cast<int>(cli::node_number(node))) + " " + node + "\n";
+                      machine_address(static_cast<int>(cmdutil::node_number(node))) + " " + node +
+                      "\n";
   out["/etc/hostname"] = node + "\n";
   out["/etc/machine-id"] = pki::sha256_hex(cluster.file(node)).substr(0, 32) + "\n";
   return out;
@@ -188,11 +189,11 @@ Result<void> change_root(const std::string& root, const std::string& host_root) 
 
 }  // namespace
 
-Result<void> enter_node_root(const cli::LocalCluster& cluster, const std::string& node) {
-  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+Result<void> enter_node_root(const cmdutil::LocalCluster& cluster, const std::string& node) {
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings, node));
-  const bool keeps_host = settings.share_home == cli::HomeSharing::read_write;
-  const std::string host_root = keeps_host ? cli::kHostRoot : kTemporaryHostRoot;
+  const bool keeps_host = settings.share_home == cmdutil::HomeSharing::read_write;
+  const std::string host_root = keeps_host ? cmdutil::kHostRoot : kTemporaryHostRoot;
   const auto etc = plan_etc(cluster, node);
   SKIFF_CHECK(change_root(cluster.file(node) + "/root", host_root));
   for (const auto& [path, text] : etc) {
@@ -203,13 +204,13 @@ Result<void> enter_node_root(const cli::LocalCluster& cluster, const std::string
   fs::remove("/etc/resolv.conf", ec);
   fs::create_symlink(cluster.file(kNodeResolvConf), "/etc/resolv.conf", ec);
   if (ec) return errno_error(ec.value(), "failed to create /etc/resolv.conf");
-  for (const cli::NodeMount& mount : mounts) {
+  for (const cmdutil::NodeMount& mount : mounts) {
     SKIFF_CHECK(bind_into_node(mount, host_root));
     if (mount.squash) SKIFF_CHECK(mount_squashed(mount.target, static_cast<uid_t>(settings.user)));
   }
   if (keeps_host) return {};
   // The settings, the save and the executable decide what the next start shares and runs.
-  for (const std::string& path : {cluster.directory(), cli::kHostRoot + cluster.directory()}) {
+  for (const std::string& path : {cluster.directory(), cmdutil::kHostRoot + cluster.directory()}) {
     const int r = sys::remount_read_only(sys::real_system(), path.c_str());
     if (r < 0) return errno_error(-r, "failed to make " + path + " read-only");
   }

@@ -1,7 +1,7 @@
 #include "node_size.hpp"
 
 #include "skiff/api/quantity.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -31,13 +31,13 @@ struct SizeEntry {
 
 }  // namespace
 
-Result<void> check_node_sizes(const cli::LocalClusterSettings& settings) {
+Result<void> check_node_sizes(const cmdutil::LocalClusterSettings& settings) {
   for (const std::string& text : settings.node_sizes) {
     const SizeEntry entry(text);
-    const std::int64_t number = entry.node.empty() ? 1 : cli::node_number(entry.node);
+    const std::int64_t number = entry.node.empty() ? 1 : cmdutil::node_number(entry.node);
     if (number < 1 || number > settings.nodes) {
       return bad_request("--node-size " + text + ": expected a node from node-1 to " +
-                         cli::node_name(settings.nodes));
+                         cmdutil::node_name(settings.nodes));
     }
     if (!entry.is_valid()) {
       return bad_request("--node-size " + text +
@@ -47,9 +47,9 @@ Result<void> check_node_sizes(const cli::LocalClusterSettings& settings) {
   return {};
 }
 
-NodeSize size_of_node(const cli::LocalClusterSettings& settings, std::int64_t number) {
+NodeSize size_of_node(const cmdutil::LocalClusterSettings& settings, std::int64_t number) {
   NodeSize out;
-  for (const std::string& node : {std::string(), cli::node_name(number)}) {
+  for (const std::string& node : {std::string(), cmdutil::node_name(number)}) {
     for (const std::string& text : settings.node_sizes) {
       const SizeEntry entry(text);
       if (entry.node == node && entry.is_valid()) out[entry.resource] = entry.amount;

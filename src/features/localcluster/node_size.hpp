@@ -4,18 +4,18 @@
 #include <map>
 #include <string>
 
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/linux/cgroup.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 // Quantities for "cpu" and "memory". A node has all of the host's if one is absent.
 using NodeSize = std::map<std::string, std::string>;
 
-Result<void> check_node_sizes(const cli::LocalClusterSettings& settings);
+Result<void> check_node_sizes(const cmdutil::LocalClusterSettings& settings);
 
 // An entry for this node takes precedence over one for all nodes.
-NodeSize size_of_node(const cli::LocalClusterSettings& settings, std::int64_t number);
+NodeSize size_of_node(const cmdutil::LocalClusterSettings& settings, std::int64_t number);
 
 // The limits of a node's cgroup, as far as `layout` can enforce them.
 sys::CgroupLimits node_limits(const NodeSize& size, const sys::CgroupLayout& layout);

@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -17,10 +17,10 @@ inline constexpr const char* kDeletingMarker = "deleting";
 class ClusterLock {
  public:
   // Blocks until no other process holds the lock.
-  static Result<ClusterLock> acquire(const cli::LocalCluster& cluster);
+  static Result<ClusterLock> acquire(const cmdutil::LocalCluster& cluster);
   // The same, for a command that needs the cluster whole. Completes a stop that a killed command
   // has begun, and fails with conflict if the cluster is partly deleted.
-  static Result<ClusterLock> acquire_intact(const cli::LocalCluster& cluster);
+  static Result<ClusterLock> acquire_intact(const cmdutil::LocalCluster& cluster);
   ClusterLock(ClusterLock&&) = default;
   ~ClusterLock();
 
@@ -37,24 +37,24 @@ class ClusterLock {
 };
 
 // Sends a signal to every process of the cluster except its supervisor.
-Result<void> signal_cluster(const cli::LocalCluster& cluster, int number);
+Result<void> signal_cluster(const cmdutil::LocalCluster& cluster, int number);
 
 // Sends `signal` to the supervisor, if it runs, and waits until it has exited. SIGTERM shuts the
 // nodes down, and SIGINT kills them.
-Result<void> stop_supervisor(const cli::LocalCluster& cluster, int signal);
+Result<void> stop_supervisor(const cmdutil::LocalCluster& cluster, int signal);
 
 // Fails with conflict if the directory of a new cluster has files, which would be deleted with it.
-Result<void> check_directory_is_unused(const cli::LocalCluster& cluster);
+Result<void> check_directory_is_unused(const cmdutil::LocalCluster& cluster);
 
 // Removes the files of a cluster that is not running, and last its settings, so that a removal that
 // fails can be repeated. Requires the ClusterLock.
-Result<void> remove_cluster(const cli::LocalCluster& cluster);
+Result<void> remove_cluster(const cmdutil::LocalCluster& cluster);
 
 // The PID of a node's init process (machine.hpp). Fails with not_found if the node is not running.
-Result<pid_t> find_machine(const cli::LocalCluster& cluster, const std::string& node);
+Result<pid_t> find_machine(const cmdutil::LocalCluster& cluster, const std::string& node);
 
 // Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not
 // running.
-Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node);
+Result<void> power_off(const cmdutil::LocalCluster& cluster, const std::string& node);
 
 }  // namespace skiff::localcluster

@@ -2,12 +2,12 @@
 
 #include "service_proxy.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/backoff.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/process/flag_list.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/flag_list.hpp"
+#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::localcluster {
 
@@ -84,12 +84,12 @@ Result<void> PortForwarder::open_api_port(std::uint16_t port) {
   return {};
 }
 
-Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings,
+Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
                                   std::string service_proxy_address) {
   service_proxy_address_ = std::move(service_proxy_address);
   PortPlan& fixed = owners_[""].plan;
   for (const std::string& text : settings.publish) {
-    SKIFF_TRY(const cli::PublishedPort published, cli::PublishedPort::parse(text));
+    SKIFF_TRY(const cmdutil::PublishedPort published, cmdutil::PublishedPort::parse(text));
     const ClusterPort port{published.cluster, published.udp};
     const PortTarget target{PortTarget::Kind::node, "node-1:" + std::to_string(port.number),
                             machine_address(1), port.number};
@@ -98,9 +98,9 @@ Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings,
     if (!sockets) return annotate(sockets.error(), "--publish " + text);
     forward(port, std::move(*sockets), target);
   }
-  SKIFF_TRY(const process::ServerOptions options,
-            process::parse_server_options(settings.server_flags));
-  const std::string ingress_ports = process::server_flag_value(options, "ingress-ports");
+  SKIFF_TRY(const daemon::ServerOptions options,
+            daemon::parse_server_options(settings.server_flags));
+  const std::string ingress_ports = daemon::server_flag_value(options, "ingress-ports");
   ingress_enabled_ = !ingress_ports.empty() && !options.disabled("ingress");
   std::string_view rest = ingress_ports;
   for (const char* name : {"http", "https"}) {
@@ -159,7 +159,7 @@ void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
   }
   // One watch per node leaves out the pods of simulated nodes, which can be very many.
   while (watched_nodes_ < nodes) {
-    const std::string selector = "spec.nodeName=" + cli::node_name(++watched_nodes_);
+    const std::string selector = "spec.nodeName=" + cmdutil::node_name(++watched_nodes_);
     add_informer(client, client::resources::kPods, selector, ports_of_pod);
   }
 }
@@ -267,7 +267,7 @@ void PortForwarder::annotate_again() {
 }
 
 Task<void> PortForwarder::annotate_node(client::Client* client) {
-  const client::Ref node = client::resources::kNodes.at("", cli::node_name(1));
+  const client::Ref node = client::resources::kNodes.at("", cmdutil::node_name(1));
   client::WriteOptions options;
   options.field_manager = "skiff-supervisor";
   for (Backoff backoff(20ms, 2s); !stopping_;) {

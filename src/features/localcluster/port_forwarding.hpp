@@ -13,9 +13,9 @@
 #include "host_ports.hpp"
 #include "init_client.hpp"
 #include "port_plan.hpp"
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/client/informer.hpp"
-#include "skiff/client/reconcile.hpp"
+#include "skiff/api/client/informer.hpp"
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -29,7 +29,8 @@ class PortForwarder {
   Result<void> open_api_port(std::uint16_t port);
   // Opens the other ports that are known from the settings. Fails if a published port is
   // unavailable. `service_proxy_address` is only listed with them.
-  Result<void> start(const cli::LocalClusterSettings& settings, std::string service_proxy_address);
+  Result<void> start(const cmdutil::LocalClusterSettings& settings,
+                     std::string service_proxy_address);
   // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
   // outlive this.
   void watch(client::Client& client, std::int64_t nodes);

@@ -2,9 +2,9 @@
 
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/linux/netlink.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/localcluster/views/gatewayports.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/features/localcluster/views/gatewayports.hpp"
+#include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::localcluster {
 namespace {

@@ -12,13 +12,13 @@
 #include "host_ports.hpp"
 #include "registry_prune.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/peer_uid.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/pki/keys.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -198,7 +198,7 @@ Task<Result<void>> LocalRegistry::authorize(Call* call) {
   }
   SKIFF_CO_CHECK(check_not_relayed(call->request));
   const std::optional<uid_t> uid = co_await env_.blocking->run(
-      [connection = *call->request.connection] { return cli::peer_uid(connection); });
+      [connection = *call->request.connection] { return cmdutil::peer_uid(connection); });
   if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
   co_return Error{Code::forbidden, "only the cluster's owner and root can use this registry"};
 }

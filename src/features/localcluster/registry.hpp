@@ -17,7 +17,7 @@
 #include <string>
 
 #include "registry_logins.hpp"
-#include "skiff/http/bodies.hpp"
+#include "skiff/lib/http/bodies.hpp"
 
 namespace skiff::localcluster {
 

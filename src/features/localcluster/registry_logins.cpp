@@ -5,12 +5,12 @@
 #include <unistd.h>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/linux/program.hpp"
-#include "skiff/pki/keys.hpp"
-#include "skiff/runtime/images.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/node/runtime/images.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -37,13 +37,13 @@ constexpr Duration kHelperTimeout = 30s;
 
 std::string shell_variable(const char* name, const std::string& fallback = "") {
   const std::string value =
-      cli::getenv_or_empty((std::string(kLoginVariablePrefix) + name).c_str());
+      cmdutil::getenv_or_empty((std::string(kLoginVariablePrefix) + name).c_str());
   return value.empty() ? fallback : value;
 }
 
 // In Podman's order, which ends with Docker's file.
 std::vector<std::string> login_files() {
-  const std::string home = shell_variable("HOME", cli::user_home());
+  const std::string home = shell_variable("HOME", cmdutil::user_home());
   const std::string runtime = shell_variable("XDG_RUNTIME_DIR");
   const std::string session =
       runtime.empty() ? "/run/containers/" + std::to_string(::geteuid()) : runtime + "/containers";
@@ -128,7 +128,7 @@ FoundLogins find_logins(const runtime::ImageReference& image) {
 std::vector<std::string> login_variables() {
   std::vector<std::string> out;
   for (const char* name : kLoginVariables) {
-    out.push_back(std::string(kLoginVariablePrefix) + name + "=" + cli::getenv_or_empty(name));
+    out.push_back(std::string(kLoginVariablePrefix) + name + "=" + cmdutil::getenv_or_empty(name));
   }
   return out;
 }

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/isolated_calls.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::localcluster {
 

@@ -4,7 +4,7 @@
 #include <map>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/files.hpp"
+#include "skiff/lib/base/files.hpp"
 
 namespace skiff::localcluster {
 namespace {

@@ -6,8 +6,8 @@
 #include <boost/asio/write.hpp>
 
 #include "skiff/api/views/core.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/peer_uid.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -249,7 +249,7 @@ Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {
   connection.local_address = outside->local_endpoint(ec).address().to_string();
   connection.local_port = outside->local_endpoint(ec).port();
   const std::optional<uid_t> uid =
-      co_await env_.blocking->run([connection] { return cli::peer_uid(connection); });
+      co_await env_.blocking->run([connection] { return cmdutil::peer_uid(connection); });
   if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
   co_return Error{Code::forbidden, "only the cluster's owner and root can use this port"};
 }

@@ -12,7 +12,7 @@
 
 #include "host_ports.hpp"
 #include "init_client.hpp"
-#include "skiff/client/http_client.hpp"
+#include "skiff/api/client/http_client.hpp"
 
 namespace skiff::localcluster {
 

@@ -16,9 +16,9 @@
 #include <map>
 #include <optional>
 
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/linux/users.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/users.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -379,9 +379,9 @@ class SquashServer {
 }  // namespace
 
 Result<void> mount_squashed(const std::string& directory, uid_t owner) {
-  std::optional<cli::LocalUser> user;  // in a rootless cluster, root is the owner already
+  std::optional<cmdutil::LocalUser> user;  // in a rootless cluster, root is the owner already
   if (owner != 0 && sys::user_range().maps_all_uids) {
-    user = cli::user_by_id(owner);
+    user = cmdutil::user_by_id(owner);
     if (!user) return invalid("failed to mount " + directory + ": the cluster's owner is unknown");
   }
   UniqueFd root(::open(directory.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));

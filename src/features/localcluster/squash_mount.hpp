@@ -11,7 +11,7 @@
 
 #include <string>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::localcluster {
 

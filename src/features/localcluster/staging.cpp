@@ -8,16 +8,16 @@
 #include <cstdio>
 #include <filesystem>
 
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/random.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/random.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
 constexpr std::string_view kStagingPrefix = ".skiff-staging-";
 
-std::string parent_directory(const cli::LocalCluster& cluster) {
+std::string parent_directory(const cmdutil::LocalCluster& cluster) {
   return std::filesystem::path(real_directory(cluster)).parent_path();
 }
 
@@ -28,25 +28,25 @@ void remove_staged_files(const std::string& directory) {
 
 }  // namespace
 
-bool has_save(const cli::LocalCluster& cluster) {
+bool has_save(const cmdutil::LocalCluster& cluster) {
   return ::access(cluster.file(kSaveDirectory).c_str(), F_OK) == 0;
 }
 
-std::string real_directory(const cli::LocalCluster& cluster) {
+std::string real_directory(const cmdutil::LocalCluster& cluster) {
   std::error_code ec;
   const std::string real = std::filesystem::weakly_canonical(cluster.directory(), ec);
   return ec ? cluster.directory() : real;
 }
 
-Result<Staging> Staging::create(const cli::LocalCluster& beside) {
+Result<Staging> Staging::create(const cmdutil::LocalCluster& beside) {
   remove_abandoned(beside);
   const std::string directory =
       parent_directory(beside) + "/" + std::string(kStagingPrefix) + SystemRandom().uuid();
-  SKIFF_TRY(ClusterLock lock, ClusterLock::acquire(cli::LocalCluster::at(directory)));
+  SKIFF_TRY(ClusterLock lock, ClusterLock::acquire(cmdutil::LocalCluster::at(directory)));
   return Staging(directory, std::move(lock));
 }
 
-void Staging::remove_abandoned(const cli::LocalCluster& beside) {
+void Staging::remove_abandoned(const cmdutil::LocalCluster& beside) {
   std::error_code ec;
   for (const auto& entry : std::filesystem::directory_iterator(parent_directory(beside), ec)) {
     if (!entry.path().filename().string().starts_with(kStagingPrefix)) continue;

@@ -12,9 +12,9 @@ namespace skiff::localcluster {
 // one at a time.
 class Staging {
  public:
-  static Result<Staging> create(const cli::LocalCluster& beside);
+  static Result<Staging> create(const cmdutil::LocalCluster& beside);
   // Removes those that commands left when they were killed.
-  static void remove_abandoned(const cli::LocalCluster& beside);
+  static void remove_abandoned(const cmdutil::LocalCluster& beside);
 
   Staging(Staging&& other) noexcept
       : directory_(std::exchange(other.directory_, "")), lock_(std::move(other.lock_)) {}
@@ -35,9 +35,9 @@ class Staging {
 
 // Where `skiff save` keeps the state, in the cluster's directory.
 inline constexpr const char* kSaveDirectory = "saved";
-bool has_save(const cli::LocalCluster& cluster);
+bool has_save(const cmdutil::LocalCluster& cluster);
 
 // The cluster's directory without symbolic links, as its nodes know it. It need not exist.
-std::string real_directory(const cli::LocalCluster& cluster);
+std::string real_directory(const cmdutil::LocalCluster& cluster);
 
 }  // namespace skiff::localcluster

@@ -19,19 +19,19 @@
 #include "port_forwarding.hpp"
 #include "registry.hpp"
 #include "service_proxy.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/program.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/linux/cgroup.hpp"
-#include "skiff/linux/system.hpp"
-#include "skiff/localcluster/delegation.hpp"
-#include "skiff/membership/join.hpp"
-#include "skiff/pki/certificate.hpp"
-#include "skiff/pki/keys.hpp"
-#include "skiff/process/process.hpp"
-#include "skiff/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/features/localcluster/delegation.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/membership/join.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -40,7 +40,7 @@ namespace fs = std::filesystem;
 
 // Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
 // Returns null if this user cannot create cgroups.
-Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cli::LocalCluster& cluster) {
+Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cmdutil::LocalCluster& cluster) {
   sys::System& system = sys::real_system();
   if (::geteuid() != 0) {
     if (!has_delegated_cgroup()) return std::unique_ptr<sys::Cgroups>();
@@ -72,7 +72,8 @@ Result<std::vector<std::string>> create_node_cgroup(sys::Cgroups* cgroups,
 }
 
 // Nodes run the executable from the cluster's directory, where their image stores can link to it.
-Result<std::string> install_program(const cli::LocalCluster& cluster, const std::string& program) {
+Result<std::string> install_program(const cmdutil::LocalCluster& cluster,
+                                    const std::string& program) {
   const std::string path = cluster.file("skiff");
   std::error_code ec;
   if (fs::equivalent(program, path, ec)) return path;
@@ -85,9 +86,9 @@ Result<std::string> install_program(const cli::LocalCluster& cluster, const std:
 
 class Supervisor {
  public:
-  Supervisor(asio::io_context& io, cli::LocalCluster cluster, cli::LocalClusterSettings settings,
-             PortChoice choice, HostPorts host_ports, std::string program, InitProcess init,
-             sys::Cgroups* cgroups)
+  Supervisor(asio::io_context& io, cmdutil::LocalCluster cluster,
+             cmdutil::LocalClusterSettings settings, PortChoice choice, HostPorts host_ports,
+             std::string program, InitProcess init, sys::Cgroups* cgroups)
       : cluster_(std::move(cluster)),
         settings_(std::move(settings)),
         choice_(choice),
@@ -134,7 +135,7 @@ class Supervisor {
     SKIFF_CO_CHECK(start_server());
     tasks_.spawn("nodes", manage_nodes());
     tasks_.spawn("signals", wait_for_signals());
-    tasks_.spawn("memory trimming", process::trim_memory(&clock_));
+    tasks_.spawn("memory trimming", daemon::trim_memory(&clock_));
     co_return Result<void>();
   }
 
@@ -185,7 +186,7 @@ class Supervisor {
   }
 
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
-    const std::string name = cli::node_name(number);
+    const std::string name = cmdutil::node_name(number);
     SKIFF_TRY(const auto cgroup_files, create_node_cgroup(cgroups_, name));
     if (const NodeSize size = size_of_node(settings_, number);
         cgroups_ != nullptr && !size.empty()) {
@@ -212,8 +213,8 @@ class Supervisor {
   Task<Result<void>> start_agents() {
     std::string token;
     for (int n = 2; n <= settings_.nodes; ++n) {
-      if (running_.contains(cli::node_name(n))) continue;
-      if (std::ranges::count(settings_.stopped_nodes, cli::node_name(n)) != 0) continue;
+      if (running_.contains(cmdutil::node_name(n))) continue;
+      if (std::ranges::count(settings_.stopped_nodes, cmdutil::node_name(n)) != 0) continue;
       if (token.empty()) {
         SKIFF_CO_TRY(token, co_await make_token());
         // Every local user can read a command line.
@@ -262,7 +263,7 @@ class Supervisor {
     for (;;) {
       ports_->watch(*client_, settings_.nodes);
       for (const std::string& name : running_) {
-        if (cli::node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
+        if (cmdutil::node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
       }
       const Result<void> started = co_await start_agents();
       if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
@@ -291,7 +292,7 @@ class Supervisor {
     if (shutting_down_ && !name.empty() && !running_.empty()) return;
     if (shutting_down_) return request_exit();
     if (!name.empty()) log::warn("up", "node process exited", {{"node", name}});
-    if (name.empty() || name == cli::node_name(1))
+    if (name.empty() || name == cmdutil::node_name(1))
       request_exit();  // without its server there is no cluster
   }
 
@@ -327,8 +328,8 @@ class Supervisor {
     }
   }
 
-  cli::LocalCluster cluster_;
-  cli::LocalClusterSettings settings_;
+  cmdutil::LocalCluster cluster_;
+  cmdutil::LocalClusterSettings settings_;
   PortChoice choice_;
   HostPorts host_ports_;
   std::string program_;
@@ -355,11 +356,11 @@ class Supervisor {
   bool exiting_ = false;
 };
 
-Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& executable,
+Result<int> run_supervisor(const cmdutil::LocalCluster& cluster, const std::string& executable,
                            PortChoice choice, std::vector<std::string> clusters) {
   SKIFF_CHECK(cluster.acquire_lock());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
-  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto cgroups, open_cgroups(cluster));
   // This forks, so it must precede the first thread.
   SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
@@ -394,14 +395,14 @@ void release_inherited_lock() {
 
 int supervisor_main(std::vector<std::string> args) {
   PortChoice choice;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("fixed-port", &choice.fixed_port, "", "");
   flags.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
   const auto positional = flags.parse(args);
   if (!positional || positional->size() < 3) return 1;
-  process::raise_file_limit();
+  daemon::raise_file_limit();
   ::umask(022);
-  const auto code = run_supervisor(cli::LocalCluster::at(positional->front()), (*positional)[1],
+  const auto code = run_supervisor(cmdutil::LocalCluster::at(positional->front()), (*positional)[1],
                                    choice, {positional->begin() + 2, positional->end()});
   if (code) return *code;
   std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());

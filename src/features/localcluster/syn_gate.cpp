@@ -9,8 +9,8 @@
 
 #include <cstring>
 
-#include "skiff/linux/netlink.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::localcluster {
 namespace {

@@ -13,8 +13,8 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <string>
 
-#include "skiff/base/task.hpp"
-#include "skiff/base/unique_fd.hpp"
+#include "skiff/lib/base/task.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::localcluster {
 

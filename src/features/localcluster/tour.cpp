@@ -11,17 +11,17 @@
 #include "commands.hpp"
 #include "operations.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/local_cluster.hpp"
-#include "skiff/http/client.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
 class Tour {
  public:
-  Tour(cli::LocalCluster cluster, std::int64_t pace_ms)
+  Tour(cmdutil::LocalCluster cluster, std::int64_t pace_ms)
       : cluster_(std::move(cluster)), pace_ms_(pace_ms) {
     std::error_code ec;
     program_ = std::filesystem::read_symlink("/proc/self/exe", ec);
@@ -107,7 +107,7 @@ class Tour {
 
   // Where the Service's node port is on this machine.
   std::string service_address() const {
-    for (const cli::ForwardedAddress& port : cluster_.forwarded_addresses()) {
+    for (const cmdutil::ForwardedAddress& port : cluster_.forwarded_addresses()) {
       if (port.name == "default/web:80") return port.address;
     }
     return "";
@@ -120,7 +120,8 @@ class Tour {
     for (int i = 0; i < kTries && service_address().empty(); ++i) ::usleep(kPollInterval);
     const std::string url = "http://" + service_address() + "/";
     std::printf("$ curl %s   (six times)\n", url.c_str());
-    failed_ = cli::run_command("tour", [url](Env env) { return sample_responses(env, url); }) != 0;
+    failed_ =
+        cmdutil::run_command("tour", [url](Env env) { return sample_responses(env, url); }) != 0;
   }
 
   static Task<Result<void>> sample_responses(Env env, std::string url) {
@@ -148,11 +149,12 @@ class Tour {
     api::Value list;
     const std::string directory = cluster_.file("node-1");
     const auto find = [&](Env env) -> Task<Result<void>> {
-      SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, directory));
-      SKIFF_CO_TRY(list, co_await cli::get_json(client.get(), "/api/v1/namespaces/default/pods"));
+      SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, directory));
+      SKIFF_CO_TRY(list,
+                   co_await cmdutil::get_json(client.get(), "/api/v1/namespaces/default/pods"));
       co_return Result<void>();
     };
-    failed_ = failed_ || cli::run_command("tour", find) != 0;
+    failed_ = failed_ || cmdutil::run_command("tour", find) != 0;
     return list;
   }
 
@@ -184,7 +186,7 @@ class Tour {
     }
   }
 
-  cli::LocalCluster cluster_;
+  cmdutil::LocalCluster cluster_;
   std::int64_t pace_ms_;
   std::string program_;
   bool failed_ = false;
@@ -196,7 +198,7 @@ int tour_main(std::vector<std::string> args) {
   std::int64_t pace = ::isatty(STDOUT_FILENO) == 1 ? 1500 : 0;
   bool keep = false;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("pace", &pace, "MS",
             "pause before each step, in milliseconds (default 1500 on a terminal)");
   flags.add("keep", &keep, "", "keep the cluster after the tour");
@@ -211,7 +213,7 @@ int tour_main(std::vector<std::string> args) {
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  const auto cluster = cli::LocalCluster::named("tour");
+  const auto cluster = cmdutil::LocalCluster::named("tour");
   if (cluster->exists()) {  // the tour would change it and then delete it
     std::fputs(
         "skiff tour: failed to create cluster \"tour\": it already exists; remove it with skiff "

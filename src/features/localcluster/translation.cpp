@@ -6,10 +6,10 @@
 #include <cstdio>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/linux/netlink.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -270,9 +270,9 @@ std::string command_line(std::string_view command, std::span<const std::string> 
   std::string out = "\n  skiff " + std::string(command);
   for (const std::string& word : words) {
     const std::size_t equals = word.starts_with("--") ? word.find('=') : std::string::npos;
-    out += " " + cli::one_line(cli::shell_word(word.substr(0, equals)));
+    out += " " + cmdutil::one_line(cmdutil::shell_word(word.substr(0, equals)));
     if (equals != std::string::npos)
-      out += "=" + cli::one_line(cli::shell_word(word.substr(equals + 1)));
+      out += "=" + cmdutil::one_line(cmdutil::shell_word(word.substr(equals + 1)));
   }
   return out;
 }
@@ -291,7 +291,7 @@ std::string up_command_line(const Translation& t) {
 
 std::string translation_text(const std::string& commands, const std::vector<std::string>& notes) {
   std::string out = "the equivalent in skiff is:" + commands;
-  for (const std::string& note : notes) out += "\nnote: " + cli::one_line(note);
+  for (const std::string& note : notes) out += "\nnote: " + cmdutil::one_line(note);
   return out;
 }
 
@@ -407,7 +407,7 @@ Error foreign_configuration_error(const std::string& file, api::Value document,
                      translation_text(up_command_line(t), t.notes));
 }
 
-Error with_translation(Error error, const std::string& command, const cli::Flags& own,
+Error with_translation(Error error, const std::string& command, const cmdutil::Flags& own,
                        const std::vector<std::string>& args) {
   std::vector<std::string> words = args;
   words.insert(words.begin(), command);

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "skiff/api/value.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/feature/feature.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/feature/feature.hpp"
 
 namespace skiff::localcluster {
 
@@ -39,7 +39,7 @@ Error foreign_configuration_error(const std::string& file, api::Value document,
 
 // For `args` of `skiff COMMAND` that its `own` flags failed to parse with `error`: returns their
 // translation if they include a flag of another tool, and otherwise `error`.
-Error with_translation(Error error, const std::string& command, const cli::Flags& own,
+Error with_translation(Error error, const std::string& command, const cmdutil::Flags& own,
                        const std::vector<std::string>& args);
 
 // Hidden commands, such as `create` and `cluster`, that print their translation and fail.

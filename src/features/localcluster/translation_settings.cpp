@@ -3,8 +3,8 @@
 #include <unistd.h>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "translation.hpp"
 
 namespace skiff::localcluster {
@@ -45,7 +45,7 @@ void add_kind_node(api::Value node, Translation& out) {
   }
   const api::Value labels = take_setting(node, "labels");
   for (const auto& [key, value] : labels.members()) {
-    out.flags.push_back(fmt::format("--labels={}:{}={}", cli::node_name(out.nodes),
+    out.flags.push_back(fmt::format("--labels={}:{}={}", cmdutil::node_name(out.nodes),
                                     std::string(key), setting_text(value)));
   }
   const api::Value ports = take_setting(node, "extraPortMappings");
@@ -121,7 +121,7 @@ void Translation::add_port(std::string_view mapping) {
   const std::string suffix = protocol.empty() || protocol == "tcp" ? "" : "/" + protocol;
   const std::string port =
       parts.size() < 2 ? "" : fmt::format("{}:{}{}", parts[parts.size() - 2], parts.back(), suffix);
-  const auto published = cli::PublishedPort::parse(port);
+  const auto published = cmdutil::PublishedPort::parse(port);
   constexpr std::uint16_t kFirstUnprivilegedPort = 1024;
   if (!published || (published->host < kFirstUnprivilegedPort && ::geteuid() != 0)) {
     notes.push_back("port " + std::string(mapping) +

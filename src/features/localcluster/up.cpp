@@ -25,19 +25,19 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/confirm.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/cli/quoting.hpp"
-#include "skiff/commands/commands.hpp"
-#include "skiff/localcluster/delegation.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/process/proxy_environment.hpp"
-#include "skiff/wellknown/local_path.hpp"
-#include "skiff/wellknown/local_path_class.hpp"
-#include "skiff/wellknown/volume_path.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/api/wellknown/local_path_class.hpp"
+#include "skiff/api/wellknown/volume_path.hpp"
+#include "skiff/features/localcluster/delegation.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/confirm.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
+#include "skiff/program/commands/commands.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/proxy_environment.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -57,14 +57,14 @@ struct SupervisorStart {
 };
 
 // Starts the supervisor as a daemon in its own session, detached from the terminal.
-Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const SupervisorStart& start) {
+Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const SupervisorStart& start) {
   const std::string program = self_executable();
   std::error_code ec;  // nodes cannot follow symbolic links on the host
   const DelegatedScope scope = find_delegated_scope();
   std::vector<std::string> command = scope.command;
   command.insert(command.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
   std::set<std::string> directories;
-  for (const cli::LocalCluster& one : cli::LocalCluster::all()) {
+  for (const cmdutil::LocalCluster& one : cmdutil::LocalCluster::all()) {
     directories.insert(fs::path(one.directory()).parent_path());
   }
   directories.insert(fs::path(cluster.directory()).parent_path());
@@ -73,12 +73,12 @@ Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const Superviso
   std::vector<char*> argv(command.size() + 1);
   for (std::size_t i = 0; i < command.size(); ++i) argv[i] = command[i].data();
   // The cluster inherits only the proxy settings and login_variables() from this shell.
-  if (const auto saved = process::save_proxy_environment(cluster.file("proxy.env")); !saved) {
+  if (const auto saved = daemon::save_proxy_environment(cluster.file("proxy.env")); !saved) {
     std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
   }
-  auto variables = process::local_proxy_environment(cluster.file("proxy.env"),
-                                                    kBridgeNetwork + std::string(",") + kHostName,
-                                                    kHostLoopbackName, cli::kHostRoot);
+  auto variables = daemon::local_proxy_environment(cluster.file("proxy.env"),
+                                                   kBridgeNetwork + std::string(",") + kHostName,
+                                                   kHostLoopbackName, cmdutil::kHostRoot);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
   std::ranges::move(login_variables(), std::back_inserter(variables));
   variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
@@ -103,7 +103,7 @@ Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const Superviso
 }
 
 // Returns the last fatal error in the log.
-std::string last_fatal_log(const cli::LocalCluster& cluster) {
+std::string last_fatal_log(const cmdutil::LocalCluster& cluster) {
   std::ifstream in(cluster.file("log"));
   std::string found;
   for (std::string line; std::getline(in, line);) {
@@ -114,7 +114,8 @@ std::string last_fatal_log(const cli::LocalCluster& cluster) {
 
 using AdminClient = std::shared_ptr<client::HttpClient>;
 
-Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, std::int64_t nodes) {
+Task<Result<AdminClient>> wait_until_ready(Env env, cmdutil::LocalCluster cluster,
+                                           std::int64_t nodes) {
   constexpr Duration kPollInterval = 10ms;
   constexpr Duration kTimeout = 60s;
   const TimePoint deadline = env.clock->now() + kTimeout;
@@ -124,7 +125,7 @@ Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, s
   for (; env.clock->now() < deadline; co_await env.clock->sleep_for(kPollInterval)) {
     if (cluster.supervisor() == 0) co_return Error{Code::unavailable, last_fatal_log(cluster)};
     if (next == 1) {  // the server may not have written its current port yet
-      auto connected = co_await cli::make_admin_client(env, data_dir);
+      auto connected = co_await cmdutil::make_admin_client(env, data_dir);
       if (!connected) continue;
       client = std::move(*connected);
     }
@@ -134,13 +135,14 @@ Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, s
     }
     if (next > nodes) co_return client;
   }
-  co_return Error{Code::timeout, cli::node_name(next) + " did not become ready within a minute: " +
-                                     last_fatal_log(cluster)};
+  co_return Error{Code::timeout,
+                  cmdutil::node_name(next) +
+                      " did not become ready within a minute: " + last_fatal_log(cluster)};
 }
 
 // Saves the settings and has the supervisor apply them, starting it if necessary.
-Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
-                                  cli::LocalClusterSettings settings, SupervisorStart start) {
+Task<Result<void>> apply_settings(Env env, cmdutil::LocalCluster cluster,
+                                  cmdutil::LocalClusterSettings settings, SupervisorStart start) {
   SKIFF_CO_CHECK(cluster.save(settings));
   if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
     if (cluster.paused()) SKIFF_CO_CHECK(signal_cluster(cluster, SIGCONT));
@@ -157,26 +159,26 @@ Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
 }
 
 // The name of a node above `nodes` that holds data of the volume, or "".
-std::string removed_node_with_data(const cli::LocalCluster& cluster, std::int64_t nodes,
+std::string removed_node_with_data(const cmdutil::LocalCluster& cluster, std::int64_t nodes,
                                    api::corev1::PersistentVolume object) {
   const std::string& owner = object.labels()[wellknown::local_path::kNode];
-  if (cli::node_number(owner) > nodes) return owner;
+  if (cmdutil::node_number(owner) > nodes) return owner;
   const auto spec = object.spec();
   const auto terms = spec.node_affinity().required().node_selector_terms();
   const std::string& named = terms[0].match_expressions()[0].values()[0];
-  if (cli::node_number(named) > nodes) return named;
+  if (cmdutil::node_number(named) > nodes) return named;
   // Other volumes are wherever their pods have run.
   const std::string& path = wellknown::volume_path(spec);
   for (std::int64_t number = nodes + 1; !path.empty() && number <= kMaxMachines; ++number) {
     std::error_code ec;
-    const bool empty = fs::is_empty(cluster.file(cli::node_name(number)) + "/root/" + path, ec);
-    if (!empty && ec != std::errc::no_such_file_or_directory) return cli::node_name(number);
+    const bool empty = fs::is_empty(cluster.file(cmdutil::node_name(number)) + "/root/" + path, ec);
+    if (!empty && ec != std::errc::no_such_file_or_directory) return cmdutil::node_name(number);
   }
   return "";
 }
 
 // Fails if a node above `nodes` holds the data of a volume that is still claimed or retained.
-Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster cluster,
+Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalCluster cluster,
                                  std::int64_t nodes) {
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, all));
@@ -200,12 +202,13 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster c
   }
   for (std::int64_t number = nodes + 1; number <= kMaxMachines; ++number) {
     std::error_code ec;
-    const std::string storage = cluster.file(cli::node_name(number) + "/storage");
+    const std::string storage = cluster.file(cmdutil::node_name(number) + "/storage");
     for (const auto& entry : fs::directory_iterator(storage, ec)) {
       const std::string name = entry.path().filename();
       if (name.starts_with('.') || names.contains(name)) continue;
-      co_return refuse(cli::node_name(number), "data without a PersistentVolume; move or delete " +
-                                                   entry.path().string() + " first");
+      co_return refuse(
+          cmdutil::node_name(number),
+          "data without a PersistentVolume; move or delete " + entry.path().string() + " first");
     }
   }
   co_return Result<void>();
@@ -213,7 +216,7 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster c
 
 // Deletes what is left of a node that the supervisor no longer runs. The directory goes last, so
 // that an interrupted removal is repeated.
-Task<Result<void>> remove_node(Env env, cli::LocalCluster cluster, client::HttpClient* client,
+Task<Result<void>> remove_node(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
                                std::string name) {
   constexpr int kTries = 1000;
   for (int i = 0; i < kTries && power_off(cluster, name); ++i) co_await env.clock->sleep_for(10ms);
@@ -249,7 +252,7 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
 
 // Manifests for kind and minikube name their class. A class that the user has defined is kept.
 Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<std::string> flags) {
-  SKIFF_CO_TRY(const process::ServerOptions options, process::parse_server_options(flags));
+  SKIFF_CO_TRY(const daemon::ServerOptions options, daemon::parse_server_options(flags));
   if (options.disabled("local-storage")) co_return Result<void>();
   Value storage_class = wellknown::local_path_class();
   const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
@@ -261,16 +264,16 @@ Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<st
 }
 
 // Changes the cluster from the settings `before` to `after`.
-Task<Result<void>> reconcile_cluster(Env env, cli::LocalCluster cluster,
-                                     cli::LocalClusterSettings before,
-                                     cli::LocalClusterSettings after, SupervisorStart start) {
+Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
+                                     cmdutil::LocalClusterSettings before,
+                                     cmdutil::LocalClusterSettings after, SupervisorStart start) {
   // Fewer nodes and new labels are recorded only after checks that need the API server.
-  cli::LocalClusterSettings first = after;
+  cmdutil::LocalClusterSettings first = after;
   first.nodes = std::max(before.nodes, after.nodes);
   first.labels = before.labels;
   SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first, start));
   SKIFF_CO_TRY(const AdminClient client, co_await wait_until_ready(env, cluster, after.nodes));
-  SKIFF_CO_TRY(const cli::LocalClusterSettings running, cluster.settings());
+  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings running, cluster.settings());
   after.port = running.port;
   after.registry_port = running.registry_port;
   if (after.nodes < first.nodes) {
@@ -281,7 +284,7 @@ Task<Result<void>> reconcile_cluster(Env env, cli::LocalCluster cluster,
     SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after, start));
   }
   for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
-    const std::string name = cli::node_name(number);
+    const std::string name = cmdutil::node_name(number);
     if (::access(cluster.file(name).c_str(), F_OK) != 0) continue;
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client.get(), name));
   }
@@ -309,7 +312,7 @@ std::string unavailable_features() {
 }
 
 bool has_kubectl() {
-  std::istringstream directories(cli::getenv_or_empty("PATH"));
+  std::istringstream directories(cmdutil::getenv_or_empty("PATH"));
   for (std::string directory; std::getline(directories, directory, ':');) {
     if (::access((directory + "/kubectl").c_str(), X_OK) == 0) return true;
   }
@@ -317,11 +320,12 @@ bool has_kubectl() {
 }
 
 // Prints how to access the cluster and suggests next steps.
-void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterSettings& settings) {
+void print_next_steps(const cmdutil::LocalCluster& cluster,
+                      const cmdutil::LocalClusterSettings& settings) {
   std::printf("%s now uses this cluster (context %s in %s).\n",
               has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
               settings.contexts.back().name.c_str(), settings.contexts.back().kubeconfig.c_str());
-  for (const cli::ForwardedAddress& port : cluster.forwarded_addresses()) {
+  for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != "ingress:http") continue;
     const std::string number = port.address.substr(port.address.find(':'));
     const bool on_localhost = settings.address == "127.0.0.1" || settings.address == "0.0.0.0";
@@ -330,39 +334,40 @@ void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterS
                 number == ":80" ? "" : number.c_str());
   }
   std::printf("Registry: localhost:%lld\n", static_cast<long long>(settings.registry_port));
-  for (const cli::ForwardedAddress& port : cluster.forwarded_addresses()) {
+  for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != kServiceProxyName) continue;
     std::printf("Services: http://NAME.NAMESPACE.svc.localhost%s    or: skiff connect -- COMMAND\n",
                 port.address.substr(port.address.find(':')).c_str());
   }
   // The command must mean this cluster in any shell, and sudo drops the environment.
-  std::string prefix = cli::sudo_user() ? "sudo " : "";
-  if (!cli::getenv_or_empty("SKIFF_CLUSTERS").empty()) {
-    prefix += "SKIFF_CLUSTERS=" + cli::shell_word(cli::clusters_directory()) + " ";
+  std::string prefix = cmdutil::sudo_user() ? "sudo " : "";
+  if (!cmdutil::getenv_or_empty("SKIFF_CLUSTERS").empty()) {
+    prefix += "SKIFF_CLUSTERS=" + cmdutil::shell_word(cmdutil::clusters_directory()) + " ";
   }
   const char* name = cluster.name().c_str();
   std::printf("Dashboard: skiff open %s    Demo: skiff tour    Delete: %sskiff down %s\n", name,
               prefix.c_str(), name);
 }
 
-Result<cli::LocalCluster> resolve_cluster(const std::string& name) {
-  SKIFF_TRY(const cli::LocalCluster cluster, cli::LocalCluster::named(name));
+Result<cmdutil::LocalCluster> resolve_cluster(const std::string& name) {
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, cmdutil::LocalCluster::named(name));
   SKIFF_CHECK(cluster.exists() ? cluster.become_owner() : Result<void>());
-  const auto existing = cli::ClusterSelector{name, "", "", ""}.select();
+  const auto existing = cmdutil::ClusterSelector{name, "", "", ""}.select();
   if (existing && existing->root_cluster) return existing->root_cluster->needs_sudo();
   return cluster;
 }
 
-Result<void> discard_cluster(const cli::LocalCluster& cluster) {
+Result<void> discard_cluster(const cmdutil::LocalCluster& cluster) {
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));
   return remove_cluster(cluster);
 }
 
 // Reverts the settings of a failed command, except for what a running cluster depends on.
-Result<void> restore_settings(const cli::LocalCluster& cluster, cli::LocalClusterSettings before) {
+Result<void> restore_settings(const cmdutil::LocalCluster& cluster,
+                              cmdutil::LocalClusterSettings before) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return cluster.save(before);
-  SKIFF_TRY(cli::LocalClusterSettings running, cluster.settings());
+  SKIFF_TRY(cmdutil::LocalClusterSettings running, cluster.settings());
   running.allow_host_ports = std::move(before.allow_host_ports);
   SKIFF_CHECK(cluster.save(running));
   ::kill(supervisor, SIGHUP);
@@ -388,7 +393,7 @@ Task<Result<void>> unless_interrupted(Env env, Task<Result<void>> work) {
 }
 
 Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
-  SKIFF_CO_TRY(const cli::LocalCluster cluster, resolve_cluster(requested.name));
+  SKIFF_CO_TRY(const cmdutil::LocalCluster cluster, resolve_cluster(requested.name));
   std::optional<ClusterLock> lock;
   if (held == nullptr) {
     SKIFF_CO_TRY(ClusterLock acquired, ClusterLock::acquire_intact(cluster));
@@ -396,15 +401,15 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   }
   const bool is_new = requested.create && !cluster.exists();
   if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
-  SKIFF_CO_TRY(cli::LocalClusterSettings settings, settings_for(cluster, requested));
-  SKIFF_CO_TRY(
-      const cli::LocalClusterSettings before,
-      is_new ? Result<cli::LocalClusterSettings>(cli::LocalClusterSettings()) : cluster.settings());
+  SKIFF_CO_TRY(cmdutil::LocalClusterSettings settings, settings_for(cluster, requested));
+  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings before,
+               is_new ? Result<cmdutil::LocalClusterSettings>(cmdutil::LocalClusterSettings())
+                      : cluster.settings());
   if (settings.nodes < before.nodes && !requested.yes) {
     const std::string last =
-        settings.nodes + 1 == before.nodes ? "" : " to " + cli::node_name(before.nodes);
-    SKIFF_CO_CHECK(cli::confirm_deletion(cli::node_name(settings.nodes + 1) + last +
-                                         " of the cluster \"" + cluster.name() + "\""));
+        settings.nodes + 1 == before.nodes ? "" : " to " + cmdutil::node_name(before.nodes);
+    SKIFF_CO_CHECK(cmdutil::confirm_deletion(cmdutil::node_name(settings.nodes + 1) + last +
+                                             " of the cluster \"" + cluster.name() + "\""));
   }
   const TimePoint start_time = env.clock->now();
   const SupervisorStart start{
@@ -416,12 +421,12 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
     const Result<void> undone =
         is_new ? discard_cluster(cluster) : restore_settings(cluster, before);
     if (!undone) std::fprintf(stderr, "warning: %s\n", undone.error().message.c_str());
-    const std::string reason = ended ? cli::userns_blocker() : "";
+    const std::string reason = ended ? cmdutil::userns_blocker() : "";
     if (!reason.empty()) co_return Error{Code::forbidden, reason};
     co_return ready.error();
   }
   SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
-  const Result<void> merged = cli::merge_kubeconfig(cluster, settings, requested.kubeconfig);
+  const Result<void> merged = cmdutil::merge_kubeconfig(cluster, settings, requested.kubeconfig);
   const double seconds = std::chrono::duration<double>(env.clock->now() - start_time).count();
   std::printf("Cluster \"%s\" is ready: %lld node%s, after %.2f s.\n", cluster.name().c_str(),
               static_cast<long long>(settings.nodes), settings.nodes == 1 ? "" : "s", seconds);
@@ -441,7 +446,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
 }  // namespace
 
 int bring_up(const char* command, const UpArguments& requested, const ClusterLock* held) {
-  int code = cli::run_command(command, [&](Env env) { return up(env, requested, held); });
+  int code = cmdutil::run_command(command, [&](Env env) { return up(env, requested, held); });
   std::fflush(stdout);
   for (const std::string& image : requested.images) {
     const char* verb = image.starts_with('/') ? "import" : "load";

@@ -11,12 +11,12 @@
 #include "operations.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/version.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/linux/netlink.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 #include "translation.hpp"
 
 namespace skiff::localcluster {
@@ -34,8 +34,8 @@ struct ServerShortcuts {
   std::vector<std::string> manifests;
 };
 
-void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
-  cli::LocalClusterSettings& v = a.values;
+void add_up_flags(cmdutil::Flags& f, UpArguments& a, ServerShortcuts& server) {
+  cmdutil::LocalClusterSettings& v = a.values;
   f.add("file", &a.file, "FILE",
         "YAML cluster file whose keys are name, server-flags and the names of these flags", 'f');
   f.add("nodes", &v.nodes, "N", "number of nodes; can be changed later (default 1)", 'n');
@@ -79,11 +79,12 @@ void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
 
 // Resolves the paths in `a` against the working directory, records which flags were given, and adds
 // `server_args` to its server flags. Those that it already has take precedence.
-Result<void> normalize_arguments(UpArguments& a, const cli::Flags& flags,
+Result<void> normalize_arguments(UpArguments& a, const cmdutil::Flags& flags,
                                  std::vector<std::string> server_args) {
   std::error_code ec;
   const auto absolute = [&](const std::string& path) {
-    const std::string expanded = path.starts_with("~/") ? cli::user_home() + path.substr(1) : path;
+    const std::string expanded =
+        path.starts_with("~/") ? cmdutil::user_home() + path.substr(1) : path;
     return fs::absolute(expanded, ec).lexically_normal().string();
   };
   for (std::string& mount : a.values.mounts) {
@@ -94,7 +95,7 @@ Result<void> normalize_arguments(UpArguments& a, const cli::Flags& flags,
     if (image.starts_with('.') || fs::is_regular_file(absolute(image), ec)) image = absolute(image);
   }
   if (!a.kubeconfig.empty()) a.kubeconfig = absolute(a.kubeconfig);
-  for (const cli::Flags::Setting& flag : flags.settings()) {
+  for (const cmdutil::Flags::Setting& flag : flags.settings()) {
     const bool shortcut = flag.name == "sim-nodes" || flag.name == "registries" ||
                           flag.name == "manifests" || flag.name == "emulated-version" ||
                           flag.name == "feature-gates";
@@ -106,7 +107,7 @@ Result<void> normalize_arguments(UpArguments& a, const cli::Flags& flags,
   return {};
 }
 
-Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool has_name_argument) {
+Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_name_argument) {
   SKIFF_TRY(const std::string text, files::read(a.file));
   auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), a.file);
@@ -136,7 +137,7 @@ Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool has_name_
   return resolved;
 }
 
-Result<void> check_values(cli::LocalClusterSettings& v) {
+Result<void> check_values(cmdutil::LocalClusterSettings& v) {
   if (v.nodes < 1 || v.nodes > kMaxMachines) {
     return bad_request("--nodes: expected 1 to " + std::to_string(kMaxMachines));
   }
@@ -147,13 +148,13 @@ Result<void> check_values(cli::LocalClusterSettings& v) {
   if (const auto address = netlink::IpAddress::parse(v.address); !address || address->v6) {
     return bad_request("--address " + v.address + ": expected an IPv4 address");
   }
-  for (const std::string& port : v.publish) SKIFF_CHECK(cli::PublishedPort::parse(port));
+  for (const std::string& port : v.publish) SKIFF_CHECK(cmdutil::PublishedPort::parse(port));
   for (const std::string& port : v.allow_host_ports) {
     if (parse_integer<std::uint16_t>(port).value_or(0) != 0) continue;
     return bad_request("--allow-host-ports " + port + ": expected a port from 1 to 65535");
   }
   for (const std::string& text : v.mounts) {
-    SKIFF_TRY(const cli::NodeMount mount, cli::NodeMount::parse(text));
+    SKIFF_TRY(const cmdutil::NodeMount mount, cmdutil::NodeMount::parse(text));
     if (::access(mount.source.c_str(), F_OK) != 0) return errno_error(errno, "--mounts " + text);
     std::error_code ec;
     if (mount.squash && !fs::is_directory(mount.source, ec)) {
@@ -163,17 +164,17 @@ Result<void> check_values(cli::LocalClusterSettings& v) {
   return {};
 }
 
-Result<void> check_labels(const cli::LocalClusterSettings& s) {
+Result<void> check_labels(const cmdutil::LocalClusterSettings& s) {
   for (const std::string& label : s.labels) {
     std::string_view rest = label;
-    const std::int64_t node = cli::node_number(next_token(rest, ':'));
+    const std::int64_t node = cmdutil::node_number(next_token(rest, ':'));
     if (const auto valid = api::LabelSelector::parse(rest); !valid) {
       return annotate(valid.error(), "--labels " + label);
     }
     if (node >= 1 && node <= s.nodes && rest.find('=') != std::string_view::npos) continue;
     return bad_request("--labels " + label +
                        ": expected NODE:KEY=VALUE, with a node from node-1 to " +
-                       cli::node_name(s.nodes));
+                       cmdutil::node_name(s.nodes));
   }
   return {};
 }
@@ -185,7 +186,7 @@ Result<void> check_port(const std::string& address, std::int64_t number) {
 }
 
 // Only gives early and clear errors: a port is taken when the supervisor listens on it.
-Result<void> check_ports(const cli::LocalClusterSettings& s, const UpArguments& requested) {
+Result<void> check_ports(const cmdutil::LocalClusterSettings& s, const UpArguments& requested) {
   const std::int64_t port = requested.given.contains("port") ? s.port : 0;
   Result<void> api = check_port(s.address, port);
   if (api) api = check_port("127.0.0.1", port);
@@ -196,8 +197,8 @@ Result<void> check_ports(const cli::LocalClusterSettings& s, const UpArguments& 
 }
 
 // The flag whose change needs a restart, or "".
-std::string flag_needing_restart(const cli::LocalClusterSettings& a,
-                                 const cli::LocalClusterSettings& b) {
+std::string flag_needing_restart(const cmdutil::LocalClusterSettings& a,
+                                 const cmdutil::LocalClusterSettings& b) {
   if (a.port != b.port) return "--port";
   if (a.registry_port != b.registry_port) return "--registry-port";
   if (a.address != b.address) return "--address";
@@ -216,7 +217,7 @@ std::string flag_needing_restart(const cli::LocalClusterSettings& a,
 bool is_up_flag(std::string_view name) {
   UpArguments a;
   ServerShortcuts shortcuts;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   add_up_flags(flags, a, shortcuts);
   return flags.has(name);
 }
@@ -224,7 +225,7 @@ bool is_up_flag(std::string_view name) {
 Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   UpArguments a;
   ServerShortcuts shortcuts;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   add_up_flags(flags, a, shortcuts);
   const std::vector<std::string> all_args = args;
   std::vector<std::string> server_args;
@@ -248,7 +249,7 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   SKIFF_CHECK(normalize_arguments(a, flags, std::move(server_args)));
   if (!a.file.empty()) SKIFF_CHECK(load_cluster_file(a, flags, !names.empty()));
   SKIFF_CHECK(check_values(a.values));
-  SKIFF_TRY(a.values.share_home, cli::parse_home_sharing(a.share_home));
+  SKIFF_TRY(a.values.share_home, cmdutil::parse_home_sharing(a.share_home));
   for (const std::string& image : a.images) {
     if (!image.starts_with('/') || ::access(image.c_str(), R_OK) == 0) continue;
     return errno_error(errno, "--images " + image);
@@ -256,16 +257,16 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   return a;
 }
 
-Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
-                                               const UpArguments& requested) {
-  cli::LocalClusterSettings before;
-  before.home = cli::user_home().starts_with('/') ? cli::user_home() : "";
-  before.user = cli::sudo_user() ? cli::sudo_user()->uid : ::geteuid();
+Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
+                                                   const UpArguments& requested) {
+  cmdutil::LocalClusterSettings before;
+  before.home = cmdutil::user_home().starts_with('/') ? cmdutil::user_home() : "";
+  before.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();
   if (cluster.exists()) {
     SKIFF_TRY(before, cluster.settings());
   }
-  cli::LocalClusterSettings s = before;
-  const cli::LocalClusterSettings& v = requested.values;
+  cmdutil::LocalClusterSettings s = before;
+  const cmdutil::LocalClusterSettings& v = requested.values;
   const bool from_file = !requested.file.empty();
   const auto is_set = [&](const char* flag) { return from_file || requested.given.contains(flag); };
   if (requested.given.contains("port")) s.port = v.port;
@@ -280,7 +281,7 @@ Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
   s.stopped_nodes.clear();
   for (std::vector<std::string>* by_node : {&s.labels, &s.node_sizes}) {
     std::erase_if(*by_node, [&](const std::string& entry) {
-      return cli::node_number(entry.substr(0, entry.find(':'))) > s.nodes;
+      return cmdutil::node_number(entry.substr(0, entry.find(':'))) > s.nodes;
     });
   }
   if (is_set("node-size")) s.node_sizes = v.node_sizes;

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "operations.hpp"
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "supervisor.hpp"
 
 namespace skiff::localcluster {
@@ -21,7 +21,7 @@ struct UpArguments {
   std::string share_home = "rw";  // parsed into `values`
   std::set<std::string> given;    // names of the flags that were set
   // The values of those flags, with absolute paths.
-  cli::LocalClusterSettings values;
+  cmdutil::LocalClusterSettings values;
   std::vector<std::string> images;  // image names, and absolute paths of archives
 };
 
@@ -33,8 +33,8 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args);
 
 // Returns the settings that the cluster should have. Fails with bad_request if a running cluster
 // would have to be restarted.
-Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
-                                               const UpArguments& requested);
+Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
+                                                   const UpArguments& requested);
 
 // Creates, starts or updates the cluster. Returns the exit code of `command`. In up.cpp.
 // Takes the ClusterLock, unless the caller has it in `held`.

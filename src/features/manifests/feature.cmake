@@ -1,1 +1,1 @@
-skiff_module(manifests FEATURE COLD MODULES controllers process)
+skiff_module(features/manifests COLD MODULES controllers daemon)

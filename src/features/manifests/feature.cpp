@@ -1,18 +1,18 @@
 // The feature of auto-deploying manifests.
-#include "skiff/manifests/feature.hpp"
+#include "skiff/features/manifests/feature.hpp"
 
 #include "manifests.hpp"
-#include "skiff/base/supervisor.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/manifests/preview.hpp"
-#include "skiff/process/process.hpp"
+#include "skiff/features/manifests/preview.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/process.hpp"
 
 namespace skiff::manifests {
 namespace {
 
 class ManifestsFeature final : public Feature {
  public:
-  void add_flags(cli::Flags& flags, Role role) override {
+  void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role != Role::server) return;
     flags.group("Add-ons");
     flags.add(
@@ -27,7 +27,7 @@ class ManifestsFeature final : public Feature {
       ManifestController::Options options;
       options.directories = directories_;
       options.directories.push_back(server.options.data_dir + "/manifests");
-      SKIFF_CHECK(process::make_data_dir(options.directories.back()));
+      SKIFF_CHECK(daemon::make_data_dir(options.directories.back()));
       options.record = server.options.data_dir + "/manifests.json";
       controller_ = std::make_unique<ManifestController>(env, server.registry, std::move(options));
       return {};

@@ -11,10 +11,10 @@
 
 #include "skiff/api/editors/common.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 
 namespace skiff::manifests {
 namespace {

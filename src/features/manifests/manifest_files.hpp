@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/manifests/editors/k3s.hpp"
+#include "skiff/features/manifests/editors/k3s.hpp"
 
 namespace skiff::manifests {
 

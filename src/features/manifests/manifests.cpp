@@ -4,9 +4,9 @@
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
-#include "skiff/base/backoff.hpp"
-#include "skiff/linux/directory_watcher.hpp"
-#include "skiff/registry/scan.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/linux/directory_watcher.hpp"
 
 namespace skiff::manifests {
 namespace {

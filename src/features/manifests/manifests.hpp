@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "manifest_files.hpp"
-#include "skiff/client/reconcile.hpp"
-#include "skiff/registry/direct_client.hpp"
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
 
 namespace skiff::manifests {
 

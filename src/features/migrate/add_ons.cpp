@@ -7,7 +7,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::migrate {
 namespace {

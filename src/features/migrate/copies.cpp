@@ -9,8 +9,8 @@
 #include <set>
 
 #include "add_ons.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/linux/tree_copy.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/linux/tree_copy.hpp"
 
 namespace skiff::migrate {
 namespace {

@@ -9,9 +9,9 @@
 #include <cerrno>
 #include <memory>
 
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/base/unique_fd.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::migrate {
 namespace {

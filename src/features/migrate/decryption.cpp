@@ -9,7 +9,7 @@
 #include <tuple>
 
 #include "skiff/api/views/config.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::migrate {
 namespace {

@@ -5,10 +5,10 @@
 #include <set>
 
 #include "add_ons.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/manifests/preview.hpp"
-#include "skiff/server/preview.hpp"
+#include "skiff/features/manifests/preview.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/server/preview.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -108,7 +108,7 @@ class WriteReport {
 
 Result<std::vector<Plan::Section>> preview_writes(const K3sDirectory& k3s, const Plan& plan) {
   server::Preview preview;
-  SKIFF_TRY(preview.options, process::parse_server_options(plan.settings.to_flags()));
+  SKIFF_TRY(preview.options, daemon::parse_server_options(plan.settings.to_flags()));
   preview.options.data_dir = k3s.path() + "/server";  // it has the charts in `static`
   preview.records = to_records(plan.objects, 1);
   preview.ca_pem = plan.keys.at("ca.crt") + plan.keys.at("ca-trust.crt");

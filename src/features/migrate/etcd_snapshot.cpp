@@ -4,9 +4,9 @@
 #include <optional>
 
 #include "datastore.hpp"
-#include "skiff/base/fnv.hpp"
-#include "skiff/base/protobuf_reader.hpp"
-#include "skiff/pki/keys.hpp"
+#include "skiff/lib/base/fnv.hpp"
+#include "skiff/lib/base/protobuf_reader.hpp"
+#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::migrate {
 namespace {

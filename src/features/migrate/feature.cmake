@@ -1,1 +1,1 @@
-skiff_module(migrate FEATURE COLD MODULES backup helm manifests LIBS skiff::sodium skiff::sqlite skiff::tls)
+skiff_module(features/migrate COLD MODULES backup helm manifests LIBS skiff::sodium skiff::sqlite skiff::tls)

@@ -1,5 +1,5 @@
 // `skiff migrate`: imports a k3s cluster (docs/migrating-from-k3s.md).
-#include "skiff/migrate/feature.hpp"
+#include "skiff/features/migrate/feature.hpp"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -11,11 +11,11 @@
 #include "copies.hpp"
 #include "dry_run.hpp"
 #include "import.hpp"
-#include "skiff/base/program.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/process/process.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/process.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -102,7 +102,7 @@ Result<void> run_migration(Request request) {
   if (plan.unsupported > 0 && !request.skip_unsupported) {
     return invalid("some objects cannot be imported; set --skip-unsupported to leave them out");
   }
-  process::raise_file_limit();
+  daemon::raise_file_limit();
   if (request.dry_run) return finish_dry_run(request, k3s, plan);
   const bool has_settings = !plan.settings.values.empty();
   Result<void> imported;
@@ -119,10 +119,10 @@ Result<void> run_migration(Request request) {
 
 int migrate_main(std::vector<std::string> args) {
   Request request;
-  request.data_dir = cli::default_data_dir();
-  request.config = cli::kInstalledConfig;
+  request.data_dir = cmdutil::default_data_dir();
+  request.config = cmdutil::kInstalledConfig;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("dry-run", &request.dry_run, "", "only list what would differ; k3s may be running");
   flags.add("from", &request.from, "DIR", "data directory of k3s (default /var/lib/rancher/k3s)");
   flags.add("datastore", &request.datastore, "FILE",
@@ -150,7 +150,7 @@ int migrate_main(std::vector<std::string> args) {
     std::fputs((kUsage + flags.help()).c_str(), help ? stdout : stderr);
     return help ? 0 : 1;
   }
-  request.data_dir = cli::normal_path(request.data_dir);
+  request.data_dir = cmdutil::normal_path(request.data_dir);
   const Result<void> done = run_migration(std::move(request));
   if (!done) fmt::print(stderr, "skiff migrate: {}\n", done.error().message);
   return done ? 0 : 1;

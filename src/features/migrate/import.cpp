@@ -8,17 +8,17 @@
 #include <filesystem>
 
 #include "copies.hpp"
-#include "skiff/backup/cluster_state.hpp"
-#include "skiff/backup/staging_directory.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/linux/file_tree.hpp"
-#include "skiff/membership/encryption.hpp"
-#include "skiff/membership/kubernetes_release.hpp"
-#include "skiff/process/data_dir.hpp"
-#include "skiff/process/data_ownership.hpp"
-#include "skiff/store/history_fork.hpp"
+#include "skiff/features/backup/cluster_state.hpp"
+#include "skiff/features/backup/staging_directory.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/data_ownership.hpp"
+#include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/membership/kubernetes_release.hpp"
+#include "skiff/storage/store/history_fork.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -55,14 +55,14 @@ class Destination {
   Destination& operator=(const Destination&) = delete;
   ~Destination() {
     if (!unfinished_ || !remove_entries() || !remove_marker()) return;
-    const Result<process::DataEntries> left = process::list_data(data_dir_);
+    const Result<daemon::DataEntries> left = daemon::list_data(data_dir_);
     const bool has_only_owner_record = left && left->own.size() == 1;
-    if (has_only_owner_record) std::ignore = process::remove_data(data_dir_);
+    if (has_only_owner_record) std::ignore = daemon::remove_data(data_dir_);
   }
 
   // Discards what an interrupted import has left.
   Result<void> begin(const Request& request) {
-    if (!entry_exists(marker_path(data_dir_))) SKIFF_CHECK(process::claim_data_dir(data_dir_));
+    if (!entry_exists(marker_path(data_dir_))) SKIFF_CHECK(daemon::claim_data_dir(data_dir_));
     lock_.reset(::open(data_dir_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (!lock_ || ::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0) {
       return errno_error(errno, "failed to lock " + data_dir_);
@@ -122,7 +122,7 @@ Result<void> stage_files(const K3sDirectory& k3s, const Plan& plan, const std::s
 
 Task<Result<void>> stage_database(Env env, Plan* plan, std::string stage) {
   const std::vector<std::string> flags{"--data-dir", stage};
-  SKIFF_CO_TRY(const process::ServerOptions options, process::parse_server_options(flags));
+  SKIFF_CO_TRY(const daemon::ServerOptions options, daemon::parse_server_options(flags));
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
   store::SqliteOptions sqlite;
   sqlite.path = stage + "/state.db";
@@ -170,7 +170,7 @@ Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan 
   // Only now is the space of an interrupted import free again.
   SKIFF_CO_CHECK(check_space(k3s, plan, request.data_dir));
   SKIFF_CO_CHECK(stage_files(k3s, plan, stage.path()));
-  const process::NodeRecord record{plan.node_name, plan.has_cluster() ? "sqlite" : ""};
+  const daemon::NodeRecord record{plan.node_name, plan.has_cluster() ? "sqlite" : ""};
   if (plan.has_cluster()) {
     std::string staged = stage.path();
     SKIFF_CO_CHECK(co_await stage_database(env, &plan, std::move(staged)));

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "plan.hpp"
-#include "skiff/base/env.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::migrate {
 

@@ -5,10 +5,10 @@
 
 #include <filesystem>
 
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/pki/certificate.hpp"
-#include "skiff/process/imported_node.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/daemon/imported_node.hpp"
 #include "volumes.hpp"
 
 namespace skiff::migrate {
@@ -115,7 +115,7 @@ Result<std::map<std::string, std::string>> K3sDirectory::read_node_keys() const 
   std::map<std::string, std::string> out;
   if (!has("agent/client-kubelet.crt")) return out;
   for (const std::string extension : {".crt", ".key"}) {
-    SKIFF_TRY(out[process::kImportedNodePair + extension],
+    SKIFF_TRY(out[daemon::kImportedNodePair + extension],
               files::read(path_ + "/agent/client-kubelet" + extension));
   }
   return out;

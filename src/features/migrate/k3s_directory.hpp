@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/clock.hpp"
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::migrate {
 

@@ -5,9 +5,9 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/views/apiextensions.hpp"
-#include "skiff/apiserver/protobuf_body.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/registry/imported_item.hpp"
+#include "skiff/controlplane/apiserver/protobuf_body.hpp"
+#include "skiff/controlplane/registry/imported_item.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::migrate {
 namespace {

@@ -8,7 +8,7 @@
 #include "decryption.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/store/log.hpp"
+#include "skiff/storage/store/log.hpp"
 
 namespace skiff::migrate {
 

@@ -11,11 +11,11 @@
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/networking.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/cli/yaml_file.hpp"
-#include "skiff/process/options.hpp"
-#include "skiff/wellknown/volume_path.hpp"
+#include "skiff/api/wellknown/volume_path.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/program/daemon/options.hpp"
 #include "volumes.hpp"
 
 namespace skiff::migrate {
@@ -57,7 +57,7 @@ Result<Decryption> load_decryption(const Request& request, const K3sDirectory& k
   std::string path = request.encryption_config;
   if (path.empty() && !k3s.has(kK3sConfig)) return Decryption();
   if (path.empty()) path = k3s.path() + "/" + kK3sConfig;
-  SKIFF_TRY(const api::Value configuration, cli::read_yaml_file(path));
+  SKIFF_TRY(const api::Value configuration, cmdutil::read_yaml_file(path));
   Result<Decryption> keys = Decryption::from_configuration(configuration);
   if (!keys) return annotate(keys.error(), path);
   return keys;
@@ -112,7 +112,8 @@ Result<corev1::Node> find_own_node(const std::vector<corev1::Node>& nodes,
 }
 
 void add_node_settings(const Request& request, Settings& settings) {
-  if (request.data_dir != cli::default_data_dir()) settings.values["data-dir"] = request.data_dir;
+  if (request.data_dir != cmdutil::default_data_dir())
+    settings.values["data-dir"] = request.data_dir;
   if (::access(kK3sRegistries, F_OK) == 0) settings.values.emplace("registries", kK3sRegistries);
 }
 
@@ -163,7 +164,7 @@ void add_service_ranges(Plan& plan) {
     if (!object.is<ServiceCIDR>() || object.view().name() != "kubernetes") continue;
     const std::string ranges =
         join(api::to_vector(ServiceCIDR(object.document).spec().cidrs()), ",");
-    if (ranges != process::ServerOptions().service_cidr)
+    if (ranges != daemon::ServerOptions().service_cidr)
       plan.settings.values["service-cidr"] = ranges;
   }
 }
@@ -284,7 +285,7 @@ std::vector<std::string> find_host_problems(const Plan& plan) {
       out.push_back("run systemctl disable " + service + ", or both will start at the next boot");
     }
   }
-  if (const auto options = process::parse_server_options(plan.settings.to_flags()); !options) {
+  if (const auto options = daemon::parse_server_options(plan.settings.to_flags()); !options) {
     out.push_back("correct the settings: " + options.error().message);
   }
   return out;

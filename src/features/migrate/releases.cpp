@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "skiff/helm/inputs.hpp"
+#include "skiff/features/helm/inputs.hpp"
 
 namespace skiff::migrate {
 

@@ -4,8 +4,8 @@
 #include <filesystem>
 
 #include "k3s_directory.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/process/options.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -66,7 +66,7 @@ bool translate_component_flag(std::string_view argument, Settings& out) {
   const std::string name(next_token(value, '='));
   const std::string flags[] = {"--help", "--" + name + "=" + std::string(value)};
   if (std::ranges::none_of(kPrefixes, [&](auto prefix) { return name.starts_with(prefix); }) ||
-      !process::parse_server_options(flags)) {
+      !daemon::parse_server_options(flags)) {
     return false;
   }
   out.values[name] = value;

@@ -6,8 +6,8 @@
 #include "settings.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
-#include "skiff/wellknown/local_path.hpp"
-#include "skiff/wellknown/volume_path.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/api/wellknown/volume_path.hpp"
 
 namespace skiff::migrate {
 namespace {

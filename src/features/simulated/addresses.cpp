@@ -2,7 +2,7 @@
 
 #include <boost/asio/ip/address_v4.hpp>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::simulated {
 namespace {

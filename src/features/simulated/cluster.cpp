@@ -1,8 +1,8 @@
-// The embeddable in-memory control plane (skiff/simulated/cluster.hpp).
-#include "skiff/simulated/cluster.hpp"
+// The embeddable in-memory control plane (skiff/features/simulated/cluster.hpp).
+#include "skiff/features/simulated/cluster.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/registry/direct_client.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/lib/base/log.hpp"
 
 namespace skiff::simulated {
 namespace {

@@ -1,1 +1,1 @@
-skiff_module(simulated FEATURE COLD MODULES cli controllers feature registry scheduler)
+skiff_module(features/simulated COLD MODULES cmdutil controllers feature registry scheduler)

@@ -1,13 +1,13 @@
 // The feature of simulated nodes, in a server and in `skiff sim`.
-#include "skiff/simulated/feature.hpp"
+#include "skiff/features/simulated/feature.hpp"
 
 #include "commands.hpp"
 #include "separation.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/cli/yaml_file.hpp"
-#include "skiff/controllers/controller.hpp"
-#include "skiff/registry/extensions.hpp"
-#include "skiff/simulated/nodes.hpp"
+#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/controlplane/registry/extensions.hpp"
+#include "skiff/features/simulated/nodes.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -20,7 +20,7 @@ class SimulatedFeature final : public Feature {
     return {{"sim", sim_main, Command::Section::development, "simulate a cluster in virtual time"}};
   }
 
-  void add_flags(cli::Flags& flags, Role role) override {
+  void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role != Role::server) return;
     flags.group("Simulation");
     flags.add("sim-nodes", &nodes_, "N",
@@ -36,7 +36,7 @@ class SimulatedFeature final : public Feature {
   }
 
   // Also runs without nodes, to delete those of an earlier start.
-  Result<void> add_controllers(const process::ServerOptions&, Controllers& out) const override {
+  Result<void> add_controllers(const daemon::ServerOptions&, Controllers& out) const override {
     SKIFF_TRY(const Options options, load_options());
     out.push_back({"simulated-nodes", kAccount, [options](controllers::Context c) {
                      return controllers::make_controller<Nodes>(c.env, *c.client, *c.informers,
@@ -61,7 +61,7 @@ class SimulatedFeature final : public Feature {
  private:
   Result<Options> load_options() const {
     if (rules_file_.empty()) return Options{nodes_, {}};
-    const auto document = cli::read_yaml_file(rules_file_);
+    const auto document = cmdutil::read_yaml_file(rules_file_);
     if (!document) return annotate(document.error(), "--sim-pods");
     auto rules = parse_rules(*document);
     if (!rules) return annotate(rules.error(), "--sim-pods " + rules_file_);

@@ -1,15 +1,15 @@
 // Simulated nodes and their pods.
-#include "skiff/simulated/nodes.hpp"
+#include "skiff/features/simulated/nodes.hpp"
 
 #include <queue>
 
 #include "addresses.hpp"
 #include "pod_plan.hpp"
+#include "skiff/api/client/conflict.hpp"
+#include "skiff/api/client/typed_informer.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/client/conflict.hpp"
-#include "skiff/client/typed_informer.hpp"
-#include "skiff/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
 
 namespace skiff::simulated {
 namespace {

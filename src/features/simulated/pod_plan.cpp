@@ -5,9 +5,9 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/base/backoff.hpp"
-#include "skiff/base/fnv.hpp"
-#include "skiff/base/seconds.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/fnv.hpp"
+#include "skiff/lib/base/seconds.hpp"
 
 namespace skiff::simulated {
 namespace {

@@ -5,8 +5,8 @@
 #include <string>
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/base/clock.hpp"
-#include "skiff/simulated/nodes.hpp"
+#include "skiff/features/simulated/nodes.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::simulated {
 

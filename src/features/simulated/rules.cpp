@@ -2,7 +2,7 @@
 #include <charconv>
 
 #include "skiff/api/schedule.hpp"
-#include "skiff/simulated/nodes.hpp"
+#include "skiff/features/simulated/nodes.hpp"
 
 namespace skiff::simulated {
 namespace {

@@ -4,8 +4,8 @@
 #include <filesystem>
 
 #include "skiff/api/schedule.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/cli/yaml_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -79,7 +79,7 @@ Result<void> read_field(std::string_view name, const Value& value,
 }  // namespace
 
 Result<SimScenario> read_scenario(const std::string& path) {
-  SKIFF_TRY(const Value document, cli::read_yaml_file(path));
+  SKIFF_TRY(const Value document, cmdutil::read_yaml_file(path));
   SimScenario out;
   for (const api::Member& m : document.members()) {
     const Result<void> read =

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/simulated/nodes.hpp"
+#include "skiff/features/simulated/nodes.hpp"
 
 namespace skiff::simulated {
 

@@ -1,7 +1,7 @@
 #include "separation.hpp"
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
 
 namespace skiff::simulated {
 namespace {

@@ -7,14 +7,14 @@
 
 #include "commands.hpp"
 #include "report.hpp"
+#include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
-#include "skiff/base/fnv.hpp"
-#include "skiff/cli/flags.hpp"
-#include "skiff/client/resource.hpp"
-#include "skiff/simulated/cluster.hpp"
+#include "skiff/features/simulated/cluster.hpp"
+#include "skiff/lib/base/fnv.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -172,7 +172,7 @@ int sim_main(std::vector<std::string> args) {
   std::string html;
   std::int64_t seed = -1;
   bool help = false;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   flags.add("html", &html, "FILE", "write an HTML report with charts to this file");
   flags.add("seed", &seed, "N",
             "random seed for generated names and tie-breaking (default: the scenario's seed)");

@@ -255,7 +255,7 @@ def test_proxies_do_not_reach_the_servers_loopback(api, as_node, owner):
 
 
 def test_additional_rights_are_documented(api):
-    table = (ROOT / "src/registry/bootstrap/role_table.hpp").read_text()
+    table = (ROOT / "src/controlplane/registry/bootstrap/role_table.hpp").read_text()
     page = (ROOT / "docs/reference/default-roles.md").read_text()
     roles = re.findall(r"^system:\S+$", table[table.index("kOwnRoles") :], re.M)
     defaults = api.names("clusterroles", labelSelector="kubernetes.io/bootstrapping=rbac-defaults")

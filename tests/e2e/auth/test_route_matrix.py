@@ -150,11 +150,19 @@ def test_every_route_is_listed():
 
     servers = [
         file
-        for folder in ("src/apiserver", "src/membership", "src/server", "src/features/backup", "src/raft", "include")
+        for folder in (
+            "src/controlplane/apiserver",
+            "src/program/membership",
+            "src/program/server",
+            "src/features/backup",
+            "src/storage/raft",
+            "include",
+        )
         for file in (ROOT / folder).rglob("*.?pp")
     ]
     kubelet = [
-        ROOT / "src/kubelet" / name for name in ("server/node_api.cpp", "server/streams.cpp", "images/image_api.cpp")
+        ROOT / "src/node/kubelet" / name
+        for name in ("server/node_api.cpp", "server/streams.cpp", "images/image_api.cpp")
     ]
     for found, routes in (
         (literals(r'"(/skiff/(?:v\d|raft)[\w/-]*)', servers), API_ROUTES),

@@ -1,5 +1,5 @@
 """A tenant with every permission in its namespace gets nothing of an earlier namespace of that name, and no more permissions
-through a HelmChart. tests/unit/apiserver/testdata/old_revisions.txt tests the age of revisions."""
+through a HelmChart. tests/unit/controlplane/apiserver/testdata/old_revisions.txt tests the age of revisions."""
 import base64
 
 import pytest

@@ -249,9 +249,9 @@ def test_uninstall_removes_the_cgroup_mounts_of_a_host_without_any(foreign_files
 
 @pytest.mark.isolated  # the host's mounts may hide the checkout
 def test_uninstall_knows_every_entry_of_the_data_directory():
-    table = (ROOT / "src/process/data_ownership.cpp").read_text().split("kDataEntries[] = {")[1].split("}")[0]
+    table = (ROOT / "src/program/daemon/data_ownership.cpp").read_text().split("kDataEntries[] = {")[1].split("}")[0]
     known, used = set(re.findall(r'"([^"]+)"', table)), set()
-    for folder in "cli process membership agent server commands features".split():
+    for folder in "program", "features":
         for path in *ROOT.glob(f"src/{folder}/**/*.?pp"), *ROOT.glob(f"include/skiff/{folder}/**/*.?pp"):
             used.update(re.findall(r'data_dir_? \+\s+"/([\w.-]+)', path.read_text()))
     assert len(used) > 20 and used <= known, f"add {used - known} to kDataEntries in data_ownership.cpp"

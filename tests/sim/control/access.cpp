@@ -5,7 +5,7 @@
 #include "https_server.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/base/files.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "sockets.hpp"
 
 namespace skiff::sim {

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "cluster.hpp"
-#include "skiff/client/http_client.hpp"
+#include "skiff/api/client/http_client.hpp"
 
 namespace skiff::sim {
 

@@ -1,12 +1,12 @@
 #include "cluster.hpp"
 
 #include "https_server.hpp"
-#include "skiff/controllers/controllers.hpp"
-#include "skiff/membership/join.hpp"
-#include "skiff/process/process.hpp"
-#include "skiff/registry/direct_client.hpp"
-#include "skiff/scheduler/scheduler.hpp"
-#include "skiff/simulated/nodes.hpp"
+#include "skiff/controlplane/controllers/controllers.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/controlplane/scheduler/scheduler.hpp"
+#include "skiff/features/simulated/nodes.hpp"
+#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/membership/join.hpp"
 
 namespace skiff::sim {
 namespace {
@@ -68,7 +68,7 @@ class ApiServerProcess final : public Process {
   Task<void> stop() override {
     cluster_.https = nullptr;
     co_await server_->stop();
-    co_await process::stop_all(&tasks_, cluster_.env.clock);
+    co_await daemon::stop_all(&tasks_, cluster_.env.clock);
     nodes_.reset();
     informers_.reset();
     cluster_.admin.reset();
@@ -121,7 +121,7 @@ class ControllerProcess final : public Process {
   }
 
   Task<void> stop() override {
-    co_await process::stop_all(&tasks_, cluster_.env.clock);
+    co_await daemon::stop_all(&tasks_, cluster_.env.clock);
     scheduler_.reset();
     controllers_.reset();
     informers_.reset();

@@ -10,12 +10,12 @@
 #include "faults.hpp"
 #include "host.hpp"
 #include "monitor.hpp"
-#include "skiff/agent/identity.hpp"
-#include "skiff/apiserver/apiserver.hpp"
-#include "skiff/base/offload.hpp"
-#include "skiff/base/offload_batch.hpp"
-#include "skiff/membership/certificates.hpp"
-#include "skiff/runtime/images.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/base/offload_batch.hpp"
+#include "skiff/node/runtime/images.hpp"
+#include "skiff/program/agent/identity.hpp"
+#include "skiff/program/membership/certificates.hpp"
 
 namespace skiff::sim {
 

@@ -2,7 +2,7 @@
 
 #include <filesystem>
 
-#include "skiff/grpc/message.hpp"
+#include "skiff/lib/grpc/message.hpp"
 
 namespace skiff::sim {
 namespace {

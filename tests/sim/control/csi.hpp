@@ -6,8 +6,8 @@
 #include <string>
 
 #include "host.hpp"
-#include "skiff/client/client.hpp"
-#include "skiff/grpc/grpc.hpp"
+#include "skiff/api/client/client.hpp"
+#include "skiff/lib/grpc/grpc.hpp"
 
 namespace skiff::sim {
 

@@ -6,7 +6,7 @@
 #include <memory>
 #include <string>
 
-#include "skiff/client/client.hpp"
+#include "skiff/api/client/client.hpp"
 #include "timeline.hpp"
 
 namespace skiff::sim {

@@ -14,8 +14,8 @@
 #include <string>
 
 #include "monitor.hpp"
-#include "skiff/network/pod_network.hpp"
-#include "skiff/runtime/runtime.hpp"
+#include "skiff/node/network/pod_network.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 #include "timeline.hpp"
 
 namespace skiff::sim {

@@ -5,8 +5,8 @@ namespace {
 
 constexpr const char* kServiceIp = "10.96.0.1";
 
-process::ServerOptions server_options(const std::string& directory) {
-  process::ServerOptions options;
+daemon::ServerOptions server_options(const std::string& directory) {
+  daemon::ServerOptions options;
   options.data_dir = directory;
   options.node_name = "server";
   options.node_ip = kServerAddress;

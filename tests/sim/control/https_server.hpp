@@ -3,9 +3,9 @@
 #pragma once
 
 #include "cluster.hpp"
-#include "skiff/membership/tunnel_server.hpp"
-#include "skiff/server/cluster_api.hpp"
-#include "skiff/server/mux.hpp"
+#include "skiff/program/membership/tunnel_server.hpp"
+#include "skiff/program/server/cluster_api.hpp"
+#include "skiff/program/server/mux.hpp"
 
 namespace skiff::sim {
 
@@ -24,7 +24,7 @@ class HttpsServer {
   void adopt(const membership::Identity& fresh);
 
   membership::Identity& identity_;
-  process::ServerOptions options_;
+  daemon::ServerOptions options_;
   std::unique_ptr<membership::Encryption> encryption_;
   std::unique_ptr<membership::ClusterMembership> membership_;
   server::ClusterApi cluster_api_;

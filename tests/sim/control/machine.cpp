@@ -5,11 +5,11 @@
 #include <fstream>
 
 #include "cluster.hpp"
-#include "skiff/agent/server_connection.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/kubelet/kubelet.hpp"
-#include "skiff/process/process.hpp"
-#include "skiff/registry/direct_client.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
+#include "skiff/program/agent/server_connection.hpp"
+#include "skiff/program/daemon/process.hpp"
 #include "sockets.hpp"
 
 namespace skiff::sim {
@@ -23,8 +23,8 @@ runtime::ImageOptions image_options(const std::string& directory) {
   return options;
 }
 
-process::ServerOptions agent_options(const Machine& machine, const std::string& token) {
-  process::ServerOptions options;
+daemon::ServerOptions agent_options(const Machine& machine, const std::string& token) {
+  daemon::ServerOptions options;
   options.agent = true;
   options.data_dir = machine.directory;
   options.node_name = machine.clock.name();
@@ -66,7 +66,7 @@ struct Machine::Components {
   }
   OffsetClock clock;
   Env env;
-  process::ServerOptions options;
+  daemon::ServerOptions options;
   std::unique_ptr<agent::ServerConnection> connection;
   std::unique_ptr<client::InformerFactory> informers;
   std::unique_ptr<kubelet::Kubelet> kubelet;
@@ -164,9 +164,9 @@ Task<void> Machine::start_kubelet() {
 }
 
 Task<void> Machine::stop() {
-  co_await process::stop_all(&starting_, cluster_.env.clock);
+  co_await daemon::stop_all(&starting_, cluster_.env.clock);
   if (components_ && components_->kubelet) co_await components_->kubelet->stop();
-  co_await process::stop_all(&tasks_, cluster_.env.clock);
+  co_await daemon::stop_all(&tasks_, cluster_.env.clock);
   components_.reset();
 }
 

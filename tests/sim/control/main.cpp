@@ -12,8 +12,8 @@
 
 #include "cluster.hpp"
 #include "run.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::sim {
 namespace {

@@ -5,7 +5,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/registry/registry.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::sim {
 

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "skiff/api/object.hpp"
-#include "skiff/base/fnv.hpp"
-#include "skiff/store/store.hpp"
+#include "skiff/lib/base/fnv.hpp"
+#include "skiff/storage/store/store.hpp"
 
 namespace skiff::sim {
 

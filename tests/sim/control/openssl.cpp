@@ -5,7 +5,7 @@
 #include <map>
 #include <string>
 
-#include "skiff/base/random.hpp"
+#include "skiff/lib/base/random.hpp"
 
 extern "C" {
 

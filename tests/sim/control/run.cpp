@@ -7,8 +7,8 @@
 #include "access.hpp"
 #include "invariants.hpp"
 #include "process.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
 #include "user.hpp"
 

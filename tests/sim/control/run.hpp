@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "skiff/membership/certificates.hpp"
+#include "skiff/program/membership/certificates.hpp"
 
 namespace skiff::sim {
 

@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "skiff/base/clock.hpp"
-#include "skiff/base/random.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/random.hpp"
 
 namespace skiff::sim {
 

@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "skiff/api/editor.hpp"
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::api {
 

@@ -1,9 +1,9 @@
 #include "config/credentials.hpp"
 
-#include "skiff/base/text.hpp"
-#include "skiff/http/tls.hpp"
-#include "skiff/pki/certificate.hpp"
-#include "skiff/pki/password.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/tls.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/lib/pki/password.hpp"
 
 namespace skiff::ingress {
 namespace {

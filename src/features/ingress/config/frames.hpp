@@ -17,7 +17,7 @@
 #include <string>
 
 #include "skiff/api/value.hpp"
-#include "skiff/base/task.hpp"
+#include "skiff/lib/base/task.hpp"
 
 namespace skiff::ingress {
 

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/ingress/support.hpp"
+#include "skiff/features/ingress/support.hpp"
 
 namespace skiff::ingress {
 

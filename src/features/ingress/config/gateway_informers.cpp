@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "skiff/base/backoff.hpp"
+#include "skiff/lib/base/backoff.hpp"
 
 namespace skiff::ingress {
 

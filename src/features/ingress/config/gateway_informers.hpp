@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "config/gateway_ports.hpp"
-#include "skiff/client/typed_informer.hpp"
+#include "skiff/api/client/typed_informer.hpp"
 
 namespace skiff::ingress {
 

@@ -5,9 +5,9 @@
 #include "config/gateway_ports.hpp"
 #include "config/namespace_budget.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/base/activity.hpp"
-#include "skiff/base/pacer.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/activity.hpp"
+#include "skiff/lib/base/pacer.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

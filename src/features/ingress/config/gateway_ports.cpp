@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

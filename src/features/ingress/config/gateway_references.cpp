@@ -1,7 +1,7 @@
 #include "config/gateway_references.hpp"
 
 #include "config/reference_grant.hpp"
-#include "skiff/ingress/editors/gateway.hpp"
+#include "skiff/features/ingress/editors/gateway.hpp"
 
 namespace skiff::ingress {
 namespace {

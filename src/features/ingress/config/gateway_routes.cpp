@@ -7,7 +7,7 @@
 #include "config/gateway_plan.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/schedule.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "nginx/annotations.hpp"
-#include "skiff/base/pacer.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/pacer.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -5,8 +5,8 @@
 #include <set>
 
 #include "config/route.hpp"
-#include "skiff/base/clock.hpp"
-#include "skiff/base/task.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/task.hpp"
 
 namespace skiff::ingress {
 

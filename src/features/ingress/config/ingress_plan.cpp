@@ -5,10 +5,10 @@
 #include "config/namespace_budget.hpp"
 #include "config/plan.hpp"
 #include "nginx/patterns.hpp"
-#include "skiff/base/activity.hpp"
-#include "skiff/base/pacer.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/ingress/support.hpp"
+#include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/activity.hpp"
+#include "skiff/lib/base/pacer.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

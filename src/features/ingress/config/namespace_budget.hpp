@@ -5,7 +5,7 @@
 #include <map>
 #include <string>
 
-#include "skiff/base/memory.hpp"
+#include "skiff/lib/base/memory.hpp"
 
 namespace skiff::ingress {
 

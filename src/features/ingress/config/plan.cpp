@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/http/addresses.hpp"
-#include "skiff/ingress/support.hpp"
+#include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/addresses.hpp"
 
 namespace skiff::ingress {
 namespace {

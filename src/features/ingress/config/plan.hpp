@@ -6,7 +6,7 @@
 
 #include "config/host_owners.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/base/task.hpp"
+#include "skiff/lib/base/task.hpp"
 
 namespace skiff::ingress {
 

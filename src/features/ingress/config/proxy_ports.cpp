@@ -1,9 +1,9 @@
 // The annotation has a line for each port: "80 http ingresses", "8443 https gateways ERROR".
-#include "skiff/ingress/proxy_ports.hpp"
+#include "skiff/features/ingress/proxy_ports.hpp"
 
 #include <fmt/format.h>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <string_view>
 
-#include "skiff/ingress/api_types.hpp"
+#include "skiff/features/ingress/api_types.hpp"
 
 namespace skiff::ingress {
 

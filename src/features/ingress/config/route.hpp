@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "config/credentials.hpp"
-#include "skiff/ingress/api_types.hpp"
+#include "skiff/features/ingress/api_types.hpp"
 
 namespace skiff::ingress {
 

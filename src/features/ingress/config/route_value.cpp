@@ -1,7 +1,7 @@
 // Serializes routes for transfer to the proxy process.
 #include "config/host_owners.hpp"
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

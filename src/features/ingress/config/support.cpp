@@ -1,8 +1,8 @@
 // Determines which Ingress and Gateway API settings the built-in proxy supports.
-#include "skiff/ingress/support.hpp"
+#include "skiff/features/ingress/support.hpp"
 
 #include "nginx/annotations.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

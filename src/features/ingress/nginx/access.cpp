@@ -1,6 +1,6 @@
 // The annotations that decide who may reach a backend.
 #include "nginx/sections.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress::nginx {
 namespace {

@@ -5,7 +5,7 @@
 #include "nginx/sections.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/ingress/classes.hpp"
+#include "skiff/features/ingress/classes.hpp"
 
 namespace skiff::ingress::nginx {
 namespace {

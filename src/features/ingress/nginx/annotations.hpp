@@ -12,7 +12,7 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/ingress/api_types.hpp"
+#include "skiff/features/ingress/api_types.hpp"
 
 namespace skiff::ingress::nginx {
 

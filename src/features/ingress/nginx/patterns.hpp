@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/base/task.hpp"
+#include "skiff/lib/base/task.hpp"
 
 namespace skiff::ingress::nginx {
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress::nginx {
 namespace {

@@ -1,6 +1,6 @@
 // The annotations that decide where a request goes, and how it and its response are changed.
 #include "nginx/sections.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress::nginx {
 namespace {

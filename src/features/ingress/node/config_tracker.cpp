@@ -5,13 +5,13 @@
 #include <algorithm>
 
 #include "config/namespace_budget.hpp"
-#include "skiff/base/activity.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/pacer.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/http/tls.hpp"
-#include "skiff/ingress/support.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/activity.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/pacer.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/tls.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -12,8 +12,8 @@
 #include "node/gateway_watcher.hpp"
 #include "node/object_watcher.hpp"
 #include "node/pool_tracker.hpp"
-#include "skiff/client/reconcile.hpp"
-#include "skiff/client/typed_informer.hpp"
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/api/client/typed_informer.hpp"
 
 namespace skiff::ingress {
 

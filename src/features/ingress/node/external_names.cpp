@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "skiff/base/log.hpp"
-#include "skiff/http/addresses.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/http/addresses.hpp"
 
 namespace skiff::ingress {
 namespace {

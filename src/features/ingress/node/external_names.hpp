@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "skiff/api/object.hpp"
-#include "skiff/base/env.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::ingress {
 

@@ -1,6 +1,6 @@
 #include "node/gateway_watcher.hpp"
 
-#include "skiff/base/backoff.hpp"
+#include "skiff/lib/base/backoff.hpp"
 
 namespace skiff::ingress {
 

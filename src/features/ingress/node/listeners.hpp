@@ -7,7 +7,7 @@
 #include <set>
 #include <string>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::ingress {
 

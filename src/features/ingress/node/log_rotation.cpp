@@ -7,7 +7,7 @@
 
 #include <filesystem>
 
-#include "skiff/base/created_files.hpp"
+#include "skiff/lib/base/created_files.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -1,6 +1,6 @@
 #include "node/object_watcher.hpp"
 
-#include "skiff/client/reflector.hpp"
+#include "skiff/api/client/reflector.hpp"
 
 namespace skiff::ingress {
 

@@ -6,8 +6,8 @@
 #include <memory>
 #include <set>
 
-#include "skiff/client/client.hpp"
-#include "skiff/ingress/api_types.hpp"
+#include "skiff/api/client/client.hpp"
+#include "skiff/features/ingress/api_types.hpp"
 
 namespace skiff::ingress {
 

@@ -1,9 +1,9 @@
 #include "node/pool_tracker.hpp"
 
 #include "config/gateway.hpp"
-#include "skiff/base/activity.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/ingress/support.hpp"
+#include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/activity.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

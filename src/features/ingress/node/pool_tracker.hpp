@@ -8,7 +8,7 @@
 
 #include "config/plan.hpp"
 #include "node/external_names.hpp"
-#include "skiff/client/typed_informer.hpp"
+#include "skiff/api/client/typed_informer.hpp"
 
 namespace skiff::ingress {
 

@@ -1,8 +1,8 @@
 #include "node/port_publisher.hpp"
 
-#include "skiff/base/text.hpp"
-#include "skiff/controllers/port_users.hpp"
-#include "skiff/wellknown/reserved_ports.hpp"
+#include "skiff/api/wellknown/reserved_ports.hpp"
+#include "skiff/controlplane/controllers/port_users.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -1,12 +1,12 @@
 // Publishes the ingress proxy's ports in the Node's annotations (proxy_ports.hpp), and reserves
-// those that are open (skiff/wellknown/reserved_ports.hpp). Without a call to set(), it removes the
-// annotations of an earlier run. Use only on the event loop.
+// those that are open (skiff/api/wellknown/reserved_ports.hpp). Without a call to set(), it removes
+// the annotations of an earlier run. Use only on the event loop.
 #pragma once
 
 #include <set>
 
-#include "skiff/controllers/node_annotator.hpp"
-#include "skiff/ingress/proxy_ports.hpp"
+#include "skiff/controlplane/controllers/node_annotator.hpp"
+#include "skiff/features/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {
 

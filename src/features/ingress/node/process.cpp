@@ -7,8 +7,8 @@
 #include <boost/asio/redirect_error.hpp>
 #include <cerrno>
 
-#include "skiff/linux/netlink.hpp"
-#include "skiff/linux/system.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/system.hpp"
 
 namespace skiff::ingress {
 namespace {

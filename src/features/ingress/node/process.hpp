@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "config/frames.hpp"
-#include "skiff/base/env.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::ingress {
 

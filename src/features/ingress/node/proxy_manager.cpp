@@ -12,8 +12,8 @@
 #include "node/log_rotation.hpp"
 #include "node/port_publisher.hpp"
 #include "node/process.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/unique_fd.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -17,9 +17,9 @@
 #include <memory>
 #include <string>
 
-#include "skiff/base/env.hpp"
-#include "skiff/client/informer.hpp"
-#include "skiff/linux/pod_namespace.hpp"
+#include "skiff/api/client/informer.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/linux/pod_namespace.hpp"
 
 namespace skiff::ingress {
 

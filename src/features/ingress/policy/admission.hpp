@@ -2,7 +2,7 @@
 #pragma once
 
 #include "policy/rate_limiter.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

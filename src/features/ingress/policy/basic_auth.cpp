@@ -1,9 +1,9 @@
 #include "policy/basic_auth.hpp"
 
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/pki/kdf.hpp"
-#include "skiff/pki/password.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/kdf.hpp"
+#include "skiff/lib/pki/password.hpp"
 
 namespace skiff::ingress {
 namespace {

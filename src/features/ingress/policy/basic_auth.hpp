@@ -6,8 +6,8 @@
 
 #include "policy/verdict.hpp"
 #include "routing/shared_thread.hpp"
-#include "skiff/base/env.hpp"
-#include "skiff/base/mutex.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/mutex.hpp"
 
 namespace skiff::ingress {
 

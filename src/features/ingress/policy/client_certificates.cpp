@@ -5,7 +5,7 @@
 #include "policy/variables.hpp"
 #include "routing/headers.hpp"
 #include "routing/router.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "policy/policy.hpp"
-#include "skiff/base/lru_map.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/base/lru_map.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

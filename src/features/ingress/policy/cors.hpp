@@ -3,7 +3,7 @@
 #pragma once
 
 #include "policy/verdict.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

@@ -1,7 +1,7 @@
 #include "policy/gateway_tls.hpp"
 
 #include "routing/headers.hpp"
-#include "skiff/pki/certificate.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 
 namespace skiff::ingress {
 

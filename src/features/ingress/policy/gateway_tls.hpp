@@ -3,8 +3,8 @@
 
 #include "policy/verdict.hpp"
 #include "routing/router.hpp"
-#include "skiff/base/env.hpp"
-#include "skiff/base/lru_map.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/lru_map.hpp"
 
 namespace skiff::ingress {
 

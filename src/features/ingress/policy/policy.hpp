@@ -6,7 +6,7 @@
 
 #include "config/route.hpp"
 #include "policy/basic_auth.hpp"
-#include "skiff/linux/netlink.hpp"
+#include "skiff/lib/linux/netlink.hpp"
 
 namespace re2 {
 class RE2;

@@ -7,8 +7,8 @@
 #include <optional>
 
 #include "policy/policy.hpp"
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/base/shares.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/shares.hpp"
 
 namespace skiff::ingress {
 

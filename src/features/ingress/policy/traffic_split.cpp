@@ -3,7 +3,7 @@
 #include <re2/re2.h>
 
 #include "routing/headers.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

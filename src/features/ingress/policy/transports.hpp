@@ -7,8 +7,8 @@
 #include "policy/gateway_tls.hpp"
 #include "policy/policy.hpp"
 #include "routing/backends.hpp"
-#include "skiff/base/lru_map.hpp"
-#include "skiff/http/h2c_client.hpp"
+#include "skiff/lib/base/lru_map.hpp"
+#include "skiff/lib/http/h2c_client.hpp"
 
 namespace skiff::ingress {
 

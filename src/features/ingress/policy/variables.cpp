@@ -2,7 +2,7 @@
 
 #include "routing/headers.hpp"
 #include "routing/router.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

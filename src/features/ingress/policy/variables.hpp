@@ -4,7 +4,7 @@
 #include <span>
 
 #include "config/route.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

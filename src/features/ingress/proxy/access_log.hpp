@@ -4,9 +4,9 @@
 
 #include <string>
 
-#include "skiff/base/env.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "skiff/base/memory.hpp"
-#include "skiff/http/server.hpp"
+#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/http/server.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -3,7 +3,7 @@
 
 #include <cstddef>
 
-#include "skiff/http/message.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

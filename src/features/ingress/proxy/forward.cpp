@@ -7,9 +7,9 @@
 #include "policy/variables.hpp"
 #include "proxy/capacity.hpp"
 #include "routing/headers.hpp"
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/http/websocket.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::ingress {
 namespace {

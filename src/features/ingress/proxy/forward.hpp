@@ -10,8 +10,8 @@
 #include "proxy/response_timeouts.hpp"
 #include "routing/backends.hpp"
 #include "routing/routing.hpp"
-#include "skiff/base/shares.hpp"
-#include "skiff/http/tls_routing.hpp"
+#include "skiff/lib/base/shares.hpp"
+#include "skiff/lib/http/tls_routing.hpp"
 
 namespace skiff::ingress {
 

@@ -13,10 +13,10 @@
 #include "proxy/capacity.hpp"
 #include "proxy/forward.hpp"
 #include "proxy/sandbox.hpp"
-#include "skiff/base/log.hpp"
-#include "skiff/base/memory.hpp"
-#include "skiff/base/program.hpp"
-#include "skiff/linux/memory_limit.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/linux/memory_limit.hpp"
 
 namespace skiff::ingress {
 namespace {

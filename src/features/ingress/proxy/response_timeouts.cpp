@@ -5,7 +5,7 @@
 #include <boost/asio/redirect_error.hpp>
 
 #include "policy/transports.hpp"
-#include "skiff/base/scope_exit.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -6,7 +6,7 @@
 #include <memory>
 
 #include "routing/backends.hpp"
-#include "skiff/http/client.hpp"
+#include "skiff/lib/http/client.hpp"
 
 namespace skiff::ingress {
 

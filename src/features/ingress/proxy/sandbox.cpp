@@ -10,11 +10,11 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "skiff/base/text.hpp"
-#include "skiff/linux/ingress_user.hpp"
-#include "skiff/linux/security.hpp"
-#include "skiff/linux/system.hpp"
-#include "skiff/linux/users.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/ingress_user.hpp"
+#include "skiff/lib/linux/security.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/lib/linux/users.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -4,7 +4,7 @@
 
 #include <functional>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::ingress {
 

@@ -1,6 +1,6 @@
 // Decides about the TLS connections of Gateways by their SNI name, and relays those of TLSRoutes.
 #include "proxy/forward.hpp"
-#include "skiff/base/scope_exit.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::ingress {
 namespace {

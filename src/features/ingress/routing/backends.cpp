@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "skiff/pki/keys.hpp"
+#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::ingress {
 namespace {

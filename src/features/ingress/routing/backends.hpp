@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "config/route.hpp"
-#include "skiff/base/env.hpp"
+#include "skiff/lib/base/env.hpp"
 
 namespace skiff::ingress {
 

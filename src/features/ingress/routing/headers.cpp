@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "routing/router.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/http/header_names.hpp"
-#include "skiff/http/reverse_proxy.hpp"
-#include "skiff/http/websocket.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/header_names.hpp"
+#include "skiff/lib/http/reverse_proxy.hpp"
+#include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -6,8 +6,8 @@
 #include <tuple>
 
 #include "skiff/api/regex.hpp"
-#include "skiff/base/loop_allowance.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "config/host_owners.hpp"
-#include "skiff/base/budget.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

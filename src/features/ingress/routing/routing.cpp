@@ -1,6 +1,6 @@
 #include "routing/routing.hpp"
 
-#include "skiff/base/loop_allowance.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -1,6 +1,6 @@
 #include "routing/shared_thread.hpp"
 
-#include "skiff/base/scope_exit.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::ingress {
 

@@ -6,7 +6,7 @@
 #include <map>
 #include <string>
 
-#include "skiff/base/task.hpp"
+#include "skiff/lib/base/task.hpp"
 
 namespace skiff::ingress {
 

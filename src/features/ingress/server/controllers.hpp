@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "skiff/controllers/controller.hpp"
+#include "skiff/controlplane/controllers/controller.hpp"
 
 namespace skiff::ingress {
 

@@ -9,10 +9,10 @@
 #include "server/gateway_status.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
-#include "skiff/base/backoff.hpp"
-#include "skiff/controllers/node_addresses.hpp"
-#include "skiff/http/tls.hpp"
-#include "skiff/ingress/editors/gateway.hpp"
+#include "skiff/controlplane/controllers/node_addresses.hpp"
+#include "skiff/features/ingress/editors/gateway.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/http/tls.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "skiff/api/views/apiextensions.hpp"
-#include "skiff/ingress/api_types.hpp"
+#include "skiff/features/ingress/api_types.hpp"
 
 namespace skiff::ingress {
 

@@ -5,8 +5,8 @@
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/controllers/helpers.hpp"
-#include "skiff/pki/keys.hpp"
+#include "skiff/controlplane/controllers/helpers.hpp"
+#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::ingress {
 namespace {

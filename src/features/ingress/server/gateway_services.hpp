@@ -3,8 +3,8 @@
 #pragma once
 
 #include "config/gateway.hpp"
+#include "skiff/api/client/cached_resource.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/client/cached_resource.hpp"
 
 namespace skiff::ingress {
 

@@ -5,8 +5,8 @@
 #include "config/gateway_ports.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/ingress/editors/gateway.hpp"
+#include "skiff/features/ingress/editors/gateway.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -4,8 +4,8 @@
 #include <span>
 
 #include "config/gateway.hpp"
-#include "skiff/base/clock.hpp"
-#include "skiff/ingress/proxy_ports.hpp"
+#include "skiff/features/ingress/proxy_ports.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::ingress {
 

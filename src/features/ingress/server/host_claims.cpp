@@ -6,7 +6,7 @@
 #include "config/host_owners.hpp"
 #include "server/stored_objects.hpp"
 #include "skiff/api/editors/networking.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -4,8 +4,8 @@
 #include "server/controllers.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/editors/networking.hpp"
-#include "skiff/controllers/node_addresses.hpp"
-#include "skiff/ingress/proxy_ports.hpp"
+#include "skiff/controlplane/controllers/node_addresses.hpp"
+#include "skiff/features/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {
 namespace {

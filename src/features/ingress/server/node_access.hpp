@@ -4,7 +4,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/store/store.hpp"
+#include "skiff/storage/store/store.hpp"
 
 namespace skiff::ingress {
 

@@ -1,7 +1,7 @@
 // The permissions of this feature, which docs/reference/default-roles.md justifies.
 #pragma once
 
-#include "skiff/registry/extensions.hpp"
+#include "skiff/controlplane/registry/extensions.hpp"
 
 namespace skiff::ingress {
 

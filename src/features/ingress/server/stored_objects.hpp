@@ -6,7 +6,7 @@
 #include <string>
 
 #include "config/gateway.hpp"
-#include "skiff/registry/registry.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::ingress {
 

@@ -3,9 +3,9 @@
 
 #include <map>
 
-#include "skiff/base/log.hpp"
-#include "skiff/client/reconcile.hpp"
-#include "skiff/ingress/support.hpp"
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/log.hpp"
 
 namespace skiff::ingress {
 

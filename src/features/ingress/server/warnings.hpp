@@ -3,7 +3,7 @@
 
 #include <memory>
 
-#include "skiff/registry/admission.hpp"
+#include "skiff/controlplane/registry/admission.hpp"
 
 namespace skiff::ingress {
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/base/result.hpp"
+#include "skiff/lib/base/result.hpp"
 
 struct archive;
 

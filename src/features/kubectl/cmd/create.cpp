@@ -8,7 +8,7 @@
 #include "skiff/api/editors/autoscaling_v2.hpp"
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

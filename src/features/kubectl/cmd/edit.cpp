@@ -10,7 +10,7 @@
 #include "output.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/patch.hpp"
-#include "skiff/base/files.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

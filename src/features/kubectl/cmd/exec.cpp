@@ -12,7 +12,7 @@
 
 #include "channel_client.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/terminal.hpp"
+#include "skiff/lib/base/terminal.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {

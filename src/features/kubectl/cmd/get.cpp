@@ -5,8 +5,8 @@
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
-#include "skiff/base/terminal.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/terminal.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

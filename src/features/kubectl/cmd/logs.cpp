@@ -9,8 +9,8 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/base/terminal.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/terminal.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {

@@ -7,7 +7,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/kubectl/port_forward.hpp"
+#include "skiff/features/kubectl/port_forward.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {

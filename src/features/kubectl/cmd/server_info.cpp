@@ -5,7 +5,7 @@
 #include "output.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/authorization.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

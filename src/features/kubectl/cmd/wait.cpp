@@ -3,7 +3,7 @@
 
 #include "output.hpp"
 #include "skiff/api/views/common.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

@@ -4,7 +4,7 @@
 #include "generate.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

@@ -5,8 +5,8 @@
 #include <cstdio>
 
 #include "skiff/api/regex.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/http/reverse_proxy.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/reverse_proxy.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

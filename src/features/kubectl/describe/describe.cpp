@@ -6,8 +6,8 @@
 
 #include "describe/description.hpp"
 #include "output.hpp"
+#include "skiff/api/client/resource.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/client/resource.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

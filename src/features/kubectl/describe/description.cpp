@@ -6,7 +6,7 @@
 #include <ctime>
 
 #include "skiff/api/age.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -15,7 +15,7 @@
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/api/views/storage.hpp"
-#include "skiff/base/clock.hpp"
+#include "skiff/lib/base/clock.hpp"
 
 namespace skiff::kubectl {
 

@@ -6,7 +6,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {

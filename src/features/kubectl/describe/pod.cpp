@@ -6,7 +6,7 @@
 #include "describe/description.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -2,7 +2,7 @@
 #include "describe/description.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/patch.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -1,7 +1,7 @@
 // Executes the syntax tree of a Go template.
 #include "gotemplate/syntax.hpp"
 #include "gotemplate/template.hpp"
-#include "skiff/base/budget.hpp"
+#include "skiff/lib/base/budget.hpp"
 
 namespace skiff::kubectl::gotemplate {
 namespace {

@@ -4,7 +4,7 @@
 #include <cmath>
 
 #include "gotemplate/syntax.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl::gotemplate {
 namespace {

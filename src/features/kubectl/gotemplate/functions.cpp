@@ -2,8 +2,8 @@
 #include <algorithm>
 
 #include "gotemplate/syntax.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/http/message.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::kubectl::gotemplate {
 namespace {

@@ -3,7 +3,7 @@
 #include <charconv>
 
 #include "gotemplate/syntax.hpp"
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl::gotemplate {
 namespace {

@@ -8,15 +8,15 @@
 #include <csignal>
 #include <cstdio>
 
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/process/process.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/program/daemon/process.hpp"
 
 namespace skiff::localcluster {
 
 Result<void> run_as_cluster_root(const std::function<Result<void>()>& work) {
-  process::raise_file_limit();
+  daemon::raise_file_limit();
   const IdMappings mappings = find_id_mappings();
   if (!mappings.rootless) return work();
   int ends[2];

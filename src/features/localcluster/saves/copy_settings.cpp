@@ -2,12 +2,12 @@
 
 #include <algorithm>
 
-#include "skiff/base/text.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
-using Settings = cli::LocalClusterSettings;
+using Settings = cmdutil::LocalClusterSettings;
 
 // clang-format off
 constexpr std::string_view kFlagsOfOneCluster[] = {
@@ -65,7 +65,7 @@ CopiedSettings portable_settings(const Settings& original) {
   CopiedSettings copy = settings_for_clone(original);
   const Settings cloned = std::exchange(copy.settings, {});
   copy_state_settings(cloned, copy.settings);
-  copy.settings.share_home = cli::HomeSharing::none;
+  copy.settings.share_home = cmdutil::HomeSharing::none;
   copy.settings.logins = false;
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
   if (!cloned.allow_host_ports.empty()) copy.omitted.emplace_back("--allow-host-ports");

@@ -4,23 +4,23 @@
 #include <string>
 #include <vector>
 
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 struct CopiedSettings {
-  cli::LocalClusterSettings settings;
+  cmdutil::LocalClusterSettings settings;
   std::vector<std::string> omitted;  // flags of the original, without their values
 };
 
 // For a copy beside the original: without the original's host ports, output files and tokens.
-CopiedSettings settings_for_clone(const cli::LocalClusterSettings& original);
+CopiedSettings settings_for_clone(const cmdutil::LocalClusterSettings& original);
 
 // For a file: without the files, ports and registry logins of the host. `original` is untrusted.
-CopiedSettings portable_settings(const cli::LocalClusterSettings& original);
+CopiedSettings portable_settings(const cmdutil::LocalClusterSettings& original);
 
 // Nodes and server flags are those of the save. How the cluster connects to the host stays.
-cli::LocalClusterSettings settings_after_reset(cli::LocalClusterSettings current,
-                                               const cli::LocalClusterSettings& saved);
+cmdutil::LocalClusterSettings settings_after_reset(cmdutil::LocalClusterSettings current,
+                                                   const cmdutil::LocalClusterSettings& saved);
 
 }  // namespace skiff::localcluster

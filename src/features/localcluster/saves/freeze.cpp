@@ -8,12 +8,12 @@
 #include <csignal>
 #include <set>
 
-#include "skiff/base/backoff.hpp"
-#include "skiff/base/clock.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/scope_exit.hpp"
-#include "skiff/base/unique_fd.hpp"
-#include "skiff/linux/system.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/system.hpp"
 #include "squash_mount.hpp"
 
 namespace skiff::localcluster {
@@ -65,7 +65,7 @@ class Freezer {
     const TimePoint deadline = clock.now() + wait;
     // Ends with a pass that finds the processes of the previous one, and all of them suspended.
     for (std::vector<pid_t> previous;; ::usleep(1'000)) {
-      const std::vector<pid_t> tree = cli::process_tree(supervisor_);
+      const std::vector<pid_t> tree = cmdutil::process_tree(supervisor_);
       pid_t running = 0;
       // The supervisor and the namespace init go on, so that clients wait and do not fail.
       for (std::size_t i = 2; i < tree.size(); ++i) {
@@ -82,7 +82,7 @@ class Freezer {
 
   // Children first, so that their parents find them running.
   void thaw() {
-    const std::vector<pid_t> tree = cli::process_tree(supervisor_);
+    const std::vector<pid_t> tree = cmdutil::process_tree(supervisor_);
     for (auto pid = tree.rbegin(); pid != tree.rend(); ++pid) {
       if (stopped_.contains(*pid)) ::kill(*pid, SIGCONT);
     }
@@ -106,7 +106,7 @@ void hold_frozen(pid_t supervisor, int channel) {
 
 }  // namespace
 
-Result<void> while_frozen(const cli::LocalCluster& cluster,
+Result<void> while_frozen(const cmdutil::LocalCluster& cluster,
                           const std::function<Result<void>()>& work) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return work();

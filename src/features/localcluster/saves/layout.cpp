@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <span>
 
-#include "skiff/base/text.hpp"
-#include "skiff/cli/local_cluster.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "staging.hpp"
 
 namespace skiff::localcluster {
@@ -59,7 +59,7 @@ bool is_covered(Patterns patterns, std::string_view path) {
 
 // The path relative to a node's data directory; "" if it is not in one.
 std::string_view path_in_node(std::string_view path) {
-  return cli::node_number(next_token(path, '/')) > 0 ? path : std::string_view();
+  return cmdutil::node_number(next_token(path, '/')) > 0 ? path : std::string_view();
 }
 
 bool is_unsaved(std::string_view path) {
@@ -87,7 +87,7 @@ bool allows_special_file(const sys::TreeEntry& entry, const std::string& directo
 
 bool describes_save(std::string_view path) {
   return path == kSaveRecordFile || path == kSaveSnapshotFile ||
-         path == cli::LocalCluster::kSettingsFile;
+         path == cmdutil::LocalCluster::kSettingsFile;
 }
 
 bool outlives_reset(std::string_view name) { return is_covered(kKeptByReset, name); }

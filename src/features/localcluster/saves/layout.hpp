@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/linux/tree_copy.hpp"
+#include "skiff/lib/linux/tree_copy.hpp"
 
 namespace skiff::localcluster {
 

@@ -6,8 +6,8 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/connection.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -49,12 +49,12 @@ Task<Result<PodProgress>> read_progress(client::HttpClient* client, const PodNam
 
 }  // namespace
 
-Task<Result<void>> wait_for_pods(Env env, cli::LocalCluster cluster, PodNames pods,
+Task<Result<void>> wait_for_pods(Env env, cmdutil::LocalCluster cluster, PodNames pods,
                                  Duration timeout) {
   constexpr Duration kPollInterval = 50ms;
   const TimePoint start = env.clock->now();
   const std::string data_dir = cluster.file("node-1");
-  SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, data_dir));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
   for (;; co_await env.clock->sleep_for(kPollInterval)) {
     const Result<PodProgress> progress = co_await read_progress(client.get(), &pods);
     const Duration waited = env.clock->now() - start;

@@ -15,18 +15,18 @@
 #include "saves/saved_cluster.hpp"
 #include "saves/tree_archive.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/cli/confirm.hpp"
-#include "skiff/cli/connection.hpp"
-#include "skiff/cli/kubeconfig_file.hpp"
-#include "skiff/cli/local_user.hpp"
-#include "skiff/cli/lock_file.hpp"
-#include "skiff/cli/paths.hpp"
-#include "skiff/cli/user_kubeconfig.hpp"
-#include "skiff/linux/system.hpp"
-#include "skiff/store/history_fork.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/confirm.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/kubeconfig_file.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/lock_file.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/cmdutil/user_kubeconfig.hpp"
+#include "skiff/storage/store/history_fork.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -45,18 +45,18 @@ struct SaveArguments {
   bool yes = false;
 };
 
-void add_wait_flag(cli::Flags& flags, SaveArguments& a) {
+void add_wait_flag(cmdutil::Flags& flags, SaveArguments& a) {
   flags.add("wait", &a.wait_seconds, "SECONDS",
             "how long to wait for the pods that were ready; 0 does not wait (default 120)");
 }
 
-void add_current_flag(cli::Flags& flags, SaveArguments& a) {
+void add_current_flag(cmdutil::Flags& flags, SaveArguments& a) {
   flags.add("current", &a.current, "", "copy the cluster as it is now, even if it has a save");
 }
 
 // `run` returns the exit code.
 int run_save_command(const char* command, const char* usage, std::size_t name_count,
-                     cli::Flags& flags, SaveArguments& a, const std::vector<std::string>& args,
+                     cmdutil::Flags& flags, SaveArguments& a, const std::vector<std::string>& args,
                      Result<int> (*run)(const SaveArguments&)) {
   bool help = false;
   flags.add("help", &help, "", "show this help", 'h');
@@ -79,10 +79,10 @@ int run_save_command(const char* command, const char* usage, std::size_t name_co
   return 1;
 }
 
-Result<cli::LocalCluster> existing_cluster(const std::string& name) {
-  cli::ClusterSelector selector;
+Result<cmdutil::LocalCluster> existing_cluster(const std::string& name) {
+  cmdutil::ClusterSelector selector;
   SKIFF_CHECK(selector.set_name(name));
-  SKIFF_TRY(const cli::LocalCluster cluster, selector.select_local());
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, selector.select_local());
   SKIFF_CHECK(cluster.become_owner());
   return cluster;
 }
@@ -94,7 +94,7 @@ void report_omitted(const CopiedSettings& copy) {
 }
 
 // Puts the state that a copy of `cluster` starts from into kStagedSave.
-Result<SavedCluster> stage_copy_of(const cli::LocalCluster& cluster, const Staging& staging,
+Result<SavedCluster> stage_copy_of(const cmdutil::LocalCluster& cluster, const Staging& staging,
                                    const SaveArguments& a) {
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
@@ -140,29 +140,29 @@ struct InstalledCluster {
 };
 
 // Requires the lock of the directory that is replaced.
-Result<InstalledCluster> install_cluster(const Staging& staging, const cli::LocalCluster& cluster,
-                                         PodNames pods) {
+Result<InstalledCluster> install_cluster(const Staging& staging,
+                                         const cmdutil::LocalCluster& cluster, PodNames pods) {
   SKIFF_TRY(ClusterLock lock,
-            ClusterLock::acquire(cli::LocalCluster::at(staging.file(kStagedCluster))));
+            ClusterLock::acquire(cmdutil::LocalCluster::at(staging.file(kStagedCluster))));
   SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
   lock.moved_to(cluster.directory());
   return InstalledCluster{std::move(lock), std::move(pods)};
 }
 
 // Both return the exit code.
-int start_cluster(const char* command, const cli::LocalCluster& cluster,
+int start_cluster(const char* command, const cmdutil::LocalCluster& cluster,
                   const std::string& kubeconfig, const ClusterLock& lock) {
   UpArguments requested;
   requested.name = cluster.name();
   requested.create = false;
-  requested.kubeconfig = kubeconfig.empty() ? "" : cli::normal_path(kubeconfig);
+  requested.kubeconfig = kubeconfig.empty() ? "" : cmdutil::normal_path(kubeconfig);
   return bring_up(command, requested, &lock);
 }
 
-int await_pods(const char* command, const cli::LocalCluster& cluster, const PodNames& pods,
+int await_pods(const char* command, const cmdutil::LocalCluster& cluster, const PodNames& pods,
                const SaveArguments& a) {
   if (pods.empty() || a.wait_seconds == 0) return 0;
-  return cli::run_command(command, [&](Env env) {
+  return cmdutil::run_command(command, [&](Env env) {
     return wait_for_pods(env, cluster, pods, std::chrono::seconds(a.wait_seconds));
   });
 }
@@ -170,7 +170,7 @@ int await_pods(const char* command, const cli::LocalCluster& cluster, const PodN
 Result<int> save_cluster(const SaveArguments& a) {
   const RealClock clock;
   const TimePoint start = clock.now();
-  SKIFF_TRY(const cli::LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, existing_cluster(a.names[0]));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   const bool replaces = has_save(cluster);
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
@@ -187,7 +187,7 @@ Result<int> save_cluster(const SaveArguments& a) {
   return 0;
 }
 
-Result<void> check_nothing_is_mounted(const cli::LocalCluster& cluster) {
+Result<void> check_nothing_is_mounted(const cmdutil::LocalCluster& cluster) {
   SKIFF_TRY(const std::string table, files::read("/proc/self/mountinfo", 64U << 20U));
   const std::string prefix = real_directory(cluster) + "/";
   for (const sys::MountEntry& mount : sys::parse_mountinfo(table)) {
@@ -199,8 +199,8 @@ Result<void> check_nothing_is_mounted(const cli::LocalCluster& cluster) {
 
 // Removes a context whose keys are lost, or the new keys would get a context with another name.
 // Without the keys, only the server's port shows that the entries are still the cluster's.
-Result<void> remove_outdated_context(const cli::AddedContext& added, std::int64_t port) {
-  SKIFF_TRY(api::Value outdated, cli::read_kubeconfigs(added.kubeconfig));
+Result<void> remove_outdated_context(const cmdutil::AddedContext& added, std::int64_t port) {
+  SKIFF_TRY(api::Value outdated, cmdutil::read_kubeconfigs(added.kubeconfig));
   const auto config = api::edit<api::clientcmdv1::Config>(outdated);
   const auto is_other = [&](auto entry) { return entry.name() != added.name; };
   config.clusters().erase_if(is_other);
@@ -208,20 +208,21 @@ Result<void> remove_outdated_context(const cli::AddedContext& added, std::int64_
   config.clear_contexts();
   const auto cluster = config.view().clusters()[0].cluster();
   if (!cluster.server().ends_with(":" + std::to_string(port))) return {};
-  return cli::unmerge_kubeconfig(added, outdated);
+  return cmdutil::unmerge_kubeconfig(added, outdated);
 }
 
 // Replaces the cluster's directory, which is stopped only once the large files are copied.
-Result<InstalledCluster> replace_with_save(const cli::LocalCluster& cluster,
+Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
                                            const Staging& staging) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
-  SKIFF_TRY(const cli::LocalClusterSettings current, cluster.settings());
+  SKIFF_TRY(const cmdutil::LocalClusterSettings current, cluster.settings());
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
   SKIFF_CHECK(check_nothing_is_mounted(cluster));
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved.restore_files(staged));
   SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
-  SKIFF_CHECK(cli::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
+  SKIFF_CHECK(
+      cmdutil::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
   const auto replace = [&]() -> Result<InstalledCluster> {
     SKIFF_TRY(const CarriedOver old, carry_over(cluster, staged));
@@ -230,7 +231,7 @@ Result<InstalledCluster> replace_with_save(const cli::LocalCluster& cluster,
     SKIFF_TRY(PodNames pods, saved.restore_database(staged, cluster, revision));
     SKIFF_TRY(InstalledCluster installed, install_cluster(staging, cluster, std::move(pods)));
     if (old.has_keys) return installed;
-    for (const cli::AddedContext& added : current.contexts) {
+    for (const cmdutil::AddedContext& added : current.contexts) {
       const Result<void> removed = remove_outdated_context(added, current.port);
       if (!removed) std::fprintf(stderr, "warning: %s\n", removed.error().message.c_str());
     }
@@ -248,19 +249,19 @@ Result<InstalledCluster> replace_with_save(const cli::LocalCluster& cluster,
 }
 
 Result<int> reset_cluster(const SaveArguments& a) {
-  SKIFF_TRY(const cli::LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, existing_cluster(a.names[0]));
   const std::string& name = cluster.name();
   if (!has_save(cluster)) {
     return Error{Code::not_found,
                  "the cluster \"" + name + "\" has no saved state; run skiff save " + name};
   }
   if (!a.yes) {
-    SKIFF_CHECK(cli::confirm_deletion("all changes to the cluster \"" + name +
-                                      "\" since it was saved, including those in its volumes"));
+    SKIFF_CHECK(cmdutil::confirm_deletion("all changes to the cluster \"" + name +
+                                          "\" since it was saved, including those in its volumes"));
   }
   SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
   SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging));
-  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
   const int code = start_cluster(
       "reset", cluster, settings.contexts.empty() ? "" : settings.contexts.back().kubeconfig,
       *installed.lock);
@@ -268,22 +269,22 @@ Result<int> reset_cluster(const SaveArguments& a) {
   return code != 0 ? code : await_pods("reset", cluster, installed.pods, a);
 }
 
-Result<void> check_is_new(const cli::LocalCluster& cluster) {
+Result<void> check_is_new(const cmdutil::LocalCluster& cluster) {
   if (!cluster.exists()) return check_directory_is_unused(cluster);
   return Error{Code::already_exists, "the cluster \"" + cluster.name() +
                                          "\" already exists; choose another name, or delete it"};
 }
 
 // Makes `saved` the state of the new cluster `target`.
-Result<void> adapt_to_clone(SavedCluster& saved, const cli::LocalCluster& target, bool from_file,
-                            const SaveArguments& a) {
+Result<void> adapt_to_clone(SavedCluster& saved, const cmdutil::LocalCluster& target,
+                            bool from_file, const SaveArguments& a) {
   const CopiedSettings copy =
       from_file ? portable_settings(saved.settings) : settings_for_clone(saved.settings);
   saved.settings = copy.settings;
   if (from_file) {
-    saved.settings.user = cli::sudo_user() ? cli::sudo_user()->uid : ::geteuid();
-    if (cli::user_home().starts_with('/')) saved.settings.home = cli::user_home();
-    if (a.allow_host_paths) saved.settings.share_home = cli::HomeSharing::read_write;
+    saved.settings.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();
+    if (cmdutil::user_home().starts_with('/')) saved.settings.home = cmdutil::user_home();
+    if (a.allow_host_paths) saved.settings.share_home = cmdutil::HomeSharing::read_write;
   }
   SKIFF_CHECK(check_server_flags(saved.settings.server_flags));
   backup::remove_published_keys(saved.state);
@@ -315,8 +316,8 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cli::LocalCluster& target
   return saved.write();
 }
 
-Result<InstalledCluster> create_clone(const std::optional<cli::LocalCluster>& source,
-                                      const cli::LocalCluster& target, const SaveArguments& a) {
+Result<InstalledCluster> create_clone(const std::optional<cmdutil::LocalCluster>& source,
+                                      const cmdutil::LocalCluster& target, const SaveArguments& a) {
   SKIFF_CHECK(check_is_new(target));
   SKIFF_TRY(const Staging staging, Staging::create(target));
   Result<SavedCluster> saved = source ? stage_copy_of(*source, staging, a)
@@ -326,20 +327,20 @@ Result<InstalledCluster> create_clone(const std::optional<cli::LocalCluster>& so
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved->restore_files(staged));
   SKIFF_TRY(PodNames pods, saved->restore_database(staged, target, 0));
-  SKIFF_CHECK(cli::LocalCluster::at(staged).save(saved->settings));
+  SKIFF_CHECK(cmdutil::LocalCluster::at(staged).save(saved->settings));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
   SKIFF_CHECK(check_is_new(target));
   return install_cluster(staging, target, std::move(pods));
 }
 
 Result<int> clone_cluster(const SaveArguments& a) {
-  std::optional<cli::LocalCluster> source;
+  std::optional<cmdutil::LocalCluster> source;
   if (a.names[0].find_first_of("./") == std::string::npos) {
     SKIFF_TRY(source, existing_cluster(a.names[0]));
   } else if (a.current) {
     return bad_request("--current needs a cluster, not a file");
   }
-  SKIFF_TRY(const cli::LocalCluster target, cli::LocalCluster::named(a.names[1]));
+  SKIFF_TRY(const cmdutil::LocalCluster target, cmdutil::LocalCluster::named(a.names[1]));
   SKIFF_TRY(InstalledCluster installed, create_clone(source, target, a));
   const int code = start_cluster("clone", target, a.kubeconfig, *installed.lock);
   if (code == 0) {
@@ -353,12 +354,12 @@ Result<int> clone_cluster(const SaveArguments& a) {
 }
 
 Result<int> export_cluster(const SaveArguments& a) {
-  SKIFF_TRY(const cli::LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, existing_cluster(a.names[0]));
   const std::string& path = a.names[1];
   if (struct stat status{}; ::stat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode)) {
     return bad_request(path + " is not a regular file");
   }
-  SKIFF_TRY(const cli::LockFile lock, cli::LockFile::acquire(path));
+  SKIFF_TRY(const cmdutil::LockFile lock, cmdutil::LockFile::acquire(path));
   files::AtomicFile file(path);
   SKIFF_CHECK(file.open());
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
@@ -387,7 +388,7 @@ Result<int> export_cluster(const SaveArguments& a) {
 
 int save_main(std::vector<std::string> args) {
   SaveArguments a;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   return run_save_command(
       "save",
       "usage: skiff save NAME      save the local cluster NAME with its volumes and images\n\n"
@@ -397,7 +398,7 @@ int save_main(std::vector<std::string> args) {
 
 int reset_main(std::vector<std::string> args) {
   SaveArguments a;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   add_wait_flag(flags, a);
   flags.add("yes", &a.yes, "", "do not ask for confirmation on a terminal", 'y');
   return run_save_command(
@@ -408,7 +409,7 @@ int reset_main(std::vector<std::string> args) {
 
 int clone_main(std::vector<std::string> args) {
   SaveArguments a;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   add_current_flag(flags, a);
   flags.add("allow-host-paths", &a.allow_host_paths, "",
             "let the copy's pods use folders of the host, which are not copied, and let those of a "
@@ -426,7 +427,7 @@ int clone_main(std::vector<std::string> args) {
 
 int export_main(std::vector<std::string> args) {
   SaveArguments a;
-  cli::Flags flags;
+  cmdutil::Flags flags;
   add_current_flag(flags, a);
   return run_save_command(
       "export",

@@ -9,14 +9,14 @@
 #include "saves/cluster_root.hpp"
 #include "saves/freeze.hpp"
 #include "saves/layout.hpp"
-#include "skiff/base/atomic_file.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/program.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/membership/encryption.hpp"
-#include "skiff/pki/certificate.hpp"
-#include "skiff/pki/keys.hpp"
-#include "skiff/process/data_dir.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/membership/encryption.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -40,7 +40,7 @@ template <class T>
 Result<T> with_database(const std::string& data_dir, std::vector<std::string> server_flags,
                         const std::function<Task<Result<T>>(Env, store::SqliteOptions)>& work) {
   server_flags.push_back("--data-dir=" + data_dir);
-  SKIFF_TRY(const process::ServerOptions options, process::parse_server_options(server_flags));
+  SKIFF_TRY(const daemon::ServerOptions options, daemon::parse_server_options(server_flags));
   Result<T> out = Error{Code::canceled, "interrupted"};
   const auto open = [&](Env env) -> Task<Result<T>> {
     SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
@@ -53,16 +53,16 @@ Result<T> with_database(const std::string& data_dir, std::vector<std::string> se
   return out;
 }
 
-Result<void> check_can_be_saved(const cli::LocalCluster& cluster,
-                                const cli::LocalClusterSettings& settings) {
-  SKIFF_TRY(const process::ServerOptions options,
-            process::parse_server_options(settings.server_flags));
+Result<void> check_can_be_saved(const cmdutil::LocalCluster& cluster,
+                                const cmdutil::LocalClusterSettings& settings) {
+  SKIFF_TRY(const daemon::ServerOptions options,
+            daemon::parse_server_options(settings.server_flags));
   if (!options.encryption_keys.empty() || !options.encryption_keys_command.empty()) {
     return bad_request(
         "the cluster has its own encryption keys, but a save holds Secrets in the clear; use skiff "
         "snapshot save");
   }
-  const bool uses_raft = process::NodeRecord::read(cluster.file("node-1")).datastore == "raft";
+  const bool uses_raft = daemon::NodeRecord::read(cluster.file("node-1")).datastore == "raft";
   if (options.datastore == "sqlite" && !options.cluster_init && !uses_raft) return {};
   return bad_request(
       "the cluster uses --datastore or --cluster-init, whose state only skiff snapshot save can "
@@ -87,8 +87,8 @@ bool has_usable_keys(const std::string& directory) {
 
 }  // namespace
 
-Result<SavedCluster> SavedCluster::capture(const cli::LocalCluster& cluster, const Staging& staging,
-                                           const std::string& directory) {
+Result<SavedCluster> SavedCluster::capture(const cmdutil::LocalCluster& cluster,
+                                           const Staging& staging, const std::string& directory) {
   SavedCluster out;
   out.directory = directory;
   out.origin = real_directory(cluster);
@@ -124,7 +124,7 @@ Result<SavedCluster> SavedCluster::read(const std::string& directory) {
   out.directory = directory;
   out.origin = record["origin"].as_string();
   SKIFF_TRY(out.time, parse_time(record["time"].as_string()));
-  SKIFF_TRY(out.settings, cli::LocalCluster::at(directory).settings());
+  SKIFF_TRY(out.settings, cmdutil::LocalCluster::at(directory).settings());
   if (out.origin.size() < 2 || !out.origin.starts_with('/') || out.settings.nodes < 1 ||
       out.settings.nodes > kMaxMachines) {
     return invalid("the saved cluster has an invalid directory or number of nodes");
@@ -139,7 +139,7 @@ Result<void> SavedCluster::write() const {
                                                 {"origin", origin},
                                                 {"architecture", host_architecture()}});
   SKIFF_CHECK(backup::write_snapshot(state, directory + "/" + kSaveSnapshotFile, {}, time));
-  SKIFF_CHECK(cli::LocalCluster::at(directory).save(settings));
+  SKIFF_CHECK(cmdutil::LocalCluster::at(directory).save(settings));
   return files::write_private(directory + "/" + kSaveRecordFile, api::to_json(record) + "\n");
 }
 
@@ -155,7 +155,7 @@ Result<void> SavedCluster::restore_files(const std::string& staged) const {
 }
 
 Result<PodNames> SavedCluster::restore_database(const std::string& staged,
-                                                const cli::LocalCluster& cluster,
+                                                const cmdutil::LocalCluster& cluster,
                                                 store::Revision min_revision) const {
   backup::ClusterState restarted = state;
   relocate_objects(restarted, origin, real_directory(cluster));
@@ -169,7 +169,7 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
   return ready;
 }
 
-Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::string& staged) {
+Result<CarriedOver> carry_over(const cmdutil::LocalCluster& cluster, const std::string& staged) {
   const std::string server_dir = cluster.file("node-1");
   const bool keeps_keys = has_usable_keys(server_dir + "/pki");
   if (!keeps_keys)

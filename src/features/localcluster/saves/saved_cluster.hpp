@@ -20,12 +20,12 @@ struct SavedCluster {
   std::string directory;
   std::string origin;  // the cluster directory that the objects refer to
   WallTime time{};
-  cli::LocalClusterSettings settings;
+  cmdutil::LocalClusterSettings settings;
   backup::ClusterState state;
 
   // Copies a running, paused or stopped cluster to the new `directory` in `staging`. Call write()
   // to complete it. Requires the ClusterLock.
-  static Result<SavedCluster> capture(const cli::LocalCluster& cluster, const Staging& staging,
+  static Result<SavedCluster> capture(const cmdutil::LocalCluster& cluster, const Staging& staging,
                                       const std::string& directory);
   // Verifies what it reads, which may come from another machine.
   static Result<SavedCluster> read(const std::string& directory);
@@ -39,7 +39,7 @@ struct SavedCluster {
   Result<void> restore_files(const std::string& staged) const;
   // Uses the keys in `staged`, if it has any. Revisions continue above `min_revision`. Returns the
   // pods that were ready.
-  Result<PodNames> restore_database(const std::string& staged, const cli::LocalCluster& cluster,
+  Result<PodNames> restore_database(const std::string& staged, const cmdutil::LocalCluster& cluster,
                                     store::Revision min_revision) const;
 };
 
@@ -49,6 +49,6 @@ struct CarriedOver {
 };
 
 // Gives `staged` the keys, backups, audit logs, ports and proxy settings of the stopped `cluster`.
-Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::string& staged);
+Result<CarriedOver> carry_over(const cmdutil::LocalCluster& cluster, const std::string& staged);
 
 }  // namespace skiff::localcluster

@@ -11,7 +11,7 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/pod_security.hpp"
-#include "skiff/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -75,11 +75,11 @@ void relocate_objects(backup::ClusterState& state, const std::string& from, cons
   }
 }
 
-PodNames mark_as_restarted(backup::ClusterState& state, const cli::LocalClusterSettings& settings,
-                           WallTime now) {
+PodNames mark_as_restarted(backup::ClusterState& state,
+                           const cmdutil::LocalClusterSettings& settings, WallTime now) {
   std::set<std::string> nodes;
   backup::edit_objects<corev1::Node>(state, [&](api::Document<corev1::Node>& node) {
-    if (cli::node_number(node->name()) == 0 || wellknown::is_simulated(node.json())) return;
+    if (cmdutil::node_number(node->name()) == 0 || wellknown::is_simulated(node.json())) return;
     nodes.insert(node->name());
     // No other key may take the name of a Node whose kubelet has reported.
     node.edit().status().node_info().set_kubelet_version("");
@@ -106,17 +106,17 @@ PodNames mark_as_restarted(backup::ClusterState& state, const cli::LocalClusterS
 }
 
 std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
-                                             const cli::LocalClusterSettings& settings,
+                                             const cmdutil::LocalClusterSettings& settings,
                                              const std::string& directory) {
   std::vector<std::string> shared;
-  if (settings.share_home == cli::HomeSharing::read_write) {
-    shared.emplace_back(cli::kHostRoot);
+  if (settings.share_home == cmdutil::HomeSharing::read_write) {
+    shared.emplace_back(cmdutil::kHostRoot);
     if (!settings.home.empty()) shared.push_back(settings.home);
   }
   for (const std::string& text : settings.mounts) {
-    const auto mount = cli::NodeMount::parse(text);
+    const auto mount = cmdutil::NodeMount::parse(text);
     if (!mount || mount->read_only) continue;
-    shared.insert(shared.end(), {mount->target, cli::kHostRoot + mount->source});
+    shared.insert(shared.end(), {mount->target, cmdutil::kHostRoot + mount->source});
   }
   std::vector<std::string> out;
   std::set<std::string> named;

@@ -10,7 +10,7 @@
 #include <cerrno>
 #include <memory>
 
-#include "skiff/base/atomic_file.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
 
 namespace skiff::localcluster {
 namespace {

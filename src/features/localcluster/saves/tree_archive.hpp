@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "skiff/linux/tree_copy.hpp"
+#include "skiff/lib/linux/tree_copy.hpp"
 
 namespace skiff::localcluster {
 

@@ -2,7 +2,7 @@
 
 #include "skiff/api/quota.hpp"
 #include "skiff/api/volume_match.hpp"
-#include "skiff/base/random.hpp"
+#include "skiff/lib/base/random.hpp"
 
 namespace quota_test {
 

@@ -1,7 +1,7 @@
 // Checks the fuzz target's properties with fixed seeds.
 #include <catch2/catch_test_macros.hpp>
 
-#include "skiff/base/random.hpp"
+#include "skiff/lib/base/random.hpp"
 #include "support/api_objects.hpp"
 
 namespace mutation_test {

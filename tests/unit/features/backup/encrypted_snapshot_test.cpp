@@ -7,7 +7,7 @@
 #include <sstream>
 
 #include "s3_upload.hpp"
-#include "skiff/store/store.hpp"
+#include "skiff/storage/store/store.hpp"
 #include "snapshot_names.hpp"
 #include "support/fixture.hpp"
 

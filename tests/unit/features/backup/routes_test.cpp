@@ -2,8 +2,8 @@
 #include "routes.hpp"
 
 #include "support/source_path.hpp"
-#include "unit/apiserver/replicas.hpp"
-#include "unit/apiserver/script.hpp"
+#include "unit/controlplane/apiserver/replicas.hpp"
+#include "unit/controlplane/apiserver/script.hpp"
 
 namespace skiff::test::routes_test {
 namespace {

@@ -5,7 +5,7 @@
 #include <fstream>
 
 #include "restore.hpp"
-#include "skiff/store/history_fork.hpp"
+#include "skiff/storage/store/history_fork.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup::snapshot_scheduler_test {

@@ -1,5 +1,5 @@
 // Tests the health summary for unhealthy nodes and pods.
-#include "skiff/diagnostics/health.hpp"
+#include "skiff/features/diagnostics/health.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 

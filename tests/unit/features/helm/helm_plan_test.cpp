@@ -5,8 +5,8 @@
 #include "helm.hpp"
 #include "helm_kinds.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/pki/keys.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/keys.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 

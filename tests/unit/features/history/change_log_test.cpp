@@ -2,7 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "unit/registry/read/past.hpp"
+#include "unit/controlplane/registry/read/past.hpp"
 
 namespace skiff::test::change_log_test {
 namespace {

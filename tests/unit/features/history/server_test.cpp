@@ -2,8 +2,8 @@
 #include "history_route.hpp"
 #include "support/source_path.hpp"
 #include "undo_admission.hpp"
-#include "unit/apiserver/replicas.hpp"
-#include "unit/apiserver/script.hpp"
+#include "unit/controlplane/apiserver/replicas.hpp"
+#include "unit/controlplane/apiserver/script.hpp"
 
 namespace skiff::test::server_test {
 namespace {

@@ -6,8 +6,8 @@
 #include <filesystem>
 #include <fstream>
 
-#include "skiff/base/files.hpp"
-#include "skiff/base/scope_exit.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::ingress::log_rotation_test {
 

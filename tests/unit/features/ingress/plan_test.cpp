@@ -3,7 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "config/gateway_plan.hpp"
-#include "skiff/ingress/support.hpp"
+#include "skiff/features/ingress/support.hpp"
 
 namespace plan_test {
 

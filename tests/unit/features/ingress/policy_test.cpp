@@ -4,8 +4,8 @@
 #include "config/plan.hpp"
 #include "policy/rate_limiter.hpp"
 #include "routing/shared_thread.hpp"
-#include "skiff/base/lru_map.hpp"
-#include "skiff/ingress/support.hpp"
+#include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/lru_map.hpp"
 
 namespace policy_test {
 

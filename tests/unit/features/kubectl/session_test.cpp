@@ -3,9 +3,9 @@
 #include <filesystem>
 #include <fstream>
 
-#include "skiff/base/program.hpp"
-#include "skiff/cli/kubeconfig_file.hpp"
-#include "skiff/kubectl/session.hpp"
+#include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace session_test {
 
@@ -89,10 +89,10 @@ TEST_CASE("which kubeconfig is used") {
   ::unsetenv("XDG_DATA_HOME");
   const std::string own = "/var/lib/skiff/kubeconfig";  // of root, if skiff was ever run here
   const bool has_own = ::geteuid() == 0 && fs::exists(own);
-  CHECK(cli::find_kubeconfig("") == (has_own ? own : "/nowhere/.kube/config"));
+  CHECK(cmdutil::find_kubeconfig("") == (has_own ? own : "/nowhere/.kube/config"));
   ::setenv("KUBECONFIG", "/set", 1);
-  CHECK(cli::find_kubeconfig("") == "/set");
-  CHECK(cli::find_kubeconfig("/given") == "/given");
+  CHECK(cmdutil::find_kubeconfig("") == "/set");
+  CHECK(cmdutil::find_kubeconfig("/given") == "/given");
   ::unsetenv("KUBECONFIG");
 }
 

@@ -3,9 +3,9 @@
 #include <fstream>
 
 #include "manifests.hpp"
-#include "skiff/controllers/controllers.hpp"
+#include "skiff/controlplane/controllers/controllers.hpp"
 #include "support/fixture.hpp"
-#include "unit/apiserver/cluster.hpp"
+#include "unit/controlplane/apiserver/cluster.hpp"
 
 namespace skiff::manifests::manifests_test {
 namespace {

@@ -1,7 +1,7 @@
 // A control plane inside a test, as a project that links skiff would use it.
 #include <catch2/catch_test_macros.hpp>
 
-#include "skiff/simulated/cluster.hpp"
+#include "skiff/features/simulated/cluster.hpp"
 
 namespace skiff::test::cluster_test {
 namespace {

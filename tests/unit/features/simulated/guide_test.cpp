@@ -1,8 +1,8 @@
 // The example of docs/guides/embedding.md. tests/tidy/documents.py checks that it is the same.
 #include <catch2/catch_test_macros.hpp>
+#include <skiff/api/client/resource.hpp>
 #include <skiff/api/views/apps.hpp>
-#include <skiff/client/resource.hpp>
-#include <skiff/simulated/cluster.hpp>
+#include <skiff/features/simulated/cluster.hpp>
 
 // Whether three pods of the Deployment "web" in `manifest` are ready within a minute.
 bool becomes_ready(std::string_view manifest) {

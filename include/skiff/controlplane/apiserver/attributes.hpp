@@ -1,0 +1,46 @@
+// The input and the result of an authorization check.
+#pragma once
+
+#include <compare>
+#include <string>
+
+#include "skiff/controlplane/registry/registry.hpp"
+
+namespace skiff::apiserver {
+
+using registry::User;
+
+struct Attributes {
+  std::string verb;
+  bool is_resource = true;
+  std::string group;
+  std::string resource;
+  std::string subresource;
+  std::string ns;
+  std::string name;
+  std::string path;
+  // For list, watch and deletecollection: the selectors, and the node that they restrict it to.
+  std::string label_selector;
+  std::string field_selector;
+  std::string node_name;
+
+  // Records the selectors and narrows the request to one object or node. A Namespace is also
+  // treated as being in itself.
+  void narrow(std::string_view labels, std::string_view fields);
+
+  auto operator<=>(const Attributes&) const = default;
+};
+
+enum class Decision : std::uint8_t { no_opinion, allow, deny };
+
+struct Authorization {
+  Decision decision = Decision::no_opinion;
+  std::string reason;  // may be empty
+
+  bool allowed() const { return decision == Decision::allow; }
+};
+
+// `pods is forbidden: User "x" cannot list resource "pods" in API group "" in the namespace "y"`
+Error forbidden_error(const User& user, const Attributes& a);
+
+}  // namespace skiff::apiserver

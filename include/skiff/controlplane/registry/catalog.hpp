@@ -1,0 +1,55 @@
+// The currently served kinds: built-in ones and those defined by CRDs. Lookups reflect every CRD
+// that this server has seen, starting with the write that establishes it.
+//
+// Use only on the event loop. An entry stays valid while a ResourcePtr refers to it.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "skiff/api/schema.hpp"
+#include "skiff/storage/store/store.hpp"
+
+namespace skiff::registry {
+
+class Catalog {
+ public:
+  // The built-in kinds of `disabled_groups` are not served.
+  explicit Catalog(store::Store& store, std::set<std::string, std::less<>> disabled_groups = {})
+      : store_(store), disabled_groups_(std::move(disabled_groups)) {}
+
+  // Looks up a served version. Returns an empty pointer if there is none.
+  api::ResourcePtr find(std::string_view group, std::string_view version, std::string_view plural);
+  api::ResourcePtr find_kind(std::string_view group, std::string_view version,
+                             std::string_view kind);
+  // Looks up the storage version.
+  api::ResourcePtr stored(std::string_view group, std::string_view plural);
+  // The other versions and groups in which the same objects are served.
+  std::vector<api::ResourcePtr> equivalent_resources(const api::Resource& resource);
+  // Built-in kinds first, in discovery's order; custom ones by group.
+  std::vector<api::ResourcePtr> all();
+  std::vector<api::ResourcePtr> custom();
+  // Increases on every change. Data derived from all() is valid while it stays the same.
+  std::uint64_t generation();
+
+ private:
+  bool serves(const api::Resource* built_in) const;
+  void refresh();
+  void reload();
+  void apply(const store::Item& item, bool erased);
+  template <class Match>
+  api::ResourcePtr first_custom(Match match);
+
+  store::Store& store_;
+  std::set<std::string, std::less<>> disabled_groups_;
+  std::unique_ptr<store::Watch> changes_;
+  std::map<std::string, std::vector<api::ResourcePtr>> definitions_;  // by store key
+  std::uint64_t generation_ = 1;
+};
+
+}  // namespace skiff::registry

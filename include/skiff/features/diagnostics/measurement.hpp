@@ -1,0 +1,31 @@
+// Measures a cluster's nodes with test pods, for `skiff status` and `skiff check network`.
+// See docs/decisions/0068-measured-health.md.
+#pragma once
+
+#include <chrono>
+#include <string>
+#include <vector>
+
+#include "skiff/api/client/http_client.hpp"
+
+namespace skiff::diagnostics {
+
+struct Measurement {
+  enum class Outcome : std::uint8_t {
+    passed,
+    failed,
+    unknown,  // it should work, but could not be tested
+    skipped,  // the cluster is not set up for it to work
+  };
+  Outcome outcome = Outcome::unknown;
+  std::string what;         // one line
+  std::string advice = "";  // if it failed
+};
+
+// Tests the nodes in the list response `nodes` that are ready and not simulated. `server` is the
+// response of /skiff/v1/status, or null. A probe fails after `timeout`.
+Task<std::vector<Measurement>> measure_nodes(Env env, client::HttpClient* client,
+                                             const api::Value* server, const api::Value* nodes,
+                                             std::chrono::milliseconds timeout);
+
+}  // namespace skiff::diagnostics

@@ -1,0 +1,52 @@
+// Finds broken workloads, with the cause and the next command. `skiff status` and the dashboard
+// both show this diagnosis.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/api/client/http_client.hpp"
+
+namespace skiff::diagnostics {
+
+struct WorkloadProblem {
+  std::string group;     // of the object to look at
+  std::string resource;  // "pods"
+  std::string ns;
+  std::string name;
+  std::string reason;  // one word, such as CrashLoopBackOff
+  std::string what;    // a sentence that names the object and the cause
+  std::string advice;  // a command
+};
+
+// List responses. A null one could not be read.
+struct Workloads {
+  api::Value pods;
+  api::Value events;  // warnings only
+  api::Value replica_sets;
+  api::Value stateful_sets;
+  api::Value daemon_sets;
+  api::Value jobs;
+  api::Value claims;
+  api::Value services;
+  api::Value ingresses;
+  WallTime now{};
+  std::vector<std::string> unreadable;  // one message for each list that is null
+};
+
+// Reads a list of any size.
+Task<Result<api::Value>> read_list(client::HttpClient* client, std::string url);
+
+// Lists the workloads of namespace `ns` ("" for all) at `revision` (0 for the latest). Fails only
+// if the pods cannot be listed.
+Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,
+                                       std::int64_t revision);
+
+// A Job retries its failed pods, and reports when it gives up.
+enum class FailedJobPods : std::uint8_t { skip, report };
+
+// Pods of one controller with the same problem are reported once. Pure.
+std::vector<WorkloadProblem> diagnose(const Workloads& workloads,
+                                      FailedJobPods job_pods = FailedJobPods::skip);
+
+}  // namespace skiff::diagnostics

@@ -1,0 +1,85 @@
+// The namespace init process of a local cluster (`skiff up`): PID 1 of new PID, mount and network
+// namespaces, and of a user namespace when rootless. When it exits, everything inside ends and no
+// mount, link or rule remains. Its bridge connects the machines, each of which runs one node in its
+// own namespaces.
+//
+// All external traffic passes through the supervisor, which stays outside. A socket remains in the
+// network namespace where it was created, so the two processes pass sockets to each other.
+//
+//   outside                         | inside
+//   127.0.0.1:6443  --> supervisor ---socket--> machine 1, the API and the node ports
+//   the network     <-- supervisor <--socket--- TCP and DNS queries of all machines and pods
+//
+// Because it forks, the process is a single-threaded loop of blocking calls.
+#pragma once
+
+#include <sys/types.h>
+
+#include <functional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "skiff/lib/base/result.hpp"
+
+namespace skiff::localcluster {
+
+// The machines' network. The namespace init has its last address, and machine N its Nth.
+inline constexpr const char* kBridgeNetwork = "10.41.0.0/24";
+inline constexpr const char* kBridgeAddress = "10.41.0.254";
+inline constexpr int kMaxMachines = 250;
+std::string machine_address(int number);
+// Pods reach the ports of the host's loopback interface that the user allows under this name.
+inline constexpr const char* kHostName = "host.skiff.internal";
+inline constexpr const char* kHostAddress = "10.41.1.1";
+// Nodes reach all of them under this name, to pull from registries such as localhost:5000. The
+// address is link-local, so no Ingress, Service endpoint or API server proxy can lead to it.
+inline constexpr const char* kHostLoopbackName = "host.localhost";
+inline constexpr const char* kHostLoopbackAddress = "169.254.41.2";
+
+// A message between supervisor and namespace init: fields, with optional file descriptors.
+//
+//   to init         socket tcp|udp         request a socket in the inner network
+//                   machine NUMBER NAME DIRECTORY GROUPS... "" ARGV...
+//                                          start a machine; GROUPS are cgroup files to write "0" to
+//                   stop NAME              kill a machine and its pods
+//                   shutdown               shut all machines down gracefully
+//   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP and DNS over UDP,
+//                                          and the packet socket of syn_gate.hpp
+//                   socket tcp|udp + descriptor
+//                   ended NAME             the machine has exited, or failed to start
+//                   failed WHY             the namespace init could not start
+struct InitMessage {
+  std::vector<std::string> fields;
+  std::vector<int> descriptors;
+};
+Result<void> send_init_message(int fd, const InitMessage& message);
+// Fails with unavailable if a non-blocking socket has no message, and with canceled if the peer has
+// exited.
+Result<InitMessage> receive_init_message(int fd);
+
+// The UID and GID mappings of the user namespace. Clusters started by root have none.
+struct IdMappings {
+  bool rootless = false;       // a user namespace is needed
+  std::int64_t first_uid = 0;  // start of the /etc/subuid range mapped to UIDs 1 and up
+  std::int64_t first_gid = 0;  // the same for /etc/subgid
+  std::int64_t count = 0;      // 0: only the caller is mapped, as root
+};
+IdMappings find_id_mappings();
+
+struct InitProcess {
+  pid_t pid = 0;
+  int control = -1;
+};
+// Forks the namespace init, which exits with its parent. The caller must be single-threaded.
+Result<InitProcess> start_init(const IdMappings& mappings);
+
+// Runs `function` in a child that is root in the user namespace, for example to access files owned
+// by mapped UIDs, and returns its exit code. `namespaces` are CLONE_NEW* flags for further ones.
+Result<int> run_as_namespace_root(const IdMappings& mappings, std::uint64_t namespaces,
+                                  const std::function<int()>& function);
+
+// Removes a directory that may contain files of pods' users, which exist only in the namespace.
+Result<void> remove_cluster_files(const std::string& directory);
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,20 @@
+// The dependencies injected into every component instead of globals. Copied freely; the pointees
+// outlive all components.
+#pragma once
+
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/metrics.hpp"
+#include "skiff/lib/base/random.hpp"
+#include "skiff/lib/base/task.hpp"
+
+namespace skiff {
+
+struct Env {
+  Executor executor;  // the single-threaded event loop
+  Clock* clock = nullptr;
+  Random* random = nullptr;
+  metrics::Registry* metrics = nullptr;
+  BlockingPool* blocking = nullptr;
+};
+
+}  // namespace skiff

@@ -1,0 +1,49 @@
+// How much memory the process may use and has left.
+// All sizes are in bytes. See docs/decisions/0026-memory-and-offloading.md.
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <functional>
+
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+
+namespace skiff {
+
+// Compares the process's memory with the lowest of `machine_limit`, RLIMIT_DATA and RLIMIT_AS. It
+// samples on demand, at most every few milliseconds, and costs nothing while the loop is idle.
+//
+// At most one instance per thread, created on the event loop's thread; the static functions refer
+// to it. Without one, as in simulations, they report 4 GiB that are all available.
+class MemoryMonitor {
+ public:
+  // `machine_limit` returns the physical memory or the cgroup's limit. It is called every second
+  // at most.
+  explicit MemoryMonitor(std::function<std::size_t()> machine_limit);
+  ~MemoryMonitor();
+  MemoryMonitor(const MemoryMonitor&) = delete;
+  MemoryMonitor& operator=(const MemoryMonitor&) = delete;
+
+  static std::size_t limit();
+  static std::size_t available();
+  // Whether less than a quarter is available. Stored data must not grow then.
+  static bool is_low() { return available() < limit() / 4; }
+
+ private:
+  void sample();
+  void trim_and_measure_heap();
+
+  std::function<std::size_t()> machine_limit_;
+  UniqueFd statm_;
+  TimePoint next_sample_{}, next_limits_{}, next_heap_{};
+  std::size_t resident_limit_ = SIZE_MAX, data_limit_ = SIZE_MAX, address_limit_ = SIZE_MAX;
+  std::size_t limit_ = 0;
+  std::size_t available_ = 0;
+  std::size_t heap_free_ = 0, heap_used_ = 0;  // as of the last trim_and_measure_heap()
+};
+
+// Code::too_many_requests with a retry delay: the request may succeed once memory is released.
+Error low_memory_error();
+
+}  // namespace skiff

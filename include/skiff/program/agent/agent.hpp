@@ -1,0 +1,12 @@
+// `skiff agent`: a worker node without a control plane. It runs the same kubelet, network and proxy
+// as a server, and reaches the API over HTTPS.
+#pragma once
+
+#include "skiff/program/daemon/options.hpp"
+
+namespace skiff::agent {
+
+// Runs until a termination signal. Returns the exit code.
+int run_agent(daemon::ServerOptions options);
+
+}  // namespace skiff::agent

@@ -1,0 +1,64 @@
+// Network probes, which run inside a test pod (test_pods.hpp), and their JSON form.
+// See docs/decisions/0068-measured-health.md.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "skiff/api/value.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+
+namespace skiff::agent {
+
+// The TCP and UDP port on which a test pod returns what it receives.
+inline constexpr std::uint16_t kEchoPort = 7070;
+inline constexpr std::size_t kMaxProbes = 128;  // in one request
+inline constexpr std::chrono::milliseconds kDefaultProbeTimeout{5'000}, kMaxProbeTimeout{30'000};
+
+struct Probe {
+  enum class Kind : std::uint8_t {
+    tcp_echo,  // a few bytes, then a segment of the maximum size
+    udp_echo,
+    udp_dns,  // ProbeRequest::dns_name resolves to ProbeRequest::dns_answer
+    tcp_dns,
+    api_server,  // a small and a large request to a server that ProbeRequest::ca_pem vouches for
+    http,        // a malformed request, which reaches no backend, gets an HTTP response
+    tls,         // the server reads the same request, and so ends the handshake
+  };
+  Kind kind = Kind::tcp_echo;
+  netlink::IpAddress address;
+  std::uint16_t port = 0;
+};
+
+struct ProbeRequest {
+  std::vector<Probe> probes;  // run concurrently
+  // Each probe is repeated until it passes or this time has elapsed.
+  std::chrono::milliseconds timeout = kDefaultProbeTimeout;
+  std::string dns_name;
+  netlink::IpAddress dns_answer;
+  std::string ca_pem;
+
+  api::Value to_value() const;
+  // Fails with bad_request, also if a limit is exceeded.
+  static Result<ProbeRequest> parse(std::string_view json);
+};
+
+struct ProbeResult {
+  enum class Outcome : std::uint8_t { passed, failed, only_small_packets, only_from_pods };
+  Outcome outcome = Outcome::failed;
+  std::string error;  // unless it passed
+};
+
+// One result for each probe of a request, in the same order.
+api::Value to_value(const std::vector<ProbeResult>& results);
+// Fails with bad_request unless there are `count` valid results.
+Result<std::vector<ProbeResult>> parse_probe_results(const api::Value& list, std::size_t count);
+
+// The program of a test pod. `skiff network-probe` serves kEchoPort for a few minutes, and
+// `skiff network-probe REQUEST` prints the results of a request. Returns the exit code.
+inline constexpr const char* kProbeCommand = "network-probe";
+int network_probe_main(std::vector<std::string> args);
+
+}  // namespace skiff::agent

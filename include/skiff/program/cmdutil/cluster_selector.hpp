@@ -1,0 +1,66 @@
+// How every command finds the cluster that it acts on. In order of precedence:
+//
+//  1. the one that is named: a local cluster, a data directory, or a kubeconfig and context;
+//  2. the local cluster of the current context;
+//  3. the server or agent in the default data directory;
+//  4. the current context or, if there is none, the only local cluster.
+//
+// If both 2 and 3 apply, that node is running or installed, and $KUBECONFIG does not decide, the
+// user must choose. Under sudo, the invoking user's kubeconfig and local clusters are used. All
+// functions block.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/user_kubeconfig.hpp"
+
+namespace skiff::cmdutil {
+
+struct ClusterTarget {
+  std::string kubeconfig;  // may not exist
+  std::string context;     // "": the file's current context
+  std::string data_dir;    // of a node on this machine; "" if none is known or readable
+  std::optional<LocalCluster> local;
+  std::optional<RootCluster> root_cluster;
+};
+
+struct ClusterSelector {
+  std::string cluster;
+  std::string context;
+  std::string kubeconfig;
+  std::string data_dir;
+
+  // Adds --cluster, --context, --kubeconfig and --data-dir. *this must outlive `flags`.
+  void add_flags(Flags& flags);
+  // Takes a positional NAME, which means the same as --cluster.
+  Result<void> set_name(const std::string& name);
+
+  Result<ClusterTarget> select() const;
+  // For commands that need a server's files: fails if a remote cluster was named, and falls back to
+  // the default data directory, in which a server may be about to be set up.
+  Result<ClusterTarget> select_data_dir() const;
+  // For commands that manage local clusters: never selects anything else.
+  Result<LocalCluster> select_local() const;
+  // The flags with which `skiff kubectl` and other commands reach the cluster that was named, such
+  // as "--context skiff-two"; "" if no cluster, context or kubeconfig was named.
+  std::string as_flags() const;
+};
+
+// Under sudo, points $KUBECONFIG at the invoking user's kubeconfig if that selects a local cluster.
+// Also points it at the kubeconfig of a node with a custom data directory. Does nothing if it is
+// set. For the built-in kubectl, which has its own flags.
+void set_default_kubeconfig();
+
+// The built-in kubectl's flags that select a cluster; each may be empty.
+struct ClusterFlags {
+  std::string cluster;  // the name of a local cluster
+  std::string kubeconfig;
+  std::string context;
+};
+// Returns the kubeconfig and context that `skiff kubectl`, `history` and `undo` use. Fails for a
+// local cluster that is stopped or paused.
+Result<ClusterFlags> resolve_cluster(ClusterFlags given);
+
+}  // namespace skiff::cmdutil

@@ -1,0 +1,38 @@
+// Connection setup shared by the commands that talk to a running server.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/api/value.hpp"
+#include "skiff/program/cmdutil/cluster_selector.hpp"
+
+namespace skiff::cmdutil {
+
+// Reads the credentials of the selected cluster. Fails with unavailable if there are none, or if it
+// is a local cluster that is stopped or paused.
+Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector);
+// A client with those credentials. Like the next two, it sends no request.
+Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSelector selector);
+// A client for the administrator of the server in `data_dir`; unavailable if it has never run.
+Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std::string data_dir);
+// A client for the selected cluster's server. Any address of the server will do.
+Task<Result<std::shared_ptr<client::HttpClient>>> make_member_client(Env env,
+                                                                     ClusterSelector selector);
+// Sends `body`, if any, as JSON, and parses the response. Waits for at most a minute.
+Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
+                                      std::string path, std::string body = "");
+// GETs `path` and parses the response.
+Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path);
+
+// Runs `command` on a new event loop and returns the exit code. Prints any error on one line.
+int run_command(const std::string& name, const std::function<Task<Result<void>>(Env)>& command);
+
+// Whether `status`, a response of /skiff/v1/status, is from a server whose datastore is etcd.
+inline bool uses_etcd(const api::Value& status) {
+  return status["datastore"].as_string().starts_with("http");
+}
+
+}  // namespace skiff::cmdutil

@@ -1,0 +1,152 @@
+// Local clusters created by `skiff up`. Each has a name and a directory, which holds all of its
+// state while it is stopped.
+//
+//   CLUSTERS/NAME/cluster.yaml   its settings (`LocalClusterSettings`)
+//                 lock           held by its supervisor process
+//                 log            output of the supervisor and the nodes
+//                 ports          forwarded host ports, written by the supervisor
+//                 registry/      images that were pushed to the cluster's registry
+//                 resolv.conf    the nodes' /etc/resolv.conf, written by the supervisor
+//                 saved/         the state of `skiff save`
+//                 skiff          the executable that the nodes run
+//                 node-1/ ...    the data directory of each node; node-1 is the server
+//                 node-1/root/   the node's root file system
+#pragma once
+
+#include <sys/types.h>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/result.hpp"
+
+namespace skiff::cmdutil {
+
+// A context that `skiff up` added to one of the user's kubeconfig files.
+struct AddedContext {
+  std::string kubeconfig;  // absolute path
+  std::string name;
+  std::string previous_context;     // restored by `skiff down`
+  bool created_kubeconfig = false;  // the file did not exist before
+};
+
+// --publish HOST-PORT:PORT[/udp]
+struct PublishedPort {
+  std::uint16_t host = 0;
+  std::uint16_t cluster = 0;
+  bool udp = false;
+  static Result<PublishedPort> parse(std::string_view text);
+};
+
+// --mounts SOURCE[:TARGET[:ro|squash]]
+struct NodeMount {
+  std::string source;
+  std::string target;  // absolute
+  bool read_only = false;
+  bool squash = false;  // all users of the node act as the cluster's owner
+  static Result<NodeMount> parse(std::string_view text);
+};
+
+// --share-home. Only with read_write do nodes also have the host's whole file system.
+enum class HomeSharing : std::uint8_t { read_write, read_only, none };
+// From "rw", "ro" or "none".
+Result<HomeSharing> parse_home_sharing(std::string_view text);
+
+// Lists hold the values of the flags of `skiff up`, with absolute paths.
+struct LocalClusterSettings {
+  std::int64_t nodes = 1;
+  std::int64_t port = 6443;  // of the API, on this machine and in the cluster
+  std::int64_t registry_port = 5005;
+  std::string address = "127.0.0.1";
+  std::string home;       // shared with the nodes; may be empty
+  std::int64_t user = 0;  // UID of who created the cluster, also through sudo
+  HomeSharing share_home = HomeSharing::read_write;
+  bool logins = true;  // nodes pull with the registry logins of Docker and Podman
+  std::vector<std::string> node_sizes;
+  std::vector<std::string> stopped_nodes;  // names, from `skiff node stop`
+  std::vector<std::string> labels;
+  std::vector<std::string> publish;
+  std::vector<std::string> allow_host_ports;
+  std::vector<std::string> mounts;
+  std::vector<std::string> server_flags;  // each "--NAME=VALUE"
+  // The registry ports of the clusters that this is a copy of. Its image names contain them.
+  std::vector<std::string> original_registry_ports;
+  std::vector<AddedContext> contexts;  // one per file, the latest last
+};
+
+// A line of the file `ports`.
+struct ForwardedAddress {
+  std::string name;     // "default/web:80", "ingress:443"; with "/udp" for UDP
+  std::string address;  // "127.0.0.1:8080"
+};
+
+std::string node_name(std::int64_t number);       // "node-2"
+std::int64_t node_number(std::string_view name);  // 0 for any other name
+
+class LocalCluster {
+ public:
+  static constexpr const char* kSettingsFile = "cluster.yaml";
+
+  // The existing cluster of that name, or else a new one in clusters_directory(). Fails with
+  // bad_request unless `name` is an RFC 1123 label of at most 40 characters.
+  static Result<LocalCluster> named(const std::string& name);
+  // Opens the cluster in an existing directory. Used by its supervisor.
+  static LocalCluster at(const std::string& directory);
+  // Returns the caller's clusters and, under sudo, those of the invoking user, by name.
+  static std::vector<LocalCluster> all();
+  // The one that the current context of `kubeconfig` refers to, if there is exactly one.
+  static std::optional<LocalCluster> current(const api::Value& kubeconfig);
+
+  const std::string& name() const noexcept { return name_; }
+  const std::string& directory() const noexcept { return directory_; }
+  std::string file(const std::string& name) const { return directory_ + "/" + name; }
+  std::string kubeconfig() const { return file("node-1/kubeconfig"); }
+  // The contents of kubeconfig(); not_found before the server's first start.
+  Result<api::Value> read_kubeconfig() const;
+  // The preferred name of its kubeconfig entries: "skiff" for the cluster `default`.
+  std::string context() const;
+
+  bool exists() const;
+  // not_found when there is no such cluster; invalid if its cluster.yaml is another program's.
+  Result<LocalClusterSettings> settings() const;
+  Result<void> save(const LocalClusterSettings& settings) const;  // makes the directory
+
+  // Returns the supervisor's pid, or 0 if none is running. Safe against pid reuse, because the
+  // kernel releases the lock when the process exits.
+  pid_t supervisor() const;
+  // Takes the supervisor's lock until the process exits. Fails with conflict if it is held.
+  Result<void> acquire_lock() const;
+  bool paused() const;
+  // Fails with unavailable and a remedy if the cluster is stopped or paused.
+  Result<void> require_running() const;
+  std::vector<ForwardedAddress> forwarded_addresses() const;  // empty while it is stopped
+  // If root acts on another user's cluster, permanently switches this process to that user, so that
+  // the cluster keeps running, and its files remain accessible, without root.
+  Result<void> become_owner() const;
+
+ private:
+  LocalCluster(std::string name, std::string directory)
+      : name_(std::move(name)), directory_(std::move(directory)) {}
+  std::string name_;
+  std::string directory_;
+};
+
+// Returns this user's clusters directory, which $SKIFF_CLUSTERS overrides.
+std::string clusters_directory();
+
+// Returns `pid` followed by its descendants, as host PIDs.
+std::vector<pid_t> process_tree(pid_t pid);
+
+// Returns 0 if the process does not exist or has no parent.
+pid_t parent_process(pid_t pid);
+
+// Where nodes see the host's file system, or with restricted HomeSharing, the parts that they need.
+inline constexpr const char* kHostRoot = "/host";
+
+// The path at which nodes see the host's `path`.
+std::string path_on_node(const std::string& path);
+
+}  // namespace skiff::cmdutil

@@ -1,0 +1,38 @@
+// The owner of local clusters: finds the user who invoked sudo, and checks whether a user can run a
+// cluster.
+#pragma once
+
+#include <sys/types.h>
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+namespace skiff::cmdutil {
+
+struct LocalUser {
+  uid_t uid = 0;
+  gid_t gid = 0;
+  std::string home;
+  std::string name;
+};
+
+// The user with this number in the text of /etc/passwd (passwd(5)).
+std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid);
+
+// Looks in /etc/passwd, then asks getent for users from LDAP, SSSD or systemd-homed. Blocks.
+std::optional<LocalUser> user_by_id(uid_t uid);
+
+// The value of an environment variable; "" if it is not set.
+std::string getenv_or_empty(const char* name);
+
+// The home directory of the user who invoked sudo, else $HOME.
+std::string user_home();
+
+// Returns the user who invoked sudo, and who will run kubectl; nullopt without sudo.
+std::optional<LocalUser> sudo_user();
+
+// Describes the sysctl that forbids unprivileged user namespaces, with a remedy; "" if none does.
+std::string userns_blocker();
+
+}  // namespace skiff::cmdutil

@@ -1,0 +1,34 @@
+// The entries of local clusters in the user's kubeconfig. Under sudo, the user is the one who
+// invoked it. All functions block.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/program/cmdutil/local_cluster.hpp"
+
+namespace skiff::cmdutil {
+
+// The files that kubectl reads when it is given no flags, separated by colons, and their contents.
+std::string user_kubeconfig_paths();
+Result<api::Value> user_kubeconfig();
+
+// Adds the cluster's context to `file` ("": where kubectl would), makes it current, and records
+// that in the cluster's settings.
+Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings& settings,
+                              const std::string& file);
+// Reverts that. `server_config` is the cluster's kubeconfig.
+Result<void> unmerge_kubeconfig(const AddedContext& added, const api::Value& server_config);
+
+// A cluster of `sudo skiff up`. Without sudo its files cannot be read, but its API can be used.
+struct RootCluster {
+  std::string name;
+  std::string context;
+  std::string server;
+  // For commands that need its files or processes.
+  Error needs_sudo() const;
+};
+// Returns those that `kubeconfig` refers to; none if the caller is root.
+std::vector<RootCluster> root_clusters(const api::Value& kubeconfig);
+
+}  // namespace skiff::cmdutil

@@ -1,0 +1,28 @@
+// The images on the nodes of a local cluster, through the API server.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/api/client/http_client.hpp"
+
+namespace skiff::commands {
+
+// Which images to remove, if no container uses them. Built-in images are never removed.
+enum class PruneScope : std::uint8_t {
+  replaced,  // those whose last tag has moved to another image
+  untagged,
+  all,
+};
+
+struct PruneResult {
+  api::Value removed = api::Value::array();  // as from runtime::to_value()
+  bool any_in_use = false;                   // an image in the scope was kept
+};
+
+// `nodes` are the names of all running nodes, with the server last. `client` outlives the task.
+// Fails if a node does not respond, because it may use the server's images.
+Task<Result<PruneResult>> prune_cluster_images(client::HttpClient* client,
+                                               std::vector<std::string> nodes, PruneScope scope);
+
+}  // namespace skiff::commands

@@ -1,0 +1,52 @@
+// Checks and repairs of the data directory at startup. All functions block. Errors are one
+// user-facing line. See docs/decisions/0031-unattended-nodes.md.
+#pragma once
+
+#include <string>
+
+#include "skiff/lib/base/env.hpp"
+#include "skiff/program/daemon/options.hpp"
+
+namespace skiff::daemon {
+
+// DATA_DIR/node.json: what the directory was last used for.
+struct NodeRecord {
+  std::string node_name;
+  std::string datastore;  // "sqlite" or "raft" once a local database exists, otherwise ""
+
+  // A missing or corrupt file reads as an empty record.
+  static NodeRecord read(const std::string& data_dir);
+  // Does not write a file that is up to date.
+  Result<void> write(const std::string& data_dir) const;
+  bool operator==(const NodeRecord&) const = default;
+};
+
+// Keeps only the node name in the record. Call after the database was replaced deliberately.
+Result<void> forget_datastore(const std::string& data_dir);
+
+// Fails if a server has used the data directory and its Raft log, its cluster keys or, without
+// Raft, its database are gone. Starting would silently create a new cluster or split the existing
+// one.
+Result<void> check_state_is_present(const ServerOptions& options);
+// Fails if this file or directory, which the data directory has held, is missing or empty.
+Result<void> check_not_lost(const std::string& path);
+
+// Moves the files of the database, which must not be open, to DATA_DIR/damaged/N and returns that
+// directory. The first two databases are kept; later ones replace the third.
+Result<std::string> archive_damaged_database(const std::string& data_dir);
+
+// Appends to `error` how to recover the server's state.
+Error with_recovery_advice(Error error, const ServerOptions& options);
+
+// DATA_DIR/reserve holds a few megabytes and inodes, so that skiff can start on a full disk and
+// then evict pods and remove images.
+//
+// If the disk is full, removes rotated container logs and, if that is not enough, the reserve.
+void free_space_if_full(const std::string& data_dir);
+// Creates the reserve as soon as there is room for it. Blocks only through `env.blocking`.
+Task<void> restore_reserve(Env env, std::string data_dir);
+
+// Where the runtime of the node with this data directory keeps its sockets.
+std::string runtime_state_dir(const std::string& data_dir);
+
+}  // namespace skiff::daemon

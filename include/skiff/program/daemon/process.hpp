@@ -1,0 +1,85 @@
+// Process setup shared by `skiff server` and `skiff agent`.
+#pragma once
+
+#include <sys/stat.h>
+
+#include <functional>
+#include <string>
+
+#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/base/watchdog.hpp"
+#include "skiff/lib/linux/memory_limit.hpp"
+#include "skiff/program/daemon/options.hpp"
+
+namespace skiff::daemon {
+
+// Raises the open file limit to the allowed maximum, but at most 1048576.
+void raise_file_limit();
+
+// Creates the data directory if needed, readable only by its owner. Errors are one user-facing
+// line.
+Result<void> make_data_dir(const std::string& path);
+
+// Locks the data directory until the result is closed. Waits up to two seconds for the lock: if
+// skiff is killed while spawning a child, the child holds its sockets and locks until exec. Call
+// before opening sockets or other locks. Fails with conflict if another skiff holds the lock, and
+// with not_found if there is no such directory.
+Task<Result<UniqueFd>> lock_data_dir(Clock* clock, std::string data_dir);
+
+// Shortly after startup, releases the executable pages and memory that only startup needed. Then
+// returns free heap memory to the kernel about once a minute, until it is cancelled.
+Task<void> trim_memory(Clock* clock);
+
+// Keeps the heap in huge pages while it is large, until it is cancelled. Call on the main thread.
+Task<void> use_huge_pages(Env env);
+
+// The init process of a local cluster's node creates this file before it stops the node.
+inline constexpr const char* kShutdownMarker = "/run/skiff-shutdown";
+// Whether the whole machine is being shut down, according to systemd, OpenRC or kShutdownMarker.
+// Blocking.
+bool host_shutting_down();
+
+// Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.
+Task<void> stop_all(TaskGroup* group, Clock* clock);
+
+// A shutdown watchdog: exits after 12 s unless `timer` is cancelled, logging `waits_for`. This is
+// safe, because acknowledged writes are on disk and pods keep running.
+void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);
+
+// Sets the log level. Reports an invalid name on stderr.
+bool set_log_level(const std::string& name);
+
+// Returned instead of an exit code to request a re-exec.
+inline constexpr int kRestartExitCode = -1;
+// Executes this program with the arguments that it had. Returns 1 when that fails.
+int reexec();
+
+// Installs the crash handler and starts the watchdog for the calling thread's event loop. Reports
+// an invalid setting on stderr and returns null.
+std::unique_ptr<Watchdog> start_watchdog(const std::string& data_dir);
+
+// Runs `Node` (the server or the agent) on the main event loop and returns the exit code.
+template <class Node>
+int run_process(ServerOptions options) {
+  if (!set_log_level(options.log_level)) return 1;
+  raise_file_limit();
+  ::umask(022);  // files that pods read must not depend on the parent's umask
+  const std::string data_dir = options.data_dir;
+  int exit_code = 0;
+  {
+    MemoryMonitor memory{sys::MemoryLimitReader()};
+    const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
+    asio::io_context io(1);
+    Node node(io, std::move(options));
+    const std::unique_ptr<Watchdog> watchdog = start_watchdog(data_dir);
+    if (!watchdog) return 1;
+    run_to_completion(io, node.run(&exit_code));
+  }
+  return exit_code == kRestartExitCode ? reexec() : exit_code;
+}
+
+}  // namespace skiff::daemon

@@ -1,0 +1,56 @@
+// The Supervisor of a server or agent, and what tells users about failures: Events, /readyz and
+// `skiff status` (docs/decisions/0025-supervision.md).
+#pragma once
+
+#include <deque>
+
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/daemon/crash_history.hpp"
+
+namespace skiff::daemon {
+
+class Supervision {
+ public:
+  // Reads the crash history, and quarantines the objects that it names.
+  Supervision(Env env, const std::string& data_dir, std::string node_name);
+
+  // The Env of the process.
+  const Env& env() const noexcept { return supervisor_.env(); }
+  void stop_restarting() noexcept { supervisor_.stop_restarting(); }
+
+  // Starts to record Events, and to release quarantined objects once they are deleted. With
+  // `annotate_node`, quarantined objects are listed in the Node's annotation skiff.io/quarantine.
+  // Call before the components start. `client` outlives the tasks.
+  void start(TaskGroup& group, client::Client& client, bool annotate_node);
+
+  // Fails with the names of the components that are not running.
+  Result<void> check() const;
+  // For `skiff status`: an array of {"what", "advice"}.
+  api::Value warnings() const;
+
+ private:
+  struct Incident {
+    Subject subject;
+    std::string reason;
+    std::string message;
+  };
+  void enqueue(Incident incident);
+  Task<void> record_incidents();
+  Task<void> watch_quarantine(bool annotate_node);
+  Task<void> release_if_deleted(Subject subject);
+  Task<bool> publish_quarantine();
+  api::Value quarantine_warnings() const;
+
+  Supervisor supervisor_;
+  CrashHistory history_;
+  std::string node_name_;
+  TimePoint started_;
+  std::string crash_report_;  // of the previous process
+  std::deque<Incident> incidents_;
+  Signal incident_added_;
+  client::Client* client_ = nullptr;
+  std::unique_ptr<client::EventRecorder> events_;
+};
+
+}  // namespace skiff::daemon

@@ -1,0 +1,144 @@
+// The interface through which everything that is not Kubernetes itself is added to the program
+// (docs/decisions/0060-features.md). A feature overrides the hooks that it needs, and includes the
+// headers of the types that those use. This header only declares them.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "skiff/lib/base/env.hpp"
+
+namespace skiff {
+
+// clang-format off
+namespace api { class Value; }
+namespace apiserver { struct Options; }
+namespace cli { class Flags; }
+namespace controllers { struct ControllerDescriptor; }
+namespace membership { class Encryption; struct Identity; }
+namespace process { struct ServerOptions; }
+namespace registry { class AdmissionPlugin; class Registry; struct Extensions; }
+namespace scheduler { struct Options; }
+// clang-format on
+
+// An instance holds the values of its flags, so each ServerOptions has instances of its own. All
+// hooks run on the main thread, feature by feature in the order of registration, and may block
+// unless they say otherwise. An error is one line for the user, and ends the start.
+class Feature {
+ public:
+  struct Command {
+    // The headings of `skiff --help`, in order.
+    enum class Section : std::uint8_t {
+      local_clusters,
+      nodes,
+      management,
+      troubleshooting,
+      development,
+      hidden,  // neither listed nor suggested
+    };
+    enum class Invocation : std::uint8_t {
+      subcommand,       // skiff NAME ARGS...
+      executable_name,  // NAME ARGS..., through a link to the program
+      helper_process,   // skiff NAME, started by skiff itself; its standard streams are unfiltered
+    };
+
+    std::string name;
+    int (*run)(std::vector<std::string> args);  // returns the exit code
+    Section section = Section::hidden;
+    std::string summary = {};
+    Invocation invocation = Invocation::subcommand;
+  };
+
+  // What --disable can turn off. See ServerOptions::disabled().
+  struct Component {
+    std::string name = {};  // "": none
+    std::string alias = {};
+    // Agents accept the name too, inherit the setting when they join, and imply it by --kubeconfig.
+    bool on_every_node = false;
+  };
+
+  enum class Role : std::uint8_t { server, agent };
+
+  // The parts of a server. They are valid until stop_server() has returned.
+  struct ServerContext {
+    Env env;
+    const daemon::ServerOptions& options;
+    const membership::Identity& identity;
+    const membership::Encryption& encryption;
+    registry::Registry& registry;
+  };
+
+  using Controllers = std::vector<controllers::ControllerDescriptor>;
+  using AdmissionPlugins = std::vector<std::shared_ptr<registry::AdmissionPlugin>>;
+
+  virtual ~Feature() = default;
+
+  // The command line.
+
+  virtual std::vector<Command> commands() const { return {}; }
+  virtual Component component() const { return {}; }
+  // Adds flags of `skiff server` or `skiff agent`, after choosing their heading with group(). They
+  // can also be set in the configuration file and the environment.
+  virtual void add_flags(cmdutil::Flags& /*flags*/, Role /*role*/) {}
+  // Validates their values. Not called for options that were built without parsing.
+  virtual Result<void> check_flags() { return {}; }
+
+  // A server's startup, in this order.
+
+  // Adds plugins that a KubeSchedulerConfiguration can enable. `skiff why` calls this too.
+  virtual void add_scheduler_plugins(scheduler::Options& /*scheduler*/) const {}
+  // Adds controllers that run on the leader. They are created again for each term and after each
+  // failure. `options` and the feature outlive them. The data directory has not been changed yet.
+  virtual Result<void> add_controllers(const daemon::ServerOptions& /*options*/,
+                                       Controllers& /*controllers*/) const {
+    return {};
+  }
+  // Adds roles, such as those of the controllers' accounts. Do so even if the feature is disabled
+  // here, because other servers and nodes may run it.
+  virtual void extend_registry(registry::Extensions& /*registry*/) const {}
+  // The registry is running. The plugins run after the built-in ones, and before policies, webhooks
+  // and ResourceQuota.
+  virtual void add_admission_plugins(const ServerContext& /*server*/,
+                                     AdmissionPlugins& /*plugins*/) {}
+  // Adds routes, health checks and access rules. What the API server is given must live until
+  // stop_server().
+  virtual Result<void> add_routes(const ServerContext& /*server*/, apiserver::Options& /*api*/) {
+    return {};
+  }
+  // Starts, through supervise(), tasks that run on every server. The API is being served.
+  virtual Result<void> start_server(const ServerContext& /*server*/, TaskGroup& /*group*/) {
+    return {};
+  }
+  // Destroys what add_routes() and start_server() have created. Their tasks and all requests have
+  // ended. Also called after a failed start.
+  virtual void stop_server() {}
+
+  // Servers and agents.
+
+  // Adds controllers that run on every node, with the node's credentials. Their `account` is
+  // unused, and their Context has no EventRecorder.
+  virtual void add_node_controllers(const daemon::ServerOptions& /*options*/,
+                                    Controllers& /*controllers*/) const {}
+  // The process has completed its startup.
+  virtual void on_ready(const daemon::ServerOptions& /*options*/) const {}
+
+  // Reports.
+
+  // Adds members to a server's /skiff/v1/status. Must not block.
+  virtual void add_status(api::Value& /*status*/) const {}
+  // How to recover a server whose state is lost or corrupt, or "".
+  virtual std::string recovery_advice(const daemon::ServerOptions& /*options*/) const { return {}; }
+};
+
+using FeatureFactory = std::unique_ptr<Feature> (*)();
+using Features = std::vector<std::shared_ptr<Feature>>;
+
+// Sets the features of this program. commands::run_main() calls it, before any thread starts.
+void register_features(std::span<const FeatureFactory> factories);
+// Returns a new instance of each registered feature.
+Features make_features();
+
+}  // namespace skiff

@@ -1,0 +1,51 @@
+// Agreement on the cluster version (store/cluster_version.hpp) among servers and agents. Use only
+// on the event loop. Pointer arguments outlive the tasks.
+#pragma once
+
+#include <span>
+#include <string>
+#include <vector>
+
+#include "skiff/lib/http/client.hpp"
+#include "skiff/program/membership/membership.hpp"
+
+namespace skiff::membership {
+
+// On a Node that skiff runs: the cluster versions that it supports, unless that is only the first.
+inline constexpr const char* kClusterVersionsAnnotation = "skiff.io/cluster-versions";
+// This build's value of it; "" for none.
+std::string cluster_versions_annotation();
+
+// Call before anything is written to the store. Gives an empty store the newest version. Fails if
+// this build does not support the store's version.
+Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
+                                         ClusterMembership* membership);
+// Passes each change to `membership`. Returns if the version becomes one that this build does not
+// support; the server must then stop.
+Task<Error> follow_cluster_version(Clock* clock, store::Store* store,
+                                   ClusterMembership* membership);
+
+struct MemberVersion {
+  enum class Role : std::uint8_t { server, agent };
+  Role role = Role::server;
+  std::string name;
+  std::string release;
+  Result<store::ClusterVersions> supported;  // or why that is unknown
+
+  api::Value to_value() const;
+};
+
+// Asks each server, because it may have been rolled back since it last wrote anything. The versions
+// of agents come from their Nodes. `peers` has a server's credentials. Fails without a quorum.
+Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peers,
+                                                              registry::Registry* registry,
+                                                              ClusterMembership* membership);
+
+// The newest version that any server supports. Fails with conflict, naming the members, unless all
+// are known to support it.
+Result<store::ClusterVersion> agreed_cluster_version(std::span<const MemberVersion> members);
+
+// Does nothing if the cluster has `version` or a later one.
+Task<Result<void>> raise_cluster_version(store::Store* store, store::ClusterVersion version);
+
+}  // namespace skiff::membership

@@ -1,0 +1,34 @@
+// Asks servers whether they can serve requests. Agents, the `kubernetes` Service and skiff status
+// all rely on this.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/lib/http/client.hpp"
+
+namespace skiff::membership {
+
+struct Readiness {
+  enum class State : std::uint8_t { unreachable, not_ready, ready };
+  State state = State::unreachable;
+  std::string cause;  // one line; empty if ready
+
+  bool ready() const noexcept { return state == State::ready; }
+};
+
+struct ReadinessQuery {
+  // Also require that no component, such as a controller or the kubelet, is being restarted. That
+  // is no reason for a client of the API to leave a server.
+  bool components = false;
+  bool through_proxy = false;  // honor HTTPS_PROXY
+  // End as soon as one server is ready. Those that have not answered by then count as unreachable.
+  bool first_ready = false;
+};
+
+// Requests /readyz from all `servers` (https://HOST:PORT) concurrently, and returns a result for
+// each within 2.5 seconds. `client` outlives the task.
+Task<std::vector<Readiness>> probe_servers(http::Client* client, std::vector<std::string> servers,
+                                           ReadinessQuery query);
+
+}  // namespace skiff::membership

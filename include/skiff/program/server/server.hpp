@@ -1,0 +1,12 @@
+// The composition root: creates a server's components, starts them in order and stops them in
+// reverse.
+#pragma once
+
+#include "skiff/program/daemon/options.hpp"
+
+namespace skiff::server {
+
+// Runs until SIGINT or SIGTERM. Returns the exit code, and prints any error on one line.
+int run_server(daemon::ServerOptions options);
+
+}  // namespace skiff::server

@@ -1,0 +1,64 @@
+// Sets up authentication, authorization and audit logging from their settings.
+#include "skiff/controlplane/apiserver/access.hpp"
+
+#include "access/state.hpp"
+#include "skiff/lib/base/files.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+Result<AuditPolicy> read_policy(const std::string& path) {
+  if (path.empty()) {
+    SKIFF_TRY(const Value document, api::parse_yaml(default_audit_policy()));
+    return AuditPolicy::parse(document);
+  }
+  SKIFF_TRY(const std::string text, files::read(path));
+  const auto document = api::parse_yaml(text);
+  if (!document) return annotate(document.error(), path);
+  auto policy = AuditPolicy::parse(*document);
+  if (!policy) return annotate(policy.error(), path);
+  return policy;
+}
+
+Task<Result<std::unique_ptr<Audit>>> make_audit(Env env, AuditSettings settings) {
+  if (settings.log_path.empty() && settings.webhook_config.empty()) {
+    co_return std::unique_ptr<Audit>();
+  }
+  SKIFF_CO_TRY(AuditPolicy policy, read_policy(settings.policy_file));
+  std::unique_ptr<AuditLogBackend> log;
+  if (!settings.log_path.empty()) {
+    SKIFF_CO_TRY(log, AuditLogBackend::open(env, settings));
+  }
+  std::unique_ptr<AuditWebhookBackend> webhook;
+  if (!settings.webhook_config.empty()) {
+    auto access = co_await client::load_kubeconfig(env, settings.webhook_config);
+    if (!access) co_return annotate(access.error(), "--audit-webhook-config-file");
+    webhook = std::make_unique<AuditWebhookBackend>(env, std::move(*access));
+  }
+  co_return std::make_unique<Audit>(env, std::move(policy), std::move(log), std::move(webhook));
+}
+
+}  // namespace
+
+Access::Access(std::unique_ptr<State> state) : state_(std::move(state)) {}
+Access::~Access() = default;
+
+Task<Result<std::unique_ptr<Access>>> Access::make(Env env, AccessSettings settings) {
+  auto state = std::make_unique<State>(env);
+  AuditSettings audit = settings.audit;
+  SKIFF_CO_TRY(state->audit, co_await make_audit(env, std::move(audit)));
+  AuthenticationSettings authentication = settings.authentication;
+  SKIFF_CO_CHECK(co_await read_authentication(state.get(), std::move(authentication)));
+  AuthorizationSettings authorization = settings.authorization;
+  SKIFF_CO_CHECK(co_await read_authorization(state.get(), std::move(authorization)));
+  co_return std::unique_ptr<Access>(new Access(std::move(state)));
+}
+
+void Access::start(TaskGroup& group) {
+  AuditWebhookBackend* webhook = state_->audit ? state_->audit->webhook() : nullptr;
+  if (webhook) group.spawn("audit webhook", webhook->run());
+}
+
+}  // namespace skiff::apiserver

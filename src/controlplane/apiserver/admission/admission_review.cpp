@@ -1,0 +1,278 @@
+#include "admission/admission_review.hpp"
+
+#include "common/user_info.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/admission.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/controlplane/registry/tenant.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
+#include "skiff/lib/base/offload.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace admissionv1 = api::admissionv1;
+namespace metav1 = api::metav1;
+
+using api::Value;
+using registry::AdmissionRequest;
+using registry::Operation;
+
+void set_resource(api::Editor<admissionv1::GroupVersionResource> out, const api::Resource& r) {
+  out.set_group(r.group).set_version(r.version).set_resource(r.plural);
+}
+
+// Sets the kind of the reviewed object: that of the resource or of its subresource.
+void set_kind(api::Editor<admissionv1::GroupVersionKind> out, const api::Resource& r,
+              const std::string& subresource) {
+  const api::Subresource* sub = r.subresource(subresource);
+  if (sub && !sub->version.empty()) {
+    out.set_group(sub->group).set_version(sub->version).set_kind(sub->kind);
+  } else {
+    out.set_group(r.group).set_version(r.version).set_kind(sub ? sub->kind : r.kind);
+  }
+}
+
+struct OperationName {
+  admissionv1::Operation::Constant name;
+  std::string_view options;
+};
+
+OperationName operation_name(Operation operation) {
+  switch (operation) {
+    case Operation::create:
+      return {admissionv1::Operation::kCREATE, "CreateOptions"};
+    case Operation::update:
+      return {admissionv1::Operation::kUPDATE, "UpdateOptions"};
+    case Operation::remove:
+      return {admissionv1::Operation::kDELETE, "DeleteOptions"};
+    case Operation::connect:
+      return {admissionv1::Operation::kCONNECT, ""};
+  }
+  return {};
+}
+
+Value options_of(const AdmissionRequest& request, std::string_view kind) {
+  Value out;
+  // UpdateOptions has the same fields, and DeleteOptions all but fieldManager.
+  const auto options = api::edit<metav1::CreateOptions>(out);
+  options.set_kind(kind).set_api_version("meta.k8s.io/v1");
+  if (request.dry_run()) options.dry_run().add("All");
+  const api::DeleteOptions* delete_options = request.delete_options;
+  if (!delete_options) {
+    if (!request.context->manager.empty()) options.set_field_manager(request.context->manager);
+    return out;
+  }
+  const auto deletion = api::edit<metav1::DeleteOptions>(out);
+  if (delete_options->grace_period_seconds)
+    deletion.set_grace_period_seconds(*delete_options->grace_period_seconds);
+  if (!delete_options->propagation_policy.empty()) {
+    deletion.set_propagation_policy(
+        metav1::DeletionPropagation::Constant{delete_options->propagation_policy});
+  }
+  if (!delete_options->uid.empty()) deletion.preconditions().set_uid(delete_options->uid);
+  if (!delete_options->resource_version.empty())
+    deletion.preconditions().set_resource_version(delete_options->resource_version);
+  return out;
+}
+
+}  // namespace
+
+Result<void> VersionedAttributes::accept_mutation(Value next) {
+  const metav1::PartialObjectMetadata before(object);
+  if (before.kind() == resource->kind) {
+    SKIFF_CHECK(api::decode(*resource->type, next, nullptr));
+    api::apply_defaults(*resource, next);
+  }
+  const metav1::PartialObjectMetadata after(next);
+  const bool same = after.kind() == before.kind() && after.api_version() == before.api_version() &&
+                    after.metadata().namespace_() == before.metadata().namespace_() &&
+                    (old.is_null() || after.metadata().name() == before.metadata().name());
+  if (!same)
+    return Error{Code::internal, "the kind, version, namespace or name of the object was changed"};
+  object = std::move(next);
+  return {};
+}
+
+Error rejection(const AdmissionRequest& request, Code code, const std::string& reason) {
+  const api::Resource& r = *request.target->resource;
+  auto details = std::make_shared<ErrorDetails>();
+  details->group = r.group;
+  details->kind = r.plural;
+  details->name = request.name();
+  details->causes.push_back({"", reason, ""});
+  std::string text = details->kind + (r.group.empty() ? "" : "." + details->group) + " \"" +
+                     details->name + "\" is forbidden: " + reason;
+  return {code, std::move(text), std::move(details)};
+}
+
+Value request_document(const api::Resource& matched, const AdmissionRequest& request) {
+  const registry::Target& target = *request.target;
+  const api::Resource& served = *target.resource;
+  const auto [operation, options] = operation_name(request.operation);
+  Value document;
+  const auto out = api::edit<admissionv1::AdmissionRequest>(document);
+  set_kind(out.kind(), matched, target.subresource);
+  set_resource(out.resource(), matched);
+  if (!target.subresource.empty()) out.set_sub_resource(target.subresource);
+  set_kind(out.request_kind(), served, target.subresource);
+  set_resource(out.request_resource(), served);
+  if (!target.subresource.empty()) out.set_request_sub_resource(target.subresource);
+  if (!request.name().empty()) out.set_name(request.name());
+  if (!target.ns.empty()) out.set_namespace(target.ns);
+  if (served.group.empty() && served.kind == "Namespace") out.set_namespace(request.name());
+  out.set_operation(operation);
+  const Value user = user_info(*request.context->user);
+  out.set_user_info(api::authenticationv1::UserInfo(user));
+  out.user_info().set_groups(request.context->user->groups);  // even if empty, for CEL
+  out.set_dry_run(request.dry_run());
+  if (!options.empty()) out.set_options(options_of(request, options));
+  return document;
+}
+
+api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest& request) {
+  const registry::Target& target = *request.target;
+  if (!target.resource->namespaced || target.ns.empty()) return nullptr;
+  const registry::Target wanted{api::find_resource("", "v1", "namespaces"), "", target.ns, ""};
+  const Result<store::ItemPtr> stored = registry.get(wanted);
+  const store::ItemPtr ns =
+      stored ? *stored : request.context->find_assumed(registry::key_range(wanted).begin);
+  return ns ? registry::object_of(ns) : nullptr;
+}
+
+Task<void> AdmissionPacer::account(std::size_t work) {
+  work_ += work;
+  if (work_ >= Pacer::kMinWork) co_await pacer_.take_turn(std::exchange(work_, 0));
+}
+
+Task<void> AdmissionPacer::account_copies(const AdmissionRequest* request) {
+  constexpr std::size_t kCopiedBytesPerUnit = 8;
+  const auto size = [](const Value* document) { return document ? document->footprint() : 0; };
+  return account((size(request->object) + size(request->old)) / kCopiedBytesPerUnit);
+}
+
+RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
+                                       const VersionedAttributes& versioned,
+                                       const AdmissionRequest& request, AdmissionPacer& pacer)
+    : user_(request.context->user),
+      pacer_(pacer),
+      checks_(authorizer),
+      request_(request_document(*versioned.resource, request)),
+      namespace_(namespace_of(registry, request)) {
+  set("object", &versioned.object);
+  set("oldObject", &versioned.old);
+  set("request", &request_);
+  set("namespaceObject", namespace_ ? &namespace_->root() : nullptr);
+  const registry::Target& target = *request.target;
+  bindings_.request.group = target.resource->group;
+  bindings_.request.resource = target.resource->plural;
+  bindings_.request.subresource = target.subresource;
+  bindings_.request.ns = target.ns;
+  bindings_.request.name = request.name();
+  bindings_.authorizer = [this](const api::cel::AccessRequest& check) {
+    const auto known = decisions_.find(key_of(check));
+    if (known == decisions_.end()) throw Undecided{check};
+    return known->second;
+  };
+}
+
+RequestExpressions::AccessKey RequestExpressions::key_of(const api::cel::AccessRequest& check) {
+  return {check.verb, check.path, check.group,          check.resource,       check.subresource,
+          check.ns,   check.name, check.field_selector, check.label_selector, check.user};
+}
+
+bool RequestExpressions::allows(const api::cel::AccessRequest& check) {
+  Attributes a;
+  a.verb = check.verb;
+  a.is_resource = check.path.empty();
+  a.path = check.path;
+  a.group = check.group;
+  a.resource = check.resource;
+  a.subresource = check.subresource;
+  a.ns = check.ns;
+  a.name = check.name;
+  a.narrow(check.label_selector, check.field_selector);
+  if (check.user.empty()) return checks_.allows(*user_, a);
+  User account;
+  account.name = check.user;
+  const std::string ns = check.user.substr(check.user.find(':', 7) + 1);
+  account.groups = {"system:serviceaccounts", "system:authenticated",
+                    "system:serviceaccounts:" + ns.substr(0, ns.find(':'))};
+  return checks_.allows(account, a);
+}
+
+Task<void> RequestExpressions::decide(api::cel::AccessRequest check) {
+  bool allowed = allows(check);
+  while (checks_.pending()) {
+    co_await checks_.resolve();
+    allowed = allows(check);
+  }
+  decisions_.emplace(key_of(check), allowed);
+}
+
+Task<void> RequestExpressions::run(std::function<void()> step) {
+  if (!status_) co_return;
+  if (!expensive_) {
+    constexpr std::size_t kWorkPerPacerUnit = 32, kOverhead = 64;
+    LoopAllowance allowance;
+    expensive_ = !allowance.attempt(std::ref(step));
+    co_await pacer_.account(kOverhead + allowance.spent() / kWorkPerPacerUnit);
+    if (!expensive_) co_return;
+  }
+  status_ = co_await run_offloading(registry::tenant_of(user_->name),
+                                    [&step] { return offload(std::ref(step)); });
+}
+
+// An evaluation that is stopped costs nothing, and the variables that it has completed stay cached.
+Task<Result<Value>> RequestExpressions::evaluate_with_decisions(const api::cel::Program* program) {
+  constexpr std::size_t kMaxDecisions = 28;  // as many as the budget pays for
+  for (;;) {
+    Result<Value> value = Value();
+    std::optional<api::cel::AccessRequest> undecided;
+    std::function<void()> step = [&] {
+      try {
+        std::uint64_t remaining = budget_;
+        value = program->evaluate(bindings_, remaining);
+        budget_ = remaining;
+      } catch (Undecided& stop) {
+        undecided = std::move(stop.request);
+      }
+    };
+    co_await run(std::move(step));
+    SKIFF_CO_CHECK(status_);
+    if (!undecided) co_return value;
+    if (decisions_.size() == kMaxDecisions) {
+      budget_ = 0;
+      co_return Error{Code::too_large, "too many authorization checks"};
+    }
+    co_await decide(std::move(*undecided));
+  }
+}
+
+Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* program) {
+  Result<Value> value = co_await evaluate_with_decisions(program);
+  SKIFF_CO_CHECK(status_);
+  if (value) co_return value;
+  if (budget_ == 0)
+    co_return Error{
+        Code::too_large,
+        "validation failed due to running out of cost budget, no further validation rules "
+        "will be run"};
+  co_return annotate(value.error(), "expression '" + program->text() + "' resulted in error");
+}
+
+Task<Result<bool>> RequestExpressions::all_match(const std::vector<api::cel::Program>* conditions) {
+  std::optional<Error> failure;
+  for (const api::cel::Program& c : *conditions) {
+    const auto matched = co_await evaluate(&c);
+    if (!matched) {
+      failure = matched.error();
+    } else if (!matched->as_bool()) {
+      co_return false;
+    }
+  }
+  if (failure) co_return *failure;
+  co_return true;
+}
+
+}  // namespace skiff::apiserver

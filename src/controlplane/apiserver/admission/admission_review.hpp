@@ -1,0 +1,108 @@
+// Builds the admission.k8s.io/v1 AdmissionRequest for a write, for webhooks (AdmissionReview) and
+// for CEL (`request`).
+#pragma once
+
+#include "authz/authorizer.hpp"
+#include "skiff/api/cel.hpp"
+#include "skiff/api/views/admission.hpp"
+#include "skiff/controlplane/registry/admission.hpp"
+#include "skiff/lib/base/pacer.hpp"
+
+namespace skiff::apiserver {
+
+using api::admissionv1::AdmissionResponse;
+using api::admissionv1::AdmissionReview;
+using registry::ReinvocationState;
+
+// The objects of a write, converted to the version that a rule matched. Null if absent.
+struct VersionedAttributes {
+  api::ResourcePtr resource;
+  api::Value object;
+  api::Value old;
+
+  // Accepts the object mutated by a webhook or policy, decoding and defaulting it like untrusted
+  // client input. Its identity must not change.
+  Result<void> accept_mutation(api::Value next);
+};
+
+// `pods "web" is forbidden: REASON`, with `reason` as its cause.
+Error rejection(const registry::AdmissionRequest& request, Code code, const std::string& reason);
+
+// The AdmissionRequest without its objects. `matched` is the version that a rule matched.
+api::Value request_document(const api::Resource& matched,
+                            const registry::AdmissionRequest& request);
+// Returns the request's Namespace, or null for cluster-scoped objects.
+api::ObjectPtr namespace_of(registry::Registry& registry,
+                            const registry::AdmissionRequest& request);
+
+// Spreads the admission of one request over iterations of the event loop.
+class AdmissionPacer {
+ public:
+  explicit AdmissionPacer(Pacer& pacer) : pacer_(pacer) {}
+
+  // Waits for a turn once enough `work`, in the unit of Pacer, has accumulated.
+  Task<void> account(std::size_t work);
+  // Call before Converter::versioned_attributes() copies the request's objects.
+  Task<void> account_copies(const registry::AdmissionRequest* request);
+
+ private:
+  Pacer& pacer_;
+  std::size_t work_ = 0;  // that `pacer_` has not seen yet
+};
+
+// The CEL evaluation context for an admission request. `versioned` and `pacer` must outlive it.
+// Runs one operation at a time.
+class RequestExpressions {
+ public:
+  RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
+                     const VersionedAttributes& versioned,
+                     const registry::AdmissionRequest& request, AdmissionPacer& pacer);
+  RequestExpressions(const RequestExpressions&) = delete;
+  RequestExpressions& operator=(const RequestExpressions&) = delete;
+
+  // Further variables: the pointees must outlive the evaluations.
+  void set(std::string name, const api::Value* document) {
+    bindings_.documents[std::move(name)] = document;
+  }
+  // Also clears their cached values.
+  void set_variables(std::span<const api::cel::Variable> variables) {
+    bindings_.variables = variables;
+    bindings_.cache.reset();
+  }
+  // Errors name the expression. Suspends to call an authorization webhook, after much work, and
+  // while an expensive expression runs on a worker thread.
+  Task<Result<api::Value>> evaluate(const api::cel::Program* program);
+  // Returns true if all conditions hold. An evaluation error is returned unless another condition
+  // is false.
+  Task<Result<bool>> all_match(const std::vector<api::cel::Program>* conditions);
+  // Runs `step` within a LoopAllowance, or else again on a worker thread.
+  Task<void> run(std::function<void()> step);
+
+  // Fails once a worker has refused a step, such as for lack of memory. All later results are then
+  // errors. The expression is not at fault, so the request must fail whatever the failurePolicy is.
+  const Result<void>& status() const noexcept { return status_; }
+
+ private:
+  using AccessKey = std::array<std::string, 10>;
+  // Ends an evaluation that needs a decision of the authorizer, which runs only on the event loop.
+  struct Undecided {
+    api::cel::AccessRequest request;
+  };
+  static AccessKey key_of(const api::cel::AccessRequest& check);
+  bool allows(const api::cel::AccessRequest& check);
+  Task<void> decide(api::cel::AccessRequest check);
+  Task<Result<api::Value>> evaluate_with_decisions(const api::cel::Program* program);
+
+  registry::UserPtr user_;
+  AdmissionPacer& pacer_;
+  bool expensive_ = false;  // the remaining steps go to a worker without a first attempt
+  Result<void> status_;
+  AccessChecks checks_;
+  std::map<AccessKey, bool> decisions_;
+  api::Value request_;
+  api::ObjectPtr namespace_;
+  api::cel::Bindings bindings_;
+  std::uint64_t budget_ = 10 * api::cel::kExpressionBudget;
+};
+
+}  // namespace skiff::apiserver

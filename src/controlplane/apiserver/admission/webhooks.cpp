@@ -1,0 +1,253 @@
+#include "admission/webhooks.hpp"
+
+#include <fmt/format.h>
+#include "admission/admission_review.hpp"
+#include "common/status.hpp"
+#include "skiff/api/editors/admission.hpp"
+#include "skiff/api/null_fields.hpp"
+#include "skiff/api/patch.hpp"
+#include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace admissionv1 = api::admissionv1;
+namespace metav1 = api::metav1;
+
+using api::Value;
+using registry::AdmissionRequest;
+
+constexpr std::string_view kReview = "AdmissionReview";
+
+Code code_of(metav1::Status status) {
+  std::optional<Code> found;
+  for (int i = 0; i < static_cast<int>(Code::canceled); ++i) {
+    const auto code = static_cast<Code>(i);
+    if (http_status(code) != status.code()) continue;
+    found = code;
+    if (reason_of(code) == status.reason()) break;
+  }
+  return found.value_or(Code::bad_request);
+}
+
+// For an Invalid error, kubectl prints the details instead of the message.
+std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
+  if (!reported.json().is_object()) return nullptr;
+  auto out = std::make_shared<ErrorDetails>();
+  out->group = reported.group();
+  out->kind = reported.kind();
+  out->name = reported.name();
+  for (const auto cause : reported.causes()) {
+    out->causes.push_back({cause.reason(), cause.message(), cause.field()});
+  }
+  return out;
+}
+
+Error webhook_denial(const Webhook& hook, metav1::Status status) {
+  const std::string& message = status.message();
+  const std::string& reason = status.reason();
+  std::string text = "admission webhook \"" + hook.name + "\" denied the request";
+  if (!message.empty()) {
+    text += ": " + message;
+  } else if (!reason.empty()) {
+    text += ": " + reason;
+  } else {
+    text += " without explanation";
+  }
+  return {code_of(status), std::move(text), details_of(status.details())};
+}
+
+Error webhook_failure(const Webhook& hook, const std::string& reason) {
+  return {Code::internal,
+          "Internal error occurred: failed calling webhook \"" + hook.name + "\": " + reason};
+}
+
+// Returns the review's response, after checking that it matches the request.
+Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std::string& uid,
+                          bool mutating) {
+  const auto invalid_response = [](const std::string& reason) {
+    return Error{Code::internal, "received invalid webhook response: " + reason};
+  };
+  const AdmissionResponse response = review.response();
+  if (!response.json().is_object()) return invalid_response("webhook response was absent");
+  if (hook.review_version != "v1") return response.json();  // v1beta1 requires no further checks
+  if (response.uid() != uid) {
+    return invalid_response(
+        fmt::format(R"(expected response.uid="{}", got "{}")", uid, response.uid()));
+  }
+  const std::string &kind = review.kind(), &version = review.api_version();
+  if (kind != kReview || version != "admission.k8s.io/v1") {
+    return invalid_response(
+        "expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got " + version +
+        ", Kind=" + kind);
+  }
+  if (response.patch().empty()) return response.json();
+  if (!mutating) return invalid_response("validating webhook may not return response.patch");
+  const admissionv1::PatchType type = response.patch_type();
+  if (type.empty())
+    return invalid_response("webhook returned response.patch but not response.patchType");
+  if (type != admissionv1::PatchType::kJSONPatch)
+    return invalid_response("unsupported patch type \"" + type.str() + '"');
+  return response.json();
+}
+
+// The object as a webhook gets it, and as its patch expects it.
+Value as_sent(Value object) {
+  api::add_null_fields(object);
+  return object;
+}
+
+Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
+                const AdmissionRequest& request, const std::string& uid) {
+  Value out;
+  const auto review = api::edit<AdmissionReview>(out);
+  review.set_kind(kReview).set_api_version("admission.k8s.io/" + hook.review_version);
+  const Value attributes = request_document(*versioned.resource, request);
+  review.set_request(admissionv1::AdmissionRequest(attributes));
+  review.request().set_uid(uid).set_object(as_sent(versioned.object));
+  review.request().set_old_object(as_sent(versioned.old));
+  return out;
+}
+
+}  // namespace
+
+struct Webhooks::WebhookCall {
+  WebhookPtr hook;
+  const AdmissionRequest* request = nullptr;
+  bool mutating = false;
+  int round = 0;
+  std::size_t index = 0;  // among all mutating or all validating webhooks
+
+  bool called = false;
+  VersionedAttributes versioned;
+  Value response;  // null where a failure was ignored
+  bool changed = false;
+
+  void annotate(std::string_view what, std::string value) const {
+    request->context->annotate(
+        fmt::format("{}.webhook.admission.k8s.io/round_{}_index_{}", what, round, index),
+        std::move(value));
+  }
+  Value audit_annotation() const {
+    Value out;
+    api::edit<admissionv1::WebhookAuditAnnotation>(out)
+        .set_configuration(hook->configuration)
+        .set_webhook(hook->name);
+    return out;
+  }
+};
+
+Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
+  const Webhook& hook = *call->hook;
+  const AdmissionRequest& request = *call->request;
+  const api::ResourcePtr resource = hook.matched_resource(registry_, request);
+  if (!resource) co_return Result<void>();
+  if (client_.isolated()) {
+    request.context->warn("this fork has skipped the admission webhook \"" + hook.name + "\"");
+    co_return Result<void>();
+  }
+  AdmissionPacer pacer(registry_.pacer());
+  co_await pacer.account_copies(&request);
+  SKIFF_CO_TRY(call->versioned, co_await converter_.versioned_attributes(resource, &request));
+  if (!hook.conditions.empty()) {
+    RequestExpressions expressions(registry_, authorizer_, call->versioned, request, pacer);
+    const auto matches = co_await expressions.all_match(&hook.conditions);
+    SKIFF_CO_CHECK(expressions.status());
+    if (!matches && hook.fails_closed)
+      co_return rejection(request, Code::forbidden, matches.error().message);
+    if (!matches || !*matches) co_return Result<void>();
+  }
+  if (request.dry_run() && !hook.supports_dry_run) {
+    co_return Error{Code::bad_request,
+                    "admission webhook \"" + hook.name + "\" does not support dry run"};
+  }
+  call->called = true;
+  const std::string uid = env_.random->uuid();
+  Value review = review_of(hook, call->versioned, request, uid);
+  Result<Value> response =
+      co_await client_.call(hook.client_config, std::move(review), hook.timeout);
+  if (response) response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
+  if (!response) {
+    if (hook.fails_closed) co_return webhook_failure(hook, response.error().message);
+    log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
+              {{"webhook", hook.name}, {"error", response.error()}});
+    call->annotate(call->mutating ? "failed-open.mutation" : "failed-open.validating", hook.name);
+    co_return Result<void>();
+  }
+  call->response = std::move(*response);
+  const AdmissionResponse reply(call->response);
+  for (const std::string& warning : reply.warnings()) request.context->warn(warning);
+  for (const api::Member& m : reply.audit_annotations().members()) {
+    request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
+  }
+  if (!reply.allowed()) co_return webhook_denial(hook, reply.status());
+  co_return Result<void>();
+}
+
+Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* call) {
+  const std::string& encoded = AdmissionResponse(call->response).patch();
+  if (encoded.empty()) co_return Result<void>();
+  SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
+  SKIFF_CO_TRY(const Value patch, api::parse_json(text));
+  if (patch.empty() || !call->request->object) co_return Result<void>();
+  const Value before = call->versioned.object;
+  Value next = as_sent(before);
+  SKIFF_CO_CHECK(api::json_patch(next, patch));
+  SKIFF_CO_CHECK(call->versioned.accept_mutation(std::move(next)));
+  Value annotation = call->audit_annotation();
+  api::edit<admissionv1::WebhookAuditAnnotation>(annotation)
+      .set_patch(patch)
+      .set_patch_type(admissionv1::PatchType::kJSONPatch);
+  call->annotate("patch", api::to_json(annotation));
+  if (call->versioned.object == before) co_return Result<void>();
+  SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(call->versioned), call->request));
+  call->changed = true;
+  co_return Result<void>();
+}
+
+Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
+  const std::vector<WebhookPtr> hooks = rules_.mutating();
+  for (std::size_t i = 0; i < hooks.size(); ++i) {
+    const std::string id = "webhook/" + hooks[i]->configuration + "/" + hooks[i]->name;
+    if (!rounds->should_run(id)) continue;
+    WebhookCall call{hooks[i], request, true, rounds->round(), i};
+    Result<void> result = co_await call_webhook(&call);
+    if (result) {
+      const Result<void> patched = co_await apply_response_patch(&call);
+      if (!patched && call.hook->fails_closed)
+        result = webhook_failure(*call.hook, patched.error().message);
+    }
+    if (call.changed) rounds->record_change();
+    if (call.called) {
+      Value annotation = call.audit_annotation();
+      api::edit<admissionv1::WebhookAuditAnnotation>(annotation).set_mutated(call.changed);
+      call.annotate("mutation", api::to_json(annotation));
+      if (call.hook->reinvoke_if_needed) rounds->request_reinvocation(id);
+    }
+    SKIFF_CO_CHECK(result);
+  }
+  co_return Result<void>();
+}
+
+Task<void> Webhooks::call_into(WebhookCall* call, Result<void>* result) {
+  *result = co_await contain(env_, "apiserver", call->hook->name, call_webhook(call));
+}
+
+Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
+  std::vector<WebhookCall> calls;
+  for (const WebhookPtr& hook : rules_.validating())
+    calls.push_back({hook, request, false, 0, calls.size()});
+  std::vector<Result<void>> results(calls.size());
+  TaskGroup group(env_.executor);
+  for (WebhookCall& call : calls)
+    group.spawn("webhook " + call.hook->name, call_into(&call, &results[call.index]));
+  co_await wait_for_all(&group);
+  for (const Result<void>& v : results) {
+    if (!v) co_return v;
+  }
+  co_return Result<void>();
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,199 @@
+#include "aggregator/remote_discovery.hpp"
+
+#include <set>
+
+#include "skiff/api/editors/apidiscovery.hpp"
+#include "skiff/api/views/apiregistration.hpp"
+#include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace apidiscoveryv2 = api::apidiscoveryv2;
+using api::Value;
+
+constexpr std::size_t kMaxDocument = 32U << 20U;
+constexpr Duration kCacheTtl = 1min;
+constexpr Duration kRetryDelay = 2s;
+constexpr const char* kAccept =
+    "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,"
+    "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList";
+
+// The group-version's own part of an APIGroupDiscoveryList; null when it has none.
+const Value& version_in(const Value& document, const ApiService& service) {
+  static const Value none;
+  for (const auto group : apidiscoveryv2::APIGroupDiscoveryList(document).items()) {
+    if (group.name() != service.group) continue;
+    for (const auto v : group.versions()) {
+      if (v.version() == service.version) return v.json();
+    }
+  }
+  return none;
+}
+
+// `group` and `version` apply unless `resource` has its own.
+void set_response_kind(api::Editor<apidiscoveryv2::GroupVersionKind> out,
+                       api::metav1::APIResource resource, std::string_view group,
+                       std::string_view version) {
+  if (!resource.group().empty()) group = resource.group();
+  if (!resource.version().empty()) version = resource.version();
+  out.set_group(group).set_version(version).set_kind(resource.kind());
+}
+
+}  // namespace
+
+Value to_aggregated(const Value& list, std::string_view group, std::string_view version) {
+  Value out = Value::array();
+  for (const auto r : api::ListView<api::metav1::APIResource>(list)) {
+    const std::string& name = r.name();
+    const std::size_t slash = name.find('/');
+    if (slash != std::string::npos) {
+      for (Value& item : out.mutable_items()) {
+        const auto parent = api::edit<apidiscoveryv2::APIResourceDiscovery>(item);
+        if (parent.view().resource() != name.substr(0, slash)) continue;
+        const auto sub = parent.subresources().add().set_subresource(name.substr(slash + 1));
+        set_response_kind(sub.response_kind(), r, group, version);
+        sub.set_verbs(r.verbs());
+        break;
+      }
+      continue;
+    }
+    using Scope = apidiscoveryv2::ResourceScope;
+    const auto resource = api::edit<apidiscoveryv2::APIResourceDiscovery>(out.push_back(Value()));
+    resource.set_resource(name);
+    set_response_kind(resource.response_kind(), r, group, version);
+    resource.set_scope(r.namespaced() ? Scope::kNamespaced : Scope::kCluster);
+    resource.set_singular_resource(r.singular_name()).set_verbs(r.verbs());
+    if (!r.short_names().empty()) resource.set_short_names(r.short_names());
+    if (!r.categories().empty()) resource.set_categories(r.categories());
+  }
+  return out;
+}
+
+Value RemoteDiscovery::version(const ApiService& service) const {
+  const auto at = by_name_.find(service.name);
+  const bool known = at != by_name_.end();
+  Value out = known ? at->second.version : Value();
+  using Freshness = apidiscoveryv2::DiscoveryFreshness;
+  api::edit<apidiscoveryv2::APIVersionDiscovery>(out)
+      .set_version(service.version)
+      .set_freshness(known && at->second.current ? Freshness::kCurrent : Freshness::kStale);
+  return out;
+}
+
+Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
+  if (!service->available) co_return Error{Code::unavailable, "the APIService is not available"};
+  auto all_groups = co_await aggregator_.send_request(service, "/apis", kAccept);
+  if (!all_groups) co_return all_groups.error();
+  const bool aggregated =
+      all_groups->headers.get("Content-Type").find("apidiscovery.k8s.io") != std::string_view::npos;
+  if (all_groups->status == 200 && aggregated) {
+    SKIFF_CO_TRY(const Value document, api::parse_json(all_groups->body));
+    const Value& found = version_in(document, *service);
+    if (!found.is_null()) co_return Value(found);
+  }
+  // Fall back to legacy discovery.
+  const std::string path = "/apis/" + service->group + "/" + service->version;
+  auto response = co_await aggregator_.send_request(service, path, "application/json");
+  if (!response) co_return response.error();
+  if (response->status != 200) {
+    co_return Error{Code::unavailable, "status " + std::to_string(response->status)};
+  }
+  SKIFF_CO_TRY(const Value list, api::parse_json(response->body));
+  const Value resources = to_aggregated(api::metav1::APIResourceList(list).resources().json(),
+                                        service->group, service->version);
+  Value out;
+  api::edit<apidiscoveryv2::APIVersionDiscovery>(out)
+      .set_version(service->version)
+      .set_resources(api::ListView<apidiscoveryv2::APIResourceDiscovery>(resources));
+  co_return out;
+}
+
+// The server's index lists each document with a hash ("/openapi/v3/apis/example.com/v1?hash=ABC").
+Task<std::string> RemoteDiscovery::fetch_openapi_hash(ApiServicePtr service) {
+  constexpr std::string_view kHash = "hash=";
+  auto response = co_await aggregator_.send_request(service, "/openapi/v3", "application/json");
+  if (!response || response->status != 200) co_return "";
+  const auto index = api::parse_json(response->body);
+  if (!index) co_return "";
+  const std::string path = "apis/" + service->group + "/" + service->version;
+  const std::string& url = (*index)["paths"][path]["serverRelativeURL"].as_string();
+  if (url.empty()) co_return "";
+  const std::size_t at = url.find(kHash);
+  const std::string hash = at == std::string::npos ? url : url.substr(at + kHash.size());
+  co_return pki::sha256_hex(hash).substr(0, 32);
+}
+
+Task<void> RemoteDiscovery::fetch_openapi_v2(ApiServicePtr service, std::vector<Value>* into) {
+  auto response = co_await aggregator_.send_request(service, "/openapi/v2", "application/json");
+  if (!response || response->status != 200) co_return;
+  auto document = api::parse_json(response->body, {.max_bytes = kMaxDocument});
+  if (document) into->push_back(std::move(*document));
+}
+
+Task<std::vector<Value>> RemoteDiscovery::openapi_v2() {
+  std::vector<Value> out;
+  std::set<std::string> requested;  // one server may answer for several group-versions
+  TaskGroup group(env_.executor);
+  for (const ApiServicePtr& service : aggregator_.remotes()) {
+    const auto reference = api::apiregistrationv1::APIServiceSpec(service->spec).service();
+    const bool first = requested.insert(api::to_json(reference.json())).second;
+    if (service->available && first) {
+      group.spawn("OpenAPI of " + service->name,
+                  contain(env_, "apiserver", service->name, fetch_openapi_v2(service, &out)));
+    }
+  }
+  co_await wait_for_all(&group);
+  co_return out;
+}
+
+std::string RemoteDiscovery::openapi_hash(const ApiService& service) const {
+  const auto at = by_name_.find(service.name);
+  return at == by_name_.end() ? "" : at->second.openapi_hash;
+}
+
+Task<void> RemoteDiscovery::refresh_one(ApiServicePtr service) {
+  const std::uint64_t aggregator_generation = aggregator_.generation();
+  auto found = co_await fetch(service);
+  const std::string reason = found ? "" : found.error().message;
+  if (std::exchange(by_name_[service->name].logged_error, reason) != reason && !found) {
+    log::warn("apiserver", "discovery failed for aggregated APIService",
+              {{"apiservice", service->name}, {"error", reason}});
+  }
+  const bool current = found.has_value();
+  std::string hash;
+  if (current) hash = co_await fetch_openapi_hash(service);
+  CacheEntry& known = by_name_[service->name];
+  const bool same = !found || (*found == known.version && hash == known.openapi_hash);
+  if (known.current != current || !same) ++generation_;
+  if (found) {
+    known.version = std::move(*found);
+    known.openapi_hash = std::move(hash);
+  }
+  known.current = current;
+  known.aggregator_generation = aggregator_generation;
+  known.expires = env_.clock->now() + (current ? kCacheTtl : kRetryDelay);
+}
+
+Task<void> RemoteDiscovery::refresh() {
+  const std::vector<ApiServicePtr> services = aggregator_.remotes();
+  if (services.empty()) {
+    by_name_.clear();
+    co_return;
+  }
+  const auto lock = co_await fetching_.lock();
+  TaskGroup group(env_.executor);
+  for (const ApiServicePtr& service : services) {
+    const CacheEntry& known = by_name_[service->name];
+    const bool fresh = known.aggregator_generation == aggregator_.generation() &&
+                       env_.clock->now() < known.expires;
+    if (!fresh)
+      group.spawn("discovery of " + service->name,
+                  contain(env_, "apiserver", service->name, refresh_one(service)));
+  }
+  if (group.size() > 0) co_await wait_for_all(&group);
+}
+
+}  // namespace skiff::apiserver

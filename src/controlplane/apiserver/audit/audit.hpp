@@ -1,0 +1,99 @@
+// Audit logging: builds the audit.k8s.io/v1 Event for a request and its response.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "audit/log_backend.hpp"
+#include "audit/policy.hpp"
+#include "audit/webhook_backend.hpp"
+#include "skiff/lib/http/bodies.hpp"
+
+namespace skiff::apiserver {
+
+// The request attributes for an audit event, collected during authorization.
+struct AuditedRequest {
+  const http::Request* request = nullptr;
+  const RequestInfo* info = nullptr;
+  const registry::User* user = nullptr;          // the authenticated user, or null
+  const registry::User* impersonated = nullptr;  // null without impersonation
+  std::string id;
+  bool allowed = false;
+  std::string reason;  // the authorizer's reason
+};
+
+// The audit events of one request. Lives until the response is complete.
+class AuditEntry {
+ public:
+  AuditEntry(class Audit& audit, AuditPolicy::AuditDecision decision,
+             const AuditedRequest& audited);
+
+  void received();
+  // Records the request body if the level asks for it. A large one is parsed on a worker thread.
+  Task<void> capture_request(const http::Request* request, std::string user_name);
+  registry::AuditAnnotations& annotations() noexcept { return annotations_; }
+  // Records the response header and, if `with_body`, the body.
+  void responded(const http::Response& response, bool with_body);
+  void completed();
+
+ private:
+  void emit(AuditStage stage);
+  void capture_status(const http::Response& response);
+  void set_body(std::string_view field, const Result<void>& parsed, api::Value body);
+
+  class Audit& audit_;
+  AuditPolicy::AuditDecision decision_;
+  std::string tenant_;            // of the authenticated user; "" if there is none
+  std::string fields_;            // what all stages have in common, as an unclosed JSON object
+  std::size_t stage_offset_ = 0;  // where the stage belongs in `fields_`
+  std::string status_;            // responseStatus as JSON, once it is known
+  registry::AuditAnnotations annotations_;
+  bool has_request_object_ = false;
+  bool completed_ = false;
+};
+
+class Audit {
+ public:
+  // `log` and `webhook` may be null.
+  Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
+        std::unique_ptr<AuditWebhookBackend> webhook);
+
+  // Returns null if the request is not audited.
+  std::unique_ptr<AuditEntry> begin(const AuditedRequest& audited);
+  AuditWebhookBackend* webhook() const noexcept { return webhook_.get(); }
+
+ private:
+  friend class AuditEntry;
+  void record(std::string line, std::string_view tenant);
+
+  Env env_;
+  AuditPolicy policy_;
+  std::unique_ptr<AuditLogBackend> log_;
+  std::unique_ptr<AuditWebhookBackend> webhook_;
+  metrics::Counter* events_ = nullptr;
+};
+
+// An Exchange wrapper that reports the response to the audit entry.
+class AuditedExchange final : public http::Exchange, public http::BodyReader {
+ public:
+  AuditedExchange(http::Exchange& inner, AuditEntry& entry)
+      : inner_(inner), body_(dynamic_cast<http::BodyReader*>(&inner)), entry_(entry) {}
+
+  void respond(http::Response response) override;
+  Task<Result<void>> start(http::Response response) override;
+  Task<Result<void>> write(http::Buffers part) override;
+  void abort() noexcept override;
+  Task<Result<http::ByteStream*>> upgrade(http::Headers headers) override;
+  bool responded() const noexcept override;
+  void mark_authenticated() override { inner_.mark_authenticated(); }
+  void set_read_ahead(std::size_t bytes) override { inner_.set_read_ahead(bytes); }
+  bool body_follows() const noexcept override { return body_ != nullptr && body_->body_follows(); }
+  Task<Result<std::string>> read_body() override { return body_->read_body(); }
+
+ private:
+  http::Exchange& inner_;
+  http::BodyReader* body_;  // null if the request body is not streamed
+  AuditEntry& entry_;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,225 @@
+#include "authn/authenticate.hpp"
+
+#include "authn/legacy_token.hpp"
+#include "authz/authorizer.hpp"
+#include "authz/node_authorizer.hpp"
+#include "skiff/controlplane/apiserver/node_bindings.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr std::size_t kMaxCached = 4096;
+constexpr Duration kTokenCacheTtl = 10s;
+constexpr std::string_view kAuthenticated = "system:authenticated";
+constexpr std::string_view kBootstrappers = "system:bootstrappers";
+
+Error unauthorized() { return {Code::unauthorized, "Unauthorized"}; }
+
+// Deleting the Secret or replacing its token revokes a legacy token. So does the label that
+// upstream's cleaner sets on unused ones.
+bool holds_legacy_token(registry::Registry& registry, const std::string& ns,
+                        const std::string& name, std::string_view token) {
+  const auto item = registry.get({api::find_resource("", "v1", "secrets"), ns, name, ""});
+  if (!item) return false;
+  const registry::ObjectPtr object = registry::object_of(*item);
+  const api::corev1::Secret secret(object->root());
+  const auto held = base64_decode(secret.data()["token"]);
+  return held && pki::constant_time_equal(*held, token) && !secret.deleting() &&
+         !secret.labels().contains("kubernetes.io/legacy-token-invalid-since");
+}
+
+bool is_bearer(std::string_view header) { return iequals(header.substr(0, 7), "bearer "); }
+
+// "Authenticating with Bootstrap Tokens" of the Kubernetes documentation: ID.SECRET.
+constexpr std::size_t kTokenIdLength = 6;
+constexpr std::size_t kTokenSecretLength = 16;
+
+bool is_bootstrap_token(std::string_view text) {
+  constexpr std::string_view kAlphabet = "abcdefghijklmnopqrstuvwxyz0123456789";
+  return text.size() == kTokenIdLength + 1 + kTokenSecretLength && text[kTokenIdLength] == '.' &&
+         text.substr(0, kTokenIdLength).find_first_not_of(kAlphabet) == std::string_view::npos &&
+         text.substr(kTokenIdLength + 1).find_first_not_of(kAlphabet) == std::string_view::npos;
+}
+
+}  // namespace
+
+Authenticator::Authenticator(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
+                             std::vector<StaticToken> static_tokens)
+    : env_(env), registry_(registry), tokens_(tokens) {
+  for (StaticToken& s : static_tokens) {
+    if (s.token.empty()) continue;
+    s.user.groups.emplace_back(kAuthenticated);
+    static_tokens_.emplace_back(std::move(s.token),
+                                std::make_shared<const User>(std::move(s.user)));
+  }
+}
+
+UserPtr Authenticator::anonymous() {
+  static const UserPtr user = [] {
+    auto u = std::make_shared<User>();
+    u->name = "system:anonymous";
+    u->groups = {"system:unauthenticated"};
+    return u;
+  }();
+  return user;
+}
+
+Result<Authenticator::CertificateUser> Authenticator::parse_certificate(
+    const http::ClientCertificate& certificate) {
+  auto user = std::make_shared<User>();
+  user->name = certificate.common_name;
+  user->groups = certificate.organizations;
+  user->groups.emplace_back(kAuthenticated);
+  user->extra.emplace_back(
+      "authentication.kubernetes.io/credential-id",
+      std::vector<std::string>{"X509SHA256=" + pki::sha256_hex(certificate.der)});
+  // A server acts as its node. It holds the CA's key, so binding the name to a key would add
+  // nothing.
+  if (std::ranges::count(certificate.organizations, kServersGroup) > 0) {
+    user->name.insert(0, "system:node:");
+    user->groups.emplace_back("system:nodes");
+    return CertificateUser{user, "", ""};
+  }
+  CertificateUser out{user, NodeAuthorizer::node_of(*user), ""};
+  if (out.node.empty()) return out;
+  const auto parsed = pki::Certificate::from_der(certificate.der);
+  if (!parsed) return out;  // without a key, it matches no binding
+  out.node_key = parsed->public_key().id();
+  user->extra.emplace_back(kNodeKeyExtra, std::vector<std::string>{out.node_key});
+  return out;
+}
+
+Result<UserPtr> Authenticator::from_certificate(const http::ClientCertificate& certificate) {
+  auto at = certificates_.find(certificate.der);
+  if (at == certificates_.end()) {
+    SKIFF_TRY(CertificateUser parsed, parse_certificate(certificate));
+    if (certificates_.size() >= kMaxCached) certificates_.clear();
+    at = certificates_.emplace(certificate.der, std::move(parsed)).first;
+  }
+  // Checked for every request, so that a replaced machine loses access at once.
+  const auto& [user, node, node_key] = at->second;
+  if (!node.empty()) SKIFF_CHECK(NodeBindings(registry_).check_key(node, node_key));
+  return user;
+}
+
+// A token is valid only while its ServiceAccount and bound object exist.
+Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Verified& v,
+                                                std::string_view token) const {
+  const auto uid_of = [&](std::string_view plural, const std::string& ns,
+                          const std::string& name) -> std::string {
+    const auto item = registry_.get({api::find_resource("", "v1", plural), ns, name, ""});
+    if (!item) return {};
+    return registry::scan::text(registry::scan::find((*item)->value, {"metadata", "uid"}));
+  };
+  if (uid_of("serviceaccounts", v.ns, v.name) != v.uid) return unauthorized();
+  if (v.bound_kind == "Pod" && uid_of("pods", v.ns, v.bound_name) != v.bound_uid) {
+    return unauthorized();
+  }
+  if (v.bound_kind == "Secret" && uid_of("secrets", v.ns, v.bound_name) != v.bound_uid) {
+    return unauthorized();
+  }
+  if (v.bound_kind == kLegacySecret && !holds_legacy_token(registry_, v.ns, v.bound_name, token)) {
+    return unauthorized();
+  }
+  if (v.bound_kind == "Node" && uid_of("nodes", "", v.bound_name) != v.bound_uid) {
+    return unauthorized();
+  }
+  return {};
+}
+
+// Not cached, so deleting the Secret revokes the token immediately.
+Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) const {
+  const std::string id(token.substr(0, kTokenIdLength));
+  const auto item = registry_.get(
+      {api::find_resource("", "v1", "secrets"), "kube-system", "bootstrap-token-" + id, ""});
+  if (!item) return unauthorized();
+  const registry::ObjectPtr secret = registry::object_of(*item);
+  const auto field = [&](std::string_view name) {
+    const auto text = base64_decode(api::corev1::Secret(secret->root()).data()[name]);
+    return text ? *text : std::string();
+  };
+  const bool has_bootstrap_type =
+      api::corev1::Secret(secret->root()).type() == "bootstrap.kubernetes.io/token";
+  const bool valid =
+      has_bootstrap_type && !secret->deleting() && field("token-id") == id &&
+      pki::constant_time_equal(field("token-secret"), token.substr(kTokenIdLength + 1)) &&
+      field("usage-bootstrap-authentication") == "true";
+  if (!valid) return unauthorized();
+  if (const std::string expiration = field("expiration"); !expiration.empty()) {
+    const auto end = parse_time(expiration);
+    if (!end || *end <= env_.clock->wall()) return unauthorized();
+  }
+  auto user = std::make_shared<User>();
+  user->name = "system:bootstrap:" + id;
+  user->groups = {std::string(kBootstrappers)};
+  // A token may grant only groups with the prefix system:bootstrappers:.
+  std::string extra_groups = field("auth-extra-groups");
+  for (std::size_t at = 0; at < extra_groups.size();) {
+    const std::size_t end = std::min(extra_groups.find(',', at), extra_groups.size());
+    std::string group = extra_groups.substr(at, end - at);
+    if (!group.starts_with(std::string(kBootstrappers) + ":")) return unauthorized();
+    user->groups.push_back(std::move(group));
+    at = end + 1;
+  }
+  user->groups.emplace_back(kAuthenticated);
+  return UserPtr(std::move(user));
+}
+
+Result<UserPtr> Authenticator::from_token(std::string_view token) {
+  for (const auto& [secret, user] : static_tokens_) {
+    if (pki::constant_time_equal(secret, token)) return user;
+  }
+  if (is_bootstrap_token(token)) return from_bootstrap_token(token);
+  if (!tokens_) return unauthorized();
+  std::string key(token);
+  const auto known = token_cache_.find(key);
+  if (known != token_cache_.end() && known->second.expires > env_.clock->now()) {
+    SKIFF_CHECK(check_objects_exist(known->second.verified, token));
+    return known->second.user;
+  }
+  auto verified = tokens_->verify(token, {});
+  if (!verified) return unauthorized();
+  SKIFF_CHECK(check_objects_exist(*verified, token));
+  auto user = std::make_shared<const User>(verified->user);
+  if (token_cache_.size() >= kMaxCached) token_cache_.clear();
+  token_cache_.insert_or_assign(
+      std::move(key), CacheEntry{std::move(*verified), user, env_.clock->now() + kTokenCacheTtl});
+  return UserPtr(std::move(user));
+}
+
+Result<UserPtr> Authenticator::check_token(std::string_view token,
+                                           std::vector<std::string>& audiences) {
+  if (audiences.empty()) return from_token(token);
+  if (!tokens_) return unauthorized();
+  SKIFF_TRY(ServiceAccountTokens::Verified verified, tokens_->verify(token, audiences));
+  SKIFF_CHECK(check_objects_exist(verified, token));
+  audiences = verified.audiences;
+  return UserPtr(std::make_shared<const User>(std::move(verified.user)));
+}
+
+bool Authenticator::may_be_valid_elsewhere(std::string_view token) {
+  return registry_.options().shared && tokens_ && tokens_->verify(token, {}).has_value();
+}
+
+Result<UserPtr> Authenticator::authenticate(const http::Request& request) {
+  const http::ConnectionInfo* connection = request.connection.get();
+  if (connection && connection->client_certificate) {
+    // The connection may have outlived its certificate.
+    if (connection->client_certificate->not_after < env_.clock->wall()) return unauthorized();
+    if (connection->tls_version.empty()) {  // a component in this process, which has no key
+      SKIFF_TRY(const CertificateUser own, parse_certificate(*connection->client_certificate));
+      return own.user;
+    }
+    return from_certificate(*connection->client_certificate);
+  }
+  const std::string_view header = request.headers.get("Authorization");
+  if (is_bearer(header)) return from_token(trim(header.substr(7), " "));
+  if (!header.empty()) return unauthorized();
+  if (connection && !connection->client_certificate_error.empty()) return unauthorized();
+  return UserPtr();
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,62 @@
+// Authentication by client certificate, static token, ServiceAccount token or bootstrap token.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+
+namespace skiff::apiserver {
+
+using registry::UserPtr;
+
+// The entry of User::extra that holds the key ID of a node's client certificate.
+inline constexpr std::string_view kNodeKeyExtra = "skiff.io/node-key";
+
+class Authenticator {
+ public:
+  Authenticator(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
+                std::vector<StaticToken> static_tokens);
+
+  // Returns null if there are no credentials. Fails with unauthorized if they are invalid.
+  Result<UserPtr> authenticate(const http::Request& request);
+
+  // Authenticates a token for a TokenReview. Reduces `audiences` to those that the token has.
+  Result<UserPtr> check_token(std::string_view token, std::vector<std::string>& audiences);
+
+  // Whether a token that was just rejected was signed by this cluster, and may be valid for a
+  // ServiceAccount or pod that this server has not seen yet.
+  bool may_be_valid_elsewhere(std::string_view token);
+
+  static UserPtr anonymous();
+
+ private:
+  struct CacheEntry {
+    ServiceAccountTokens::Verified verified;
+    UserPtr user;
+    TimePoint expires;
+  };
+  struct CertificateUser {
+    UserPtr user;
+    std::string node;  // "" unless the certificate is a node's
+    std::string node_key;
+  };
+  static Result<CertificateUser> parse_certificate(const http::ClientCertificate& certificate);
+  Result<UserPtr> from_certificate(const http::ClientCertificate& certificate);
+  Result<UserPtr> from_token(std::string_view token);
+  Result<UserPtr> from_bootstrap_token(std::string_view token) const;
+  Result<void> check_objects_exist(const ServiceAccountTokens::Verified& v,
+                                   std::string_view token) const;
+
+  Env env_;
+  registry::Registry& registry_;
+  ServiceAccountTokens* tokens_;
+  std::vector<std::pair<std::string, UserPtr>> static_tokens_;
+  // Checking a signature costs more than the rest of a request; both caches are bounded.
+  std::unordered_map<std::string, CertificateUser> certificates_;  // by DER
+  std::unordered_map<std::string, CacheEntry> token_cache_;
+};
+
+}  // namespace skiff::apiserver

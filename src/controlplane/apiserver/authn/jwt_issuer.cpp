@@ -1,0 +1,205 @@
+#include "authn/jwt_issuer.hpp"
+
+#include <algorithm>
+
+#include "skiff/api/views/config.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/proxy.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+constexpr std::size_t kMaxIssuerDocument = 1U << 20U;
+constexpr std::size_t kMaxToken = 64U << 10U;
+constexpr std::int64_t kNotBeforeLeeway = 300;  // seconds that a token may be from the future
+constexpr std::string_view kDiscovery = "/.well-known/openid-configuration";
+
+Result<pki::VerificationKey> key_of(const Value& key) {
+  const auto number = [&](const char* field) { return base64url_decode(key[field].as_string()); };
+  if (key["kty"].as_string() == "RSA") {
+    SKIFF_TRY(const std::string n, number("n"));
+    SKIFF_TRY(const std::string e, number("e"));
+    return pki::VerificationKey::rsa(n, e);
+  }
+  if (key["kty"].as_string() == "EC") {
+    SKIFF_TRY(const std::string x, number("x"));
+    SKIFF_TRY(const std::string y, number("y"));
+    return pki::VerificationKey::ec(key["crv"].as_string(), x, y);
+  }
+  return Error{Code::invalid, "unsupported key type"};
+}
+
+Result<Value> decode_part(std::string_view text) {
+  SKIFF_TRY(const std::string json, base64url_decode(text));
+  return api::parse_json(json, {.max_bytes = kMaxToken, .max_depth = 32});
+}
+
+}  // namespace
+
+Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json) {
+  SKIFF_TRY(const Value document, api::parse_json(json, {.max_bytes = kMaxIssuerDocument}));
+  if (!document["keys"].is_array()) return Error{Code::bad_request, "not a JSON Web Key Set"};
+  std::vector<JsonWebKey> out;
+  for (const Value& one : document["keys"].items()) {
+    const std::string& use = one["use"].as_string();
+    if (!use.empty() && use != "sig") continue;
+    auto key = key_of(one);
+    if (!key) continue;
+    out.push_back({one["kid"].as_string(), one["alg"].as_string(), std::move(*key)});
+  }
+  return out;
+}
+
+Result<ParsedToken> ParsedToken::parse(std::string_view token) {
+  const std::size_t first = token.find('.');
+  const std::size_t last = token.rfind('.');
+  const bool has_three_parts = first != std::string_view::npos && first != last &&
+                               token.find('.', first + 1) == last && token.size() <= kMaxToken;
+  if (!has_three_parts) return oidc_error("not a signed JSON Web Token");
+  ParsedToken out;
+  SKIFF_TRY(out.header, decode_part(token.substr(0, first)));
+  SKIFF_TRY(out.claims, decode_part(token.substr(first + 1, last - first - 1)));
+  SKIFF_TRY(out.signature, base64url_decode(token.substr(last + 1)));
+  out.message = token.substr(0, last);
+  if (!out.header.is_object() || !out.claims.is_object()) return oidc_error("malformed token");
+  return out;
+}
+
+Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& document,
+                                                   std::vector<std::string> algorithms) {
+  const auto config_error = [](const std::string& reason) {
+    return Error{Code::bad_request, reason};
+  };
+  SKIFF_TRY(ClaimRules rules, ClaimRules::parse(document));
+  std::unique_ptr<JwtIssuer> out(new JwtIssuer(env, std::move(rules)));
+  const auto issuer = api::configv1::JWTAuthenticator(document).issuer();
+  out->url_ = issuer.url();
+  out->discovery_url_ = issuer.discovery_url();
+  if (out->discovery_url_.empty()) {
+    std::string base = out->url_;
+    while (base.ends_with('/')) base.pop_back();
+    out->discovery_url_ = base + std::string(kDiscovery);
+  }
+  for (const std::string* url : {&out->url_, &out->discovery_url_}) {
+    if (!url->starts_with("https://") || !http::Url::parse(*url)) {
+      return config_error("issuer.url \"" + *url + "\": expected an https:// URL");
+    }
+  }
+  for (const std::string& audience : issuer.audiences()) out->audiences_.push_back(audience);
+  if (out->audiences_.empty()) return config_error("issuer.audiences: at least one is required");
+  if (out->audiences_.size() > 1 && issuer.audience_match_policy() != "MatchAny") {
+    return config_error("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences");
+  }
+  for (const std::string& name : algorithms) {
+    if (!pki::is_signing_algorithm(name)) {
+      return config_error("signing algorithm \"" + name + "\" is not supported");
+    }
+  }
+  out->algorithms_ = std::move(algorithms);
+  http::ClientOptions options;
+  options.tls.ca_pem = issuer.certificate_authority();
+  out->client_ = std::make_unique<http::Client>(env, std::move(options));
+  return out;
+}
+
+// The token's alg header must name an allowed algorithm that matches the key type.
+bool JwtIssuer::signed_by_known_key(const ParsedToken& token) const {
+  const std::string& algorithm = token.header["alg"].as_string();
+  const std::string& id = token.header["kid"].as_string();
+  if (std::find(algorithms_.begin(), algorithms_.end(), algorithm) == algorithms_.end()) {
+    return false;
+  }
+  return std::any_of(keys_.begin(), keys_.end(), [&](const JsonWebKey& k) {
+    if (!id.empty() && !k.id.empty() && id != k.id) return false;
+    if (!k.algorithm.empty() && k.algorithm != algorithm) return false;
+    return k.key.verifies(algorithm, token.message, token.signature);
+  });
+}
+
+Result<void> JwtIssuer::check_claims(const Value& claims) const {
+  const auto now =
+      std::chrono::duration_cast<std::chrono::seconds>(env_.clock->wall().time_since_epoch());
+  const double seconds = static_cast<double>(now.count());
+  if (claims["exp"].as_double() <= seconds) return oidc_error("verify token: token is expired");
+  if (claims["nbf"].as_double() > seconds + kNotBeforeLeeway) {
+    return oidc_error("verify token: the token is not valid yet");
+  }
+  const Value& aud = claims["aud"];
+  const auto is_for = [&](const std::string& wanted) {
+    if (aud.is_string()) return aud.as_string() == wanted;
+    const auto all = aud.items();
+    return std::any_of(all.begin(), all.end(),
+                       [&](const Value& a) { return a.is_string() && a.as_string() == wanted; });
+  };
+  if (std::any_of(audiences_.begin(), audiences_.end(), is_for)) return {};
+  return oidc_error("verify token: the token is for another audience");
+}
+
+Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
+  SKIFF_CO_TRY(const ParsedToken token, ParsedToken::parse(text));
+  SKIFF_CO_CHECK(check_claims(token.claims));  // cheap, and avoids a needless key refresh
+  if (!signed_by_known_key(token)) {
+    co_await refresh();
+    if (!signed_by_known_key(token)) {
+      co_return oidc_error("verify token: failed to verify signature");
+    }
+  }
+  co_return rules_.user_of(token.claims);
+}
+
+// Concurrent callers share one key fetch.
+Task<void> JwtIssuer::refresh() {
+  if (fetching_) co_return co_await fetched_.wait();
+  const TimePoint now = env_.clock->now();
+  if (last_fetch_ && now - *last_fetch_ < kMinRefetchInterval) co_return;
+  last_fetch_ = now;
+  fetching_ = true;
+  const ScopeExit done([this] {
+    fetching_ = false;
+    fetched_.notify_all();
+  });
+  const Result<void> fetched = co_await fetch();
+  if (!fetched) {
+    log::warn("apiserver", "failed to fetch the OIDC issuer's keys",
+              {{"issuer", url_}, {"error", fetched.error()}});
+  }
+}
+
+Task<Result<Value>> JwtIssuer::get(std::string url) {
+  http::ClientRequest request;
+  http::allow_proxy(request);
+  request.url = url;
+  request.headers.add("Accept", "application/json");
+  request.timeout = 10s;
+  request.max_body = kMaxIssuerDocument;
+  const auto response = co_await client_->request(std::move(request));
+  if (!response) co_return annotate(response.error(), url);
+  if (response->status != 200) {
+    co_return Error{Code::unavailable, url + " returned " + std::to_string(response->status)};
+  }
+  auto document = api::parse_json(response->body, {.max_bytes = kMaxIssuerDocument});
+  if (!document) co_return annotate(document.error(), url);
+  co_return std::move(*document);
+}
+
+Task<Result<void>> JwtIssuer::fetch() {
+  std::string discovery = discovery_url_;
+  SKIFF_CO_TRY(const Value document, co_await get(std::move(discovery)));
+  if (document["issuer"].as_string() != url_) {
+    co_return Error{Code::invalid, "the discovery document has a different issuer: \"" +
+                                       document["issuer"].as_string() + "\""};
+  }
+  std::string jwks_uri = document["jwks_uri"].as_string();
+  if (!jwks_uri.starts_with("https://"))
+    co_return Error{Code::invalid, "jwks_uri is not an https:// URL"};
+  SKIFF_CO_TRY(const Value set, co_await get(std::move(jwks_uri)));
+  SKIFF_CO_TRY(keys_, parse_key_set(api::to_json(set)));
+  co_return Result<void>();
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,76 @@
+// The Node authorizer limits a node to its own Node, its pods and the objects they use, so that a
+// stolen node certificate grants nothing more.
+//
+// The system:node role determines the resources, and this the objects. Source: "Using Node
+// Authorization" and the NodeRestriction admission plugin in the Kubernetes documentation; KEP-4601
+// for reading pods.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+#include <vector>
+
+#include "skiff/controlplane/apiserver/extensions.hpp"
+#include "skiff/controlplane/registry/admission.hpp"
+
+namespace skiff::apiserver {
+
+// The label that names the node whose disk holds a local-path volume.
+inline constexpr std::string_view kVolumeNodeLabel = "skiff.io/node";
+
+class AccessChecks;
+struct Attributes;
+
+class NodeAuthorizer {
+ public:
+  NodeAuthorizer(store::Store& store, std::vector<NodeReadRule> read_rules)
+      : store_(store), read_rules_(std::move(read_rules)) {}
+
+  // Returns the node name if `user` is a node, else "".
+  static std::string node_of(const registry::User& user);
+
+  // Returns true if the requested object is related to `node`. The role must already allow `a`.
+  bool is_related(const std::string& node, const Attributes& a);
+
+  // Checks that `node` may make this change. `is_server_node` means that it is this server's own
+  // node, which may label itself as such.
+  static Result<void> check_write(store::Store& store, AccessChecks& checks,
+                                  const std::string& node,
+                                  const registry::AdmissionRequest& request, bool is_server_node);
+
+ private:
+  // The pods of one node and the objects they use ("secrets/NAMESPACE/NAME"). Built on first use,
+  // then updated from the store's changes.
+  struct NodeReferences {
+    std::unique_ptr<store::Watch> changes;
+    std::unordered_map<std::string, std::vector<std::string>> by_pod;  // by the pod's key
+    std::unordered_map<std::string, std::size_t> count;
+  };
+  NodeReferences& refresh(const std::string& node);
+  void reload(const std::string& node, NodeReferences& uses);
+  static void apply(NodeReferences& uses, const store::Item& pod, bool erased);
+  bool uses(const std::string& node, std::string_view resource, const std::string& ns,
+            const std::string& name);
+  bool may_access_pod(const std::string& node, const Attributes& a) const;
+  bool has_network_policies() const;
+  bool may_access_volume(const std::string& node, const Attributes& a);
+  bool is_related_in_core_group(const std::string& node, const Attributes& a);
+  // Whether a volume of this node's pods names the Secret, for its storage driver.
+  bool is_volume_secret(const std::string& node, const std::string& ns, const std::string& name);
+
+  store::Store& store_;
+  std::vector<NodeReadRule> read_rules_;
+  std::unordered_map<std::string, NodeReferences> nodes_;
+};
+
+// The PersistentVolume that is bound to the claim, or null. Both must name each other, because a
+// claim's author can name any volume.
+api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
+                            const std::string& claim);
+
+// Everything a pod refers to in its namespace: "secrets/NS/NAME", "serviceaccounts/NS/NAME", ...
+std::vector<std::string> referenced_objects(const api::Value& pod);
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,229 @@
+#include "authz/rbac.hpp"
+#include <set>
+#include <unordered_set>
+
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/rbac.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace rbacv1 = api::rbacv1;
+
+using api::Value;
+
+constexpr std::string_view kPrefix = Rbac::kKeyPrefix;
+
+bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view what) {
+  return contains(list, what) || contains(list, "*");
+}
+
+bool resource_matches(const std::vector<std::string>& list, std::string_view resource,
+                      std::string_view subresource) {
+  for (const std::string& r : list) {
+    if (r == "*") return true;
+    const auto slash = r.find('/');
+    const std::string_view main = std::string_view(r).substr(0, slash);
+    const std::string_view sub =
+        slash == std::string::npos ? std::string_view() : std::string_view(r).substr(slash + 1);
+    if (main == resource && sub == subresource) return true;
+    if (main == "*" && !subresource.empty() && sub == subresource) return true;  // "*/scale"
+  }
+  return false;
+}
+
+bool url_matches(const std::vector<std::string>& list, std::string_view path) {
+  for (const std::string& u : list) {
+    if (u == "*" || u == path) return true;
+    if (u.ends_with('*') && path.starts_with(std::string_view(u).substr(0, u.size() - 1))) {
+      return true;
+    }
+  }
+  return false;
+}
+
+std::string subject_key(rbacv1::Subject subject, const std::string& ns) {
+  const std::string& kind = subject.kind();
+  const std::string& name = subject.name();
+  if (kind == "ServiceAccount") {
+    const std::string& own = subject.namespace_();
+    return "User:system:serviceaccount:" + (own.empty() ? ns : own) + ":" + name;
+  }
+  return kind + ":" + name;
+}
+
+std::string role_key(bool cluster, const std::string& ns, const std::string& name) {
+  std::string key(kPrefix);
+  return cluster ? key + "clusterroles/" + name : key + "roles/" + ns + "/" + name;
+}
+
+using RuleSets = std::set<std::vector<const PolicyRule*>>;
+
+// Replaces each set by its subsets whose `field` matches each of `values`; false if one is empty.
+// Equal subsets are merged, which avoids enumerating the cross product of a rule's fields.
+template <class Matches>
+bool narrow_rules(RuleSets& sets, std::vector<std::string> PolicyRule::*field,
+                  const std::vector<std::string>& values, Matches matches, Budget& comparisons) {
+  constexpr std::size_t kSetCost = 16;  // per stored pointer, to bound memory as well
+  RuleSets narrowed;
+  for (const auto& rules : sets) {
+    for (const std::string& value : values) {
+      std::vector<const PolicyRule*> subset;
+      for (const PolicyRule* rule : rules) {
+        if (!comparisons.spend(1 + (rule->*field).size())) return false;
+        if (matches(rule->*field, value)) subset.push_back(rule);
+      }
+      if (subset.empty()) return false;
+      if (narrowed.insert(subset).second) comparisons.spend(kSetCost * subset.size());
+    }
+  }
+  sets = std::move(narrowed);
+  return true;
+}
+
+}  // namespace
+
+std::vector<PolicyRule> PolicyRule::parse(api::ListView<rbacv1::PolicyRule> rules) {
+  std::vector<PolicyRule> out;
+  for (const auto r : rules) {
+    out.push_back({api::to_vector(r.verbs()), api::to_vector(r.api_groups()),
+                   api::to_vector(r.resources()), api::to_vector(r.resource_names()),
+                   api::to_vector(r.non_resource_urls())});
+  }
+  return out;
+}
+
+bool PolicyRule::allows(const Attributes& a) const {
+  if (!matches_or_wildcard(verbs, a.verb)) return false;
+  if (!a.is_resource) return url_matches(urls, a.path);
+  return matches_or_wildcard(groups, a.group) &&
+         resource_matches(resources, a.resource, a.subresource) &&
+         (names.empty() || contains(names, a.name));
+}
+
+bool PolicyRule::covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned,
+                         Budget& comparisons) {
+  if (other.verbs.empty()) return true;
+  const auto resource = [](const std::vector<std::string>& list, std::string_view text) {
+    const auto slash = text.find('/');
+    return resource_matches(list, text.substr(0, slash),
+                            slash == std::string_view::npos ? "" : text.substr(slash + 1));
+  };
+  const auto name = [](const std::vector<std::string>& list, std::string_view text) {
+    return list.empty() || contains(list, text);
+  };
+  if (!comparisons.spend(owned.size())) return false;
+  std::vector<const PolicyRule*> candidates;
+  for (const PolicyRule* rule : owned) {
+    if (rule->names.empty() || !other.names.empty()) candidates.push_back(rule);
+  }
+  RuleSets sets{candidates};
+  const auto narrow = [&](auto field, auto matches) {
+    return narrow_rules(sets, field, other.*field, matches, comparisons);
+  };
+  if (!narrow(&PolicyRule::urls, url_matches) || !narrow(&PolicyRule::verbs, matches_or_wildcard))
+    return false;
+  if (other.resources.empty()) return true;
+  sets = RuleSets{candidates};
+  return narrow(&PolicyRule::groups, matches_or_wildcard) &&
+         narrow(&PolicyRule::resources, resource) &&
+         narrow(&PolicyRule::verbs, matches_or_wildcard) && narrow(&PolicyRule::names, name);
+}
+
+void Rbac::apply(const store::Item& item, bool erased) {
+  const std::string_view rest = std::string_view(item.key).substr(kPrefix.size());
+  const std::string_view plural = rest.substr(0, rest.find('/'));
+  const bool binding = plural == "rolebindings" || plural == "clusterrolebindings";
+  if (binding) {
+    if (const auto old = bindings_.find(item.key); old != bindings_.end()) {
+      for (const std::string& s : old->second.subjects) {
+        auto& keys = by_subject_[s];
+        keys.erase(item.key);
+        if (keys.empty()) by_subject_.erase(s);
+      }
+      bindings_.erase(old);
+    }
+  } else {
+    roles_.erase(item.key);
+  }
+  if (erased) return;
+  const auto parsed = api::parse_json(item.value);
+  if (!parsed) return;
+  const Value& doc = *parsed;
+  if (!binding) {
+    roles_.emplace(item.key, PolicyRule::parse(rbacv1::Role(doc).rules()));
+    return;
+  }
+  const rbacv1::RoleBinding source(doc);  // a ClusterRoleBinding has the same fields
+  Binding b;
+  b.ns = api::object_meta(doc).namespace_();
+  b.cluster_role = source.role_ref().kind() == "ClusterRole";
+  b.role = source.role_ref().name();
+  for (const auto s : source.subjects()) b.subjects.push_back(subject_key(s, b.ns));
+  for (const std::string& s : b.subjects) by_subject_[s].insert(item.key);
+  bindings_.emplace(item.key, std::move(b));
+}
+
+void Rbac::refresh() {
+  const auto clear = [&] {
+    roles_.clear();
+    bindings_.clear();
+    by_subject_.clear();
+  };
+  mirror_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+}
+
+template <class F>
+void Rbac::visit(const User& user, const std::string& ns, F&& each) {
+  refresh();
+  // Groups and bindings may repeat a large role any number of times.
+  std::unordered_set<const void*> subjects, cluster_wide, in_namespace;
+  const auto visit_subject = [&](const std::string& subject) {
+    const auto at = by_subject_.find(subject);
+    if (at == by_subject_.end() || !subjects.insert(&*at).second) return true;
+    for (const std::string& key : at->second) {
+      const Binding& b = bindings_.at(key);
+      if (!b.ns.empty() && b.ns != ns) continue;
+      const auto found = roles_.find(role_key(b.cluster_role, b.ns, b.role));
+      if (found == roles_.end()) continue;
+      if (!(b.ns.empty() ? cluster_wide : in_namespace).insert(&*found).second) continue;
+      for (const PolicyRule& rule : found->second) {
+        if (!b.ns.empty() && !rule.urls.empty()) continue;  // URLs have no namespace
+        if (!each(rule)) return false;
+      }
+    }
+    return true;
+  };
+  if (!visit_subject("User:" + user.name)) return;
+  for (const std::string& g : user.groups) {
+    if (!visit_subject("Group:" + g)) return;
+  }
+}
+
+bool Rbac::allows(const User& user, const Attributes& a) {
+  bool allowed = false;
+  visit(user, a.ns, [&](const PolicyRule& rule) {
+    allowed = rule.allows(a);
+    return !allowed;
+  });
+  return allowed;
+}
+
+std::vector<const PolicyRule*> Rbac::rules_for(const User& user, const std::string& ns) {
+  std::vector<const PolicyRule*> out;
+  visit(user, ns, [&](const PolicyRule& rule) {
+    out.push_back(&rule);
+    return true;
+  });
+  return out;
+}
+
+const std::vector<PolicyRule>* Rbac::role(bool cluster, const std::string& ns,
+                                          const std::string& name) {
+  refresh();
+  const auto at = roles_.find(role_key(cluster, ns, name));
+  return at == roles_.end() ? nullptr : &at->second;
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,41 @@
+// What a request asks for: its verb and resource (upstream: RequestInfo), and other properties.
+#pragma once
+
+#include <string>
+
+#include "skiff/controlplane/registry/registry.hpp"
+#include "skiff/lib/http/message.hpp"
+
+namespace skiff::apiserver {
+
+struct RequestInfo {
+  bool is_resource = false;
+  // get, list, watch, create, update, patch, delete, deletecollection; for other paths the method
+  // in lower case.
+  std::string verb;
+  std::string group;
+  std::string version;
+  std::string resource;
+  std::string ns;
+  std::string name;
+  std::string subresource;
+  std::string rest;  // below a proxy subresource
+  std::string path;
+};
+
+RequestInfo parse_request(const http::Request& request);
+
+// Returns true if `path` allows anonymous access.
+bool is_public_path(std::string_view path);
+
+// Whether the client accepts the local copy if there is no quorum.
+bool allows_stale(const http::Request& request);
+
+// Whether parsing a request body may take long enough to belong on a worker thread.
+bool is_large_body(const std::string& body);
+
+// The value of an integer query parameter; nullopt if it is absent, bad_request if it is malformed.
+Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query,
+                                                      std::string_view name);
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,13 @@
+// Converts between the API server's users and authentication.k8s.io/v1 UserInfo.
+#pragma once
+
+#include "skiff/api/views/authentication.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
+
+namespace skiff::apiserver {
+
+// Omits empty fields other than the name.
+api::Value user_info(const registry::User& user);
+registry::User user_of(api::authenticationv1::UserInfo info);
+
+}  // namespace skiff::apiserver

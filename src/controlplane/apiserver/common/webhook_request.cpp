@@ -1,0 +1,73 @@
+#include "common/webhook_request.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/lib/http/redirect.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+client::ClusterAccess with_server(client::ClusterAccess access, const std::string& server) {
+  access.server = server;
+  return access;
+}
+
+}  // namespace
+
+std::string webhook_path(const std::string& path) {
+  std::string clean = std::filesystem::path("/./" + path).lexically_normal();
+  while (clean.size() > 1 && clean.ends_with('/')) clean.pop_back();
+  return http::percent_encode(clean, "/$&+,:;=@");
+}
+
+WebhookUrl WebhookUrl::split(std::string url) {
+  url.resize(std::min(url.find_first_of("?#"), url.size()));
+  const std::size_t scheme = url.find("://");
+  const std::size_t host = scheme == std::string::npos ? 0 : scheme + 3;
+  const std::size_t slash = std::min(url.find('/', host), url.size());
+  const std::string path = url.substr(slash);
+  const auto decoded = http::percent_decode(path);
+  const std::string clean = webhook_path(decoded ? *decoded : path);
+  const bool unchanged = decoded && *http::percent_decode(clean) == *decoded;
+  return {url.substr(0, slash), clean,
+          unchanged ? http::percent_encode(path, "/$&+,:;=@%!'()*[]") : clean};
+}
+
+Task<Result<http::ClientResponse>> send_to_webhook(Clock* clock, std::string origin,
+                                                   WebhookTransport transport,
+                                                   http::ClientRequest request) {
+  constexpr int kMaxRedirects = 10;
+  const TimePoint deadline = clock->now() + request.timeout;
+  for (int i = 0; i < kMaxRedirects; ++i) {
+    auto response = co_await transport(request);
+    if (!response || (response->status != 307 && response->status != 308)) co_return response;
+    const std::string location(response->headers.get("Location"));
+    if (location.empty()) co_return response;
+    SKIFF_CO_TRY(const http::Url from, http::Url::parse(origin + request.url));
+    SKIFF_CO_TRY(const http::Url to, http::Url::parse(http::resolve_location(from, location)));
+    if (to.tls != from.tls || to.authority() != from.authority()) {
+      co_return Error{Code::unavailable, "failed to follow the redirect to " + location +
+                                             ": it leads to another origin"};
+    }
+    request.url = to.target;
+    request.timeout = deadline - clock->now();
+    if (request.timeout <= Duration::zero()) {
+      co_return Error{Code::timeout, "failed to follow a redirect: timed out"};
+    }
+  }
+  co_return Error{Code::unavailable, "failed to follow a redirect: too many redirects"};
+}
+
+KubeconfigWebhook::KubeconfigWebhook(Env env, client::ClusterAccess access)
+    : clock_(env.clock),
+      url_(WebhookUrl::split(access.server)),
+      client_(env, with_server(std::move(access), url_.origin)) {}
+
+Task<Result<http::ClientResponse>> KubeconfigWebhook::request(http::ClientRequest request) {
+  request.url = url_.raw_path;
+  const auto transport = [this](http::ClientRequest r) { return client_.request(std::move(r)); };
+  return send_to_webhook(clock_, url_.origin, transport, std::move(request));
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,87 @@
+#include "filters/authentication.hpp"
+
+#include "access/state.hpp"
+#include "skiff/controlplane/registry/tenant.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr std::string_view kBearer = "Bearer ";
+
+std::string bearer_token(const http::Request& request) {
+  const std::string_view header = request.headers.get("Authorization");
+  if (header.size() <= kBearer.size()) return "";
+  for (std::size_t i = 0; i < kBearer.size(); ++i) {
+    if ((header[i] | 0x20) != (kBearer[i] | 0x20)) return "";
+  }
+  return std::string(header.substr(kBearer.size()));
+}
+
+}  // namespace
+
+// Browsers cannot set Authorization on a WebSocket, and send the token as a subprotocol. Move it to
+// the header, so that it is not forwarded.
+void take_token_from_protocols(http::Headers& headers) {
+  constexpr std::string_view kHeader = "Sec-WebSocket-Protocol";
+  constexpr std::string_view kTokenProtocol = "base64url.bearer.authorization.k8s.io.";
+  if (!headers.has(kHeader)) return;
+  std::vector<std::string> others;
+  std::optional<Result<std::string>> token;
+  for (std::string_view list : headers.all(kHeader)) {
+    while (!list.empty()) {
+      const std::string_view one = trim(next_token(list, ','));
+      if (one.starts_with(kTokenProtocol)) {
+        token = base64url_decode(one.substr(kTokenProtocol.size()));
+      } else {
+        others.emplace_back(one);
+      }
+    }
+  }
+  if (!token) return;
+  headers.set(kHeader, join(others, ", "));
+  if (*token && !headers.has("Authorization")) headers.add("Authorization", "Bearer " + **token);
+}
+
+Result<void> AuthenticationFilter::authenticate(Context& c) {
+  SKIFF_TRY(UserPtr user, authenticator_.authenticate(c.request));
+  if (!user) {
+    if (!is_public_path(c.info.path)) return Error{Code::unauthorized, "Unauthorized"};
+    user = Authenticator::anonymous();
+  }
+  c.real_user = user;
+  return {};
+}
+
+// Try local authenticators first, so that cluster credentials are not sent to external ones.
+Task<Result<void>> AuthenticationFilter::authenticate_remote(Context* c) {
+  const Result<void> known = authenticate(*c);
+  std::string token = bearer_token(c->request);
+  if (known || known.error().code != Code::unauthorized || token.empty()) co_return known;
+  SKIFF_CO_TRY(c->real_user, co_await access_->state().authenticate(std::move(token)));
+  co_return Result<void>();
+}
+
+http::Authentication AuthenticationFilter::check_header(const http::Request& header) {
+  using enum http::Authentication;
+  if (const auto user = authenticator_.authenticate(header); user && *user) return succeeded;
+  const std::string token = bearer_token(header);
+  if (token.empty()) return failed;
+  if (authenticator_.may_be_valid_elsewhere(token)) return unknown;
+  if (!access_) return failed;
+  Access::State& external = access_->state();
+  if (external.token_cache.find(token, env_.clock->now()) != nullptr) return succeeded;
+  return external.issuers.empty() && !external.token_webhook ? failed : unknown;
+}
+
+std::string AuthenticationFilter::tenant_of(const http::Request& header) {
+  const Result<UserPtr> local = authenticator_.authenticate(header);
+  UserPtr user = local ? *local : nullptr;
+  if (!user && access_) {
+    const auto* known = access_->state().token_cache.find(bearer_token(header), env_.clock->now());
+    if (known != nullptr) user = *known;
+  }
+  return user ? registry::tenant_of(user->name) : "";
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,138 @@
+#include "filters/chain.hpp"
+
+#include "access/state.hpp"
+#include "filters/audit.hpp"
+#include "filters/authorization.hpp"
+#include "filters/consistency.hpp"
+#include "filters/impersonation.hpp"
+#include "handlers/router.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+Result<void> impersonate_and_authorize(Context& c, AccessChecks& checks) {
+  c.user = nullptr;  // an earlier, provisional pass may have set it
+  SKIFF_TRY(c.user, impersonate(c, checks));
+  return authorize_request(c, checks);
+}
+
+void set_route_attributes(Context& c) {
+  if (!c.route || !c.route->attributes) return;
+  c.route_attributes = std::make_unique<const Attributes>(c.route->attributes(c.request));
+}
+
+}  // namespace
+
+// Not a coroutine, so that a watch does not keep the request alive in a frame.
+Task<void> FilterChain::handle(http::Request request, http::Exchange& exchange) {
+  auto context = std::make_unique<Context>();
+  Context& c = *context;
+  c.received = env_.clock->now();
+  c.request = std::move(request);
+  take_token_from_protocols(c.request.headers);
+  c.info = parse_request(c.request);
+  c.route = router_.find_route(c.info.path);
+  set_route_attributes(c);
+  c.audit_id = audit_id_of(c.request, *env_.random);
+  if (registry_.options().shared || uses_remote_auth()) {
+    return with_async_auth(std::move(context), &exchange);
+  }
+  Result<void> allowed = check_locally(c);
+  return with_audit(std::move(context), &exchange, std::move(allowed));
+}
+
+bool FilterChain::uses_remote_auth() const {
+  return access_ && access_->state().uses_remote_auth();
+}
+
+Result<void> FilterChain::check_locally(Context& c) {
+  SKIFF_CHECK(authentication_.authenticate(c));
+  AccessChecks checks(authorizer_);  // never pending: no webhook is configured
+  return impersonate_and_authorize(c, checks);
+}
+
+Task<Result<void>> FilterChain::check_access(Context* c) {
+  c->user = c->real_user = nullptr;
+  c->reason.clear();
+  if (!uses_remote_auth()) co_return check_locally(*c);
+  SKIFF_CO_CHECK(co_await authentication_.authenticate_remote(c));
+  AccessChecks checks(authorizer_);
+  for (;;) {
+    const Result<void> allowed = impersonate_and_authorize(*c, checks);
+    if (!checks.pending()) co_return allowed;
+    co_await checks.resolve();
+  }
+}
+
+// The handlers that are running rely on the request having a user, whatever the outcome.
+Task<Result<void>> FilterChain::recheck_access(Context* c) {
+  const UserPtr user = c->user, real_user = c->real_user;
+  const Result<void> allowed = co_await check_access(c);
+  c->user = user;
+  c->real_user = real_user;
+  co_return allowed;
+}
+
+Task<Result<void>> FilterChain::check_consistently(Context* c) {
+  const Freshness freshness = freshness_of(registry_, *c);
+  bool required = freshness == Freshness::required;
+  if (!required) {
+    const Result<void> allowed = co_await check_access(c);
+    required = !allowed || !may_skip_barrier(registry_, *c);
+    if (!required && freshness == Freshness::optional) {
+      c->recheck_access = [this, c] { return recheck_access(c); };
+      co_return allowed;
+    }
+  }
+  Result<void> current = unavailable("no quorum");
+  if (required || registry_.store().leader_role() != store::LeaderRole::none) {
+    current = co_await registry_.catch_up();
+  }
+  // Its target may be a kind that has only just arrived.
+  set_route_attributes(*c);
+  // Also if the request fails, so that its audit event names the user.
+  const Result<void> allowed = co_await check_access(c);
+  if (!current && (required || !allowed)) co_return current;
+  c->stale = !current;
+  co_return allowed;
+}
+
+Task<void> FilterChain::with_async_auth(std::unique_ptr<Context> context,
+                                        http::Exchange* exchange) {
+  Result<void> allowed;
+  if (registry_.options().shared && has_credentials(context->request)) {
+    allowed = co_await check_consistently(context.get());
+  } else {
+    allowed = co_await check_access(context.get());
+  }
+  co_await with_audit(std::move(context), exchange, std::move(allowed));
+}
+
+Task<void> FilterChain::with_audit(std::unique_ptr<Context> context, http::Exchange* exchange,
+                                   Result<void> allowed) {
+  if (auto entry = begin_audit(access_, *context, allowed)) {
+    return dispatch_audited(std::move(context), exchange, std::move(allowed), std::move(entry));
+  }
+  return dispatch(std::move(context), exchange, std::move(allowed));
+}
+
+Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http::Exchange* exchange,
+                                         Result<void> allowed, std::unique_ptr<AuditEntry> entry) {
+  // Also when the client leaves a stream, which ends this task.
+  const ScopeExit complete([&] { entry->completed(); });
+  const std::string user_name = context->real_user ? context->real_user->name : std::string();
+  co_await entry->capture_request(&context->request, user_name);
+  context->audit = &entry->annotations();
+  AuditedExchange audited_exchange(*exchange, *entry);
+  co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));
+}
+
+Task<void> FilterChain::dispatch(std::unique_ptr<Context> context, http::Exchange* exchange,
+                                 Result<void> allowed) {
+  if (!allowed) return reject(std::move(context), exchange, allowed.error());
+  if (context->real_user != Authenticator::anonymous()) exchange->mark_authenticated();
+  return router_.route(std::move(context), exchange);
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,143 @@
+#include "filters/impersonation.hpp"
+
+#include "filters/authorization.hpp"
+
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr std::string_view kExtra = "impersonate-extra-";
+constexpr const char* kGroup = "authentication.k8s.io";
+constexpr std::string_view kNode = "system:node:";
+constexpr std::string_view kAccount = "system:serviceaccount:";
+
+// Impersonate-Extra-KEY: VALUE, repeated for more values. KEY is percent-encoded.
+Result<void> read_extra(const http::Headers& headers, User& user) {
+  std::map<std::string, std::vector<std::string>> extra;
+  for (const http::Headers::Field& field : headers) {
+    const std::string name = lower(field.name);
+    if (!name.starts_with(kExtra)) continue;
+    SKIFF_TRY(const std::string key, http::percent_decode(name.substr(kExtra.size())));
+    extra[lower(key)].push_back(field.value);
+  }
+  user.extra.assign(extra.begin(), extra.end());
+  return {};
+}
+
+// Whether an object of this core resource may have the namespace and name.
+bool is_object_name(std::string_view resource, std::string_view ns, std::string_view name) {
+  api::Value object;
+  api::edit<api::metav1::PartialObjectMetadata>(object).metadata().set_name(name).set_namespace(
+      api::omit_empty(ns));
+  api::FieldErrors errors;
+  api::validate_metadata(*api::find_resource("", "v1", resource), object, nullptr, errors);
+  return errors.empty();
+}
+
+// The object that access is granted to: a ServiceAccount for a well-formed
+// "system:serviceaccount:NS:NAME", and otherwise a user.
+Attributes identity_of(const std::string& user) {
+  if (user.starts_with(kAccount)) {
+    std::string_view name = std::string_view(user).substr(kAccount.size());
+    const std::string_view ns = next_token(name, ':');
+    if (!ns.empty() && is_object_name("serviceaccounts", ns, name)) {
+      return {.resource = "serviceaccounts", .ns = std::string(ns), .name = std::string(name)};
+    }
+  }
+  return {.resource = "users", .name = user};
+}
+
+bool is_node_user(std::string_view user) {
+  return user.starts_with(kNode) && is_object_name("nodes", "", user.substr(kNode.size()));
+}
+
+// Each name, group, UID and extra value is authorized separately. The name comes first.
+std::vector<Attributes> required_permissions(const User& user) {
+  std::vector<Attributes> out{identity_of(user.name)};
+  for (const std::string& group : user.groups) out.push_back({.resource = "groups", .name = group});
+  if (!user.uid.empty()) out.push_back({.group = kGroup, .resource = "uids", .name = user.uid});
+  for (const auto& [key, values] : user.extra) {
+    for (const std::string& value : values) {
+      out.push_back({.group = kGroup, .resource = "userextras", .subresource = key, .name = value});
+    }
+  }
+  for (Attributes& a : out) a.verb = "impersonate";
+  return out;
+}
+
+bool runs_on(const User& user, const std::string& node) {
+  return std::ranges::any_of(user.extra, [&](const auto& extra) {
+    return extra.first == "authentication.kubernetes.io/node-name" &&
+           extra.second == std::vector{node};
+  });
+}
+
+// Constrained impersonation (KEP-5284) needs two permissions: to impersonate that type of identity,
+// and to make this request while doing so.
+bool allows_constrained_impersonation(AccessChecks& checks, const User& real,
+                                      const User& impersonated, std::vector<Attributes> permissions,
+                                      const Attributes& request) {
+  const auto may_impersonate = [&](const std::string& mode) {
+    Attributes action = request;
+    action.verb = "impersonate-on:" + mode + ":" + request.verb;
+    return checks.allows(real, action) && std::ranges::all_of(permissions, [&](Attributes a) {
+             a.verb = "impersonate:" + mode;
+             a.group = kGroup;
+             return !a.name.empty() && checks.allows(real, a);
+           });
+  };
+  const bool only_a_name = permissions.size() == 1;
+  if (permissions.front().resource == "serviceaccounts")
+    return only_a_name && may_impersonate("serviceaccount");
+  if (!is_node_user(impersonated.name))
+    return !contains(impersonated.groups, "system:masters") && may_impersonate("user-info");
+  if (!only_a_name) return false;
+  const std::string node = impersonated.name.substr(kNode.size());
+  permissions.front() = {.resource = "nodes", .name = node};
+  return may_impersonate("arbitrary-node") ||
+         (runs_on(real, node) && may_impersonate("associated-node"));
+}
+
+}  // namespace
+
+Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
+  const UserPtr& real = c.real_user;
+  const http::Headers& headers = c.request.headers;
+  auto user = std::make_shared<User>();
+  user->name = headers.get("Impersonate-User");
+  user->uid = headers.get("Impersonate-Uid");
+  for (const std::string_view group : headers.all("Impersonate-Group")) {
+    user->groups.emplace_back(group);
+  }
+  SKIFF_CHECK(read_extra(headers, *user));
+  if (user->name.empty()) {
+    if (user->groups.empty() && user->uid.empty() && user->extra.empty()) return real;
+    return Error{Code::bad_request,
+                 "requested a group, uid or extra to impersonate without a user"};
+  }
+  const std::vector<Attributes> permissions = required_permissions(*user);
+  if (api::feature_enabled("ConstrainedImpersonation") &&
+      allows_constrained_impersonation(checks, *real, *user, permissions, attributes_of(c))) {
+    if (is_node_user(user->name)) user->groups = {"system:nodes"};
+  } else {
+    for (const Attributes& a : permissions) {
+      SKIFF_CHECK(checks.require(*real, a));
+    }
+  }
+  if (user->groups.empty() && permissions.front().resource == "serviceaccounts") {
+    user->groups = {"system:serviceaccounts", "system:serviceaccounts:" + permissions.front().ns};
+  }
+  const bool anonymous = user->name == "system:anonymous";
+  const char* implicit_group = anonymous ? "system:unauthenticated" : "system:authenticated";
+  if (!contains(user->groups, implicit_group) &&
+      !contains(user->groups, "system:unauthenticated")) {
+    user->groups.emplace_back(implicit_group);
+  }
+  return UserPtr(std::move(user));
+}
+
+}  // namespace skiff::apiserver

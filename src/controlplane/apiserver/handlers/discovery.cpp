@@ -1,0 +1,328 @@
+#include "handlers/discovery.hpp"
+
+#include "serializer/negotiation.hpp"
+#include "serializer/response_encoder.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/api/editors/apidiscovery.hpp"
+#include "skiff/api/group_priority.hpp"
+#include "skiff/api/schema.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace apidiscoveryv2 = api::apidiscoveryv2;
+using api::Value;
+
+std::string aggregated_type(std::string_view version) {
+  return "application/json;g=apidiscovery.k8s.io;v=" + std::string(version) +
+         ";as=APIGroupDiscoveryList";
+}
+
+// "v1" before "v1beta2" before "v1alpha1", "v10" before "v2"; other names after these, in order.
+struct VersionRank {
+  int stage = 0;  // 3: stable, 2: beta, 1: alpha
+  int major = 0;
+  int minor = 0;
+  auto operator<=>(const VersionRank&) const = default;
+};
+
+VersionRank rank_of(std::string_view version) {
+  const auto number = [&](int& into) {
+    const auto [end, error] =
+        std::from_chars(version.data(), version.data() + version.size(), into);
+    if (error != std::errc()) return false;
+    version.remove_prefix(static_cast<std::size_t>(end - version.data()));
+    return true;
+  };
+  VersionRank r;
+  if (!version.starts_with('v')) return {};
+  version.remove_prefix(1);
+  if (!number(r.major)) return {};
+  r.stage = version.empty()                ? 3
+            : version.starts_with("beta")  ? 2
+            : version.starts_with("alpha") ? 1
+                                           : 0;
+  if (r.stage == 0) return {};
+  if (r.stage == 3) return r;
+  version.remove_prefix(r.stage == 2 ? 4 : 5);
+  return number(r.minor) && version.empty() ? r : VersionRank{};
+}
+
+bool comes_before(std::string_view a, std::string_view b) {
+  const VersionRank x = rank_of(a);
+  const VersionRank y = rank_of(b);
+  return x == y ? a < b : x > y;
+}
+
+struct Version {
+  std::string name;
+  int priority = 0;
+  std::vector<const api::Resource*> resources;
+  Value remote;  // an aggregated server's APIVersionDiscovery; null if local
+};
+
+struct Group {
+  std::string name;
+  int priority = 0;
+  std::vector<Version> versions;  // the preferred one first
+};
+
+// Returns the group and version priorities. metrics.k8s.io gets those that metrics-server uses.
+std::pair<int, int> default_priority(const api::Resource& r) {
+  if (r.custom) return {api::kCustomGroupPriority, api::kCustomVersionPriority};
+  if (r.group == "apiregistration.k8s.io") return {20000, 1};
+  const api::GroupPriority* p = api::built_in_priority(r.group, r.version);
+  return p ? std::pair(p->group_priority, p->version_priority) : std::pair(100, 100);
+}
+
+Version& find_or_add_version(std::vector<Group>& groups, std::string_view group,
+                             std::string_view version, std::pair<int, int> priority) {
+  auto g = std::find_if(groups.begin(), groups.end(),
+                        [&](const Group& known) { return known.name == group; });
+  if (g == groups.end()) g = groups.insert(groups.end(), Group{std::string(group), 0, {}});
+  g->priority = std::max(g->priority, priority.first);
+  auto v = std::find_if(g->versions.begin(), g->versions.end(),
+                        [&](const Version& known) { return known.name == version; });
+  if (v == g->versions.end()) {
+    v = g->versions.insert(g->versions.end(), {std::string(version), priority.second, {}, {}});
+  }
+  return *v;
+}
+
+void sort(std::vector<Group>& groups) {
+  for (Group& g : groups) {
+    std::stable_sort(g.versions.begin(), g.versions.end(), [](const Version& a, const Version& b) {
+      return a.priority == b.priority ? comes_before(a.name, b.name) : a.priority > b.priority;
+    });
+  }
+  std::stable_sort(groups.begin(), groups.end(), [](const Group& a, const Group& b) {
+    return a.priority == b.priority ? a.name < b.name : a.priority > b.priority;
+  });
+}
+
+std::vector<std::string> verb_names(std::uint16_t mask) {
+  // In the order upstream lists them: alphabetical.
+  static constexpr std::pair<api::Verb, std::string_view> kNames[] = {
+      {api::kCreate, "create"},
+      {api::kDelete, "delete"},
+      {api::kDeleteCollection, "deletecollection"},
+      {api::kGet, "get"},
+      {api::kList, "list"},
+      {api::kPatch, "patch"},
+      {api::kUpdate, "update"},
+      {api::kWatch, "watch"}};
+  std::vector<std::string> out;
+  for (const auto& [bit, name] : kNames) {
+    if ((mask & bit) != 0) out.emplace_back(name);
+  }
+  return out;
+}
+
+std::string group_version(std::string_view group, std::string_view version) {
+  return api::GroupVersion{std::string(group), std::string(version)}.to_string();
+}
+
+// Tells clients whether two resources share storage.
+std::string storage_hash(const api::Resource& r) {
+  const bool stored_as_other = !r.storage_version.empty();
+  const std::string_view group = stored_as_other ? r.storage_group : r.group;
+  const std::string_view version = r.custom          ? r.custom->stored->version
+                                   : stored_as_other ? r.storage_version
+                                                     : r.version;
+  const std::string text =
+      std::string(group) + "/" + std::string(version) + "/" + std::string(r.kind);
+  return base64_encode(pki::sha256(text).substr(0, 8));
+}
+
+void fill_legacy_resource(api::Editor<api::metav1::APIResource> out, const api::Resource& r) {
+  out.set_name(r.plural).set_singular_name(r.singular).set_namespaced(r.namespaced);
+  out.set_kind(r.kind).set_verbs(verb_names(r.verbs));
+  for (const std::string_view name : r.short_names) out.short_names().add(name);
+  for (const std::string_view name : r.categories) out.categories().add(name);
+  if (r.allows(api::kGet)) out.set_storage_version_hash(storage_hash(r));
+}
+
+void fill_legacy_subresource(api::Editor<api::metav1::APIResource> out, const api::Resource& r,
+                             const api::Subresource& s) {
+  out.set_name(std::string(r.plural) + "/" + std::string(s.name));
+  out.set_singular_name("").set_namespaced(r.namespaced);
+  if (!s.version.empty() && (s.group != r.group || s.version != r.version)) {
+    out.set_group(api::omit_empty(s.group)).set_version(s.version);
+  }
+  out.set_kind(s.kind).set_verbs(verb_names(s.verbs));
+}
+
+Value legacy_list(std::string_view group, std::string_view version,
+                  const std::vector<const api::Resource*>& resources) {
+  Value doc;
+  const auto out = api::edit<api::metav1::APIResourceList>(doc);
+  out.set_kind("APIResourceList").set_api_version("v1");
+  const auto list = out.set_group_version(group_version(group, version)).resources();
+  list.reset();
+  for (const api::Resource* r : resources) {
+    fill_legacy_resource(list.add(), *r);
+    for (const api::Subresource& s : r->subresources) fill_legacy_subresource(list.add(), *r, s);
+  }
+  return doc;
+}
+
+api::Document<api::metav1::APIGroup> legacy_group(const Group& g, bool top_level) {
+  api::Document<api::metav1::APIGroup> doc;
+  const auto out = doc.edit();
+  if (top_level) out.set_kind("APIGroup").set_api_version("v1");
+  out.set_name(g.name);
+  for (const Version& v : g.versions) {
+    out.versions().add().set_group_version(group_version(g.name, v.name)).set_version(v.name);
+  }
+  out.set_preferred_version(doc->versions()[0]);
+  return doc;
+}
+
+void fill_aggregated_resource(api::Editor<apidiscoveryv2::APIResourceDiscovery> out,
+                              const api::Resource& r) {
+  using Scope = apidiscoveryv2::ResourceScope;
+  out.set_resource(r.plural);
+  out.response_kind().set_group(r.group).set_version(r.version).set_kind(r.kind);
+  out.set_scope(r.namespaced ? Scope::kNamespaced : Scope::kCluster);
+  out.set_singular_resource(r.singular).set_verbs(verb_names(r.verbs));
+  for (const std::string_view name : r.short_names) out.short_names().add(name);
+  for (const std::string_view name : r.categories) out.categories().add(name);
+  for (const api::Subresource& s : r.subresources) {
+    const auto sub = out.subresources().add().set_subresource(s.name);
+    const bool inherits = s.version.empty();
+    sub.response_kind()
+        .set_group(inherits ? r.group : s.group)
+        .set_version(inherits ? r.version : s.version)
+        .set_kind(s.kind);
+    sub.set_verbs(verb_names(s.verbs));
+  }
+}
+
+void fill_aggregated_group(api::Editor<apidiscoveryv2::APIGroupDiscovery> out, const Group& g) {
+  out.metadata().set_name(api::omit_empty(g.name));
+  for (const Version& v : g.versions) {
+    if (!v.remote.is_null()) {
+      out.versions().add(apidiscoveryv2::APIVersionDiscovery(v.remote));
+      continue;
+    }
+    const auto entry = out.versions().add().set_version(v.name);
+    entry.resources().reset();
+    for (const api::Resource* r : v.resources) {
+      fill_aggregated_resource(entry.resources().add(), *r);
+    }
+    entry.set_freshness(apidiscoveryv2::DiscoveryFreshness::kCurrent);
+  }
+}
+
+Value aggregated(const std::vector<Group>& all, bool core, std::string_view version) {
+  Value doc;
+  const auto out = api::edit<apidiscoveryv2::APIGroupDiscoveryList>(doc);
+  out.set_kind("APIGroupDiscoveryList");
+  out.set_api_version("apidiscovery.k8s.io/" + std::string(version)).metadata();
+  out.items().reset();
+  for (const Group& g : all) {
+    if (g.name.empty() == core) fill_aggregated_group(out.items().add(), g);
+  }
+  return doc;
+}
+
+// The version of aggregated discovery that the client prefers, or "" for legacy discovery.
+std::string wanted_version(const http::Request& request) {
+  for (const MediaRange& range : parse_accept(request.headers.get("Accept"))) {
+    if (range.type != "application/json") continue;
+    const std::string_view version = range.parameter("v");
+    const bool discovery = range.parameter("g") == "apidiscovery.k8s.io" &&
+                           range.parameter("as") == "APIGroupDiscoveryList";
+    if (discovery && (version == "v2" || version == "v2beta1")) return std::string(version);
+    if (range.parameter("as").empty()) return {};
+  }
+  return {};
+}
+
+}  // namespace
+
+void Discovery::refresh() {
+  const std::uint64_t input_generation =
+      catalog_.generation() + aggregator_.generation() + remote_.generation();
+  if (generation_ == input_generation) return;
+  generation_ = input_generation;
+  documents_.clear();
+  aggregated_.clear();
+  const std::vector<api::ResourcePtr> resources = catalog_.all();
+  std::vector<Group> all;
+  for (const api::ResourcePtr& r : resources) {
+    const ApiServicePtr api_service = aggregator_.find(r->group, r->version);
+    if (api_service && api_service->client) continue;
+    const auto priority =
+        api_service ? std::pair(api_service->group_priority, api_service->version_priority)
+                    : default_priority(*r);
+    find_or_add_version(all, r->group, r->version, priority).resources.push_back(r.get());
+  }
+  for (const ApiServicePtr& remote_service : aggregator_.remotes()) {
+    const std::pair priority(remote_service->group_priority, remote_service->version_priority);
+    find_or_add_version(all, remote_service->group, remote_service->version, priority).remote =
+        remote_.version(*remote_service);
+  }
+  sort(all);
+  const auto add = [](auto& into, std::string path, const Value& doc) {
+    std::string json = api::to_json(doc);
+    std::string etag = "\"" + pki::sha256_hex(json) + "\"";
+    into.emplace(std::move(path), Document{http::Buffer(std::move(json)), std::move(etag)});
+  };
+  api::Document<api::metav1::APIVersions> versions;
+  versions.edit().set_kind("APIVersions").versions().add("v1");
+  versions.edit().server_address_by_client_cidrs().reset();
+  add(documents_, "/api", versions.json());
+  api::Document<api::metav1::APIGroupList> group_list;
+  group_list.edit().set_kind("APIGroupList").set_api_version("v1").groups().reset();
+  for (const Group& g : all) {
+    const bool core = g.name.empty();
+    const std::string base = core ? "/api" : "/apis/" + g.name;
+    if (!core) {
+      group_list.edit().groups().add(legacy_group(g, false));
+      add(documents_, base, legacy_group(g, true).json());
+    }
+    for (const Version& v : g.versions) {
+      if (!v.remote.is_null()) continue;  // served by an aggregated API server
+      add(documents_, base + "/" + v.name, legacy_list(g.name, v.name, v.resources));
+    }
+  }
+  add(documents_, "/apis", group_list.json());
+  for (const std::string_view version : {"v2", "v2beta1"}) {
+    add(aggregated_, "/api " + std::string(version), aggregated(all, true, version));
+    add(aggregated_, "/apis " + std::string(version), aggregated(all, false, version));
+  }
+}
+
+std::optional<http::Response> Discovery::make_response(const http::Request& request) {
+  refresh();
+  std::string_view path = request.path;
+  while (path.size() > 1 && path.ends_with('/')) path.remove_suffix(1);
+  const std::string version =
+      path == "/api" || path == "/apis" ? wanted_version(request) : std::string();
+  const bool aggregate = !version.empty();
+  const auto& documents = aggregate ? aggregated_ : documents_;
+  const auto at = documents.find(aggregate ? std::string(path) + " " + version : std::string(path));
+  if (at == documents.end()) return std::nullopt;
+  const Document& document = at->second;
+  http::Response response;
+  if (request.headers.get("If-None-Match") == document.etag) {
+    response.status = 304;
+  } else {
+    Form form;
+    if (!aggregate) {
+      if (const auto wanted = negotiate(request)) form = *wanted;
+    }
+    http::Buffers body{document.json};
+    const std::string type =
+        aggregate ? aggregated_type(version) : std::string(form.content_type());
+    response = http::Response::make(200, type, encode_as(form, std::move(body)));
+  }
+  response.headers.add("ETag", document.etag);
+  response.headers.add("Vary", "Accept");
+  return response;
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,171 @@
+#include "handlers/non_resource.hpp"
+
+#include "serializer/negotiation.hpp"
+#include "serializer/response_encoder.hpp"
+#include "skiff/api/editors/diagnostics.hpp"
+#include "skiff/controlplane/registry/tenant.hpp"
+#include "skiff/lib/base/offload.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+constexpr std::string_view platform() {
+#if defined(__aarch64__)
+  return "linux/arm64";
+#elif defined(__x86_64__)
+  return "linux/amd64";
+#elif defined(__riscv)
+  return "linux/riscv64";
+#elif defined(__arm__)
+  return "linux/arm";
+#else
+  return "linux";
+#endif
+}
+
+// "v1.36.0+skiff" is major "1", minor "36".
+std::pair<std::string, std::string> major_minor(std::string_view version) {
+  if (version.starts_with('v')) version.remove_prefix(1);
+  const auto first = version.find('.');
+  const auto second = first == std::string_view::npos ? first : version.find('.', first + 1);
+  if (second == std::string_view::npos) return {std::string(version), "0"};
+  return {std::string(version.substr(0, first)),
+          std::string(version.substr(first + 1, second - first - 1))};
+}
+
+Value root_paths(registry::Catalog& catalog) {
+  std::set<std::string> paths{"/.well-known/openid-configuration",
+                              "/api",
+                              "/api/v1",
+                              "/apis",
+                              "/apis/",
+                              "/flagz",
+                              "/healthz",
+                              "/livez",
+                              "/metrics",
+                              "/openapi/v2",
+                              "/openapi/v3",
+                              "/openid/v1/jwks",
+                              "/readyz",
+                              "/statusz",
+                              "/version"};
+  for (const api::ResourcePtr& served : catalog.all()) {
+    const api::Resource& r = *served;
+    if (r.group.empty()) continue;
+    const std::string group = "/apis/" + std::string(r.group);
+    paths.insert(group);
+    paths.insert(group + "/" + std::string(r.version));
+  }
+  Value list = Value::array();
+  for (const std::string& p : paths) list.push_back(p);
+  return Value::object({{"paths", std::move(list)}});
+}
+
+std::string openid_configuration(const ServiceAccountTokens& tokens) {
+  Value doc = Value::object({{"issuer", tokens.issuer()}});
+  doc.set("jwks_uri", tokens.issuer() + "/openid/v1/jwks");
+  doc.set("response_types_supported", Value::array({"id_token"}));
+  doc.set("subject_types_supported", Value::array({"public"}));
+  for (const std::string& name : tokens.algorithms()) {
+    doc.member("id_token_signing_alg_values_supported").push_back(name);
+  }
+  return api::to_json(doc);
+}
+
+// Returns "readyz" for /readyz and /readyz/CHECK, and so on; "" for other paths.
+std::string_view health_endpoint(std::string_view path) {
+  for (const std::string_view endpoint : {"healthz", "livez", "readyz"}) {
+    if (path.substr(1).starts_with(endpoint) &&
+        (path.size() == endpoint.size() + 1 || path[endpoint.size() + 1] == '/')) {
+      return endpoint;
+    }
+  }
+  return "";
+}
+
+http::Response metrics_response(std::string text) {
+  http::Buffers body;
+  body.emplace_back(std::move(text));
+  return http::Response::make(200, "text/plain; version=0.0.4; charset=utf-8", std::move(body));
+}
+
+}  // namespace
+
+std::string version_json(const Options& options) {
+  const auto [major, minor] = major_minor(options.git_version);
+  Value doc;
+  const auto info = api::edit<api::diagnosticsv1::VersionInfo>(doc);
+  info.set_major(major).set_minor(minor);
+  info.set_emulation_major(major);
+  info.set_emulation_minor(minor);
+  info.set_min_compatibility_major(major);
+  info.set_min_compatibility_minor(minor);
+  info.set_git_version(options.git_version);
+  info.set_git_commit("");
+  info.set_git_tree_state("clean");
+  // Builds are reproducible, so they have no date. Clients parse the field, as a date.
+  info.set_build_date("1970-01-01T00:00:00Z");
+  info.set_go_version("");
+#ifdef __clang__
+  info.set_compiler("clang");
+#else
+  info.set_compiler("gcc");
+#endif
+  info.set_platform(platform());
+  return api::to_json(doc);
+}
+
+http::Response NonResourceHandler::version(const Context& c) const {
+  const auto form = negotiate(c.request);
+  http::Buffers body;
+  body.emplace_back(std::string(version_));
+  const Form wanted = form ? *form : Form{};
+  return http::Response::make(200, wanted.content_type(), encode_as(wanted, std::move(body)));
+}
+
+Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
+  if (c->request.method != http::Method::get && c->request.method != http::Method::head) {
+    co_return Error{Code::method_not_allowed,
+                    "the server does not allow this method on the requested resource"};
+  }
+  if (const std::string_view endpoint = health_endpoint(c->info.path); !endpoint.empty()) {
+    co_return co_await health_.serve(c, endpoint);
+  }
+  if (c->info.path == "/metrics/slis") {
+    std::string text = co_await health_.slis();
+    co_return metrics_response(std::move(text));
+  }
+  std::vector<Value> documents;
+  if (c->info.path.starts_with("/apis") || c->info.path.starts_with("/openapi")) {
+    co_await remote_discovery_.refresh();
+    if (c->info.path == "/openapi/v2") documents = co_await remote_discovery_.openapi_v2();
+  }
+  if (!c->info.path.starts_with("/openapi/v")) co_return respond(*c, std::move(documents));
+  // OpenAPI documents are built for each request, which takes long with many CRDs.
+  http::Response response;
+  std::function<Result<void>()> build = [&]() -> Result<void> {
+    SKIFF_TRY(response, respond(*c, std::move(documents)));
+    return {};
+  };
+  SKIFF_CO_CHECK(co_await run_offloading(registry::tenant_of(c->user->name), std::move(build)));
+  co_return response;
+}
+
+Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value> documents) {
+  const std::string_view path = c.info.path;
+  if (path == "/version" || path == "/version/") return version(c);
+  if (path == "/") return json_text_response(api::to_json(root_paths(catalog_), 2));
+  if (path == "/metrics" && env_.metrics) return metrics_response(env_.metrics->render());
+  if (tokens_ && path == "/.well-known/openid-configuration") {
+    return json_text_response(openid_configuration(*tokens_));
+  }
+  if (tokens_ && path == "/openid/v1/jwks") return json_text_response(tokens_->key_set_json());
+  if (auto found = discovery_.make_response(c.request)) return std::move(*found);
+  if (auto found = openapi_.make_response(c.request, std::move(documents)))
+    return std::move(*found);
+  return not_found_path();
+}
+
+}  // namespace skiff::apiserver

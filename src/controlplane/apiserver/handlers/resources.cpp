@@ -1,0 +1,301 @@
+#include "handlers/resources.hpp"
+
+#include "handlers/encoding.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/controlplane/registry/past_reads.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/http/query_flag.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using registry::FieldValidation;
+using registry::Target;
+
+Error options_error(std::string_view kind, const api::FieldErrors& problems) {
+  return problems.to_error("meta.k8s.io", kind, "");
+}
+
+Result<bool> parse_dry_run(const http::Query& query, std::string_view kind) {
+  bool dry_run = false;
+  for (const std::string_view value : query.all("dryRun")) {
+    if (value != "All") {
+      api::FieldErrors problems;
+      problems.not_supported("dryRun", Value::array({value}), {"All"});
+      return options_error(kind, problems);
+    }
+    dry_run = true;
+  }
+  return dry_run;
+}
+
+// Matches Go's unicode.IsPrint for ASCII, and accepts all other bytes.
+bool printable(char c) { return static_cast<unsigned char>(c) >= 0x20 && c != 0x7f; }
+
+// The filter chain has passed the read barrier if the request needs it.
+constexpr registry::Consistency kCaughtUp = registry::Consistency::local;
+
+constexpr std::size_t kMaxManager = 128;
+
+Result<FieldValidation> parse_validation(std::string_view text, std::string_view kind) {
+  if (text.empty() || text == "Warn") return FieldValidation::warn;
+  if (text == "Strict") return FieldValidation::strict;
+  if (text == "Ignore") return FieldValidation::ignore;
+  api::FieldErrors problems;
+  problems.not_supported("fieldValidation", text, {"Ignore", "Strict", "Warn"});
+  return options_error(kind, problems);
+}
+
+Result<registry::ListOptions> read_options(const http::Query& q) {
+  registry::ListOptions o;
+  o.resource_version = q.get("resourceVersion");
+  o.resource_version_match = q.get("resourceVersionMatch");
+  o.label_selector = q.get("labelSelector");
+  o.field_selector = q.get("fieldSelector");
+  o.continue_token = q.get("continue");
+  SKIFF_TRY(const auto limit, integer_parameter(q, "limit"));
+  o.limit = limit.value_or(0);
+  SKIFF_CHECK(integer_parameter(q, "timeoutSeconds"));
+  if (q.has("sendInitialEvents")) {
+    api::FieldErrors problems;
+    problems.forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
+    return options_error("ListOptions", problems);
+  }
+  return o;
+}
+
+Result<Value> delete_options_in_query(const http::Query& q) {
+  Value document = Value::object();
+  const auto options = api::edit<api::metav1::DeleteOptions>(document);
+  SKIFF_TRY(const auto grace_period, integer_parameter(q, "gracePeriodSeconds"));
+  if (grace_period) options.set_grace_period_seconds(*grace_period);
+  if (const std::string* policy = q.find("propagationPolicy"))
+    options.set_propagation_policy(api::metav1::DeletionPropagation::Constant{*policy});
+  if (q.has("orphanDependents")) options.set_orphan_dependents(http::is_on(q, "orphanDependents"));
+  options.preconditions()
+      .set_uid(api::omit_empty(q.get("uid")))
+      .set_resource_version(api::omit_empty(q.get("resourceVersion")));
+  return document;
+}
+
+Result<registry::DeleteOptions> delete_options(const http::Request& request) {
+  std::vector<std::string> duplicates;
+  SKIFF_TRY(const Value document, request.body.empty()
+                                      ? delete_options_in_query(request.query)
+                                      : parse_body(request, "DeleteOptions", &duplicates));
+  return registry::parse_delete_options(document);
+}
+
+Result<api::PatchType> patch_type(const http::Request& request) {
+  std::string_view type = request.headers.get("Content-Type");
+  type = type.substr(0, type.find(';'));
+  if (type == "application/json-patch+json") return api::PatchType::json;
+  if (type == "application/merge-patch+json") return api::PatchType::merge;
+  if (type == "application/strategic-merge-patch+json") return api::PatchType::strategic;
+  if (type == "application/apply-patch+yaml") return api::PatchType::apply;
+  return Error{Code::unsupported_media,
+               "the body of the request was in an unknown format - accepted media types include: "
+               "application/json-patch+json, application/merge-patch+json, "
+               "application/strategic-merge-patch+json, application/apply-patch+yaml"};
+}
+
+// Reads the options specific to server-side apply (meta/v1 PatchOptions).
+Result<bool> read_force(const http::Query& query, bool is_apply) {
+  api::FieldErrors problems;
+  if (is_apply && query.get("fieldManager").empty()) {
+    problems.required("fieldManager", "is required for apply patch");
+  } else if (!is_apply && query.has("force")) {
+    problems.forbidden("force", "may not be specified for non-apply patch");
+  }
+  if (!problems.empty()) return options_error("PatchOptions", problems);
+  return http::is_on(query, "force");
+}
+
+Result<Value> parse_patch(const http::Request& request, api::PatchType type,
+                          std::vector<std::string>& duplicates) {
+  const bool is_apply = type == api::PatchType::apply;
+  auto parsed = is_apply ? api::parse_yaml(request.body, {}, &duplicates)
+                         : api::parse_json(request.body, {}, &duplicates);
+  if (!parsed) {
+    return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");
+  }
+  for (std::string& d : duplicates) {
+    d = is_apply ? "yaml: unmarshal errors:\n  " + d : "duplicate field \"" + d + "\"";
+  }
+  return parsed;
+}
+
+http::Response removed_status(const api::Resource& resource, const registry::ItemPtr& item) {
+  const auto field = [&](std::string_view name) {
+    return registry::scan::text(registry::scan::find(item->value, {"metadata", name}));
+  };
+  api::Value doc;
+  const auto status = api::edit<api::metav1::Status>(doc).set_kind("Status").set_api_version("v1");
+  status.metadata();  // clients expect the field
+  const auto details = status.set_status("Success").details().set_name(field("name"));
+  details.set_group(api::omit_empty(resource.group))
+      .set_kind(resource.plural)
+      .set_uid(field("uid"));
+  http::Buffers body;
+  body.emplace_back(api::to_json(doc) + "\n");
+  return http::Response::make(200, "application/json", std::move(body));
+}
+
+// Returns ?fieldManager, or the User-Agent's prefix. Validated as upstream.
+Result<std::string> manager_of(const http::Request& request, std::string_view options_kind) {
+  std::string given(request.query.get("fieldManager"));
+  api::FieldErrors problems;
+  if (given.size() > kMaxManager) {
+    problems.too_long("fieldManager", kMaxManager);
+  } else if (!std::all_of(given.begin(), given.end(), printable)) {
+    problems.invalid("fieldManager", given, "should only contain printable characters");
+  }
+  if (!problems.empty()) return options_error(options_kind, problems);
+  if (!given.empty()) return given;
+  std::string_view agent = request.headers.get("User-Agent");
+  agent = agent.substr(0, agent.find('/'));
+  std::string out;
+  for (const char c : agent.substr(0, kMaxManager)) {
+    if (printable(c)) out += c;
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) {
+  registry::WriteContext w;
+  w.user = c.user;
+  w.recheck_access = c.recheck_access;
+  w.warnings = &c.warnings;
+  w.audit = c.audit;
+  SKIFF_TRY(w.manager, manager_of(c.request, options_kind));
+  SKIFF_TRY(w.dry_run, parse_dry_run(c.request.query, options_kind));
+  SKIFF_TRY(w.field_validation,
+            parse_validation(c.request.query.get("fieldValidation"), options_kind));
+  return w;
+}
+
+Task<Result<http::Response>> ResourceHandler::read(Context* c) {
+  SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
+  SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
+  const store::Revision past =
+      c->info.name.empty() ? registry::list_revision(options) : registry::get_revision(options);
+  if (past > 0) SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &options));
+  Target target = target_of(*c);
+  http::Buffers body;
+  if (c->info.name.empty()) {
+    if (!c->resource->allows(api::kList)) co_return method_not_allowed();
+    SKIFF_CO_TRY(registry::Listing listing,
+                 co_await registry_.fetch_list(std::move(target), options, kCaughtUp));
+    SKIFF_CO_TRY(body, co_await encode_response(c, format, std::move(listing)));
+  } else {
+    const api::Subresource* sub = c->resource->subresource(c->info.subresource);
+    const bool allowed = c->info.subresource.empty() ? c->resource->allows(api::kGet)
+                                                     : sub && (sub->verbs & api::kGet) != 0;
+    if (!allowed) co_return method_not_allowed();
+    SKIFF_CO_TRY(const registry::ItemPtr item,
+                 co_await registry_.fetch(std::move(target), options, kCaughtUp));
+    SKIFF_CO_TRY(body, co_await encode_response(c, format, item));
+  }
+  co_return http::Response::make(200, format.form.content_type(), std::move(body));
+}
+
+Task<Result<http::Response>> ResourceHandler::respond(Context* c, registry::Written written) const {
+  SKIFF_CO_TRY(ResponseFormat format, response_format(*c, env_.clock->wall()));
+  if (registry::scan::equals(registry::scan::find(written.item->value, {"kind"}), "Status")) {
+    format.form.shape = Shape::object;
+  }
+  Result<http::Buffers> body = co_await encode_response(c, format, written.item);
+  // The write has happened, so the client must not get a status that makes it try again.
+  if (!body && body.error().code != Code::not_acceptable) {
+    co_return Error{Code::internal,
+                    "the write succeeded, but its response failed: " + body.error().message};
+  }
+  if (!body) co_return body.error();
+  co_return http::Response::make(written.created ? 201 : 200, format.form.content_type(),
+                                 std::move(*body));
+}
+
+Task<Result<http::Response>> ResourceHandler::write(Context* c) {
+  const std::string& verb = c->info.verb;
+  const bool create = verb == "create";
+  const bool patch = verb == "patch";
+  if (create == !c->info.name.empty() && c->info.subresource.empty()) {
+    co_return method_not_allowed();  // POST to an object, PUT to a collection
+  }
+  if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
+  SKIFF_CO_TRY(const ResponseFormat negotiated, response_format(*c, env_.clock->wall()));
+  (void)negotiated;  // reject an unsupported Accept header before writing
+  registry::WriteContext context;
+  Value document;
+  api::PatchType type = api::PatchType::merge;
+  SKIFF_CO_TRY(context, write_context(*c, create  ? "CreateOptions"
+                                          : patch ? "PatchOptions"
+                                                  : "UpdateOptions"));
+  context.authorize_revision = [this, c](store::Revision revision) {
+    static const registry::ListOptions kNone;
+    return history_access_.check_read(c, revision, &kNone);
+  };
+  if (patch) {
+    SKIFF_CO_TRY(type, patch_type(c->request));
+    const bool is_apply = type == api::PatchType::apply;
+    SKIFF_CO_TRY(context.force, read_force(c->request.query, is_apply));
+  }
+  Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
+    SKIFF_TRY(document, patch
+                            ? parse_patch(c->request, type, context.duplicate_fields)
+                            : parse_body(c->request, c->resource->kind, &context.duplicate_fields));
+    return {};
+  });
+  SKIFF_CO_CHECK(co_await std::move(parsing));
+  Target target = target_of(*c);
+  Result<registry::Written> written = Error{};
+  if (create) {
+    written = co_await registry_.create(std::move(target), std::move(document), std::move(context));
+  } else if (patch) {
+    written =
+        co_await registry_.patch(std::move(target), type, std::move(document), std::move(context));
+  } else {
+    written = co_await registry_.update(std::move(target), std::move(document), std::move(context));
+  }
+  if (!written) co_return written.error();
+  co_return co_await respond(c, std::move(*written));
+}
+
+Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
+  // deletecollection is not supported across namespaces.
+  if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
+  SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
+  registry::WriteContext context;
+  SKIFF_CO_TRY(context, write_context(*c, "DeleteOptions"));
+  registry::DeleteOptions options;
+  Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
+    SKIFF_TRY(options, delete_options(c->request));
+    return {};
+  });
+  SKIFF_CO_CHECK(co_await std::move(parsing));
+  Target target = target_of(*c);
+  if (!c->info.name.empty()) {
+    auto written =
+        co_await registry_.remove(std::move(target), std::move(options), std::move(context));
+    if (!written) co_return written.error();
+    if (written->returns_status) co_return removed_status(*c->resource, written->item);
+    co_return co_await respond(c, std::move(*written));
+  }
+  registry::ListOptions list_options;
+  SKIFF_CO_TRY(list_options, read_options(c->request.query));
+  // The response contains the objects as they were listed.
+  if (const store::Revision past = registry::list_revision(list_options)) {
+    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &list_options));
+  }
+  auto listing = co_await registry_.remove_collection(std::move(target), std::move(list_options),
+                                                      std::move(options), std::move(context));
+  if (!listing) co_return listing.error();
+  SKIFF_CO_TRY(http::Buffers body, co_await encode_response(c, format, std::move(*listing)));
+  co_return http::Response::make(200, format.form.content_type(), std::move(body));
+}
+
+}  // namespace skiff::apiserver

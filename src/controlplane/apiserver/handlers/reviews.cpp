@@ -1,0 +1,227 @@
+#include "handlers/reviews.hpp"
+
+#include "access/state.hpp"
+#include "common/user_info.hpp"
+#include "handlers/encoding.hpp"
+#include "handlers/resources.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/authorization.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/null_fields.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/controlplane/registry/decode_request.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace authenticationv1 = api::authenticationv1;
+namespace authorizationv1 = api::authorizationv1;
+namespace metav1 = api::metav1;
+
+using api::Value;
+
+// A review gives a selector either as text or as requirements. Requirements that are left out only
+// make the request look broader.
+std::string label_selector_text(auto selector) {
+  if (!selector.raw_selector().empty()) return selector.raw_selector();
+  api::LabelSelector out;
+  for (const auto item : selector.requirements()) {
+    if (auto parsed = api::LabelSelector::requirement(item.json())) out.add(std::move(*parsed));
+  }
+  return out.to_string();
+}
+
+std::string field_selector_text(auto selector) {
+  if (!selector.raw_selector().empty()) return selector.raw_selector();
+  api::FieldSelector out;
+  for (const auto item : selector.requirements()) {
+    const metav1::LabelSelectorRequirement r(item.json());  // has the same fields
+    const bool equal = r.operator_() == "In";
+    const bool usable = r.values().size() == 1 && r.key().find_first_of(",=!") == std::string::npos;
+    if (usable && (equal || r.operator_() == "NotIn")) out.add({r.key(), equal, r.values()[0]});
+  }
+  return out.to_string();
+}
+
+void check_selector(api::FieldErrors& problems, const std::string& path, auto selector) {
+  if (!selector.is_set() || selector.raw_selector().empty() != selector.requirements().empty())
+    return;
+  problems.invalid(path, selector.json(), "must have either rawSelector or requirements");
+}
+
+// Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes.
+Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
+                                 std::string_view kind) {
+  const auto r = spec.resource_attributes();
+  const auto n = spec.non_resource_attributes();
+  if (r.is_set() == n.is_set()) {
+    api::FieldErrors problems;
+    problems.invalid("spec.resourceAttributes", r.json(),
+                     !r.is_set() ? "exactly one of nonResourceAttributes or resourceAttributes "
+                                   "must be specified"
+                                 : "cannot be specified in combination with nonResourceAttributes");
+    return problems.to_error("authorization.k8s.io", kind, "");
+  }
+  Attributes a;
+  if (n.is_set()) {
+    a.is_resource = false;
+    a.path = n.path();
+    a.verb = n.verb();
+    return a;
+  }
+  api::FieldErrors problems;
+  check_selector(problems, "spec.resourceAttributes.labelSelector", r.label_selector());
+  check_selector(problems, "spec.resourceAttributes.fieldSelector", r.field_selector());
+  if (!problems.empty()) return problems.to_error("authorization.k8s.io", kind, "");
+  a.verb = r.verb();
+  a.group = r.group();
+  a.resource = r.resource();
+  a.subresource = r.subresource();
+  // Accept the RBAC notation "pods/exec".
+  if (const auto slash = a.resource.find('/');
+      slash != std::string::npos && a.subresource.empty()) {
+    a.subresource = a.resource.substr(slash + 1);
+    a.resource.resize(slash);
+  }
+  a.ns = r.namespace_();
+  a.name = r.name();
+  a.narrow(label_selector_text(r.label_selector()), field_selector_text(r.field_selector()));
+  return a;
+}
+
+void add_rule(api::Editor<authorizationv1::SubjectRulesReviewStatus> status,
+              const PolicyRule& rule) {
+  if (!rule.urls.empty()) {
+    status.non_resource_rules().add().set_verbs(rule.verbs).set_non_resource_urls(rule.urls);
+    return;
+  }
+  const auto out = status.resource_rules().add().set_verbs(rule.verbs);
+  out.set_api_groups(rule.groups).set_resources(rule.resources);
+  if (!rule.names.empty()) out.set_resource_names(rule.names);
+}
+
+}  // namespace
+
+bool is_review(const api::Resource& resource) {
+  return resource.group == "authorization.k8s.io" || resource.group == "authentication.k8s.io";
+}
+
+Task<Result<Value>> ReviewHandler::token_review(Value doc) {
+  const auto spec = authenticationv1::TokenReview(doc).spec();
+  const std::string& token = spec.token();
+  if (token.empty()) co_return bad_request("token is required for TokenReview in authentication");
+  std::vector<std::string> audiences = api::to_vector(spec.audiences());
+  auto user = authenticator_.check_token(token, audiences);
+  if (!user && access_ && access_->state().uses_remote_auth()) {
+    // External tokens are validated only for this API server, not for other audiences.
+    if (audiences.empty()) user = co_await access_->state().authenticate(token);
+  }
+  const auto review = api::edit<authenticationv1::TokenReview>(doc);
+  review.clear_status();
+  const auto status = review.status();
+  const Value info = user ? user_info(**user) : Value::object();
+  if (user) status.set_authenticated(true);
+  status.set_user(authenticationv1::UserInfo(info));
+  if (!user) {
+    status.set_error("[invalid bearer token, " + user.error().message + "]");
+  } else if (!audiences.empty()) {
+    status.set_audiences(audiences);
+  }
+  co_return doc;
+}
+
+Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value doc) {
+  const Context& c = *context;
+  const std::string_view kind = c.resource->kind;
+  // The local and self reviews have the same fields or fewer.
+  const auto spec = authorizationv1::SubjectAccessReview(doc).spec();
+  SKIFF_CO_TRY(Attributes a, attributes_of(spec, kind));
+  User user = *c.user;
+  if (kind != "SelfSubjectAccessReview") {
+    user = {spec.user(), spec.uid(), api::to_vector(spec.groups()), {}};
+    for (const api::Member& m : spec.extra().members()) {
+      user.extra.emplace_back(m.name, api::to_vector(api::ListView<std::string>(m.value)));
+    }
+    if (user.name.empty() && user.groups.empty()) {
+      api::FieldErrors problems;
+      problems.invalid("spec.user", "", "at least one of user or group must be specified");
+      co_return problems.to_error(c.resource->group, kind, "");
+    }
+  }
+  if (kind == "LocalSubjectAccessReview" && a.ns != c.info.ns) {
+    api::FieldErrors problems;
+    problems.invalid("spec.resourceAttributes.namespace", a.ns, "must match metadata.namespace");
+    co_return problems.to_error(c.resource->group, kind, "");
+  }
+  const Authorization result = co_await authorizer_.authorize(&user, &a);
+  const auto review = api::edit<authorizationv1::SubjectAccessReview>(doc);
+  review.clear_status();
+  const auto status = review.status().set_allowed(result.allowed());
+  if (result.decision == Decision::deny) status.set_denied(true);
+  if (!result.reason.empty()) status.set_reason(result.reason);
+  co_return doc;
+}
+
+Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
+  const std::string& ns = authorizationv1::SelfSubjectRulesReview(doc).spec().namespace_();
+  if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
+  const Authorizer::Rules found = authorizer_.rules_for(*c.user, ns);
+  const auto review = api::edit<authorizationv1::SelfSubjectRulesReview>(doc);
+  review.clear_status();
+  const auto status = review.status();
+  status.resource_rules().reset();
+  status.non_resource_rules().reset();
+  Budget bytes(2U << 20U);
+  for (const PolicyRule* rule : found.rules) {
+    for (const auto* list :
+         {&rule->verbs, &rule->groups, &rule->resources, &rule->names, &rule->urls}) {
+      for (const std::string& text : *list) bytes.spend(sizeof(std::string) + text.size());
+    }
+    if (bytes.exceeded()) break;
+    add_rule(status, *rule);
+  }
+  status.set_incomplete(found.incomplete || bytes.exceeded());
+  if (bytes.exceeded()) status.set_evaluation_error("there are too many rules to list");
+  if (found.incomplete)
+    status.set_evaluation_error("the Webhook and Node authorizers cannot list their rules");
+  return doc;
+}
+
+Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
+  Context& c = *context;
+  if (!c.info.name.empty()) {
+    co_return Error{Code::method_not_allowed,
+                    "the server does not allow this method on the requested resource"};
+  }
+  SKIFF_CO_TRY(const Form form, negotiate(c.request, false, true));
+  Value doc;
+  SKIFF_CO_TRY(registry::WriteContext options, write_context(c, "CreateOptions"));
+  Task<Result<void>> decoding = process_body(context, [&]() -> Result<void> {
+    SKIFF_TRY(doc, parse_body(c.request, c.resource->kind, &options.duplicate_fields));
+    return registry::decode_request(target_of(c), doc, options);
+  });
+  SKIFF_CO_CHECK(co_await std::move(decoding));
+  const std::string_view kind = c.resource->kind;
+  Result<Value> with_status = Error{};
+  if (kind == "TokenReview") {
+    with_status = co_await token_review(std::move(doc));
+  } else if (kind == "SelfSubjectReview") {
+    const auto review = api::edit<authenticationv1::SelfSubjectReview>(doc);
+    review.metadata().set_creation_timestamp(format_time(env_.clock->wall()));
+    const Value info = user_info(*c.user);
+    review.status().set_user_info(authenticationv1::UserInfo(info));
+    with_status = std::move(doc);
+  } else if (kind == "SelfSubjectRulesReview") {
+    with_status = rules_review(c, std::move(doc));
+  } else {
+    with_status = co_await access_review(context, std::move(doc));
+  }
+  if (!with_status) co_return with_status.error();
+  api::add_null_fields(*with_status);
+  http::Buffers body;
+  body.emplace_back(api::to_json(*with_status));
+  co_return http::Response::make(201, form.content_type(), encode_as(form, std::move(body)));
+}
+
+}  // namespace skiff::apiserver

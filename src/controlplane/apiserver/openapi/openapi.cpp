@@ -1,0 +1,188 @@
+#include "openapi/openapi.hpp"
+
+#include "common/status.hpp"
+#include "openapi/merge.hpp"
+#include "openapi/protobuf.hpp"
+#include "openapi/schema.hpp"
+#include "serializer/negotiation.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using openapi::Dialect;
+
+// Clients request "...spec.v2@v1.0+protobuf". The response uses a dot, because Go clients cannot
+// parse the @.
+constexpr std::string_view kProtobufV2 = "application/com.github.proto-openapi.spec.v2";
+constexpr std::string_view kProtobufResponse =
+    "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
+
+std::string path_of(const api::Resource& r) {
+  return (r.group.empty() ? "api/" : "apis/" + std::string(r.group) + "/") + std::string(r.version);
+}
+
+Value info(const std::string& version) {
+  return Value::object({{"title", "Kubernetes"}, {"version", version}});
+}
+
+Value bearer_token() {
+  return Value::object({{"description", "Bearer Token authentication"},
+                        {"type", "apiKey"},
+                        {"name", "authorization"},
+                        {"in", "header"}});
+}
+
+// Returns the negotiated content type, or "" if none is acceptable.
+std::string_view response_type(const http::Request& request) {
+  const std::string_view accept = request.headers.get("Accept");
+  if (accept.empty()) return "application/json";
+  for (const MediaRange& range : parse_accept(accept)) {
+    if (range.type.starts_with(kProtobufV2)) return kProtobufResponse;
+    if (range.type == "application/json" || range.type == "*/*" || range.type == "application/*") {
+      return "application/json";
+    }
+  }
+  return "";
+}
+
+http::Response json(std::string text) {
+  http::Buffers body;
+  body.emplace_back(std::move(text));
+  return http::Response::make(200, "application/json", std::move(body));
+}
+
+std::string v3_document(const std::vector<api::ResourcePtr>& resources,
+                        const std::string& version) {
+  Value doc = Value::object({{"openapi", "3.0.0"}, {"info", info(version)}});
+  doc.set("paths", openapi::paths(Dialect::v3, resources));
+  Value schemas = openapi::definitions(Dialect::v3, openapi::types_of(resources));
+  openapi::add_custom_definitions(Dialect::v3, resources, schemas);
+  Value components = Value::object({{"schemas", std::move(schemas)}});
+  components.set("securitySchemes", Value::object({{"BearerToken", bearer_token()}}));
+  doc.set("components", std::move(components));
+  return api::to_json(doc);
+}
+
+Value v2_document(const std::vector<api::ResourcePtr>& resources, const std::string& version,
+                  std::vector<Value> others) {
+  Value doc = Value::object({{"swagger", "2.0"}, {"info", info(version)}});
+  doc.set("paths", openapi::paths(Dialect::v2, resources));
+  Value schemas = openapi::definitions(Dialect::v2, openapi::types_of(resources));
+  openapi::add_custom_definitions(Dialect::v2, resources, schemas);
+  doc.set("definitions", std::move(schemas));
+  for (Value& other : others) openapi::merge(doc, std::move(other));
+  doc.set("securityDefinitions", Value::object({{"BearerToken", bearer_token()}}));
+  return doc;
+}
+
+}  // namespace
+
+std::vector<api::ResourcePtr> OpenApi::resources_below(std::string_view path) {
+  std::vector<api::ResourcePtr> out = catalog_.all();
+  std::erase_if(out, [&](const api::ResourcePtr& r) {
+    const bool is_remote = aggregator_.remote(r->group, r->version) != nullptr;
+    return is_remote || (!path.empty() && path_of(*r) != path);
+  });
+  return out;
+}
+
+const std::string& OpenApi::digest() {
+  const std::uint64_t input_generation =
+      catalog_.generation() + aggregator_.generation() + remote_.generation();
+  if (generation_ == input_generation) return digest_;
+  generation_ = input_generation;
+  std::string input = version_;
+  for (const api::Type* type : api::types()) {
+    input += type->name;
+    input += type->description;
+    for (const api::Field& f : type->fields) {
+      input += f.name;
+      input += std::to_string(static_cast<int>(f.kind)) + std::to_string(int(f.required));
+      input += f.default_json;
+      input += f.merge_key;
+      input += f.description;
+    }
+  }
+  for (const api::ResourcePtr& r : catalog_.all()) {
+    input += r->plural;
+    input += std::to_string(r->verbs);
+    for (const api::Subresource& s : r->subresources) input += s.name;
+    if (r->custom) input += r->custom->spec_version;
+  }
+  for (const ApiServicePtr& other : aggregator_.remotes()) {
+    input += other->name + remote_.openapi_hash(*other);
+  }
+  digest_ = pki::sha256_hex(input);
+  return digest_;
+}
+
+http::Response OpenApi::index() {
+  Value paths = Value::object();
+  const auto add = [&](const std::string& path, const std::string& hash) {
+    if (paths.has(path)) return;
+    const std::string url = "/openapi/v3/" + path + "?hash=" + hash;
+    paths.set(path, Value::object({{"serverRelativeURL", url}}));
+  };
+  for (const api::ResourcePtr& r : resources_below("")) add(path_of(*r), digest());
+  for (const ApiServicePtr& other : aggregator_.remotes()) {
+    const std::string hash = remote_.openapi_hash(*other);
+    if (!hash.empty()) add("apis/" + other->group + "/" + other->version, hash);
+  }
+  return json(api::to_json(Value::object({{"paths", std::move(paths)}})));
+}
+
+std::optional<http::Response> OpenApi::group_document(const http::Request& request) {
+  const std::string_view path = std::string_view(request.path).substr(sizeof("/openapi/v3/") - 1);
+  const auto resources = resources_below(path);
+  if (resources.empty()) return std::nullopt;
+  const std::string hash = digest();
+  http::Response response;
+  const Result<void> built =
+      offload([&] { response = json(v3_document(resources, version_)); }, StepOutput::response);
+  if (!built) return status_response(built.error());
+  response.headers.add("ETag", "\"" + hash + "\"");
+  if (request.query.get("hash") == hash) response.headers.add("Cache-Control", "public, immutable");
+  return response;
+}
+
+http::Response OpenApi::merged_document(const http::Request& request, std::vector<Value> others) {
+  const std::string etag = "\"" + digest() + "\"";
+  if (request.headers.get("If-None-Match") == etag) {
+    http::Response unchanged;
+    unchanged.status = 304;
+    unchanged.headers.add("ETag", etag);
+    return unchanged;
+  }
+  const std::string_view type = response_type(request);
+  if (type.empty()) {
+    return status_response(
+        {Code::not_acceptable, "only the following media types are accepted: application/json, " +
+                                   std::string(kProtobufV2) + "@v1.0+protobuf"});
+  }
+  const auto resources = resources_below("");
+  http::Buffers body;
+  const auto build = [&] {
+    const Value doc = v2_document(resources, version_, std::move(others));
+    body.emplace_back(type == "application/json" ? api::to_json(doc) : openapi::to_protobuf(doc));
+  };
+  const Result<void> built = offload(build, StepOutput::response);
+  if (!built) return status_response(built.error());
+  http::Response response = http::Response::make(200, type, std::move(body));
+  response.headers.add("ETag", etag);
+  return response;
+}
+
+std::optional<http::Response> OpenApi::make_response(const http::Request& request,
+                                                     std::vector<Value> others) {
+  const std::string_view path = request.path;
+  if (path == "/openapi/v2") return merged_document(request, std::move(others));
+  if (path == "/openapi/v3" || path == "/openapi/v3/") return index();
+  if (path.starts_with("/openapi/v3/")) return group_document(request);
+  return std::nullopt;
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,44 @@
+// OpenAPI v2 (one document) and v3 (one per group-version, KEP-2896), generated from the catalog on
+// request. The documents are not cached here, because clients cache them by hash.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "aggregator/remote_discovery.hpp"
+#include "skiff/controlplane/registry/catalog.hpp"
+#include "skiff/lib/http/message.hpp"
+
+namespace skiff::apiserver {
+
+class OpenApi {
+ public:
+  OpenApi(registry::Catalog& catalog, Aggregator& aggregator, RemoteDiscovery& remote,
+          std::string server_version)
+      : catalog_(catalog),
+        aggregator_(aggregator),
+        remote_(remote),
+        version_(std::move(server_version)) {}
+
+  // /openapi/v2, /openapi/v3 and /openapi/v3/...; empty for other paths. `others`: the v2 documents
+  // of other API servers, to be part of this one's.
+  std::optional<http::Response> make_response(const http::Request& request,
+                                              std::vector<api::Value> others = {});
+
+ private:
+  const std::string& digest();  // changes whenever any document does
+  http::Response index();
+  std::optional<http::Response> group_document(const http::Request& request);
+  http::Response merged_document(const http::Request& request, std::vector<api::Value> others);
+
+  std::vector<api::ResourcePtr> resources_below(std::string_view path);
+
+  registry::Catalog& catalog_;
+  Aggregator& aggregator_;
+  RemoteDiscovery& remote_;
+  std::string version_;
+  std::string digest_;
+  std::uint64_t generation_ = 0;  // of the digest's inputs
+};
+
+}  // namespace skiff::apiserver

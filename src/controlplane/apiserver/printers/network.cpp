@@ -1,0 +1,148 @@
+// Table cells for networking kinds.
+#include "printers/printers.hpp"
+
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/api/views/networking.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::apiserver::print {
+namespace {
+
+namespace networkingv1 = api::networkingv1;
+
+// The first three, then how many more.
+std::string first_three(std::vector<std::string> all) {
+  constexpr std::size_t kShown = 3;
+  if (all.size() <= kShown) return join(all, ",");
+  const std::size_t more = all.size() - kShown;
+  all.resize(kShown);
+  return join(all, ",") + " + " + to_string(more) + " more...";
+}
+
+// `Status` is that of a Service or an Ingress.
+template <class Status>
+std::string load_balancer_addresses(Status status) {
+  std::vector<std::string> out;
+  for (const auto i : status.load_balancer().ingress())
+    out.push_back(text_or(i.ip(), i.hostname()));
+  return join(out, ",");
+}
+
+// The host ports of a local cluster, which its controllers list, in order, if they differ from the
+// object's own `ports`. Empty for any other status.
+template <class Status>
+std::vector<std::string> host_ports(Status status, std::vector<std::string> ports) {
+  const auto entries = status.load_balancer().ingress();
+  if (entries.size() != 1 || entries[0].ip().empty() || entries[0].ports().size() != ports.size())
+    return {};
+  std::vector<std::string> listed;
+  for (const auto p : entries[0].ports()) listed.push_back(to_string(p.port()));
+  if (std::ranges::is_permutation(listed, ports)) listed.clear();
+  return listed;
+}
+
+std::string with_port(const std::string& ip, const std::string& port) {
+  if (port.empty()) return ip;
+  return ip.find(':') == std::string::npos ? ip + ":" + port : "[" + ip + "]:" + port;
+}
+
+std::string external_ip(corev1::Service service) {
+  const corev1::ServiceSpec spec = service.spec();
+  const std::string given = join(api::to_vector(spec.external_ips()), ",");
+  if (spec.type() == corev1::ServiceType::kExternalName) return spec.external_name();
+  if (spec.type() != corev1::ServiceType::kLoadBalancer) return or_none(given);
+  std::string ips = load_balancer_addresses(service.status());
+  std::vector<std::string> own;
+  for (const auto p : spec.ports()) own.push_back(to_string(p.port()));
+  std::vector<std::string> addresses = host_ports(service.status(), std::move(own));
+  for (std::string& port : addresses) port = with_port(ips, port);
+  if (!addresses.empty()) ips = join(addresses, ",");
+  if (!given.empty()) ips += (ips.empty() ? "" : ",") + given;
+  return text_or(ips, "<pending>");
+}
+
+std::string service_ports(corev1::ServiceSpec spec) {
+  std::vector<std::string> parts;
+  for (const auto p : spec.ports()) {
+    const std::string node_port = p.node_port() > 0 ? ":" + to_string(p.node_port()) : "";
+    parts.push_back(to_string(p.port()) + node_port + "/" + p.protocol().str());
+  }
+  return or_none(join(parts, ","));
+}
+
+}  // namespace
+
+Cells service(const Value& o, WallTime now) {
+  const corev1::Service service(o);
+  const corev1::ServiceSpec spec = service.spec();
+  return row(name(o), spec.type().str(), or_none(text_or(spec.cluster_ips()[0], spec.cluster_ip())),
+             external_ip(service), service_ports(spec), age(o, now), labels(spec.selector()));
+}
+
+Cells endpoints(const Value& o, WallTime now) {
+  std::vector<std::string> all;
+  for (const auto subset : corev1::Endpoints(o).subsets()) {
+    for (const auto a : subset.addresses()) {
+      if (subset.ports().empty()) all.push_back(a.ip());
+    }
+    for (const auto p : subset.ports()) {
+      for (const auto a : subset.addresses()) all.push_back(with_port(a.ip(), to_string(p.port())));
+    }
+  }
+  return row(name(o), or_none(first_three(std::move(all))), age(o, now));
+}
+
+Cells endpoint_slice(const Value& o, WallTime now) {
+  const api::discoveryv1::EndpointSlice slice(o);
+  std::vector<std::string> ports, addresses;
+  for (const auto p : slice.ports()) ports.push_back(p.has_port() ? to_string(p.port()) : "*");
+  for (const auto endpoint : slice.endpoints()) {
+    for (const std::string& address : endpoint.addresses()) addresses.push_back(address);
+  }
+  return row(name(o), slice.address_type().str(), text_or(first_three(std::move(ports)), kUnset),
+             text_or(first_three(std::move(addresses)), kUnset), age(o, now));
+}
+
+Cells ingress(const Value& o, WallTime now) {
+  const networkingv1::Ingress ingress(o);
+  std::vector<std::string> hosts;
+  for (const auto rule : ingress.spec().rules()) {
+    if (!rule.host().empty()) hosts.push_back(rule.host());
+  }
+  const std::vector<std::string> standard = {"80", "443"};
+  std::vector<std::string> ports = host_ports(ingress.status(), standard);
+  if (ports.empty()) ports = standard;
+  return row(name(o), or_none(ingress.spec().ingress_class_name()),
+             text_or(first_three(std::move(hosts)), "*"), load_balancer_addresses(ingress.status()),
+             ingress.spec().tls().empty() ? ports[0] : join(ports, ", "), age(o, now));
+}
+
+Cells ingress_class(const Value& o, WallTime now) {
+  const auto spec = networkingv1::IngressClass(o).spec();
+  std::string parameters(kNone);
+  if (const auto p = spec.parameters(); p.is_set()) {
+    parameters = p.kind() + (p.api_group().empty() ? "" : ".") + p.api_group() + "/" + p.name();
+  }
+  return row(name(o), spec.controller(), std::move(parameters), age(o, now));
+}
+
+Cells network_policy(const Value& o, WallTime now) {
+  return row(name(o), label_selector(networkingv1::NetworkPolicy(o).spec().pod_selector()),
+             age(o, now));
+}
+
+Cells service_cidr(const Value& o, WallTime now) {
+  return row(name(o), join(api::to_vector(networkingv1::ServiceCIDR(o).spec().cidrs()), ","),
+             age(o, now));
+}
+
+Cells ip_address(const Value& o, WallTime) {
+  const auto ref = networkingv1::IPAddress(o).spec().parent_ref();
+  std::string parent = ref.resource();
+  if (!ref.group().empty()) parent += "." + ref.group();
+  if (!ref.namespace_().empty()) parent += "/" + ref.namespace_();
+  if (!ref.name().empty()) parent += "/" + ref.name();
+  return row(name(o), or_none(parent));
+}
+
+}  // namespace skiff::apiserver::print

@@ -1,0 +1,119 @@
+// Table cells for storage kinds.
+#include "printers/printers.hpp"
+
+#include "skiff/api/views/resource.hpp"
+#include "skiff/api/views/storage.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::apiserver::print {
+namespace {
+
+namespace storagev1 = api::storagev1;
+
+// In these two, `T` is a PersistentVolume or a PersistentVolumeClaim.
+template <class T>
+std::string volume_phase(T object) {
+  return object.deleting() ? "Terminating" : object.status().phase();
+}
+
+template <class T>
+const std::string& storage_class_of(T object) {
+  constexpr std::string_view kBeta = "volume.beta.kubernetes.io/storage-class";
+  return object.annotations().contains(kBeta) ? object.annotations()[kBeta]
+                                              : object.spec().storage_class_name();
+}
+
+template <class Spec>
+std::string_view attributes_class(Spec spec) {
+  return spec.has_volume_attributes_class_name()
+             ? std::string_view(spec.volume_attributes_class_name())
+             : kUnset;
+}
+
+std::string access_modes(api::ListView<corev1::PersistentVolumeAccessMode> modes) {
+  using Mode = corev1::PersistentVolumeAccessMode;
+  std::vector<std::string> parts;
+  if (modes.contains(Mode::kReadWriteOnce)) parts.emplace_back("RWO");
+  if (modes.contains(Mode::kReadOnlyMany)) parts.emplace_back("ROX");
+  if (modes.contains(Mode::kReadWriteMany)) parts.emplace_back("RWX");
+  if (modes.contains(Mode::kReadWriteOncePod)) parts.emplace_back("RWOP");
+  return join(parts, ",");
+}
+
+}  // namespace
+
+Cells volume(const Value& o, WallTime now) {
+  const corev1::PersistentVolume volume(o);
+  const auto spec = volume.spec();
+  const auto ref = spec.claim_ref();
+  return row(name(o), spec.capacity()["storage"].as_string(), access_modes(spec.access_modes()),
+             spec.persistent_volume_reclaim_policy().str(), volume_phase(volume),
+             ref.is_set() ? ref.namespace_() + "/" + ref.name() : "", storage_class_of(volume),
+             attributes_class(spec), volume.status().reason(), age(o, now),
+             text_or(spec.volume_mode().str(), kUnset));
+}
+
+Cells claim(const Value& o, WallTime now) {
+  const corev1::PersistentVolumeClaim claim(o);
+  const auto spec = claim.spec();
+  const auto bound = spec.volume_name().empty() ? api::absent<corev1::PersistentVolumeClaimStatus>()
+                                                : claim.status();
+  return row(name(o), volume_phase(claim), spec.volume_name(),
+             bound.capacity()["storage"].as_string(), access_modes(bound.access_modes()),
+             storage_class_of(claim), attributes_class(spec), age(o, now),
+             text_or(spec.volume_mode().str(), kUnset));
+}
+
+Cells storage_class(const Value& o, WallTime now) {
+  const storagev1::StorageClass c(o);
+  const bool is_default = c.annotations()["storageclass.kubernetes.io/is-default-class"] == "true";
+  return row(name(o) + (is_default ? " (default)" : ""), c.provisioner(),
+             text_or(c.reclaim_policy().str(), "Delete"),
+             text_or(c.volume_binding_mode().str(), "Immediate"), c.allow_volume_expansion(),
+             age(o, now));
+}
+
+Cells volume_attachment(const Value& o, WallTime now) {
+  const storagev1::VolumeAttachment attachment(o);
+  const auto spec = attachment.spec();
+  return row(name(o), spec.attacher(), spec.source().persistent_volume_name(), spec.node_name(),
+             attachment.status().attached(), age(o, now));
+}
+
+Cells volume_attributes_class(const Value& o, WallTime now) {
+  return row(name(o), storagev1::VolumeAttributesClass(o).driver_name(), age(o, now));
+}
+
+Cells csi_node(const Value& o, WallTime now) {
+  return row(name(o), storagev1::CSINode(o).spec().drivers().size(), age(o, now));
+}
+
+Cells csi_driver(const Value& o, WallTime) {
+  const auto spec = storagev1::CSIDriver(o).spec();
+  return row(name(o), !spec.has_attach_required() || spec.attach_required(),
+             spec.pod_info_on_mount(), spec.storage_capacity());
+}
+
+Cells csi_capacity(const Value& o, WallTime) {
+  const storagev1::CSIStorageCapacity c(o);
+  return row(name(o), c.storage_class_name(), c.capacity().as_string_or(kUnset));
+}
+
+Cells resource_claim(const Value& o, WallTime now) {
+  const api::resourcev1::ResourceClaim claim(o);
+  std::vector<std::string> states;
+  if (claim.deleting()) states.emplace_back("deleted");
+  if (claim.status().has_allocation()) {
+    states.emplace_back("allocated");
+    if (!claim.status().reserved_for().empty()) states.emplace_back("reserved");
+  }
+  return row(name(o), text_or(join(states, ","), "pending"), age(o, now));
+}
+
+Cells resource_slice(const Value& o, WallTime now) {
+  const auto spec = api::resourcev1::ResourceSlice(o).spec();
+  return row(name(o), text_or(spec.node_name(), kUnset), spec.driver(), spec.pool().name(),
+             age(o, now));
+}
+
+}  // namespace skiff::apiserver::print

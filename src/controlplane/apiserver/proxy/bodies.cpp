@@ -1,0 +1,92 @@
+#include "proxy/bodies.hpp"
+
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+// Larger responses are streamed, and their links are not rewritten.
+constexpr std::size_t kMaxBufferedBytes = 4 * 1024 * 1024;
+
+Error unreachable(const Error& reason) {
+  return {Code::unavailable, "error trying to reach service: " + reason.message};
+}
+
+// Returns early only on a client disconnect or malformed body, and sets `result`. Otherwise the
+// response ends the request, possibly before the whole body is read.
+Task<void> send_body(http::BodyReader* from, http::RequestStream* to, Signal* never,
+                     Result<void>* result) {
+  Result<void> sent;
+  while (sent) {
+    auto part = co_await from->read_body();
+    if (!part) {
+      *result = part.error();
+      co_return;
+    }
+    if (part->empty()) {
+      sent = co_await to->finish();
+      break;
+    }
+    sent = co_await to->write(std::move(*part));
+  }
+  co_await never->wait();
+}
+
+Task<void> relay_upload_response(http::RequestStream* upload, MakeResponseHeader make_header,
+                                 ProxyLocation location, http::Exchange* exchange,
+                                 Result<void>* done) {
+  const Result<void> responded = co_await upload->responded();
+  if (!responded) {
+    *done = unreachable(responded.error());
+    co_return;
+  }
+  http::Response head = make_header(*upload);
+  *done = co_await send_response(upload, std::move(head), std::move(location), exchange);
+}
+
+}  // namespace
+
+Task<Result<void>> forward_upload(Executor executor, http::Client* client,
+                                  http::ClientRequest request, MakeResponseHeader make_header,
+                                  ProxyLocation location, http::Exchange* exchange) {
+  const auto length = parse_integer<std::size_t>(request.headers.get("Content-Length"));
+  auto upload = co_await http::begin_request(client, std::move(request), length);
+  if (!upload) co_return unreachable(upload.error());
+  auto* body = dynamic_cast<http::BodyReader*>(exchange);
+  Result<void> done;
+  Signal never(executor);
+  auto sending = send_body(body, upload->get(), &never, &done);
+  auto responding = relay_upload_response(upload->get(), std::move(make_header),
+                                          std::move(location), exchange, &done);
+  co_await race(std::move(responding), std::move(sending));
+  if (!done && exchange->responded()) exchange->abort();
+  co_return done;
+}
+
+Task<Result<void>> send_response(http::ResponseStream* response, http::Response head,
+                                 ProxyLocation location, http::Exchange* exchange) {
+  const bool is_html = !location.prefix.empty() &&
+                       head.headers.get("Content-Type").starts_with("text/html") &&
+                       !head.headers.has("Content-Encoding");
+  const auto length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
+  const bool buffers = is_html || (length && *length <= kMaxBufferedBytes);
+  std::string buffered;
+  bool complete = false;
+  do {
+    auto part = co_await response->read();
+    if (!part) co_return part.error();
+    complete = part->empty();
+    buffered += *part;
+  } while (buffers && !complete && buffered.size() < kMaxBufferedBytes);
+  if (complete) {
+    if (is_html) buffered = rewrite_html(buffered, location);
+    head.body.emplace_back(std::move(buffered));
+    exchange->respond(std::move(head));
+    co_return Result<void>();
+  }
+  head.body.emplace_back(std::move(buffered));
+  SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
+  co_return co_await http::send_rest(response, exchange);
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,102 @@
+#include "proxy/kubelet_client.hpp"
+
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
+
+namespace skiff::apiserver {
+
+using api::corev1::Node;
+using api::corev1::Pod;
+
+bool is_connect_subresource(std::string_view subresource) {
+  return subresource == "exec" || subresource == "attach" || subresource == "portforward" ||
+         subresource == "proxy";
+}
+
+Result<std::string> choose_container(Pod pod, std::string_view requested) {
+  const std::string& name = pod.name();
+  const auto containers = pod.spec().containers();
+  if (requested.empty() && containers.size() == 1) return containers[0].name();
+  std::string names;
+  for (const auto list : api::container_lists(pod.spec())) {
+    for (const auto container : list) {
+      if (!requested.empty() && container.name() == requested) return container.name();
+      names += (names.empty() ? "" : " ") + container.name();
+    }
+  }
+  if (requested.empty()) {
+    return Error{Code::bad_request, "a container name must be specified for pod " + name +
+                                        ", choose one of: [" + names + "]"};
+  }
+  return Error{Code::bad_request,
+               "container " + std::string(requested) + " is not valid for pod " + name};
+}
+
+Result<std::string> node_address(Node node) {
+  for (const std::string_view type : {"InternalIP", "ExternalIP", "Hostname"}) {
+    for (const auto a : node.status().addresses()) {
+      const std::string& address = a.address();
+      if (a.type() != type || address.empty()) continue;
+      return address.find(':') == std::string::npos ? address : "[" + address + "]";
+    }
+  }
+  return Error{Code::unavailable, "node " + node.name() + " has no address yet"};
+}
+
+std::int64_t kubelet_port(Node node) {
+  constexpr std::int64_t kDefault = 10250;
+  const std::int64_t port = node.status().daemon_endpoints().kubelet_endpoint().port();
+  return port != 0 ? port : kDefault;
+}
+
+Result<std::string> KubeletClient::url_for_node(const std::string& node_name) const {
+  if (isolated_) return isolation_error();
+  if (!enabled()) return Error{Code::unavailable, "this server cannot reach the nodes"};
+  SKIFF_TRY(const registry::ItemPtr item,
+            registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
+  const api::Ptr<Node> node(registry::object_of(item));
+  if (wellknown::is_simulated(node->json())) {
+    return Error{Code::bad_request, "node " + node_name +
+                                        " is simulated: its pods have no processes, and so no "
+                                        "logs, ports or shells"};
+  }
+  const std::string port = std::to_string(kubelet_port(*node));
+  if (node_name == own_node_ && !own_node_address_.empty()) {
+    const std::string& own = own_node_address_;
+    const std::string host = own.find(':') == std::string::npos ? own : "[" + own + "]";
+    return "https://" + host + ":" + port;
+  }
+  const std::string tunnel = tunnel_endpoint(node_name, "");
+  if (!tunnel.empty()) return "https://" + tunnel;
+  SKIFF_TRY(const std::string address, node_address(*node));
+  return "https://" + address + ":" + port;
+}
+
+// A node reports its own address and port, so only the name in the certificate identifies it.
+Result<KubeletClient::Endpoint> KubeletClient::for_node(const std::string& node_name) const {
+  constexpr std::size_t kMaxClients = 512;
+  SKIFF_TRY(std::string url, url_for_node(node_name));
+  if (!clients_.contains(node_name)) {
+    if (clients_.size() >= kMaxClients) clients_.erase(clients_.begin());
+    http::ClientOptions options;
+    options.tls = tls_;
+    options.tls.server_name = node_name;
+    clients_[node_name] = std::make_shared<http::Client>(env_, std::move(options));
+  }
+  return Endpoint{std::move(url), clients_[node_name]};
+}
+
+void KubeletClient::set_tls(http::TlsClientOptions tls) {
+  tls_ = std::move(tls);
+  clients_.clear();
+}
+
+Result<KubeletClient::Endpoint> KubeletClient::for_pod(Pod pod) const {
+  const std::string& node = pod.spec().node_name();
+  if (node.empty()) {
+    return Error{Code::bad_request, "pod " + pod.name() + " does not have a host assigned"};
+  }
+  return for_node(node);
+}
+
+}  // namespace skiff::apiserver

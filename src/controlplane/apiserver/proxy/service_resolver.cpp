@@ -1,0 +1,42 @@
+#include "proxy/service_resolver.hpp"
+
+#include "skiff/api/client/endpoints.hpp"
+#include "skiff/api/views/core.hpp"
+
+namespace skiff::apiserver {
+
+constexpr std::int64_t kHttps = 443;
+
+Result<std::string> endpoint_of(registry::Registry& registry,
+                                api::admissionregistrationv1::ServiceReference reference) {
+  const std::string& ns = reference.namespace_();
+  const std::string& name = reference.name();
+  const std::int64_t port = reference.has_port() ? reference.port() : kHttps;
+  const auto service = registry.get({api::find_resource("", "v1", "services"), ns, name, ""});
+  if (!service) return Error{Code::unavailable, "service \"" + name + "\" not found"};
+  const api::Ptr<api::corev1::Service> object(registry::object_of(*service));
+  if (object->spec().type() == api::corev1::ServiceType::kExternalName) {
+    return client::host_and_port(object->spec().external_name(), port);
+  }
+  const auto wanted = client::port_name(*object, port);
+  if (!wanted) {
+    return Error{Code::unavailable,
+                 "no service port " + std::to_string(port) + " found for service \"" + name + "\""};
+  }
+  registry::ListOptions of_service;
+  of_service.label_selector = "kubernetes.io/service-name=" + name;
+  const registry::Target slices{api::find_resource("discovery.k8s.io", "v1", "endpointslices"), ns,
+                                "", ""};
+  SKIFF_TRY(const registry::Listing found, registry.list(slices, of_service));
+  std::vector<std::string> ready;
+  for (const registry::ItemPtr& item : found.items) {
+    const api::Ptr<api::discoveryv1::EndpointSlice> slice(registry::object_of(item));
+    client::append_ready(*slice, *wanted, ready);
+  }
+  if (ready.empty()) {
+    return Error{Code::unavailable, "no endpoints available for service \"" + name + "\""};
+  }
+  return ready[registry.env().random->below(ready.size())];
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,50 @@
+// The per-request state that filters fill in and handlers read, and what all responses share.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "common/request_info.hpp"
+#include "common/status.hpp"
+#include "flowcontrol/flow_control.hpp"
+#include "skiff/controlplane/apiserver/attributes.hpp"
+
+namespace skiff::apiserver {
+
+using registry::UserPtr;
+
+// Per-request state. Freed when a watch starts, since that may last for days.
+struct Context {
+  http::Request request;
+  TimePoint received;
+  RequestInfo info;
+  const Route* route = nullptr;  // null for other paths
+  // The result of route->attributes, kept so that the route can serve what was authorized.
+  std::unique_ptr<const Attributes> route_attributes;
+  UserPtr user;        // the effective user
+  UserPtr real_user;   // the authenticated user; differs only with Impersonate-User
+  std::string reason;  // the authorizer's reason for its decision, if any
+  api::ResourcePtr resource;
+  FlowControl::SchemaPtr flow_schema;  // null: it is not classified
+  // Set if the request was authorized without a read barrier: see registry::WriteContext.
+  std::function<Task<Result<void>>()> recheck_access;
+  bool stale = false;  // served from the local copy because there is no quorum
+  std::vector<std::string> warnings;
+  std::string audit_id;
+  registry::AuditAnnotations* audit = nullptr;  // null if not audited
+};
+
+registry::Target target_of(const Context& c);
+// What the request has to be authorized for.
+Attributes attributes_of(const Context& c);
+
+// Adds the audit ID, flow control, cache and warning headers, and logs the request. Call once,
+// before the response header is sent.
+void finish_response(Context& c, http::Response& response);
+
+// Responds with `reason` as a Status.
+Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason);
+
+}  // namespace skiff::apiserver

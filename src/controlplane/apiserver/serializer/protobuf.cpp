@@ -1,0 +1,332 @@
+#include "serializer/protobuf.hpp"
+
+#include <cmath>
+
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/api/object.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/protobuf_reader.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::apiserver::protobuf {
+namespace {
+
+using api::Field;
+using api::Kind;
+using api::Type;
+using api::Value;
+
+constexpr int kMaxDepth = 100;
+
+Error malformed(std::string_view what) {
+  return {Code::bad_request, "the body is not valid protobuf: " + std::string(what)};
+}
+
+using Reader = ProtobufReader;
+using Token = Reader::Token;
+using Wire = Reader::Wire;
+
+// The last field `number` of a small message; an absent one reads as zero.
+Result<Token> member(std::string_view message, std::uint32_t number) {
+  Reader reader(message);
+  Token found;
+  while (!reader.done()) {
+    SKIFF_TRY(const Token t, reader.next());
+    if (t.number == number) found = t;
+  }
+  return found;
+}
+
+Result<Value> timestamp(std::string_view message, bool micro) {
+  if (message.empty()) return Value();
+  SKIFF_TRY(const Token seconds, member(message, 1));
+  SKIFF_TRY(const Token nanos, member(message, 2));
+  const auto whole = static_cast<std::int64_t>(seconds.integer);
+  constexpr std::int64_t kYear10000 = 253'402'300'800;
+  if (whole < -62'135'596'800 || whole >= kYear10000) return malformed("a time is out of range");
+  const WallTime at{std::chrono::seconds(whole) +
+                    std::chrono::microseconds(static_cast<std::int64_t>(nanos.integer) / 1000)};
+  return Value(micro ? format_micro_time(at) : format_time(at));
+}
+
+// Rejects strings that JSON cannot represent.
+Result<Value> text_value(std::string_view text) {
+  if (!api::is_utf8(text)) return malformed("a string is not UTF-8");
+  return Value(text);
+}
+
+// Go durations have nanosecond resolution.
+Result<Value> duration(std::string_view message) {
+  SKIFF_TRY(const Token t, member(message, 1));
+  const auto nanos = static_cast<std::int64_t>(t.integer);
+  return Value(std::to_string(nanos) + "ns");
+}
+
+Result<Value> int_or_string(std::string_view message) {
+  SKIFF_TRY(const Token type, member(message, 1));
+  if (type.integer == 0) {
+    SKIFF_TRY(const Token number, member(message, 2));
+    return Value(static_cast<std::int64_t>(static_cast<std::int32_t>(number.integer)));
+  }
+  SKIFF_TRY(const Token text, member(message, 3));
+  return text_value(text.bytes);
+}
+
+Result<Value> list_in_message(std::string_view message) {
+  Value out = Value::array();
+  Reader reader(message);
+  while (!reader.done()) {
+    SKIFF_TRY(const Token t, reader.next());
+    if (t.number != 1) continue;
+    SKIFF_TRY(Value text, text_value(t.bytes));
+    out.push_back(std::move(text));
+  }
+  return out;
+}
+
+Wire wire_of(Kind kind) {
+  switch (kind) {
+    case Kind::boolean:
+    case Kind::int32:
+    case Kind::int64:
+      return Wire::varint;
+    case Kind::number:
+      return Wire::fixed64;
+    default:
+      return Wire::bytes;
+  }
+}
+
+// The field numbers of the enclosing embedded structs, outermost first.
+using Path = std::array<std::uint8_t, 2>;
+
+Result<void> read_fields(const Type& type, std::string_view bytes, Path path, int level,
+                         Value& into);
+
+// Reads a union of a JSON schema and its alternative type.
+Result<Value> read_union(const Field& f, std::string_view bytes, int level) {
+  const Union form = union_of(f);
+  const std::uint32_t schema = form == Union::or_bool ? 2 : 1;
+  Value out;
+  Reader reader(bytes);
+  while (!reader.done()) {
+    SKIFF_TRY(const Token t, reader.next());
+    if (t.number == 1 && form == Union::or_bool) {
+      if (!out.is_object()) out = t.integer != 0;
+    } else if (t.number == 2 && form == Union::or_strings) {
+      SKIFF_TRY(Value text, text_value(t.bytes));
+      if (!out.is_array()) out = Value::array();
+      out.push_back(std::move(text));
+    } else if (t.number == 1 || t.number == 2) {
+      if (level >= kMaxDepth) return malformed("it is nested too deeply");
+      Value inner = Value::object();
+      SKIFF_CHECK(read_fields(*f.type, t.bytes, {0, 0}, level + 1, inner));
+      if (t.number == schema) {
+        out = std::move(inner);
+        continue;
+      }
+      if (!out.is_array()) out = Value::array();
+      out.push_back(std::move(inner));
+    }
+  }
+  return out;
+}
+
+Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
+  if (t.wire != wire_of(kind))
+    return malformed("field " + std::string(f.name) + " has a wrong type");
+  switch (kind) {
+    case Kind::boolean:
+      return Value(t.integer != 0);
+    case Kind::int32:
+      return Value(static_cast<std::int64_t>(static_cast<std::int32_t>(t.integer)));
+    case Kind::int64:
+      return Value(static_cast<std::int64_t>(t.integer));
+    case Kind::number: {
+      double d = 0;
+      std::memcpy(&d, &t.integer, sizeof d);
+      if (!std::isfinite(d)) return malformed("a number is not finite");
+      return Value(d);
+    }
+    case Kind::string:
+      return text_value(t.bytes);
+    case Kind::bytes:
+      return Value(base64_encode(t.bytes));
+    case Kind::quantity: {
+      SKIFF_TRY(const Token text, member(t.bytes, 1));
+      return text_value(text.bytes.empty() ? std::string_view("0") : text.bytes);
+    }
+    case Kind::int_or_string:
+      return int_or_string(t.bytes);
+    case Kind::time:
+      return timestamp(t.bytes, false);
+    case Kind::micro_time:
+      return timestamp(t.bytes, true);
+    case Kind::duration:
+      return duration(t.bytes);
+    case Kind::any: {
+      if (f.type) return read_union(f, t.bytes, level);
+      SKIFF_TRY(const Token raw, member(t.bytes, 1));
+      if (raw.bytes.empty()) return Value();
+      return api::parse_json(raw.bytes);
+    }
+    case Kind::list:
+      return list_in_message(t.bytes);
+    case Kind::object: {
+      Value out = Value::object();
+      if (level >= kMaxDepth) return malformed("it is nested too deeply");
+      if (f.type) SKIFF_CHECK(read_fields(*f.type, t.bytes, {0, 0}, level + 1, out));
+      return out;
+    }
+    case Kind::map:
+      return malformed("unexpected map");
+  }
+  return Value();
+}
+
+Result<void> read_entry(const Field& f, const Token& t, int level, Value& map) {
+  if (t.wire != Wire::bytes) return malformed("field " + std::string(f.name) + " has a wrong type");
+  std::string_view key;
+  Value value = f.element_kind == Kind::object ? Value::object() : Value("");
+  Reader reader(t.bytes);
+  while (!reader.done()) {
+    SKIFF_TRY(const Token part, reader.next());
+    if (part.number == 1) key = part.bytes;
+    if (part.number == 2) {
+      SKIFF_TRY(value, read_value(f, f.element_kind, part, level));
+    }
+  }
+  if (!api::is_utf8(key)) return malformed("a key is not UTF-8");
+  map.set(key, std::move(value));
+  return {};
+}
+
+// Repeated numbers may be packed into one field.
+Result<void> read_element(const Field& f, const Token& t, int level, Value& list) {
+  const Wire wire = wire_of(f.element_kind);
+  if (t.wire == Wire::bytes && wire == Wire::varint) {
+    Reader reader(t.bytes);
+    while (!reader.done()) {
+      Token one;
+      SKIFF_TRY(one.integer, reader.varint());
+      SKIFF_TRY(Value v, read_value(f, f.element_kind, one, level));
+      list.push_back(std::move(v));
+    }
+    return {};
+  }
+  SKIFF_TRY(Value v, read_value(f, f.element_kind, t, level));
+  list.push_back(std::move(v));
+  return {};
+}
+
+// Go writes plain fields even when they are zero; its JSON form leaves them out.
+bool is_zero(const Value& v) {
+  if (v.is_null()) return true;
+  if (v.is_bool()) return !v.as_bool();
+  if (v.is_number()) return v.as_double() == 0;
+  if (v.is_string()) return v.as_string().empty();
+  return v.empty();
+}
+
+Result<void> read_field(const Field& f, const Token& t, int level, Value& into) {
+  if (f.kind == Kind::list) {
+    Value& list = into.member(f.name);
+    if (list.is_null()) list = Value::array();
+    return read_element(f, t, level, list);
+  }
+  if (f.kind == Kind::map) {
+    Value& map = into.member(f.name);
+    if (map.is_null()) map = Value::object();
+    return read_entry(f, t, level, map);
+  }
+  SKIFF_TRY(Value v, read_value(f, f.kind, t, level));
+  if (f.has_pointer || f.always || !is_zero(v)) {
+    if (!v.is_null()) into.set(f.name, std::move(v));
+  }
+  return {};
+}
+
+Result<void> read_fields(const Type& type, std::string_view bytes, Path path, int level,
+                         Value& into) {
+  const unsigned depth = path[0] == 0 ? 0 : path[1] == 0 ? 1 : 2;
+  Reader reader(bytes);
+  while (!reader.done()) {
+    SKIFF_TRY(const Token t, reader.next());
+    const Field* field = nullptr;
+    bool embeds = false;
+    for (const Field& f : type.fields) {
+      const bool below = std::equal(path.begin(), path.begin() + depth, f.embedded_in);
+      if (!below) continue;
+      const bool here = depth == 2 || f.embedded_in[depth] == 0;
+      if (here && f.number == t.number) field = &f;
+      if (!here && f.embedded_in[depth] == t.number) embeds = true;
+    }
+    if (field) {
+      SKIFF_CHECK(read_field(*field, t, level, into));
+    } else if (embeds && t.wire == Wire::bytes) {
+      Path inner = path;
+      inner[depth] = static_cast<std::uint8_t>(t.number);
+      SKIFF_CHECK(read_fields(type, t.bytes, inner, level, into));
+    }  // unknown fields are skipped
+  }
+  return {};
+}
+
+}  // namespace
+
+const Type* type_of(std::string_view api_version, std::string_view kind) {
+  const auto parsed = api::GroupVersion::parse(api_version);
+  if (!parsed) return nullptr;
+  const api::GroupVersion& gv = *parsed;
+  if (kind == "Status" || gv.group == "meta.k8s.io") {
+    return api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1." + std::string(kind));
+  }
+  if (kind == "DeleteOptions") {
+    return api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions");
+  }
+  if (const api::Resource* r = api::find_kind(gv.group, gv.version, kind)) return r->type;
+  if (kind.ends_with("List")) {
+    const std::string_view item = kind.substr(0, kind.size() - 4);
+    const api::Resource* r = api::find_kind(gv.group, gv.version, item);
+    return r ? api::list_type(*r) : nullptr;
+  }
+  for (const api::Resource& r : api::resources()) {
+    for (const api::Subresource& s : r.subresources) {
+      if (s.kind == kind && s.group == gv.group && s.version == gv.version && s.type) return s.type;
+    }
+  }
+  return nullptr;
+}
+
+bool supports_resource(const api::Resource& resource) {
+  const Field* metadata = resource.type ? resource.type->field("metadata") : nullptr;
+  return metadata && metadata->number != 0;
+}
+
+Result<Value> parse_message(const Type& type, std::string_view bytes) {
+  Value out = Value::object();
+  SKIFF_CHECK(read_fields(type, bytes, {0, 0}, 0, out));
+  return out;
+}
+
+Result<Value> parse_body(std::string_view bytes) {
+  if (!bytes.starts_with(kMagic)) return malformed("it does not begin with the magic number");
+  const std::string_view envelope = bytes.substr(kMagic.size());
+  SKIFF_TRY(const Token meta, member(envelope, 1));
+  SKIFF_TRY(const Token raw, member(envelope, 2));
+  SKIFF_TRY(const Token version, member(meta.bytes, 1));
+  SKIFF_TRY(const Token kind, member(meta.bytes, 2));
+  SKIFF_CHECK(api::GroupVersion::parse(version.bytes));
+  const Type* type = type_of(version.bytes, kind.bytes);
+  if (!type) {
+    return Error{Code::bad_request, "no kind \"" + std::string(kind.bytes) +
+                                        "\" is registered for version \"" +
+                                        std::string(version.bytes) + "\""};
+  }
+  SKIFF_TRY(Value doc, parse_message(*type, raw.bytes));
+  api::edit<api::metav1::TypeMeta>(doc).set_kind(kind.bytes).set_api_version(version.bytes);
+  return doc;
+}
+
+}  // namespace skiff::apiserver::protobuf

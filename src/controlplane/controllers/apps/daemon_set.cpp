@@ -1,0 +1,189 @@
+// The DaemonSet controller: runs a pod on every eligible node.
+#include "apps/daemon_set.hpp"
+
+#include "apps/daemon_tally.hpp"
+#include "apps/revisions.hpp"
+#include "burst.hpp"
+#include "pod_control.hpp"
+#include "skiff/lib/base/backoff.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr Duration kMaxFailedPodDelay = 15min;
+constexpr Backoff kFailedPodBackoff(1s, kMaxFailedPodDelay);
+
+class DaemonSetController final : public LoopController {
+ public:
+  explicit DaemonSetController(Context context)
+      : LoopController(context),
+        sets_(resource<appsv1::DaemonSet>()),
+        nodes_(resource<corev1::Node>()),
+        pods_(context, sets_),
+        revisions_(context, sets_, kRevisionLabel),
+        control_(context),
+        tallies_(context.env, "daemonset", pods_,
+                 std::bind_front(&DaemonSetController::new_tally, this)) {}
+
+  std::string_view name() const override { return "daemonset"; }
+  void watch(WorkQueue& queue) override;
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  using SetPtr = Ptr<appsv1::DaemonSet>;
+  using NodePtr = Ptr<corev1::Node>;
+
+  // The failed pods of one DaemonSet on one node.
+  struct Failures {
+    TimePoint last;
+    std::int64_t count = 0;
+  };
+
+  void node_changed(const NodePtr& previous, const NodePtr& current, WorkQueue& queue) const;
+  std::shared_ptr<DaemonTally> new_tally(SetPtr set, api::LabelSelector selector,
+                                         std::vector<PodPtr> pods) const;
+  Duration failure_delay(const NamespacedName& set, const std::string& node) const;
+  void record_failures(const SetPtr& set, const DaemonPlan& plan);
+  Task<Result<void>> apply_plan(SetPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
+
+  CachedResource<appsv1::DaemonSet> sets_;
+  CachedResource<corev1::Node> nodes_;
+  ControllerRefManager<corev1::Pod> pods_;
+  Revisions<appsv1::DaemonSet> revisions_;
+  PodControl control_;
+  OwnerTallies<DaemonTally> tallies_;
+  std::map<NamespacedName, std::map<std::string, Failures>> failures_;
+};
+
+void DaemonSetController::watch(WorkQueue& queue) {
+  pods_.watch_children(queue);
+  tallies_.watch();
+  sets_.add_handler([this](const SetPtr& previous, const SetPtr& current) {
+    const NamespacedName key = (current ? current : previous)->key();
+    // A new template may succeed where the last one failed.
+    if (!current || (previous && previous->generation() != current->generation())) {
+      failures_.erase(key);
+      tallies_.erase(key);
+    }
+  });
+  pods_.watch_owners();
+  revisions_.watch(queue);
+  nodes_.add_handler([this, &queue](const NodePtr& previous, const NodePtr& current) {
+    node_changed(previous, current, queue);
+  });
+}
+
+// Ignore heartbeats; only changes that affect pod placement matter.
+void DaemonSetController::node_changed(const NodePtr& previous, const NodePtr& current,
+                                       WorkQueue& queue) const {
+  if (previous && current && previous->labels() == current->labels() &&
+      previous->spec().taints() == current->spec().taints()) {
+    return;
+  }
+  for (const SetPtr& set : sets_.all()) {
+    const NodeFit fit(set->spec().template_().spec());
+    const auto before = previous ? fit(*previous) : NodeFit::Verdict::no;
+    const auto after = current ? fit(*current) : NodeFit::Verdict::no;
+    if (before == after) continue;
+    queue.add_after(set->key(), batch_period(nodes_.size()));
+    if (const auto tally = tallies_.find(set->key()))
+      tally->node_changed((current ? current : previous)->name());
+  }
+}
+
+std::shared_ptr<DaemonTally> DaemonSetController::new_tally(SetPtr set, api::LabelSelector selector,
+                                                            std::vector<PodPtr> pods) const {
+  std::set<std::string> nodes;
+  for (const auto& [key, node] : nodes_.untyped().all()) nodes.insert(nodes.end(), key.name);
+  return std::make_shared<DaemonTally>(std::move(set), std::move(selector), std::move(pods),
+                                       std::move(nodes));
+}
+
+Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
+  const SetPtr set = sets_.get(key);
+  Outcome outcome;
+  // Skip a terminating DaemonSet, whose revisions may already be deleted.
+  if (!set || set->deleting()) {
+    tallies_.erase(key);
+    co_return outcome;
+  }
+  SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(set, &outcome));
+  DaemonSetSnapshot snapshot;
+  snapshot.set = set;
+  SKIFF_CO_TRY(const History history, co_await revisions_.sync(set, &outcome));
+  snapshot.hash = history.update->labels()[kRevisionLabel];
+  for (const RevisionPtr& revision : history.all) {
+    if (revision->data() == history.update->data()) {
+      snapshot.duplicate_hashes.insert(revision->labels()[kRevisionLabel]);
+    }
+  }
+  tally->fill(
+      snapshot, [this](const std::string& node) { return nodes_.get("", node); }, now());
+  tallies_.scan_counter().examine(snapshot.nodes.size());
+  snapshot.failure_delay = [this, key](const std::string& node) {
+    return failure_delay(key, node);
+  };
+  DaemonPlan plan = plan_daemon_set(snapshot, now());
+  outcome.requeue_after = plan.requeue_after;
+  record_failures(set, plan);
+  auto status = std::move(plan.status);
+  const auto done = co_await apply_plan(set, snapshot.hash, std::move(plan), &outcome);
+  if (!done) outcome.retry = done.error();
+  const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
+  if (!stored) outcome.retry = stored.error();
+  std::set<std::string> live;
+  for (const RevisionPtr& revision : history.all) {
+    const std::string& hash = revision->labels()[kRevisionLabel];
+    if (hash == snapshot.hash || tally->has_revision(hash)) live.insert(revision->name());
+  }
+  const auto truncated = co_await revisions_.truncate(set, history, std::move(live), &outcome);
+  if (!truncated) outcome.retry = truncated.error();
+  co_return outcome;
+}
+
+Task<Result<void>> DaemonSetController::apply_plan(SetPtr set, std::string hash, DaemonPlan plan,
+                                                   Outcome* outcome) {
+  const std::size_t limit = burst_size(*set, kDaemonSetBurst);
+  if (plan.create_on.size() > limit) plan.create_on.resize(limit);
+  if (plan.removed.size() > kDaemonSetBurst) plan.removed.resize(kDaemonSetBurst);
+  std::vector<Document<corev1::Pod>> pods;
+  for (const std::string& node : plan.create_on) pods.push_back(daemon_pod(*set, hash, node));
+  const auto created = co_await control_.create(*set, std::move(pods), outcome);
+  const auto removed = co_await control_.remove(*set, std::move(plan.removed), outcome);
+  co_return created ? removed : created;
+}
+
+Duration DaemonSetController::failure_delay(const NamespacedName& set,
+                                            const std::string& node) const {
+  const auto nodes = failures_.find(set);
+  if (nodes == failures_.end()) return Duration{};
+  const auto at = nodes->second.find(node);
+  if (at == nodes->second.end()) return Duration{};
+  return at->second.last + kFailedPodBackoff.after(at->second.count) - context_.env.clock->now();
+}
+
+void DaemonSetController::record_failures(const SetPtr& set, const DaemonPlan& plan) {
+  if (plan.failed.empty()) return;
+  const TimePoint current_time = context_.env.clock->now();
+  auto& nodes = failures_[set->key()];
+  // Reset the backoff of nodes without recent failures.
+  std::erase_if(
+      nodes, [&](const auto& f) { return current_time > f.second.last + 2 * kMaxFailedPodDelay; });
+  for (const PodPtr& pod : plan.failed) {
+    const std::string node = target_node(*pod);
+    event(*set, "Warning", "FailedDaemonPod",
+          "Found failed daemon pod " + pod->key().to_string() + " on node " + node +
+              ", will try to kill it");
+    Failures& failures = nodes[node];
+    failures.last = current_time;
+    ++failures.count;
+  }
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_daemon_set(Context context, const Options&) {
+  return std::make_unique<DaemonSetController>(context);
+}
+
+}  // namespace skiff::controllers

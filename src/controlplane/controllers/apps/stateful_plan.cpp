@@ -1,0 +1,261 @@
+// Plans a StatefulSet's pod and PVC changes and status.
+#include "apps/stateful_set.hpp"
+#include "burst.hpp"
+#include "skiff/lib/base/budget.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+// The number of pods that one plan creates, repairs, scales down or updates. Those writes cause the
+// next reconcile.
+constexpr std::int64_t kStatefulSetBurst = 500;
+constexpr std::int64_t kNoOrdinal = std::numeric_limits<std::int64_t>::max();
+
+// Plans one sync of a StatefulSet. A step that returns Next::stop defers the later steps.
+class StatefulPlanner {
+ public:
+  StatefulPlanner(const StatefulSetSnapshot& snapshot, const StatefulTally& pods)
+      : snapshot_(snapshot),
+        pods_(pods),
+        set_(*snapshot.set),
+        spec_(set_.spec()),
+        rules_(set_, pods.find_claim()),
+        start_(spec_.ordinals().start()),
+        end_(start_ + replicas_or_default(spec_)),
+        first_updated_(start_ + spec_.update_strategy().rolling_update().partition()),
+        ordered_(spec_.pod_management_policy() != "Parallel"),
+        headroom_(unscheduled_headroom(spec_, pods.counts().unscheduled)) {}
+
+  StatefulPlan run(std::optional<Duration> next_available) {
+    if (!set_.deleting() && update_claims() == Next::proceed &&
+        ensure_replicas() == Next::proceed && scale_down() == Next::proceed) {
+      roll_out();
+    }
+    compute_status();
+    plan_.waits_for_scheduler = headroom_ == 0 && pods_.counts().pods < replicas();
+    plan_.requeue_after = at_creation_limit() && headroom_ > 0 ? Duration{} : next_available;
+    return std::move(plan_);
+  }
+
+ private:
+  enum class Next : std::uint8_t { proceed, stop };
+
+  std::int64_t replicas() const { return end_ - start_; }
+  bool rolling() const { return spec_.update_strategy().type() != "OnDelete"; }
+  // Whether the plan may create no more pods.
+  bool at_creation_limit() const {
+    return memory_.exceeded() ||
+           std::ssize(plan_.new_pods) >= std::min(kStatefulSetBurst, headroom_);
+  }
+
+  Next update_claims();
+  Next correct_claims(std::int64_t ordinal);
+  Next ensure_replicas();
+  Next repair_below(std::int64_t end);
+  void repair(std::int64_t ordinal);
+  void create(std::int64_t ordinal);
+  bool add_missing_claims(std::int64_t ordinal);
+  Next scale_down();
+  Next update_condemned_claims();
+  Next remove_last();
+  void roll_out();
+  void remove(std::int64_t ordinal);
+  void compute_status();
+
+  const StatefulSetSnapshot& snapshot_;
+  const StatefulTally& pods_;
+  appsv1::StatefulSet set_;
+  appsv1::StatefulSetSpec spec_;
+  ReplicaRules rules_;
+  std::int64_t start_;  // the replicas have the ordinals [start_, end_)
+  std::int64_t end_;
+  std::int64_t first_updated_;
+  bool ordered_;
+  std::int64_t headroom_;
+  Budget memory_{kBurstBytes};
+  std::set<std::int64_t> corrected_;  // the ordinals in plan_.changed_claims
+  std::set<std::int64_t> removed_;
+  StatefulPlan plan_;
+};
+
+// The owners of a PVC decide whether it is deleted, so they follow the retention policy whatever
+// state the pods are in. Only a pod that is to own its PVCs waits for scale_down().
+StatefulPlanner::Next StatefulPlanner::update_claims() {
+  const std::set<std::int64_t>& ordinals = pods_.misowned_if_kept();
+  for (auto at = ordinals.lower_bound(start_); at != ordinals.end() && *at < end_; ++at) {
+    if (correct_claims(*at) == Next::stop) return Next::stop;
+  }
+  for (const ClaimPtr& claim : snapshot_.owned_claims) {
+    const std::string_view name = claim->name();
+    const auto ordinal = ordinal_of(name.substr(0, name.rfind('-')), name);
+    if (!ordinal || pods_.present().contains(*ordinal)) continue;
+    if (correct_claims(*ordinal) == Next::stop) return Next::stop;
+  }
+  return rules_.deletes_when_scaled() ? Next::proceed : update_condemned_claims();
+}
+
+// Stops if the plan is full, because no pod may be deleted while a PVC has the wrong owner.
+StatefulPlanner::Next StatefulPlanner::correct_claims(std::int64_t ordinal) {
+  if (corrected_.contains(ordinal)) return Next::proceed;
+  if (std::ssize(corrected_) == kStatefulSetBurst) return Next::stop;
+  const PodPtr pod = pods_.present().contains(ordinal) ? pods_.pod(ordinal) : PodPtr();
+  const bool scaled_down = pod && (ordinal < start_ || ordinal >= end_);
+  for (ClaimDocument& claim : rules_.corrected_claims(*pod, ordinal, scaled_down)) {
+    corrected_.insert(ordinal);
+    plan_.changed_claims.push_back(std::move(claim));
+  }
+  return Next::proceed;
+}
+
+// An ordered set waits for its first replica that is missing or unavailable.
+StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
+  if (ordered_) {
+    const std::int64_t first = pods_.available().first_missing(start_);
+    const Next repaired = repair_below(std::min(first + 1, end_));
+    if (first >= end_) return repaired;
+    if (!pods_.present().contains(first) && !at_creation_limit()) create(first);
+    return Next::stop;
+  }
+  const Next repaired = repair_below(end_);
+  const IndexSet& present = pods_.present();
+  for (auto i = present.first_missing(start_); i < end_ && !at_creation_limit();
+       i = present.first_missing(i + 1)) {
+    create(i);
+  }
+  return repaired;
+}
+
+// Stops if repairs remain.
+StatefulPlanner::Next StatefulPlanner::repair_below(std::int64_t end) {
+  std::int64_t left = kStatefulSetBurst;
+  const std::set<std::int64_t>& ordinals = pods_.to_repair();
+  for (auto at = ordinals.lower_bound(start_); at != ordinals.end() && *at < end; ++at) {
+    if (left-- == 0) return Next::stop;
+    repair(*at);
+  }
+  return Next::proceed;
+}
+
+void StatefulPlanner::repair(std::int64_t ordinal) {
+  const corev1::Pod pod = *pods_.pod(ordinal);
+  const ReplicaRepair repair = rules_.repair(pod, ordinal);
+  if (repair.replace) return remove(ordinal);
+  if (repair.lacks_claims) add_missing_claims(ordinal);
+  if (ordered_ && !pods_.available().contains(ordinal)) return;
+  if (repair.relabel) plan_.changed_pods.push_back(ReplicaRules::relabeled(pod, ordinal));
+}
+
+void StatefulPlanner::create(std::int64_t ordinal) {
+  if (!rules_.can_create(ordinal) || !add_missing_claims(ordinal)) return;
+  if (correct_claims(ordinal) == Next::stop) return;
+  const TemplateRevision& revision =
+      ordinal < first_updated_ ? snapshot_.current : snapshot_.update;
+  plan_.new_pods.push_back(rules_.new_pod(revision, ordinal));
+  memory_.spend(plan_.new_pods.back().json().footprint());
+}
+
+// False if some claims are left for the next plan.
+bool StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
+  for (const auto claim_template : rules_.missing_claims(ordinal)) {
+    if (memory_.exceeded()) return false;
+    plan_.new_claims.push_back(rules_.new_claim(claim_template, ordinal));
+    memory_.spend(plan_.new_claims.back().json().footprint());
+  }
+  return true;
+}
+
+// Removes the pods whose ordinals are not those of replicas, the highest first.
+StatefulPlanner::Next StatefulPlanner::scale_down() {
+  if (update_condemned_claims() == Next::stop) return Next::stop;
+  if (ordered_) return remove_last();
+  for (const auto& [first, end] :
+       {std::pair(end_, kNoOrdinal), std::pair(std::int64_t{0}, start_)}) {
+    for (const auto i : pods_.highest(first, end, kStatefulSetBurst, nullptr)) remove(i);
+  }
+  return Next::proceed;
+}
+
+// No pod is scaled down before the PVCs of all of them have their final owners.
+StatefulPlanner::Next StatefulPlanner::update_condemned_claims() {
+  const std::set<std::int64_t>& ordinals = pods_.misowned_if_removed();
+  for (const auto& [from, to] : {std::pair(ordinals.lower_bound(end_), ordinals.end()),
+                                 std::pair(ordinals.begin(), ordinals.lower_bound(start_))}) {
+    for (auto at = to; at != from;) {
+      if (correct_claims(*--at) == Next::stop) return Next::stop;
+    }
+  }
+  return Next::proceed;
+}
+
+// An ordered set is scaled down one pod at a time. An unavailable pod waits while a lower one that
+// is also to be removed is unavailable, unless it has finished and so cannot recover.
+StatefulPlanner::Next StatefulPlanner::remove_last() {
+  // All replicas are available here.
+  if (pods_.counts().pods == replicas()) return Next::proceed;
+  std::int64_t last = *pods_.present().last_below(kNoOrdinal);
+  if (last < end_ && last >= start_) last = *pods_.present().last_below(start_);
+  const corev1::Pod pod = *pods_.pod(last);
+  const bool others_available = pods_.present().count(0, last) == pods_.available().count(0, last);
+  const bool removable =
+      others_available || pods_.available().contains(last) || api::is_pod_terminal(pod);
+  if (removable && !pod.deleting()) remove(last);
+  return Next::stop;
+}
+
+// A rolling update: the highest ordinal first.
+void StatefulPlanner::roll_out() {
+  if (!rolling()) return;
+  const auto unavailable_from = [this](std::int64_t first) {
+    return end_ - first - pods_.available().count(first, end_);
+  };
+  const auto outdated = [this](std::int64_t count) {
+    return pods_.highest(std::max(start_, first_updated_), end_, static_cast<std::size_t>(count),
+                         &snapshot_.update.name);
+  };
+  const Value& limit = spec_.update_strategy().rolling_update().max_unavailable();
+  if (limit.is_null()) {
+    const std::vector<std::int64_t> next = outdated(1);
+    if (!next.empty() && unavailable_from(next.front() + 1) == 0) remove(next.front());
+    return;
+  }
+  const auto allowed = std::max<std::int64_t>(1, int_or_percent(limit, replicas(), false, 1));
+  auto left = std::min(allowed - unavailable_from(start_), kStatefulSetBurst);
+  if (left <= 0) return;
+  for (const std::int64_t ordinal : outdated(left + std::ssize(removed_))) {
+    if (!removed_.contains(ordinal) && left-- > 0) remove(ordinal);
+  }
+}
+
+void StatefulPlanner::remove(std::int64_t ordinal) {
+  if (removed_.insert(ordinal).second) plan_.removed_pods.push_back(pods_.pod(ordinal));
+}
+
+void StatefulPlanner::compute_status() {
+  const StatefulTally::Counts& counts = pods_.counts();
+  const std::int64_t updated = pods_.count_at_revision(snapshot_.update.name);
+  const bool done =
+      rolling() && updated == replicas() && counts.ready == replicas() && counts.pods == replicas();
+  const std::string& current = done ? snapshot_.update.name : snapshot_.current.name;
+  plan_.status = Document(set_.status());
+  plan_.status.edit()
+      .set_observed_generation(omit_empty(set_.generation()))
+      .set_replicas(counts.pods)
+      .set_ready_replicas(omit_empty(counts.ready))
+      .set_current_replicas(omit_empty(pods_.count_at_revision(current)))
+      .set_updated_replicas(omit_empty(updated))
+      .set_current_revision(current)
+      .set_update_revision(snapshot_.update.name)
+      .set_collision_count(snapshot_.collisions)
+      .set_available_replicas(counts.available);
+}
+
+}  // namespace
+
+StatefulPlan plan_stateful_set(const StatefulSetSnapshot& snapshot, StatefulTally& pods,
+                               WallTime now) {
+  const std::chrono::seconds min_ready(snapshot.set->spec().min_ready_seconds());
+  const std::optional<Duration> next_available = pods.update_availability(min_ready, now);
+  return StatefulPlanner(snapshot, pods).run(next_available);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,120 @@
+#include "auth/service_account_token.hpp"
+
+#include "api_types.hpp"
+#include "live_read.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr const char* kType = "kubernetes.io/service-account-token";
+constexpr const char* kAccountNameAnnotation = "kubernetes.io/service-account.name";
+constexpr const char* kAccountUidAnnotation = "kubernetes.io/service-account.uid";
+constexpr const char* kNamespaceKey = "namespace";
+constexpr const char* kTokenKey = "token";
+// The TokenRequest API requires an expiration. The token is bound to its Secret, and is valid only
+// while that exists.
+constexpr std::int64_t kHundredYears = std::int64_t{100} * 365 * 24 * 3600;
+
+client::ListOptions select_token_secrets() {
+  client::ListOptions options;
+  options.field_selector = std::string("type=") + kType;
+  return options;
+}
+
+class TokenController final : public LoopController {
+ public:
+  TokenController(Context context, std::string ca_pem)
+      : LoopController(context),
+        ca_pem_(std::move(ca_pem)),
+        secrets_(*context.client,
+                 context.informers->get(resources::kSecrets, select_token_secrets())),
+        accounts_(resource<corev1::ServiceAccount>()) {
+    secrets_.add_index(kAccountNameAnnotation, [](corev1::Secret secret) {
+      return std::vector{secret.ns() + "/" + secret.annotations()[kAccountNameAnnotation]};
+    });
+  }
+
+  std::string_view name() const override { return "serviceaccount-token"; }
+
+  void watch(WorkQueue& queue) override {
+    secrets_.add_handler([&queue](const auto&, const auto& current) {
+      if (current) queue.add(current->key());
+    });
+    accounts_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (current) return;
+      for (const auto& secret :
+           secrets_.by_index(kAccountNameAnnotation, previous->key().to_string())) {
+        queue.add(secret->key());
+      }
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const auto secret = secrets_.get(key);
+    if (!secret || secret->deleting()) co_return outcome;
+    const std::string& uid = secret->annotations()[kAccountUidAnnotation];
+    SKIFF_CO_TRY(const auto account, co_await account_of(secret));
+    if (!account || (!uid.empty() && uid != account->uid())) {
+      SKIFF_CO_CHECK(co_await secrets_.remove(secret, &outcome));
+      co_return outcome;
+    }
+    Document next(*secret);
+    next.edit().metadata().annotations().set(kAccountUidAnnotation, account->uid());
+    const auto data = next.edit().data();
+    data.set("ca.crt", base64_encode(ca_pem_));
+    data.set(kNamespaceKey, base64_encode(key.ns));
+    if (secret->data()[kTokenKey].empty()) {
+      SKIFF_CO_TRY(const std::string token, co_await request_token(account, secret));
+      data.set(kTokenKey, base64_encode(token));
+    }
+    if (*next == *secret) co_return outcome;
+    SKIFF_CO_CHECK(co_await secrets_.update(std::move(next), &outcome));
+    co_return outcome;
+  }
+
+ private:
+  // Returns null if the ServiceAccount does not exist. A cache miss is confirmed with a live read,
+  // because it causes the Secret to be deleted.
+  Task<Result<Ptr<corev1::ServiceAccount>>> account_of(Ptr<corev1::Secret> secret) {
+    const NamespacedName key{secret->ns(), secret->annotations()[kAccountNameAnnotation]};
+    const auto cached = accounts_.get(key);
+    if (cached || key.name.empty()) co_return cached;
+    co_return co_await get_live(accounts_, key);
+  }
+
+  Task<Result<std::string>> request_token(Ptr<corev1::ServiceAccount> account,
+                                          Ptr<corev1::Secret> secret) {
+    using api::authenticationv1::TokenRequest;
+    Document<TokenRequest> request;
+    request.edit()
+        .set_api_version("authentication.k8s.io/v1")
+        .set_kind("TokenRequest")
+        .spec()
+        .set_expiration_seconds(kHundredYears)
+        .bound_object_ref()
+        .set_api_version("v1")
+        .set_kind("Secret")
+        .set_name(secret->name())
+        .set_uid(secret->uid());
+    SKIFF_CO_TRY(const ObjectPtr response,
+                 co_await context_.client->create(accounts_.ref().at(account->key()).sub("token"),
+                                                  std::move(request).release()));
+    co_return TokenRequest(response->root()).status().token();
+  }
+
+  std::string ca_pem_;
+  CachedResource<corev1::Secret> secrets_;
+  CachedResource<corev1::ServiceAccount> accounts_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_service_account_token(Context context, const Options& options) {
+  if (options.ca_pem.empty()) return nullptr;
+  return std::make_unique<TokenController>(context, options.ca_pem);
+}
+
+}  // namespace skiff::controllers

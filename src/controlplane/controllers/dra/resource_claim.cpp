@@ -1,0 +1,383 @@
+// The ResourceClaim controller for Dynamic Resource Allocation (DRA): creates pods' claims from
+// ResourceClaimTemplates and releases unused claims.
+#include "dra/resource_claim.hpp"
+
+#include <algorithm>
+
+#include "live_read.hpp"
+#include "skiff/lib/base/budget.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+using resourcev1::ResourceClaimTemplate;
+
+constexpr const char* kEntryAnnotation = "resource.kubernetes.io/pod-claim-name";
+constexpr const char* kPodsByDeviceClaim = "device claim";
+constexpr const char* kPodsByTemplate = "device claim template";
+constexpr const char* kClaimsByConsumer = "uid of a consumer";
+constexpr const char* kClaimsByPod = "uid of the pod it was made for";
+
+bool has_claims(corev1::Pod pod) {
+  return !pod.spec().resource_claims().empty() || pod.status().has_extended_resource_claim_status();
+}
+
+std::vector<std::string> claims_of(corev1::Pod pod) {
+  std::vector<std::string> out;
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
+    const auto name = resource_claim_name(pod, entry);
+    if (name && !name->empty()) out.push_back(*name);
+  }
+  const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
+  if (!extended.empty()) out.push_back(extended);
+  return out;
+}
+
+std::vector<std::string> keys_in(const std::string& ns, std::vector<std::string> names) {
+  for (std::string& name : names) name.insert(0, ns + "/");
+  return names;
+}
+
+std::vector<std::string> templates_of(corev1::Pod pod) {
+  std::vector<std::string> out;
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
+    const std::string& name = entry.resource_claim_template_name();
+    if (!name.empty()) out.push_back(name);
+  }
+  return out;
+}
+
+// Unset if the claim's controller is not a pod.
+metav1::OwnerReference owning_pod(ResourceClaim claim) {
+  const metav1::OwnerReference owner = api::controller_of(claim);
+  const bool is_pod = owner.kind() == "Pod" && owner.api_version() == "v1";
+  return is_pod ? owner : api::absent<metav1::OwnerReference>();
+}
+
+// The claim's generateName, such as "web-gpu-". If it is too long, both parts are shortened in
+// proportion.
+std::string name_prefix(const std::string& pod, const std::string& entry) {
+  constexpr std::size_t kMax = 57;
+  std::string out = pod + "-" + entry + "-";
+  const std::size_t size = out.size();
+  if (size <= kMax) return out;
+  return pod.substr(0, pod.size() * kMax / size) + "-" +
+         entry.substr(0, entry.size() * kMax / size);
+}
+
+Document<ResourceClaim> claim_from(corev1::Pod pod, const std::string& entry,
+                                   resourcev1::ResourceClaimTemplateSpec source) {
+  Document<ResourceClaim> claim;
+  const auto metadata = claim.edit().metadata();
+  metadata.set_generate_name(name_prefix(pod.name(), entry)).set_namespace(pod.ns());
+  if (!source.labels().empty()) metadata.set_labels(source.labels());
+  if (!source.annotations().empty()) metadata.set_annotations(source.annotations());
+  metadata.annotations().set(kEntryAnnotation, entry);
+  Document owner = controller_reference(pod);
+  owner.edit().clear_block_owner_deletion();
+  metadata.owner_references().add(std::move(owner));
+  claim.edit().set_spec(source.spec());
+  return claim;
+}
+
+}  // namespace
+
+std::optional<std::string> resource_claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
+  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
+  for (const auto status : pod.status().resource_claim_statuses()) {
+    if (status.name() != entry.name()) continue;
+    if (!status.has_resource_claim_name()) return std::nullopt;
+    return status.resource_claim_name();
+  }
+  return "";
+}
+
+bool reserved_for(ResourceClaim claim, const std::string& pod_uid) {
+  return std::ranges::any_of(claim.status().reserved_for(),
+                             [&](auto consumer) { return consumer.uid() == pod_uid; });
+}
+
+bool pod_done(corev1::Pod pod) {
+  return api::is_pod_terminal(pod) || (pod.deleting() && pod.spec().node_name().empty());
+}
+
+PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& find_claim,
+                              const FindByName<ResourceClaimTemplate>& find_template,
+                              const std::vector<Ptr<ResourceClaim>>& owned) {
+  PodClaimsPlan plan;
+  if (pod.deleting() || api::is_pod_terminal(pod)) return plan;
+  const bool bound = !pod.spec().node_name().empty();
+  // Recording the new claims in the pod's status leads to the next plan, which creates the rest.
+  constexpr std::size_t kMaxNewClaimBytes = 2U << 20U;
+  Budget memory(kMaxNewClaimBytes);
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
+    const auto name = resource_claim_name(pod, entry);
+    if (!name) continue;
+    const std::string& entry_name = entry.name();
+    const auto is_for_entry = [&](const auto& c) {
+      return c->annotations()[kEntryAnnotation] == entry_name && !c->deleting();
+    };
+    const auto claim = name->empty() ? nullptr : find_claim(*name);
+    // A claim that was made from a template must belong to the pod.
+    if (claim && (entry.has_resource_claim_name() || controlled_by(*claim, pod.uid()))) {
+      const bool allocated = claim->status().has_allocation();
+      const bool planned = std::ranges::find(plan.reserve, claim) != plan.reserve.end();
+      if (bound && allocated && !planned && !reserved_for(*claim, pod.uid())) {
+        plan.reserve.push_back(claim);
+      }
+      for (const auto& other : owned) {
+        if (other->uid() != claim->uid() && is_for_entry(other)) plan.duplicates.push_back(other);
+      }
+      continue;
+    }
+    const std::string& template_name = entry.resource_claim_template_name();
+    if (template_name.empty()) continue;  // the user creates the claim
+    // The claim may already exist without being recorded in the pod's status.
+    const auto created = std::ranges::find_if(owned, is_for_entry);
+    if (created != owned.end()) {
+      plan.found.emplace_back(entry_name, (*created)->name());
+    } else if (const auto claim_template = find_template(template_name)) {
+      if (memory.exceeded()) continue;
+      plan.create.push_back(
+          {entry_name, claim_from(pod, entry_name, claim_template->spec()), *name});
+      memory.spend(plan.create.back().claim.json().footprint());
+    } else {
+      plan.no_template.emplace_back(entry_name, template_name);
+    }
+  }
+  return plan;
+}
+
+ResourceClaimPlan plan_claim(ResourceClaim claim, const std::set<std::string>& done,
+                             corev1::Pod owner) {
+  ResourceClaimPlan plan;
+  const auto is_done = [&](auto consumer) { return done.contains(consumer.uid()); };
+  const bool any_done = std::ranges::any_of(claim.status().reserved_for(), is_done);
+  const bool unused = std::ranges::all_of(claim.status().reserved_for(), is_done);
+  // Deallocate when the last consumer is removed, so that the next can run on any node. An
+  // allocation that has not been used yet is kept.
+  if (any_done || (unused && claim.deleting() && claim.status().has_allocation())) {
+    const auto status = plan.status.emplace(claim.status()).edit();
+    status.reserved_for().erase_if(is_done);
+    if (unused) status.clear_allocation();
+  }
+  plan.remove_finalizer = unused && (any_done || claim.deleting());
+  const metav1::OwnerReference reference = owning_pod(claim);
+  plan.remove = unused && !claim.deleting() && owner.is_set() && reference.is_set() &&
+                (owner.uid() != reference.uid() || pod_done(owner));
+  return plan;
+}
+
+namespace {
+
+// Creates the claims of pods from templates, and reserves claims for pods that are already bound.
+class PodClaimController final : public LoopController {
+ public:
+  explicit PodClaimController(Context context)
+      : LoopController(context),
+        pods_(resource<corev1::Pod>()),
+        claims_(resource<ResourceClaim>()),
+        templates_(resource<ResourceClaimTemplate>()) {
+    pods_.add_index(kPodsByDeviceClaim,
+                    [](corev1::Pod pod) { return keys_in(pod.ns(), claims_of(pod)); });
+    pods_.add_index(kPodsByTemplate,
+                    [](corev1::Pod pod) { return keys_in(pod.ns(), templates_of(pod)); });
+    claims_.add_index(kClaimsByPod, [](ResourceClaim claim) -> std::vector<std::string> {
+      const metav1::OwnerReference owner = owning_pod(claim);
+      if (!owner.is_set()) return {};
+      return {owner.uid()};
+    });
+  }
+
+  std::string_view name() const override { return "resourceclaim"; }
+
+  void watch(WorkQueue& queue) override {
+    pods_.add_handler([&queue](const auto&, const auto& current) {
+      if (current && has_claims(*current)) queue.add(current->key());
+    });
+    // A claim that is deleted while its pod exists is recreated.
+    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      ResourceClaim claim = current ? *current : *previous;
+      for (const auto& pod : pods_.by_index(kPodsByDeviceClaim, claim.key().to_string())) {
+        queue.add(pod->key());
+      }
+      const metav1::OwnerReference owner = owning_pod(claim);
+      if (!previous && owner.is_set()) queue.add({claim.ns(), owner.name()});
+    });
+    templates_.add_handler([this, &queue](const auto&, const auto& current) {
+      if (!current) return;
+      for (const auto& pod : pods_.by_index(kPodsByTemplate, current->key().to_string())) {
+        queue.add(pod->key());
+      }
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  Task<Result<void>> record_claims(Ptr<corev1::Pod> pod, const PodClaimsPlan* plan,
+                                   Outcome* outcome) const;
+  void report_error(corev1::Pod pod, const std::string& entry, const std::string& reason) const {
+    event(pod, "Warning", "FailedResourceClaimCreation",
+          "PodResourceClaim " + entry + ": " + reason);
+  }
+
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<ResourceClaim> claims_;
+  CachedResource<ResourceClaimTemplate> templates_;
+};
+
+Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
+  Outcome outcome;
+  const auto pod = pods_.get(key);
+  if (!pod) co_return outcome;
+  PodClaimsPlan plan = plan_pod_claims(
+      *pod, [&](const std::string& name) { return claims_.get(key.ns, name); },
+      [&](const std::string& name) { return templates_.get(key.ns, name); },
+      claims_.by_index(kClaimsByPod, pod->uid()));
+  // The pod is requeued when the template is created.
+  for (const auto& [entry, claim_template] : plan.no_template) {
+    report_error(*pod, entry,
+                 "resource claim template \"" + claim_template +
+                     "\": resourceclaimtemplate.resource.k8s.io \"" + claim_template +
+                     "\" not found");
+  }
+  for (const PodClaimsPlan::Missing& missing : plan.create) {
+    if (missing.replaces.empty()) continue;
+    // The pod may be using a claim that the cache does not have yet.
+    const NamespacedName replaced{key.ns, missing.replaces};
+    SKIFF_CO_TRY(const auto live, co_await get_live(claims_, replaced));
+    if (controlled_by(*live, pod->uid())) {
+      co_return Error{Code::conflict, "the cache lacks the ResourceClaim " + missing.replaces};
+    }
+  }
+  for (const auto& claim : plan.duplicates) {
+    const auto removed = co_await claims_.remove(claim, &outcome);
+    if (!removed) outcome.retry = removed.error();
+  }
+  for (PodClaimsPlan::Missing& missing : plan.create) {
+    const auto created = co_await claims_.create(std::move(missing.claim), &outcome);
+    if (created) {
+      plan.found.emplace_back(missing.entry, (*created)->name());
+    } else if (!namespace_terminating(created.error())) {
+      report_error(*pod, missing.entry, "create ResourceClaim : " + created.error().message);
+      outcome.retry = created.error();
+    }
+  }
+  if (!plan.found.empty()) {
+    const auto recorded = co_await record_claims(pod, &plan, &outcome);
+    if (!recorded) outcome.retry = recorded.error();
+  }
+  for (const auto& claim : plan.reserve) {
+    Document status(claim->status());
+    status.edit()
+        .reserved_for()
+        .add()
+        .set_resource("pods")
+        .set_name(pod->name())
+        .set_uid(pod->uid());
+    const auto stored = co_await claims_.store_status(claim, std::move(status), &outcome);
+    if (!stored) outcome.retry = stored.error();
+  }
+  co_return outcome;
+}
+
+// Adds the claims in `plan->found` to the pod's status.
+Task<Result<void>> PodClaimController::record_claims(Ptr<corev1::Pod> pod,
+                                                     const PodClaimsPlan* plan,
+                                                     Outcome* outcome) const {
+  Document<corev1::Pod> patch(Value::object());
+  // With an outdated pod, this could replace a claim that is already in use.
+  patch.edit().metadata().set_uid(pod->uid()).set_resource_version(pod->resource_version());
+  const auto statuses = patch.edit().status().resource_claim_statuses();
+  for (const auto& [entry, claim] : plan->found) {
+    statuses.add().set_name(entry).set_resource_claim_name(claim);
+  }
+  const auto written = co_await pods_.uncached().patch(pod->key(), api::PatchType::strategic,
+                                                       std::move(patch), "status");
+  if (written) outcome->wrote(pods_.untyped(), *written->object());
+  if (!written && written.error().code != Code::not_found) co_return written.error();
+  co_return Result<void>();
+}
+
+// Deallocates a claim when its last pod has finished, and deletes it if it was made for that pod.
+class ResourceClaimController final : public LoopController {
+ public:
+  explicit ResourceClaimController(Context context)
+      : LoopController(context),
+        pods_(resource<corev1::Pod>()),
+        claims_(resource<ResourceClaim>()) {
+    claims_.add_index(kClaimsByConsumer, [](ResourceClaim claim) {
+      std::vector<std::string> uids;
+      for (const auto consumer : claim.status().reserved_for()) uids.push_back(consumer.uid());
+      return uids;
+    });
+  }
+
+  std::string_view name() const override { return "resourceclaim-lifecycle"; }
+
+  void watch(WorkQueue& queue) override {
+    claims_.add_handler([&queue](const auto&, const auto& current) {
+      if (current) queue.add(current->key());
+    });
+    pods_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      corev1::Pod pod = current ? *current : *previous;
+      if (!has_claims(pod) || (current && !pod_done(pod))) return;
+      for (const std::string& claim : claims_of(pod)) queue.add({pod.ns(), claim});
+      // The pod's status may name another claim by now than the one that is reserved for it.
+      for (const auto& claim : claims_.by_index(kClaimsByConsumer, pod.uid())) {
+        queue.add(claim->key());
+      }
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<ResourceClaim> claims_;
+};
+
+Task<Result<Outcome>> ResourceClaimController::reconcile(NamespacedName key) {
+  Outcome outcome;
+  Ptr<ResourceClaim> claim = claims_.get(key);
+  if (!claim) co_return outcome;
+  std::set<std::string> done;
+  for (const auto consumer : claim->status().reserved_for()) {
+    if (consumer.resource() != "pods" || !consumer.api_group().empty()) continue;
+    const NamespacedName pod_key{key.ns, consumer.name()};
+    Ptr<corev1::Pod> pod = pods_.get(pod_key);
+    if (!pod) {  // it may be too new for the cache
+      SKIFF_CO_TRY(pod, co_await get_live(pods_, pod_key));
+    }
+    if (!pod || pod->uid() != consumer.uid() || pod_done(*pod)) done.insert(consumer.uid());
+  }
+  ResourceClaimPlan plan = plan_claim(*claim, done, *pods_.get(key.ns, owning_pod(*claim).name()));
+  if (plan.status) {
+    Document next(*claim);
+    next.edit().set_status(std::move(*plan.status));
+    const auto written = co_await claims_.update(std::move(next), &outcome, "status");
+    if (!written && written.error().code == Code::not_found) co_return outcome;
+    if (!written) co_return written.error();
+    claim = *written;
+  }
+  if (plan.remove_finalizer) {
+    SKIFF_CO_CHECK(co_await claims_.remove_finalizer(claim, kResourceClaimFinalizer, &outcome));
+  }
+  if (plan.remove) {
+    SKIFF_CO_CHECK(co_await claims_.remove(claim, &outcome));
+  }
+  co_return outcome;
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_pod_resource_claims(Context context, const Options&) {
+  return std::make_unique<PodClaimController>(context);
+}
+
+std::unique_ptr<Controller> make_resource_claim_controller(Context context, const Options&) {
+  return std::make_unique<ResourceClaimController>(context);
+}
+
+}  // namespace skiff::controllers

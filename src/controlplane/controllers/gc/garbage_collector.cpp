@@ -1,0 +1,503 @@
+// Garbage collector: deletes objects whose owners are gone, and carries out foreground and
+// orphaning deletion. The rules are upstream's ("Garbage Collection" in the documentation; the
+// finalizers foregroundDeletion and orphan are part of the API).
+#include "controller.hpp"
+#include "custom_resources.hpp"
+#include "gc/owner_graph.hpp"
+#include "objects.hpp"
+#include "pod_tally.hpp"
+#include "skiff/api/client/reflector.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/api/schema.hpp"
+#include "skiff/api/views/apiregistration.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+using AnyObject = Ptr<metav1::PartialObjectMetadata>;
+using ApiServicePtr = Ptr<api::apiregistrationv1::APIService>;
+
+constexpr const char* kForeground = "foregroundDeletion";
+constexpr const char* kOrphan = "orphan";
+constexpr const char* kApiServiceNamespace = "server";  // key namespace for APIService discovery
+constexpr Duration kRecheckPeriod = 1min;               // aggregated discovery has no change events
+constexpr Duration kSyncTimeout = 30s;  // for the first list of another server's kind
+constexpr std::size_t kWorkers = 16;
+
+struct Resource {
+  Ref ref;
+  std::string kind;
+  bool namespaced;
+};
+
+// Every kind whose objects can own or be owned. Events are left out: they are many, short-lived and
+// never either.
+std::vector<Resource> built_in_resources() {
+  std::vector<Resource> out;
+  constexpr std::uint16_t kNeeded = api::kList | api::kWatch | api::kDelete;
+  for (const api::Resource& r : api::resources()) {
+    const bool stored_here = (r.storage_group.empty() || r.storage_group == r.group) &&
+                             (r.storage_version.empty() || r.storage_version == r.version);
+    if ((r.verbs & kNeeded) != kNeeded || !stored_here || r.kind == "Event") continue;
+    Ref ref{std::string(r.group), std::string(r.version), std::string(r.plural), "", "", ""};
+    out.push_back({std::move(ref), std::string(r.kind), r.namespaced});
+  }
+  return out;
+}
+
+// Returns the resources in an APIResourceList that can be owners or dependents.
+std::vector<CustomResource> deletable_resources(const std::string& group,
+                                                const std::string& version,
+                                                metav1::APIResourceList list) {
+  std::vector<CustomResource> out;
+  for (const auto r : list.resources()) {
+    const auto allows = [r](std::string_view verb) { return r.verbs().contains(verb); };
+    const std::string& plural = r.name();
+    const bool subresource = plural.find('/') != std::string::npos;
+    if (subresource || !allows("list") || !allows("watch") || !allows("delete")) continue;
+    Ref ref{group, version, plural, "", "", ""};
+    out.push_back({std::move(ref), r.kind(), r.namespaced()});
+  }
+  return out;
+}
+
+// An object's owners, classified by how their references are handled.
+struct Owners {
+  std::vector<std::string> solid;
+  std::vector<std::string> dangling;  // the owner is gone
+  std::vector<std::string> waiting;   // the owner waits for its dependents to be deleted
+};
+
+class GarbageCollector final : public LoopController {
+ public:
+  GarbageCollector(Context context, ReadApi read_api)
+      : LoopController(context),
+        definitions_(resource<Crd>()),
+        api_services_(resource<api::apiregistrationv1::APIService>()),
+        read_api_(std::move(read_api)),
+        resources_(built_in_resources()),
+        built_in_count_(resources_.size()),
+        sinks_changed_(context.env.executor),
+        scan_counter_(context.env, "garbagecollector") {
+    for (std::size_t i = 0; i < resources_.size(); ++i) {
+      sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(i)));
+    }
+  }
+
+  std::string_view name() const override { return "garbagecollector"; }
+  void watch(WorkQueue& queue) override {
+    queue_ = &queue;
+    definitions_.add_handler([this](const auto& previous, const auto& current) {
+      if (const auto custom = custom_resource(*current))
+        return start_monitor(*custom, Origin::local);
+      if (const auto custom = custom_resource(*previous))
+        stop_monitor(*custom, current ? State::unserved : State::deleted);
+    });
+    api_services_.add_handler(
+        [this, &queue](const ApiServicePtr& previous, const ApiServicePtr& current) {
+          const auto service = current ? *current : *previous;
+          if (service.spec().has_service() && read_api_)
+            queue.add({kApiServiceNamespace, service.name()});
+        });
+  }
+
+  void start(TaskGroup& group) override {
+    group_ = &group;
+    client::LoopOptions options;
+    options.workers = kWorkers;
+    // If the CRDs are cached already, this adds their sinks, which start_monitor() starts.
+    client::run_reconciler(context_.env, group, *this, *context_.informers, options);
+    for (std::size_t i = 0; i < built_in_count_; ++i) {
+      const Ref& ref = resources_[i].ref;
+      group.spawn("garbage collector " + ref.resource,
+                  client::reflect(context_.env, context_.client, ref, {}, sinks_[i].get()));
+    }
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  enum class Origin : std::uint8_t { local, aggregated };
+  enum class State : std::uint8_t {
+    served,
+    unserved,  // its objects may exist, but cannot be read
+    deleted,   // its CRD and all its objects are gone
+  };
+
+  // Feeds one resource into the graph.
+  struct Sink final : client::WatchSink {
+    Sink(GarbageCollector* c, std::uint16_t r) : collector(c), resource(r) {}
+    void list_begin() override { present.clear(); }
+    void list_page(std::vector<ObjectPtr> objects) override;
+    void list_end(std::int64_t) override;
+    void changes(std::span<const client::WatchEvent> events) override;
+    void on_progress(std::int64_t) override {}
+
+    GarbageCollector* collector;
+    std::uint16_t resource;
+    bool synced = false;
+    bool overdue = false;  // its first list timed out, so nothing waits for it
+    State state = State::served;
+    Origin origin = Origin::local;
+    unsigned generation = 0;        // a change ends the reflector
+    std::set<std::string> present;  // the UIDs seen during a relist
+  };
+
+  void enqueue(const GcCandidates& candidates) {
+    for (const GcCandidate& candidate : candidates) {
+      // An owner that waits for its dependents visits all of them.
+      const GraphNode* node = graph_.find(candidate.uid);
+      const std::size_t visits =
+          node && node->foreground ? graph_.count_dependents(candidate.uid) : 0;
+      queue_->add_after({candidate.orphan ? kOrphan : "", candidate.uid}, batch_period(visits));
+    }
+  }
+  std::optional<std::uint16_t> resource_of(metav1::OwnerReference reference) const;
+  std::size_t index_of(const Ref& ref) const;  // resources_.size() if it is unknown
+  // Handles a custom resource that is new, or is now served in another version.
+  void start_monitor(const CustomResource& custom, Origin origin);
+  void stop_monitor(const CustomResource& custom, State state);
+  // Updates the resources that the aggregated API server of this APIService provides.
+  Task<Result<Outcome>> sync_api_service(std::string service);
+  Task<void> mark_overdue_after_timeout(Sink* sink);
+  Task<void> reflect_generation(Sink* sink, unsigned generation);
+  client::Resource<metav1::PartialObjectMetadata> objects_of(std::uint16_t resource) const {
+    return client::Resource<metav1::PartialObjectMetadata>(*context_.client,
+                                                           resources_[resource].ref);
+  }
+  // Reads an object from the API. Null if it is gone, or if its name now has another UID.
+  Task<Result<AnyObject>> get_live(std::uint16_t resource, NamespacedName key, std::string uid);
+
+  Task<Result<void>> attempt_to_delete(GraphNode node);
+  Task<Result<Owners>> classify(AnyObject object, bool namespaced);
+  Task<Result<void>> process_foreground_deletion(GraphNode node);
+  Task<Result<void>> delete_object(std::uint16_t resource, AnyObject object, std::string policy);
+  Task<Result<void>> drop_references(std::uint16_t resource, AnyObject object,
+                                     std::vector<std::string> owners);
+  Task<Result<void>> unblock_and_delete(std::uint16_t resource, AnyObject object);
+  Task<Result<void>> orphan_dependents(GraphNode node);
+  Task<Result<void>> remove_finalizer(GraphNode node, const char* finalizer);
+
+  CachedResource<Crd> definitions_;
+  CachedResource<api::apiregistrationv1::APIService> api_services_;
+  ReadApi read_api_;
+  std::map<std::string, std::vector<CustomResource>> aggregated_;  // resources by APIService
+  TaskGroup* group_ = nullptr;
+  std::vector<Resource> resources_;  // the built-in ones first
+  const std::size_t built_in_count_;
+  std::vector<std::unique_ptr<Sink>> sinks_;
+  Signal sinks_changed_;
+  ScanCounter scan_counter_;
+  OwnerGraph graph_;
+  WorkQueue* queue_ = nullptr;
+};
+
+// A fast check on the raw JSON, so that objects without owners are never parsed. Inside string
+// values the quotes are escaped, so they do not match.
+bool may_need_graph_node(const api::Object& object) {
+  const std::string_view json = object.json();
+  return json.find("\"ownerReferences\"") != std::string_view::npos ||
+         json.find("\"deletionTimestamp\"") != std::string_view::npos;
+}
+
+void GarbageCollector::Sink::list_page(std::vector<ObjectPtr> objects) {
+  for (const ObjectPtr& object : objects) {
+    if (synced) present.insert(object->uid());
+    if (!may_need_graph_node(*object)) continue;
+    collector->enqueue(collector->graph_.put(GraphNode::from(resource, *AnyObject(object))));
+  }
+}
+
+void GarbageCollector::Sink::list_end(std::int64_t) {
+  if (synced) {
+    collector->enqueue(collector->graph_.replace(resource, present));
+    present.clear();
+    return;
+  }
+  synced = true;
+  collector->sinks_changed_.notify_all();
+}
+
+void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events) {
+  for (const client::WatchEvent& event : events) {
+    const api::Object& object = *event.object;
+    if (event.type == client::WatchEvent::Type::deleted) {
+      collector->enqueue(collector->graph_.erase(object.uid()));
+    } else if (may_need_graph_node(object) || collector->graph_.has_any(resource)) {
+      collector->enqueue(
+          collector->graph_.put(GraphNode::from(resource, *AnyObject(event.object))));
+    }
+  }
+}
+
+std::size_t GarbageCollector::index_of(const Ref& ref) const {
+  const auto known = std::ranges::find_if(resources_, [&](const Resource& r) {
+    return r.ref.group == ref.group && r.ref.resource == ref.resource;
+  });
+  return static_cast<std::size_t>(known - resources_.begin());
+}
+
+void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin) {
+  const std::size_t index = index_of(custom.ref);
+  if (index == resources_.size()) {
+    if (index > UINT16_MAX) return;  // more kinds than the graph can number
+    resources_.push_back({});
+    sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(index)));
+  } else if (sinks_[index]->state != State::served) {
+    sinks_[index]->synced = sinks_[index]->overdue = false;
+  } else if (origin == Origin::aggregated || index < built_in_count_ ||
+             resources_[index].ref.version == custom.ref.version) {
+    return;  // each version of an aggregated resource has an APIService, and one is enough
+  }
+  Sink* sink = sinks_[index].get();
+  resources_[index] = {custom.ref, custom.kind, custom.namespaced};
+  sink->state = State::served;
+  sink->origin = origin;
+  ++sink->generation;
+  sinks_changed_.notify_all();
+  if (origin == Origin::aggregated)
+    group_->spawn("sync timeout of " + custom.ref.resource, mark_overdue_after_timeout(sink));
+  group_->spawn("garbage collector " + custom.ref.resource,
+                reflect_generation(sink, sink->generation));
+}
+
+void GarbageCollector::stop_monitor(const CustomResource& custom, State state) {
+  const std::size_t index = index_of(custom.ref);
+  if (index == resources_.size()) return;
+  sinks_[index]->state = state;
+  ++sinks_[index]->generation;
+  enqueue(graph_.replace(static_cast<std::uint16_t>(index), {}));
+  sinks_changed_.notify_all();
+}
+
+Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation) {
+  const auto until_replaced = [](GarbageCollector* self, Sink* s, unsigned own) -> Task<void> {
+    while (s->generation == own) co_await self->sinks_changed_.wait();
+  };
+  Ref ref = resources_[sink->resource].ref;
+  client::ListOptions everything;
+  co_await race(
+      client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink),
+      until_replaced(this, sink, generation));
+}
+
+Task<void> GarbageCollector::mark_overdue_after_timeout(Sink* sink) {
+  co_await context_.env.clock->sleep_for(kSyncTimeout);
+  sink->overdue = true;
+  sinks_changed_.notify_all();
+}
+
+// An unavailable server keeps its known resources, because its objects may own local ones.
+Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
+  Outcome outcome;
+  const ApiServicePtr service = api_services_.get("", name);
+  std::vector<CustomResource> served;
+  if (service->spec().has_service()) {
+    if (!api::is_condition_true(*service, "Available")) co_return outcome;
+    const std::string group = service->spec().group();
+    const std::string version = service->spec().version();
+    SKIFF_CO_TRY(const Value list,
+                 co_await read_api_("/apis/" + group + "/" + version, ApiQuery()));
+    served = deletable_resources(group, version, metav1::APIResourceList(list));
+    outcome.requeue_after = kRecheckPeriod;
+  }
+  std::vector<CustomResource>& before = aggregated_[name];
+  for (const CustomResource& old_resource : before) {
+    const bool still_served = std::ranges::any_of(served, [&](const CustomResource& r) {
+      return r.ref.resource == old_resource.ref.resource;
+    });
+    if (!still_served) stop_monitor(old_resource, State::unserved);
+  }
+  for (const CustomResource& custom : served) start_monitor(custom, Origin::aggregated);
+  before = std::move(served);
+  co_return outcome;
+}
+
+Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
+  if (key.ns == kApiServiceNamespace) co_return co_await sync_api_service(std::move(key.name));
+  // In an incomplete graph, owners would seem to have no dependents.
+  const auto is_ready = [](const auto& s) {
+    return s->synced || s->overdue || s->state != State::served;
+  };
+  while (!std::ranges::all_of(sinks_, is_ready)) co_await sinks_changed_.wait();
+  const GraphNode* node = graph_.find(key.name);
+  if (node == nullptr) co_return Outcome{};
+  GraphNode copy = *node;
+  if (key.ns == kOrphan) {
+    SKIFF_CO_CHECK(co_await orphan_dependents(std::move(copy)));
+  } else {
+    SKIFF_CO_CHECK(co_await attempt_to_delete(std::move(copy)));
+  }
+  co_return Outcome{};
+}
+
+Task<Result<AnyObject>> GarbageCollector::get_live(std::uint16_t resource, NamespacedName key,
+                                                   std::string uid) {
+  Result<AnyObject> live = co_await objects_of(resource).get(key);
+  if (live) co_return (*live)->uid() == uid ? *live : AnyObject();
+  if (live.error().code != Code::not_found) co_return live;
+  // A version of a CRD that is no longer served is not found either, but that error names no
+  // object. An aggregated server need not name it.
+  const Sink& sink = *sinks_[resource];
+  const bool trusted = resource < built_in_count_ || sink.state == State::deleted ||
+                       (sink.origin == Origin::aggregated && sink.state == State::served);
+  const bool names_object = live.error().details && !live.error().details->name.empty();
+  if (names_object || trusted) co_return AnyObject();
+  co_return Error{Code::unavailable, live.error().message};
+}
+
+Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
+  if (node.deleting && !node.foreground) co_return Result<void>{};
+  SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
+  if (!object) {
+    enqueue(graph_.erase(node.uid));
+    co_return Result<void>{};
+  }
+  if (node.foreground) co_return co_await process_foreground_deletion(std::move(node));
+  SKIFF_CO_TRY(Owners owners, co_await classify(object, resources_[node.resource].namespaced));
+  if (!owners.solid.empty()) {
+    std::vector<std::string> drop = std::move(owners.dangling);
+    drop.insert(drop.end(), owners.waiting.begin(), owners.waiting.end());
+    if (drop.empty()) co_return Result<void>{};
+    co_return co_await drop_references(node.resource, object, std::move(drop));
+  }
+  if (owners.dangling.empty() && owners.waiting.empty()) co_return Result<void>{};
+  const std::vector<const GraphNode*> dependents = graph_.dependents(node.uid);
+  if (!owners.waiting.empty() && !dependents.empty()) {
+    // Breaks a cycle of owners that all wait for each other.
+    const bool cycle =
+        std::ranges::any_of(dependents, [](const GraphNode* d) { return d->foreground; });
+    if (cycle) co_return co_await unblock_and_delete(node.resource, object);
+    co_return co_await delete_object(node.resource, object, "Foreground");
+  }
+  std::string policy = "Background";
+  for (const std::string& finalizer : object->metadata().finalizers()) {
+    if (finalizer == kOrphan) policy = "Orphan";
+    if (finalizer == kForeground) policy = "Foreground";
+  }
+  co_return co_await delete_object(node.resource, object, std::move(policy));
+}
+
+// The resource an owner reference names. Owners may be named in any version of their group.
+std::optional<std::uint16_t> GarbageCollector::resource_of(metav1::OwnerReference reference) const {
+  const auto version = api::GroupVersion::parse(reference.api_version());
+  if (!version) return std::nullopt;
+  // A deleted resource shows that the owner is gone only if no other resource has its kind now.
+  std::optional<std::uint16_t> deleted;
+  bool unserved = false;
+  for (std::size_t i = 0; i < resources_.size(); ++i) {
+    if (resources_[i].kind != reference.kind() || resources_[i].ref.group != version->group)
+      continue;
+    const Sink& sink = *sinks_[i];
+    if (sink.state == State::served) return sink.resource;
+    if (sink.state == State::deleted) deleted = sink.resource;
+    if (sink.state == State::unserved) unserved = true;
+  }
+  if (unserved) return std::nullopt;
+  return deleted;
+}
+
+Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespaced) {
+  Owners owners;
+  for (const auto reference : object->metadata().owner_references()) {
+    const std::string uid = reference.uid();
+    const std::optional<std::uint16_t> resource = resource_of(reference);
+    // Keep the object if the owner's kind is unknown, or if a cluster-scoped object has a
+    // namespaced owner.
+    if (!resource || (resources_[*resource].namespaced && !namespaced)) {
+      owners.solid.push_back(uid);
+      continue;
+    }
+    NamespacedName key{resources_[*resource].namespaced ? object->ns() : "", reference.name()};
+    SKIFF_CO_TRY(const AnyObject owner, co_await get_live(*resource, std::move(key), uid));
+    if (!owner) {
+      // A slow earlier lookup may have verified the owner after its deletion was seen.
+      graph_.mark_unverified(uid);
+      owners.dangling.push_back(uid);
+      continue;
+    }
+    graph_.mark_verified(uid, *resource);
+    if (GraphNode::from(*resource, *owner).foreground) {
+      owners.waiting.push_back(uid);
+    } else {
+      owners.solid.push_back(uid);
+    }
+  }
+  co_return owners;
+}
+
+// Foreground deletion: the owner is deleted once it has no blocking dependents.
+Task<Result<void>> GarbageCollector::process_foreground_deletion(GraphNode node) {
+  const std::vector<const GraphNode*> blocking = graph_.blocking_dependents(node.uid);
+  scan_counter_.examine(blocking.size());
+  if (blocking.empty()) {
+    co_return co_await remove_finalizer(std::move(node), kForeground);
+  }
+  for (const GraphNode* dependent : blocking) {
+    if (!dependent->foreground && !dependent->deleting) queue_->add({"", dependent->uid});
+  }
+  co_return Result<void>{};
+}
+
+Task<Result<void>> GarbageCollector::delete_object(std::uint16_t resource, AnyObject object,
+                                                   std::string policy) {
+  client::DeleteOptions options;
+  options.propagation_policy = std::move(policy);
+  // If its owners have changed since they were classified, they must be classified again.
+  options.resource_version = object->resource_version();
+  const auto removed = co_await objects_of(resource).remove(object, options);
+  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  co_return Result<void>{};
+}
+
+Task<Result<void>> GarbageCollector::drop_references(std::uint16_t resource, AnyObject object,
+                                                     std::vector<std::string> owners) {
+  std::ranges::sort(owners);
+  const auto written = co_await objects_of(resource).edit(object, [&](auto edit) {
+    edit.metadata().owner_references().erase_if(
+        [&](auto reference) { return std::ranges::binary_search(owners, reference.uid()); });
+  });
+  if (!written && written.error().code != Code::not_found) co_return written.error();
+  co_return Result<void>{};
+}
+
+Task<Result<void>> GarbageCollector::unblock_and_delete(std::uint16_t resource, AnyObject object) {
+  const auto objects = objects_of(resource);
+  auto request = objects.edit(object, [](auto edit) {
+    for (const auto reference : edit.metadata().owner_references().items()) {
+      if (reference.view().block_owner_deletion()) reference.set_block_owner_deletion(false);
+    }
+  });
+  SKIFF_CO_CHECK(co_await std::move(request));
+  const NamespacedName key = object->key();
+  SKIFF_CO_TRY(const AnyObject latest, co_await objects.get(key));
+  co_return co_await delete_object(resource, latest, "Foreground");
+}
+
+Task<Result<void>> GarbageCollector::orphan_dependents(GraphNode node) {
+  std::vector<GraphNode> dependents;
+  for (const GraphNode* d : graph_.dependents(node.uid)) dependents.push_back(*d);
+  std::vector<std::string> owner{node.uid};
+  for (const GraphNode& dependent : dependents) {
+    SKIFF_CO_TRY(const AnyObject object,
+                 co_await get_live(dependent.resource, dependent.key, dependent.uid));
+    if (object) SKIFF_CO_CHECK(co_await drop_references(dependent.resource, object, owner));
+  }
+  co_return co_await remove_finalizer(std::move(node), kOrphan);
+}
+
+Task<Result<void>> GarbageCollector::remove_finalizer(GraphNode node, const char* finalizer) {
+  SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
+  if (!object) co_return Result<void>{};
+  const auto written = co_await objects_of(node.resource).remove_finalizer(object, finalizer);
+  if (!written && written.error().code != Code::not_found) co_return written.error();
+  co_return Result<void>{};
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_garbage_collector(Context context, const Options& options) {
+  return std::make_unique<GarbageCollector>(context, options.read_api);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,312 @@
+// The namespace controller: deletes the contents of a terminating namespace, then finalizes it.
+#include "gc/namespace_plan.hpp"
+
+#include "controller.hpp"
+#include "custom_resources.hpp"
+#include "pod_tally.hpp"
+#include "skiff/api/schema.hpp"
+#include "skiff/api/views/apiregistration.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "writes.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+using NamespacePtr = Ptr<corev1::Namespace>;
+
+constexpr std::string_view kFinalizer = "kubernetes";
+constexpr std::int64_t kPageSize = 500;
+// As upstream. `kubectl delete -f` of a manifest that starts with its Namespace goes on to delete
+// the contents, and fails if they are already gone.
+constexpr Duration kContentDeletionDelay = 5s;
+// Backoff for content held by finalizers or grace periods. Each check lists all remaining objects,
+// so only the deletion of the last pod causes an earlier one.
+constexpr Backoff kRecheckBackoff(500ms, 30s);
+
+bool needs_finalizing(corev1::Namespace ns) {
+  return ns.deleting() && ns.spec().finalizers().contains(kFinalizer);
+}
+
+class NamespaceController final : public LoopController {
+ public:
+  NamespaceController(Context context, ReadApi read_api)
+      : LoopController(context),
+        namespaces_(resource<corev1::Namespace>()),
+        pods_(resource<corev1::Pod>()),
+        definitions_(resource<Crd>()),
+        api_services_(resource<api::apiregistrationv1::APIService>()),
+        read_api_(std::move(read_api)),
+        scan_counter_(context.env, "namespace") {}
+
+  std::string_view name() const override { return "namespace"; }
+
+  void watch(WorkQueue& queue) override {
+    namespaces_.add_handler(
+        [this, &queue](const NamespacePtr& previous, const NamespacePtr& current) {
+          if (!current) {
+            recheck_delays_.erase(previous->name());
+            start_times_.erase(previous->name());
+          } else if (needs_finalizing(*current)) {
+            // Ignore this controller's own status updates.
+            const bool status_changed =
+                previous && previous->deleting() && previous->status() != current->status();
+            if (!status_changed) queue.add(current->key());
+          }
+        });
+    pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
+      if (current) return;
+      const NamespacePtr ns = namespaces_.get("", previous->ns());
+      if (!ns || !ns->deleting()) return;
+      const auto other = pods_.untyped().all().lower_bound({ns->name(), ""});
+      if (other != pods_.untyped().all().end() && other->first.ns == ns->name()) return;
+      recheck_delays_.erase(ns->name());
+      queue.add(ns->key());
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  Task<Result<RemainingContent>> delete_all_content(std::string ns);
+  Task<void> add_aggregated(std::vector<ContentResource>* contents, RemainingContent* remaining);
+  Task<Result<void>> delete_content(Ref ref, RemainingContent* remaining);
+  Task<Result<void>> count_remaining(Ref ref, RemainingContent* remaining);
+  Task<Result<void>> delete_objects(Ref ref, std::vector<ObjectPtr> items,
+                                    RemainingContent* remaining);
+  Task<Result<void>> finalize(NamespacePtr ns);
+
+  CachedResource<corev1::Namespace> namespaces_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<Crd> definitions_;
+  CachedResource<api::apiregistrationv1::APIService> api_services_;
+  ReadApi read_api_;
+  ScanCounter scan_counter_;
+  std::map<std::string, Backoff> recheck_delays_;
+  std::map<std::string, TimePoint> start_times_;  // of deleting the content
+};
+
+Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
+  Outcome outcome;
+  NamespacePtr ns = namespaces_.get(key);
+  if (!needs_finalizing(*ns)) co_return outcome;
+  const TimePoint current = context_.env.clock->now();
+  const TimePoint start =
+      start_times_.try_emplace(ns->name(), current + kContentDeletionDelay).first->second;
+  if (current < start) {
+    outcome.requeue_after = start - current;
+    co_return outcome;
+  }
+  SKIFF_CO_TRY(const RemainingContent remaining, co_await delete_all_content(ns->name()));
+  auto status = namespace_status(*ns, remaining, now());
+  if (*status != ns->status()) {
+    Document next(*ns);
+    next.edit().set_status(std::move(status));
+    SKIFF_CO_TRY(ns, co_await namespaces_.update(std::move(next), &outcome, "status"));
+  }
+  if (remaining.empty()) {
+    SKIFF_CO_CHECK(co_await finalize(ns));
+    outcome.removed(namespaces_.untyped(), *ns.object());
+    co_return outcome;
+  }
+  outcome.requeue_after =
+      recheck_delays_.try_emplace(ns->name(), kRecheckBackoff).first->second.next();
+  co_return outcome;
+}
+
+// Pods are deleted first (KEP-5080), so that the resources they depend on outlive them.
+Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::string ns) {
+  RemainingContent remaining;
+  std::vector<ContentResource> contents = namespace_content();
+  for (const auto definition : definitions_.all()) {
+    const auto custom = custom_resource(*definition);
+    if (!custom || !custom->namespaced) continue;
+    contents.push_back({custom->ref.group, custom->ref.version, custom->ref.resource});
+  }
+  co_await add_aggregated(&contents, &remaining);
+  for (const ContentResource& content : contents) {
+    const bool is_pods = content.group.empty() && content.plural == "pods";
+    const Result<void> done = co_await delete_content(
+        Ref{content.group, content.version, content.plural, ns, "", ""}, &remaining);
+    // A CRD and all its objects may be deleted at any time.
+    if (!done && done.error().code != Code::not_found) {
+      remaining.failure = done.error().message;
+      log::warn("controllers", "failed to delete namespace content",
+                {{"namespace", ns}, {"resource", content.plural}, {"error", done.error()}});
+    }
+    if (is_pods && (!done || !remaining.instances.empty())) break;
+  }
+  co_return remaining;
+}
+
+// Adds the namespaced resources of aggregated API servers.
+Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* contents,
+                                               RemainingContent* remaining) {
+  if (!read_api_) co_return;
+  std::vector<std::pair<std::string, std::string>> aggregated;
+  for (const auto service : api_services_.all()) {
+    const auto spec = service->spec();
+    if (spec.has_service()) aggregated.emplace_back(spec.group(), spec.version());
+  }
+  for (const auto& [group, version] : aggregated) {
+    const auto found = co_await read_api_("/apis/" + group + "/" + version, ApiQuery());
+    if (found) {
+      for (const auto r : metav1::APIResourceList(*found).resources()) {
+        if (r.namespaced() && r.verbs().contains("list") && r.verbs().contains("delete")) {
+          contents->push_back({group, version, r.name()});
+        }
+      }
+    } else {
+      remaining->undiscovered.push_back(group + "/" + version);
+    }
+  }
+}
+
+// Deletes everything, then counts what is still there.
+Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent* remaining) {
+  client::ListOptions options;
+  options.limit = kPageSize;
+  bool any = false;
+  do {
+    SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
+    any = any || !page.items.empty();
+    options.continue_token = std::move(page.continue_token);
+    if (scan_counter_.examine(page.items.size())) co_await yield();
+    SKIFF_CO_CHECK(co_await delete_objects(ref, std::move(page.items), remaining));
+  } while (!options.continue_token.empty());
+  if (any) co_return co_await count_remaining(std::move(ref), remaining);
+  co_return Result<void>{};
+}
+
+Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingContent* remaining) {
+  client::ListOptions options;
+  options.limit = kPageSize;
+  do {
+    SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
+    options.continue_token = std::move(page.continue_token);
+    for (const ObjectPtr& object : page.items) {
+      ++remaining->instances[ref.resource + "." + ref.group];
+      for (const std::string& finalizer : api::object_meta(object->root()).finalizers()) {
+        ++remaining->finalizers[finalizer];
+      }
+    }
+    if (scan_counter_.examine(page.items.size())) co_await yield();
+  } while (!options.continue_token.empty());
+  co_return Result<void>{};
+}
+
+Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<ObjectPtr> items,
+                                                       RemainingContent* remaining) {
+  std::vector<Write> writes;
+  for (const ObjectPtr& object : items) {
+    if (object->deleting()) continue;
+    writes.push_back(delete_write(ref, api::ObjectView(object->root())));
+    writes.back().delete_options.propagation_policy = "Background";
+  }
+  if (writes.empty()) co_return Result<void>{};
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
+  for (const auto& result : results) {
+    if (result || result.error().code == Code::not_found) continue;
+    remaining->failure = result.error().message;
+  }
+  co_return Result<void>{};
+}
+
+Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
+  Document next(*ns);
+  // The list stays even if it becomes empty.
+  next.edit().spec().finalizers().reset();
+  for (const std::string& finalizer : ns->spec().finalizers()) {
+    if (finalizer != kFinalizer) next.edit().spec().finalizers().add(finalizer);
+  }
+  const auto done = co_await namespaces_.uncached().update(std::move(next), "finalize");
+  if (!done && done.error().code != Code::not_found) co_return done.error();
+  co_return Result<void>{};
+}
+
+// "pods. has 2 resource instances, configmaps. has 1 resource instances"
+std::string join_counts(const std::map<std::string, std::int64_t>& counts, std::string_view between,
+                        std::string_view after) {
+  std::string out;
+  for (const auto& [name, count] : counts) {
+    if (!out.empty()) out += ", ";
+    out += name;
+    out += between;
+    out += std::to_string(count);
+    out += after;
+  }
+  return out;
+}
+
+}  // namespace
+
+std::vector<ContentResource> namespace_content() {
+  std::vector<ContentResource> out;
+  for (const api::Resource& r : api::resources()) {
+    const bool stored_here = r.storage_group.empty() || r.storage_group == r.group;
+    const bool preferred = r.storage_version.empty() || r.storage_version == r.version;
+    if (!r.namespaced || !stored_here || !preferred) continue;
+    if (!r.allows(api::kList) || !r.allows(api::kDelete)) continue;
+    out.push_back({std::string(r.group), std::string(r.version), std::string(r.plural)});
+  }
+  std::stable_partition(out.begin(), out.end(), [](const ContentResource& c) {
+    return c.group.empty() && c.plural == "pods";
+  });
+  return out;
+}
+
+Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
+                                                   const RemainingContent& remaining,
+                                                   WallTime now) {
+  Document status(ns.status());
+  status.edit().set_phase("Terminating");
+  const auto add_condition = [&](std::string_view type, bool is_true, std::string_view reason,
+                                 std::string_view message) {
+    set_condition(status.edit(), {type, is_true ? "True" : "False", reason, message}, now);
+  };
+  if (remaining.undiscovered.empty()) {
+    add_condition("NamespaceDeletionDiscoveryFailure", false, "ResourcesDiscovered",
+                  "All resources successfully discovered");
+  } else {
+    std::string failures;
+    for (const std::string& version : remaining.undiscovered) {
+      failures +=
+          (failures.empty() ? "" : ", ") + version + ": stale GroupVersion discovery: " + version;
+    }
+    add_condition("NamespaceDeletionDiscoveryFailure", true, "DiscoveryFailed",
+                  "Discovery failed for some groups, " +
+                      std::to_string(remaining.undiscovered.size()) +
+                      " failing: unable to retrieve the complete list of server APIs: " + failures);
+  }
+  add_condition("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
+                "All legacy kube types successfully parsed");
+  if (remaining.failure.empty()) {
+    add_condition("NamespaceDeletionContentFailure", false, "ContentDeleted",
+                  "All content successfully deleted, may be waiting on finalization");
+  } else {
+    add_condition("NamespaceDeletionContentFailure", true, "ContentDeletionFailed",
+                  "Failed to delete all resource types, 1 remaining: " + remaining.failure);
+  }
+  if (remaining.instances.empty()) {
+    add_condition("NamespaceContentRemaining", false, "ContentRemoved",
+                  "All content successfully removed");
+  } else {
+    add_condition("NamespaceContentRemaining", true, "SomeResourcesRemain",
+                  "Some resources are remaining: " +
+                      join_counts(remaining.instances, " has ", " resource instances"));
+  }
+  if (remaining.finalizers.empty()) {
+    add_condition("NamespaceFinalizersRemaining", false, "ContentHasNoFinalizers",
+                  "All content-preserving finalizers finished");
+  } else {
+    add_condition("NamespaceFinalizersRemaining", true, "SomeFinalizersRemain",
+                  "Some content in the namespace has finalizers remaining: " +
+                      join_counts(remaining.finalizers, " in ", " resource instances"));
+  }
+  return status;
+}
+
+std::unique_ptr<Controller> make_namespace(Context context, const Options& options) {
+  return std::make_unique<NamespaceController>(context, options.read_api);
+}
+
+}  // namespace skiff::controllers

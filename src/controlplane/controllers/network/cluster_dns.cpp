@@ -1,0 +1,217 @@
+// Maintains the Service kube-system/kube-dns, through which pods reach their node's DNS server.
+// Every skiff node holds the Service's addresses locally, so the endpoint of each family is that
+// same address. A node with upstream's kubelet does not. While there is one, that endpoint is not
+// ready, which only skiff's service proxy disregards, and a second slice lists the servers.
+// Otherwise the same is done with the nodes' DNS pods, if there are any, for CNI plugins that
+// translate Service addresses themselves. See docs/decisions/0078-component-pods.md.
+//
+// If the Service has a selector, it belongs to a user's own DNS server and is left alone.
+#include "controller.hpp"
+#include "network/endpoint_plan.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/wellknown/upstream_nodes.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr const char* kNamespace = "kube-system";
+constexpr const char* kName = "kube-dns";
+constexpr const char* kDnsPodPrefix = "skiff-dns-";
+constexpr const char* kDnsSliceManager = "cluster-dns-controller.skiff";
+
+template <class Port>
+void add_dns_ports(api::ListEditor<Port> ports, std::uint16_t number = 53) {
+  ports.add().set_name("dns").set_port(number).set_protocol(corev1::Protocol::kUDP);
+  ports.add().set_name("dns-tcp").set_port(number).set_protocol(corev1::Protocol::kTCP);
+}
+
+// A cluster can become dual-stack later.
+void set_addresses(Editor<corev1::ServiceSpec> spec, const std::vector<std::string>& addresses) {
+  spec.set_cluster_ip(addresses.front());
+  if (addresses.size() == 1) {
+    spec.set_ip_family_policy(corev1::IPFamilyPolicy::kSingleStack);
+    return;
+  }
+  spec.set_cluster_ips(addresses).set_ip_family_policy(corev1::IPFamilyPolicy::kPreferDualStack);
+  spec.clear_ip_families();
+  for (const std::string& address : addresses) spec.ip_families().add(family_of(address));
+}
+
+Document<corev1::Service> dns_service(const std::vector<std::string>& addresses) {
+  Document<corev1::Service> service;
+  const auto labels = service.edit().metadata().set_name(kName).set_namespace(kNamespace).labels();
+  labels.set("k8s-app", kName);
+  labels.set("kubernetes.io/cluster-service", "true");
+  labels.set("kubernetes.io/name", "CoreDNS");
+  set_addresses(service.edit().spec(), addresses);
+  add_dns_ports(service.edit().spec().ports());
+  return service;
+}
+
+// The first address's slice has the name of the Service.
+std::string dns_slice_name(corev1::Service service, const std::string& address) {
+  if (service.spec().cluster_ip() == address) return kName;
+  return family_of(address) == "IPv6" ? "kube-dns-ipv6" : "kube-dns-ipv4";
+}
+
+// `address` is the Service's address in the slice's family.
+Document<EndpointSlice> empty_dns_slice(corev1::Service service, const std::string& address,
+                                        const std::string& name, std::uint16_t port) {
+  Document<EndpointSlice> slice;
+  const auto metadata = slice.edit().metadata();
+  metadata.set_name(name).set_namespace(kNamespace);
+  metadata.labels().set(kServiceName, kName);
+  metadata.labels().set(kManagedBy, kDnsSliceManager);
+  Document owner = controller_reference(service);
+  owner.edit().clear_block_owner_deletion();
+  metadata.owner_references().add(std::move(owner));
+  slice.edit().set_address_type(discoveryv1::AddressType::Constant{family_of(address)});
+  add_dns_ports(slice.edit().ports(), port);
+  return slice;
+}
+
+void add_dns_endpoint(Editor<EndpointSlice> slice, const std::string& address, bool ready) {
+  const auto endpoint = slice.endpoints().add();
+  endpoint.addresses().add(address);
+  endpoint.conditions().set_ready(ready);
+}
+
+std::vector<std::string> ready_dns_addresses(corev1::Node node) {
+  return api::is_ready(node) ? wellknown::cluster_dns_addresses(node) : std::vector<std::string>();
+}
+
+// By name, because the pods of a user's own DNS server can have the same labels.
+bool is_ready_dns_pod(corev1::Pod pod) {
+  return pod.ns() == kNamespace && pod.name() == kDnsPodPrefix + pod.spec().node_name() &&
+         api::is_ready(pod) && !pod.deleting();
+}
+
+class ClusterDnsController final : public LoopController {
+ public:
+  ClusterDnsController(Context context, std::vector<std::string> addresses)
+      : LoopController(context),
+        addresses_(std::move(addresses)),
+        services_(resource<corev1::Service>()),
+        slices_(resource<EndpointSlice>()),
+        pods_(resource<corev1::Pod>()),
+        nodes_(resource<corev1::Node>()) {}
+
+  std::string_view name() const override { return "cluster-dns"; }
+
+  void watch(WorkQueue& queue) override {
+    const auto enqueue = [&queue](const auto& previous, const auto& current) {
+      const api::ObjectView object = current ? *current : *previous;
+      if (object.ns() == kNamespace && object.name().starts_with(kName)) {
+        queue.add({kNamespace, kName});
+      }
+    };
+    services_.add_handler(enqueue);
+    slices_.add_handler(enqueue);
+    pods_.add_handler([&queue](const auto& previous, const auto& current) {
+      if (is_ready_dns_pod(*previous) || is_ready_dns_pod(*current)) queue.add({kNamespace, kName});
+    });
+    nodes_.add_handler([&queue](const auto& previous, const auto& current) {
+      using wellknown::runs_upstream_kubelet;
+      if (runs_upstream_kubelet(*previous) != runs_upstream_kubelet(*current) ||
+          ready_dns_addresses(*previous) != ready_dns_addresses(*current)) {
+        queue.add({kNamespace, kName});
+      }
+    });
+    queue.add({kNamespace, kName});
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const auto service = services_.get(key);
+    if (!service) {
+      SKIFF_CO_CHECK(co_await services_.create(dns_service(addresses_), &outcome));
+      co_return outcome;
+    }
+    const corev1::ServiceSpec spec = service->spec();
+    const bool managed = spec.selector().empty() && spec.cluster_ip() == addresses_.front();
+    if (!managed || service->deleting()) co_return outcome;
+    if (!std::ranges::equal(spec.cluster_ips(), addresses_)) {
+      Document next(*service);
+      set_addresses(next.edit().spec(), addresses_);
+      SKIFF_CO_CHECK(co_await services_.update(std::move(next), &outcome));
+      co_return outcome;
+    }
+    for (const std::string& address : addresses_) {
+      const std::set<std::string> servers = servers_for_upstream_nodes(family_of(address));
+      const std::string name = dns_slice_name(*service, address);
+      Document<EndpointSlice> remote =
+          empty_dns_slice(*service, address, name + "-servers", wellknown::kClusterDnsHostPort);
+      for (const std::string& server : servers) add_dns_endpoint(remote.edit(), server, true);
+      Document<EndpointSlice> pods = empty_dns_slice(*service, address, name + "-pods", 53);
+      if (servers.empty()) {
+        for (const std::string& ip : dns_pod_addresses(family_of(address)))
+          add_dns_endpoint(pods.edit(), ip, true);
+      }
+      Document<EndpointSlice> local = empty_dns_slice(*service, address, name, 53);
+      add_dns_endpoint(local.edit(), address, servers.empty() && pods->endpoints().empty());
+      SKIFF_CO_CHECK(co_await sync_slice(std::move(pods), &outcome));
+      SKIFF_CO_CHECK(co_await sync_slice(std::move(remote), &outcome));
+      SKIFF_CO_CHECK(co_await sync_slice(std::move(local), &outcome));
+    }
+    co_return outcome;
+  }
+
+ private:
+  // Empty if no node needs them.
+  std::set<std::string> servers_for_upstream_nodes(std::string_view family) const {
+    std::set<std::string> servers;
+    bool needed = false;
+    for (const auto node : nodes_.all()) {
+      needed = needed || wellknown::runs_upstream_kubelet(*node);
+      for (std::string& address : ready_dns_addresses(*node)) {
+        if (family_of(address) == family) servers.insert(std::move(address));
+      }
+    }
+    if (!needed) servers.clear();
+    return servers;
+  }
+
+  std::set<std::string> dns_pod_addresses(std::string_view family) const {
+    std::set<std::string> addresses;
+    for (const auto& pod : pods_.in_namespace(kNamespace)) {
+      if (!is_ready_dns_pod(*pod)) continue;
+      for (const corev1::PodIP entry : pod->status().pod_ips()) {
+        if (family_of(entry.ip()) == family) addresses.insert(entry.ip());
+      }
+    }
+    return addresses;
+  }
+
+  // A slice without endpoints is deleted.
+  Task<Result<void>> sync_slice(Document<EndpointSlice> desired, Outcome* outcome) {
+    const Ptr<EndpointSlice> present = slices_.get(desired->key());
+    if (present && present->labels()[kManagedBy] != kDnsSliceManager) co_return Result<void>();
+    if (desired->endpoints().empty()) {
+      if (present) SKIFF_CO_CHECK(co_await slices_.remove(present, outcome));
+    } else if (!present) {
+      SKIFF_CO_CHECK(co_await slices_.create(std::move(desired), outcome));
+    } else if (present->endpoints() != desired->endpoints()) {
+      Document next(*present);
+      next.edit().set_endpoints(desired->endpoints());
+      SKIFF_CO_CHECK(co_await slices_.update(std::move(next), outcome));
+    }
+    co_return Result<void>();
+  }
+
+  std::vector<std::string> addresses_;
+  CachedResource<corev1::Service> services_;
+  CachedResource<EndpointSlice> slices_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<corev1::Node> nodes_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_cluster_dns(Context context, const Options& options) {
+  auto addresses = split_nonempty<std::string>(options.cluster_dns, ",");
+  if (addresses.empty()) return nullptr;
+  return std::make_unique<ClusterDnsController>(context, std::move(addresses));
+}
+
+}  // namespace skiff::controllers

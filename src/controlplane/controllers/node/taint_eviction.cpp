@@ -1,0 +1,114 @@
+// Taint-based eviction: pods leave nodes whose NoExecute taints they do not tolerate, at once or
+// after tolerationSeconds.
+#include "node/taint_eviction.hpp"
+
+#include "node/node_plan.hpp"
+#include "pod_index.hpp"
+#include "skiff/api/wellknown/autonomous_node.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+// The taints that evict, without their times. An autonomous node keeps its pods while it is
+// unreachable or rebooting.
+ListDocument<corev1::Taint> evicting_taints(corev1::Node node) {
+  std::vector<Document<corev1::Taint>> out;
+  for (const corev1::Taint taint : node.spec().taints()) {
+    if (taint.effect() != corev1::TaintEffect::kNoExecute) continue;
+    const bool for_readiness = taint.key() == kUnreachable || taint.key() == kNotReady;
+    if (for_readiness && wellknown::is_autonomous(node.json())) continue;
+    out.emplace_back(taint).edit().clear_time_added();
+  }
+  return to_list(std::move(out));
+}
+
+class TaintEvictionController final : public LoopController {
+ public:
+  explicit TaintEvictionController(Context context)
+      : LoopController(context), nodes_(resource<corev1::Node>()), pods_(resource<corev1::Pod>()) {
+    index_by_node(pods_);
+  }
+
+  std::string_view name() const override { return "taint-eviction"; }
+
+  void watch(WorkQueue& queue) override {
+    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (evicting_taints(*previous) == evicting_taints(*current)) return;
+      const std::string& node = (current ? current : previous)->name();
+      for (const auto& pod : pods_.by_index(kPodsByNode, node)) queue.add(pod->key());
+    });
+    pods_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (!current) {
+        tainted_pods_.erase(previous->key());
+        return;
+      }
+      const corev1::PodSpec spec = current->spec();
+      const bool same = spec.node_name() == previous->spec().node_name() &&
+                        spec.tolerations() == previous->spec().tolerations();
+      if (same || spec.node_name().empty()) return;
+      // If the node is not cached yet, its add event requeues the pod.
+      const auto node = nodes_.get("", spec.node_name());
+      if (!evicting_taints(*node)->empty()) queue.add(current->key());
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  struct TaintObservation {
+    std::string uid;
+    TimePoint since;
+  };
+
+  CachedResource<corev1::Node> nodes_;
+  CachedResource<corev1::Pod> pods_;
+  std::map<NamespacedName, TaintObservation> tainted_pods_;
+};
+
+Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
+  Outcome outcome;
+  const auto pod = pods_.get(key);
+  const auto node = nodes_.get("", pod->spec().node_name());
+  std::optional<Eviction> plan;
+  if (node && !pod->deleting()) plan = plan_eviction(*pod, *evicting_taints(*node));
+  if (!plan || plan->never) {
+    const bool was_waiting = tainted_pods_.erase(key) > 0 && pod && !pod->deleting();
+    if (was_waiting) {
+      event(*pod, "Normal", "TaintManagerEviction",
+            "Cancelling deletion of Pod " + key.to_string());
+    }
+    co_return outcome;
+  }
+  const TimePoint current_time = context_.env.clock->now();
+  TaintObservation& observed = tainted_pods_[key];
+  if (observed.uid != pod->uid()) observed = {pod->uid(), current_time};
+  const Duration left = observed.since + plan->after - current_time;
+  if (left > Duration{}) {
+    outcome.requeue_after = left;
+    co_return outcome;
+  }
+  event(*pod, "Normal", "TaintManagerEviction", "Marking for deletion Pod " + key.to_string());
+  auto evicted =
+      co_await evict_tainted_pod(pods_, pod, "DeletionByTaintManager",
+                                 "Taint manager: deleting due to NoExecute taint", now());
+  if (evicted) tainted_pods_.erase(key);
+  co_return evicted;
+}
+
+}  // namespace
+
+Task<Result<Outcome>> evict_tainted_pod(CachedResource<corev1::Pod> pods, Ptr<corev1::Pod> pod,
+                                        const char* reason, const char* message, WallTime now) {
+  Document status = disrupted_status(*pod, reason, message, false, now);
+  const auto marked = co_await pods.uncached().update_status(pod, std::move(status));
+  if (!marked && marked.error().code != Code::not_found) co_return marked.error();
+  Outcome outcome;
+  SKIFF_CO_CHECK(co_await pods.remove(pod, &outcome));
+  co_return outcome;
+}
+
+std::unique_ptr<Controller> make_taint_eviction(Context context, const Options&) {
+  return std::make_unique<TaintEvictionController>(context);
+}
+
+}  // namespace skiff::controllers

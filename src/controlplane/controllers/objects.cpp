@@ -1,0 +1,117 @@
+#include "objects.hpp"
+
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/lib/base/fnv.hpp"
+#include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::controllers {
+
+std::optional<WallTime> time_of(const std::string& text) {
+  if (text.empty()) return std::nullopt;
+  const auto parsed = parse_clamped_time(text);
+  if (!parsed) return std::nullopt;
+  return *parsed;
+}
+
+WallTime created_at(api::ObjectView object) {
+  return time_of(api::object_meta(object.json()).creation_timestamp()).value_or(WallTime{});
+}
+
+bool pod_active(corev1::Pod pod) { return !api::is_pod_terminal(pod) && !pod.deleting(); }
+
+bool pod_terminating(corev1::Pod pod) { return !api::is_pod_terminal(pod) && pod.deleting(); }
+
+std::optional<WallTime> pod_ready_since(corev1::Pod pod) {
+  const corev1::PodCondition ready = api::find_condition(pod.status(), "Ready");
+  if (ready.status() != "True") return std::nullopt;
+  return time_of(ready.last_transition_time());
+}
+
+bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,
+                   std::optional<Duration>* wait) {
+  if (!api::is_ready(pod)) return false;
+  if (min_ready <= Duration{}) return true;
+  const std::optional<WallTime> since = pod_ready_since(pod);
+  if (!since) return false;
+  const Duration left = *since + min_ready - now;
+  if (left <= Duration{}) return true;
+  if (wait != nullptr && (!*wait || left < **wait)) *wait = left;
+  return false;
+}
+
+Value controller_reference(const api::Object& owner) {
+  return controller_reference(api::ObjectView(owner.root())).release();
+}
+
+Document<metav1::OwnerReference> controller_reference(api::ObjectView owner) {
+  const metav1::PartialObjectMetadata object(owner.json());
+  Document<metav1::OwnerReference> reference;
+  reference.edit()
+      .set_api_version(object.api_version())
+      .set_kind(object.kind())
+      .set_name(object.name())
+      .set_uid(object.uid())
+      .set_controller(true)
+      .set_block_owner_deletion(true);
+  return reference;
+}
+
+bool controlled_by(api::ObjectView object, std::string_view uid) {
+  const metav1::OwnerReference owner = api::controller_of(object);
+  return owner.is_set() && owner.uid() == uid;
+}
+
+std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_up,
+                            std::int64_t fallback) {
+  if (value.is_null()) return fallback;
+  if (value.is_int()) return value.as_int();
+  const std::string& text = value.as_string();
+  if (!text.ends_with('%')) return parse_integer(text).value_or(0);
+  const std::int64_t percent =
+      parse_integer(std::string_view(text).substr(0, text.size() - 1)).value_or(0);
+  const std::int64_t scaled = percent * total;
+  return round_up ? (scaled + 99) / 100 : scaled / 100;
+}
+
+void append_canonical_json(std::string& out, const Value& value) {
+  if (value.is_array()) {
+    out += '[';
+    for (const Value& item : value.items()) {
+      append_canonical_json(out, item);
+      out += ',';
+    }
+    out += ']';
+    return;
+  }
+  if (!value.is_object()) return api::append_json(out, value);
+  std::vector<const api::Member*> members;
+  for (const api::Member& m : value.members()) {
+    if (!m.value.is_null()) members.push_back(&m);
+  }
+  std::ranges::sort(members, {}, [](const api::Member* m) -> std::string_view { return m->name; });
+  out += '{';
+  for (const api::Member* m : members) {
+    api::append_json(out, Value(std::string_view(m->name)));
+    out += ':';
+    append_canonical_json(out, m->value);
+    out += ',';
+  }
+  out += '}';
+}
+
+std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions) {
+  std::string text;
+  append_canonical_json(text, pod_template);
+  if (collisions) text += "#" + std::to_string(*collisions);
+  static constexpr std::string_view kSafe = "bcdfghjklmnpqrstvwxz2456789";
+  std::string encoded = std::to_string(fnv1a_32(text));
+  for (char& c : encoded) c = kSafe[static_cast<std::uint8_t>(c) % kSafe.size()];
+  return encoded;
+}
+
+bool namespace_terminating(const Error& error) {
+  return error.code == Code::forbidden && has_cause(error, "NamespaceTerminating");
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,77 @@
+// Accessors for API objects, shared by several controllers. Pure functions.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "api_types.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/object.hpp"
+#include "skiff/controlplane/controllers/helpers.hpp"
+#include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/seconds.hpp"
+
+namespace skiff::controllers {
+
+using api::ObjectPtr;
+using api::set_condition;
+using api::Value;
+
+using PodPtr = Ptr<corev1::Pod>;
+
+// Convert the results and arguments of functions that work on any kind.
+template <class T>
+std::vector<Ptr<T>> as_typed(std::vector<ObjectPtr> objects) {
+  return std::vector<Ptr<T>>(std::make_move_iterator(objects.begin()),
+                             std::make_move_iterator(objects.end()));
+}
+template <class T>
+std::vector<ObjectPtr> as_untyped(const std::vector<Ptr<T>>& objects) {
+  std::vector<ObjectPtr> out;
+  out.reserve(objects.size());
+  for (const Ptr<T>& object : objects) out.push_back(object.object());
+  return out;
+}
+
+// Nullopt if `text` is empty or not a timestamp.
+std::optional<WallTime> time_of(const std::string& text);
+WallTime created_at(api::ObjectView object);  // the epoch if it is unknown
+
+bool pod_active(corev1::Pod pod);       // neither finished nor being deleted
+bool pod_terminating(corev1::Pod pod);  // being deleted, not finished
+std::optional<WallTime> pod_ready_since(corev1::Pod pod);
+// Whether the pod has been ready for at least `min_ready`. If it has been ready for less, lowers
+// `wait` to the remaining time.
+bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,
+                   std::optional<Duration>* wait = nullptr);
+
+// A workload's spec.replicas, or its default.
+template <class Spec>
+std::int64_t replicas_or_default(Spec spec) {
+  return spec.has_replicas() ? spec.replicas() : 1;
+}
+
+// An owner reference with controller and blockOwnerDeletion set.
+Document<metav1::OwnerReference> controller_reference(api::ObjectView owner);
+bool controlled_by(api::ObjectView object, std::string_view uid);
+
+// Resolves an IntOrString, with percentages relative to `total`; null gives `fallback`. Text that
+// is neither a number nor a percentage counts as 0.
+std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_up,
+                            std::int64_t fallback);
+
+// A stable hash of a pod template or of a revision's data, in the alphabet of generated names:
+// FNV-1a over its canonical JSON, and over `collisions` where a name was already taken.
+std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions);
+
+// Returns true if the error means that the namespace is terminating, so retrying is pointless.
+bool namespace_terminating(const Error& error);
+
+}  // namespace skiff::controllers

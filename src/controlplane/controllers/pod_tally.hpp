@@ -1,0 +1,76 @@
+// Totals over an object's pods that are updated from changes, so that the cost of a reconcile does
+// not depend on the number of pods (docs/decisions/0051-incremental-controllers.md).
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "controller.hpp"
+#include "objects.hpp"
+#include "skiff/lib/base/pacer.hpp"
+
+namespace skiff::controllers {
+
+// Measures a controller's work in pods or endpoints that it examines, and tells a long scan when to
+// let other tasks run. Exported as skiff_controller_examined_objects_total.
+class ScanCounter {
+ public:
+  ScanCounter(const Env& env, std::string controller);
+
+  // Counts `objects`. Returns true when a caller that can suspend should yield().
+  bool examine(std::size_t objects = 1);
+
+ private:
+  metrics::Counter* examined_ = nullptr;
+  YieldCounter work_{500};  // a few milliseconds
+};
+
+// False if informers skip the events or the index entries of a quarantined object. State that is
+// updated from events must then be rebuilt for each reconcile. Objects are quarantined only when
+// the process starts, and the answer must be kept, because their release does not repair that
+// state.
+bool sees_all_changes(const Env& env);
+
+// The pods of one namespace, by name. The totals must depend only on the last set() for each name.
+class PodTally {
+ public:
+  // `initial`: at least the cached pods that count. Every later change to a pod that counts, before
+  // or afterwards, must be passed to record().
+  explicit PodTally(std::vector<PodPtr> initial) : initial_(std::move(initial)) {}
+  virtual ~PodTally() = default;
+
+  // `pod` is null if the pod was deleted.
+  void record(const std::string& name, PodPtr pod) {
+    changed_.insert_or_assign(name, std::move(pod));
+  }
+  // Returns when the totals reflect the cache. Several tasks may call it at once; each must keep
+  // the tally alive.
+  Task<void> catch_up(ScanCounter* scan_counter);
+
+  // Replaces what the pod of this name contributes. `pod` is null if there is none.
+  virtual void set(const std::string& name, const PodPtr& pod) = 0;
+
+ private:
+  std::vector<PodPtr> initial_;
+  std::map<std::string, PodPtr> changed_;
+};
+
+// Adds `change` to a count, and keeps no entry for zero.
+template <class Map>
+void add_count(Map& counts, const typename Map::key_type& key, std::int64_t change) {
+  const auto entry = counts.try_emplace(key).first;
+  if ((entry->second += change) == 0) counts.erase(entry);
+}
+
+// Inserts `key` into a set, or erases it.
+template <class Set, class Key>
+void set_member(Set& set, const Key& key, bool member) {
+  if (member) {
+    set.insert(key);
+  } else {
+    set.erase(key);
+  }
+}
+
+}  // namespace skiff::controllers

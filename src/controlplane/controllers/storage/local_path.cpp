@@ -1,0 +1,156 @@
+// The local-path provisioner: creates, expands and deletes PersistentVolumes backed by directories
+// on nodes. It uses the standard provisioner protocol, so it also works with
+// kube-controller-manager's binder.
+#include "skiff/api/wellknown/local_path.hpp"
+#include "controller.hpp"
+#include "skiff/api/volume_match.hpp"
+#include "skiff/api/wellknown/volume_path.hpp"
+#include "storage/volume_plan.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+bool is_local_path(Pv volume) { return volume.annotations()[kProvisionedBy] == kLocalPath; }
+
+// Gives the status of the volume's claim the condition DataMissing, or removes it.
+void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv volume,
+                         WallTime now) {
+  using namespace wellknown::local_path;
+  if (volume.annotations()[kDirectory] == kMissing) {
+    const std::string message = "the directory " + wellknown::volume_path(volume.spec()) +
+                                " is missing on node " + volume.labels()[kLocalNode];
+    set_condition(status, {kDataMissing, "True", "DirectoryNotFound", message}, now);
+  } else {
+    api::remove_condition(status, kDataMissing);
+  }
+}
+
+// Keys with a namespace are claims, the others volumes.
+class LocalPathProvisioner final : public LoopController {
+ public:
+  explicit LocalPathProvisioner(Context context)
+      : LoopController(context),
+        claims_(resource<Pvc>()),
+        volumes_(resource<Pv>()),
+        classes_(resource<api::storagev1::StorageClass>()),
+        nodes_(resource<corev1::Node>()) {}
+
+  std::string_view name() const override { return "local-path"; }
+
+  void watch(WorkQueue& queue) override {
+    claims_.add_handler([&queue](const auto&, const auto& current) {
+      if (current) queue.add(current->key());
+    });
+    volumes_.add_handler([&queue](const auto&, const auto& current) {
+      if (!current) return;
+      queue.add(current->key());
+      const NamespacedName claim = claim_key(*current);
+      if (is_local_path(*current) && !claim.ns.empty()) queue.add(claim);
+    });
+    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (current) return;
+      for (const auto volume : volumes_.all()) {
+        if (volume->labels()[kLocalNode] == previous->name()) queue.add(volume->key());
+      }
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    if (const Ptr<Pvc> claim = claims_.get(key); claim && !claim->deleting()) {
+      if (claim->spec().volume_name().empty()) co_return co_await provision(claim);
+      co_return co_await sync_bound_claim(claim);
+    }
+    const Ptr<Pv> volume = volumes_.get(key);
+    if (!volume) co_return Outcome();
+    if (volume->deleting()) co_return co_await remove_finalizer(volume);
+    co_return co_await reclaim(volume);
+  }
+
+ private:
+  Task<Result<Outcome>> provision(Ptr<Pvc> claim) {
+    Outcome outcome;
+    if (claim->annotations()[kProvisioner] != kLocalPath) co_return outcome;
+    const auto storage_class = classes_.get("", api::storage_class_of(*claim));
+    if (!storage_class) co_return Error{Code::not_found, "the PVC's StorageClass no longer exists"};
+    const auto node = nodes_.get("", claim->annotations()[kSelectedNode]);
+    Result<Document<Pv>> volume =
+        Error{Code::invalid,
+              "local-path volumes are created on the first pod's node; the "
+              "StorageClass needs volumeBindingMode WaitForFirstConsumer"};
+    if (node) volume = local_volume(*claim, *storage_class, *node);
+    if (!volume) {
+      event(*claim, "Warning", "ProvisioningFailed",
+            "failed to provision volume with StorageClass \"" + storage_class->name() +
+                "\": " + volume.error().message);
+      co_return outcome;
+    }
+    const auto written = co_await volumes_.create(std::move(*volume), &outcome);
+    if (!written && written.error().code != Code::already_exists) co_return written.error();
+    if (!written) co_return outcome;
+    if (!storage_class->parameters().empty()) {
+      event(*claim, "Warning", "SettingsIgnored",
+            "the built-in local-path provisioner ignores the parameters of StorageClass \"" +
+                storage_class->name() + "\"");
+    }
+    event(*claim, "Normal", "ProvisioningSucceeded",
+          "Successfully provisioned volume " + (*written)->name());
+    co_return outcome;
+  }
+
+  // Expands the volume and reports missing data. A directory has no size limit, so expansion only
+  // updates the capacities.
+  Task<Result<Outcome>> sync_bound_claim(Ptr<Pvc> claim) {
+    Outcome outcome;
+    Ptr<Pv> volume = volumes_.get("", claim->spec().volume_name());
+    if (claim->status().phase() != "Bound" || !is_local_path(*volume)) co_return outcome;
+    const Value& desired = claim->spec().resources().requests()["storage"];
+    if (desired != volume->spec().capacity()["storage"]) {
+      Document next(*volume);
+      next.edit().spec().capacity().set("storage", desired);
+      SKIFF_CO_TRY(volume, co_await volumes_.update(std::move(next), &outcome));
+    }
+    Document status = bound_status(*claim, *volume);
+    status.edit().set_capacity(volume->spec().capacity());
+    report_missing_data(status.edit(), *volume, now());
+    SKIFF_CO_CHECK(co_await claims_.store_status(claim, std::move(status), &outcome));
+    co_return outcome;
+  }
+
+  Task<Result<Outcome>> reclaim(Ptr<Pv> volume) {
+    Outcome outcome;
+    const bool released = volume->status().phase() == "Released";
+    const bool should_delete = volume->spec().persistent_volume_reclaim_policy() ==
+                               corev1::PersistentVolumeReclaimPolicy::kDelete;
+    if (!released || !should_delete || !is_local_path(*volume)) co_return outcome;
+    // The phase is stale if the volume was just assigned to another PVC.
+    const Ptr<Pvc> claim = claims_.get(claim_key(*volume));
+    if (volume->spec().claim_ref().uid().empty() ||
+        (claim && prebound_to(*volume, *claim) && !has_other_volume(*claim, *volume))) {
+      co_return outcome;
+    }
+    SKIFF_CO_CHECK(co_await volumes_.remove(volume, &outcome));
+    co_return outcome;
+  }
+
+  // The volume's node normally removes the finalizer. This handles deleted nodes.
+  Task<Result<Outcome>> remove_finalizer(Ptr<Pv> volume) {
+    Outcome outcome;
+    const std::string& node = volume->labels()[kLocalNode];
+    if (node.empty() || nodes_.get("", node)) co_return outcome;
+    SKIFF_CO_CHECK(co_await volumes_.remove_finalizer(volume, kLocalFinalizer, &outcome));
+    co_return outcome;
+  }
+
+  CachedResource<Pvc> claims_;
+  CachedResource<Pv> volumes_;
+  CachedResource<api::storagev1::StorageClass> classes_;
+  CachedResource<corev1::Node> nodes_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_local_path(Context context, const Options&) {
+  return std::make_unique<LocalPathProvisioner>(context);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,62 @@
+// NamespaceLifecycle and NamespaceExists reject creates in a missing or terminating namespace.
+#include "admission/steps.hpp"
+#include "core/errors.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "storage/keys.hpp"
+
+namespace skiff::registry::admission {
+namespace {
+
+// Runs for every create, so it scans the stored JSON instead of parsing it. The field names come
+// from a typed editor, so that the compiler checks them.
+bool is_namespace_terminating(const store::Item& ns) {
+  static const Value example = [] {
+    Value out;
+    api::edit<api::metav1::PartialObjectMetadata>(out).metadata().set_deletion_timestamp("");
+    return out;
+  }();
+  const api::Member& metadata = example.members().front();
+  return !scan::find(ns.value, {metadata.name, metadata.value.members().front().name}).empty();
+}
+
+// Null if the write needs no stored namespace.
+Result<ItemPtr> find_namespace(Call& call) {
+  const std::string& ns = call.target.ns;
+  if (!call.target.resource->namespaced || call.context.bootstrap) return ItemPtr();
+  ItemPtr item = call.core.find("", "namespaces", "", ns);
+  if (!item) {
+    if (call.core.find_for(call.context, "namespaces", "", ns)) return ItemPtr();
+    static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
+    return errors::not_found(*namespaces, ns);
+  }
+  // Otherwise the object could outlive a namespace that is deleted before the commit.
+  call.require_unchanged(*item);
+  return item;
+}
+
+}  // namespace
+
+Result<void> require_namespace(Call& call, std::string_view) {
+  const Result<ItemPtr> item = find_namespace(call);
+  if (!item) return item.error();
+  return {};
+}
+
+Result<void> require_active_namespace(Call& call, std::string_view name) {
+  SKIFF_TRY(const ItemPtr item, find_namespace(call));
+  if (!item || !is_namespace_terminating(*item)) return {};
+  const api::Resource& resource = *call.target.resource;
+  const std::string& ns = call.target.ns;
+  Error rejection = errors::forbidden(resource, name,
+                                      "unable to create new content in namespace " +
+                                          std::string(ns) + " because it is being terminated");
+  auto details = std::make_shared<ErrorDetails>(*rejection.details);
+  details->causes.push_back({"NamespaceTerminating",
+                             "namespace " + std::string(ns) + " is being terminated",
+                             "metadata.namespace"});
+  rejection.details = std::move(details);
+  return rejection;
+}
+
+}  // namespace skiff::registry::admission

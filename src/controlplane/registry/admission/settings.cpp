@@ -1,0 +1,219 @@
+// Admission plugin selection and AdmissionConfiguration.
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/config.hpp"
+#include "skiff/controlplane/registry/admission_settings.hpp"
+
+#include <algorithm>
+#include <array>
+
+#include "skiff/api/selector.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::registry {
+namespace {
+
+namespace configv1 = api::configv1;
+
+using api::Value;
+
+struct PluginInfo {
+  std::string_view name;
+  bool enabled;
+};
+
+// In the order of Plugin. A row without a name cannot be disabled.
+constexpr std::array<PluginInfo, static_cast<std::size_t>(Plugin::count_)> kPlugins{{
+    {"AlwaysAdmit", false},
+    {"NamespaceAutoProvision", false},
+    {"NamespaceLifecycle", true},
+    {"NamespaceExists", false},
+    {"LimitPodHardAntiAffinityTopology", false},
+    {"LimitRanger", true},
+    {"ServiceAccount", true},
+    {"NodeRestriction", true},
+    {"", true},  // authorization
+    {"TaintNodesByCondition", true},
+    {"AlwaysPullImages", false},
+    {"PodSecurity", true},
+    {"PodNodeSelector", false},
+    {"Priority", true},
+    {"DefaultTolerationSeconds", true},
+    {"PodTolerationRestriction", false},
+    {"EventRateLimit", false},
+    {"ExtendedResourceToleration", false},
+    {"DefaultStorageClass", true},
+    {"StorageObjectInUseProtection", true},
+    {"OwnerReferencesPermissionEnforcement", false},
+    {"PersistentVolumeClaimResize", true},
+    {"RuntimeClass", true},
+    {"CertificateApproval", true},
+    {"CertificateSigning", true},
+    {"CertificateSubjectRestriction", true},
+    {"DefaultIngressClass", true},
+    {"DenyServiceExternalIPs", false},
+    {"PodTopologyLabels", true},
+    {"PodResizeValidator", true},
+    {"", true},  // extensions
+    {"MutatingAdmissionPolicy", true},
+    {"MutatingAdmissionWebhook", true},
+    {"ValidatingAdmissionPolicy", true},
+    {"ValidatingAdmissionWebhook", true},
+    {"ResourceQuota", true},
+    {"AlwaysDeny", false},
+}};
+
+// Enabling or disabling these has no effect: skiff lacks their features, or, for the first, always
+// makes the check.
+constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "JobValidation",
+                                                 "NodeDeclaredFeatureValidator",
+                                                 "PodGroupProtection", "PodGroupWorkloadExists"};
+
+std::string all_names() {
+  std::vector<std::string> names;
+  for (const PluginInfo& row : kPlugins) {
+    if (!row.name.empty()) names.emplace_back(row.name);
+  }
+  std::ranges::sort(names);
+  return join(names, ", ");
+}
+
+Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
+  const auto at = std::find_if(kPlugins.begin(), kPlugins.end(), [&](const PluginInfo& row) {
+    return !name.empty() && row.name == name;
+  });
+  if (at != kPlugins.end()) return static_cast<std::size_t>(at - kPlugins.begin());
+  return bad_request(std::string(flag) + ": unknown admission plugin " + std::string(name) +
+                     "; available plugins: " + all_names());
+}
+
+Result<void> set_enabled(const std::vector<std::string>& names, bool enabled, std::string_view flag,
+                         AdmissionSettings& out) {
+  for (const std::string& name : names) {
+    if (std::find(std::begin(kInactivePlugins), std::end(kInactivePlugins), name) !=
+        std::end(kInactivePlugins))
+      continue;
+    SKIFF_TRY(const std::size_t index, index_of(name, flag));
+    out.plugins.set(index, enabled);
+  }
+  return {};
+}
+
+// The keys of `defaults` are the Pod Security namespace labels without their prefix.
+Result<void> read_pod_security(configv1::PodSecurityConfiguration c, AdmissionSettings& out) {
+  Value labels = Value::object();
+  for (const api::Member& m : c.defaults().members()) {
+    labels.set("pod-security.kubernetes.io/" + std::string(m.name), m.value);
+  }
+  api::FieldErrors errors;
+  out.pod_security = api::pod_security::policies_of(labels, &errors);
+  if (!errors.empty()) return bad_request("defaults: " + errors.causes().front().message);
+  const auto exemptions = c.exemptions();
+  out.exempt_users = api::to_vector(exemptions.usernames());
+  out.exempt_namespaces = api::to_vector(exemptions.namespaces());
+  out.exempt_runtime_classes = api::to_vector(exemptions.runtime_classes());
+  return {};
+}
+
+Result<void> read_node_selectors(configv1::PodNodeSelectorConfiguration c, AdmissionSettings& out) {
+  for (const api::Member& m : c.pod_node_selector_plugin_config().members()) {
+    const auto selector = api::LabelSelector::parse(m.value.as_string());
+    if (!selector) return annotate(selector.error(), m.name);
+    out.node_selectors.insert_or_assign(std::string(m.name), m.value.as_string());
+  }
+  return {};
+}
+
+Result<EventLimit> read_event_limit(configv1::EventLimit c) {
+  EventLimit out;
+  using Type = configv1::EventLimitType;
+  const Type type = c.type();
+  if (type == Type::kServer) {
+    out.type = EventLimit::Type::server;
+  } else if (type == Type::kNamespace) {
+    out.type = EventLimit::Type::per_namespace;
+  } else if (type == Type::kUser) {
+    out.type = EventLimit::Type::per_user;
+  } else if (type == Type::kSourceAndObject) {
+    out.type = EventLimit::Type::per_source_and_object;
+  } else {
+    return bad_request("limits: type \"" + type.str() +
+                       "\": expected Server, Namespace, User or SourceAndObject");
+  }
+  out.per_second = c.qps();
+  out.burst = c.burst();
+  if (out.per_second <= 0 || out.burst <= 0)
+    return bad_request("limits: qps and burst must be above 0");
+  const std::int64_t buckets = c.cache_size();
+  if (buckets < 0) return bad_request("limits: cacheSize must not be below 0");
+  if (buckets > 0) out.buckets = static_cast<std::size_t>(buckets);
+  return out;
+}
+
+Result<void> read_event_limits(configv1::EventRateLimitConfiguration c, AdmissionSettings& out) {
+  if (c.limits().empty()) return bad_request("limits: at least one is needed");
+  for (const auto limit : c.limits()) {
+    SKIFF_TRY(out.event_limits.emplace_back(), read_event_limit(limit));
+  }
+  return {};
+}
+
+Result<void> read_tolerations(configv1::PodTolerationRestrictionConfiguration c,
+                              AdmissionSettings& out) {
+  out.default_tolerations = c.default_().json();
+  out.allowed_tolerations = c.whitelist().json();
+  return {};
+}
+
+Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, AdmissionSettings& out) {
+  const std::string& name = entry.name();
+  const Value& c = entry.configuration();
+  SKIFF_TRY(const std::size_t index, index_of(name, "plugins"));
+  if (c.is_null()) return {};
+  switch (static_cast<Plugin>(index)) {
+    case Plugin::pod_security:
+      return read_pod_security(configv1::PodSecurityConfiguration(c), out);
+    case Plugin::pod_node_selector:
+      return read_node_selectors(configv1::PodNodeSelectorConfiguration(c), out);
+    case Plugin::pod_toleration_restriction:
+      return read_tolerations(configv1::PodTolerationRestrictionConfiguration(c), out);
+    case Plugin::event_rate_limit:
+      return read_event_limits(configv1::EventRateLimitConfiguration(c), out);
+    default:
+      return bad_request("takes no configuration");
+  }
+}
+
+}  // namespace
+
+AdmissionSettings::AdmissionSettings() {
+  for (std::size_t i = 0; i < kPlugins.size(); ++i) plugins.set(i, kPlugins[i].enabled);
+}
+
+Result<AdmissionSettings> admission_settings(const std::vector<std::string>& enable,
+                                             const std::vector<std::string>& disable,
+                                             const Value& configuration) {
+  AdmissionSettings out;
+  SKIFF_CHECK(set_enabled(disable, false, "--disable-admission-plugins", out));
+  SKIFF_CHECK(set_enabled(enable, true, "--enable-admission-plugins", out));
+  for (const std::string& name : enable) {
+    if (std::find(disable.begin(), disable.end(), name) == disable.end()) continue;
+    return bad_request("--enable-admission-plugins and --disable-admission-plugins both contain " +
+                       name);
+  }
+  const configv1::AdmissionConfiguration document(configuration);
+  if (document.is_set() && document.kind() != "AdmissionConfiguration") {
+    return bad_request(
+        "expected a document of kind AdmissionConfiguration (apiserver.config.k8s.io/v1)");
+  }
+  for (const auto entry : document.plugins()) {
+    const Result<void> read = read_plugin(entry, out);
+    if (!read) return annotate(read.error(), "plugin \"" + entry.name() + "\"");
+  }
+  if (out.has(Plugin::event_rate_limit) && out.event_limits.empty()) {
+    return bad_request(
+        "EventRateLimit needs a configuration with limits (--admission-control-config-file)");
+  }
+  return out;
+}
+
+}  // namespace skiff::registry

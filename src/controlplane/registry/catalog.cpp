@@ -1,0 +1,138 @@
+// The catalog of served kinds, including CRDs.
+#include "skiff/controlplane/registry/catalog.hpp"
+
+#include "skiff/api/crd.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
+
+namespace skiff::registry {
+namespace {
+
+constexpr std::string_view kDefinitions = "/apiextensions.k8s.io/customresourcedefinitions/";
+
+bool is_established(const Value& definition) {
+  return api::is_condition_true(definition, "Established");
+}
+
+}  // namespace
+
+bool Catalog::serves(const api::Resource* built_in) const {
+  return built_in != nullptr && !disabled_groups_.contains(built_in->group);
+}
+
+void Catalog::apply(const store::Item& item, bool erased) {
+  const bool existed = definitions_.erase(item.key) != 0;
+  std::vector<api::ResourcePtr> served;
+  if (!erased) {
+    auto parsed = api::parse_json(item.value, {.max_bytes = SIZE_MAX});
+    if (parsed && is_established(*parsed)) {
+      // If a newer version exists, its event follows immediately.
+      const auto newest = store_.get(item.key);
+      api::ObjectPtr definition;
+      if (newest) definition = api::Object::wrap(*newest, (*newest)->value);
+      served = api::compile_crd(*parsed, definition);
+    }
+  }
+  if (!existed && served.empty()) return;
+  ++generation_;
+  if (!served.empty()) definitions_.emplace(item.key, std::move(served));
+}
+
+void Catalog::reload() {
+  definitions_.clear();
+  ++generation_;
+  const auto page = store_.range(store::Range::prefix(std::string(kDefinitions)));
+  if (!page) return;
+  for (const store::ItemPtr& item : page->items) apply(*item, false);
+  store::WatchOptions options;
+  options.range = store::Range::prefix(std::string(kDefinitions));
+  options.after = page->revision;
+  auto changes = store_.watch(std::move(options));
+  changes_ = changes ? std::move(*changes) : nullptr;
+}
+
+void Catalog::refresh() {
+  if (!changes_) return reload();
+  const auto events = changes_->poll();
+  if (!events) return reload();  // the watch has expired
+  for (const store::Event& e : *events) apply(*e.item, e.type == store::Event::Type::erase);
+}
+
+template <class Match>
+api::ResourcePtr Catalog::first_custom(Match match) {
+  refresh();
+  for (const auto& [key, served] : definitions_) {
+    for (const api::ResourcePtr& r : served) {
+      if (match(*r)) return r;
+    }
+  }
+  return {};
+}
+
+api::ResourcePtr Catalog::find(std::string_view group, std::string_view version,
+                               std::string_view plural) {
+  if (const api::Resource* built_in = api::find_resource(group, version, plural); serves(built_in))
+    return built_in;
+  if (group.empty()) return {};
+  return first_custom([&](const api::Resource& r) {
+    return r.plural == plural && r.group == group && r.version == version;
+  });
+}
+
+api::ResourcePtr Catalog::find_kind(std::string_view group, std::string_view version,
+                                    std::string_view kind) {
+  if (const api::Resource* built_in = api::find_kind(group, version, kind); serves(built_in))
+    return built_in;
+  if (group.empty()) return {};
+  return first_custom([&](const api::Resource& r) {
+    return r.kind == kind && r.group == group && r.version == version;
+  });
+}
+
+api::ResourcePtr Catalog::stored(std::string_view group, std::string_view plural) {
+  if (const api::Resource* built_in = api::storage_resource(group, plural); serves(built_in))
+    return built_in;
+  const api::ResourcePtr any =
+      first_custom([&](const api::Resource& r) { return r.plural == plural && r.group == group; });
+  // The stored version has the same owner, though it may not be served.
+  return any ? any.sibling(any->custom->stored) : any;
+}
+
+std::vector<api::ResourcePtr> Catalog::equivalent_resources(const api::Resource& resource) {
+  if (!resource.custom && resource.storage_version.empty()) return {};
+  std::vector<api::ResourcePtr> out = resource.custom ? custom() : all();
+  std::erase_if(out, [&](const api::ResourcePtr& r) {
+    const bool same = r->plural == resource.plural && r->storage_group == resource.storage_group &&
+                      r->storage_version == resource.storage_version;
+    return !same || (r->group == resource.group && r->version == resource.version);
+  });
+  return out;
+}
+
+std::vector<api::ResourcePtr> Catalog::custom() {
+  refresh();
+  std::vector<api::ResourcePtr> out;
+  for (const auto& [key, served] : definitions_)
+    out.insert(out.end(), served.begin(), served.end());
+  std::stable_sort(
+      out.begin(), out.end(),
+      [](const api::ResourcePtr& a, const api::ResourcePtr& b) { return a->group < b->group; });
+  return out;
+}
+
+std::vector<api::ResourcePtr> Catalog::all() {
+  std::vector<api::ResourcePtr> out;
+  for (const api::Resource& r : api::resources()) {
+    if (serves(&r)) out.emplace_back(&r);
+  }
+  std::vector<api::ResourcePtr> more = custom();
+  std::move(more.begin(), more.end(), std::back_inserter(out));
+  return out;
+}
+
+std::uint64_t Catalog::generation() {
+  refresh();
+  return generation_;
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,438 @@
+#include "read/read.hpp"
+
+#include "core/errors.hpp"
+#include "read/continue_token.hpp"
+#include "read/selection.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/api/editors/autoscaling.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/api/views/apps.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/controlplane/registry/past_reads.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/storage/store/read_limit.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
+
+namespace skiff::registry {
+namespace {
+
+constexpr std::int64_t kTokenSeconds = 300;
+
+// With a selector, one response page may need many store pages.
+constexpr std::size_t kScanChunk = 2000;
+
+constexpr std::string_view kStaleContinue =
+    "The provided continue parameter is too old to display a consistent list result. You can start "
+    "a new list without the continue parameter, or use the continue token in this response to "
+    "retrieve the remainder of the results. Continuing with the provided token results in an "
+    "inconsistent list - objects that were created, modified, or deleted between the time the "
+    "first chunk was returned and now may show up in the list.";
+
+Error bad_options(std::string_view field, const Value& value, std::string_view reason) {
+  api::FieldErrors errors;
+  if (value.is_null()) {
+    errors.forbidden(std::string(field), std::string(reason));
+  } else {
+    errors.not_supported(std::string(field), value, {"Exact", "NotOlderThan"});
+  }
+  return errors.to_error("meta.k8s.io", "ListOptions", "");
+}
+
+Error too_old() { return errors::expired("The resourceVersion for the provided list is too old."); }
+
+// The revision at which a list is read.
+struct ReadPoint {
+  Revision at = 0;  // 0: newest
+  std::string after;
+  std::int64_t remaining = -1;
+  std::int64_t started_at = 0;  // when the first page was read, in seconds since 1970
+  bool continued = false;
+};
+
+Result<void> check_match(const ListOptions& o) {
+  const std::string& match = o.resource_version_match;
+  if (match.empty()) return {};
+  if (o.resource_version.empty()) {
+    return bad_options("resourceVersionMatch", nullptr,
+                       "resourceVersionMatch is forbidden unless resourceVersion is provided");
+  }
+  if (!o.continue_token.empty()) {
+    return bad_options("resourceVersionMatch", nullptr,
+                       "resourceVersionMatch is forbidden when continue is provided");
+  }
+  if (match != "Exact" && match != "NotOlderThan") {
+    return bad_options("resourceVersionMatch", match, "");
+  }
+  if (match == "Exact" && o.resource_version == "0") {
+    return bad_options("resourceVersionMatch", nullptr,
+                       "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"");
+  }
+  return {};
+}
+
+Error stale_continue(const ContinueToken& token) {
+  const ContinueToken next{-1, token.after, -1, 0};
+  auto details = std::make_shared<ErrorDetails>();
+  details->causes.push_back({"Continue", next.encode(), "metadata.continue"});
+  return {Code::expired, std::string(kStaleContinue), std::move(details)};
+}
+
+bool is_exact(const ListOptions& o, Revision requested) {
+  return o.resource_version_match == "Exact" ||
+         (o.resource_version_match.empty() && o.limit > 0 && requested > 0);
+}
+
+Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
+  SKIFF_CHECK(check_match(o));
+  ReadPoint point;
+  point.started_at =
+      std::chrono::floor<std::chrono::seconds>(core.env.clock->wall()).time_since_epoch().count();
+  if (!o.continue_token.empty()) {
+    if (!o.resource_version.empty() && o.resource_version != "0") {
+      return bad_request("specifying resource version is not allowed when using continue");
+    }
+    SKIFF_TRY(ContinueToken token, ContinueToken::decode(o.continue_token));
+    const bool old = point.started_at - token.started_at > kTokenSeconds;
+    if (token.revision > 0 && (old || token.revision < core.store.compacted())) {
+      return stale_continue(token);
+    }
+    if (token.revision > 0) point.started_at = token.started_at;
+    point.at = std::max<Revision>(token.revision, 0);
+    point.after = std::move(token.after);
+    point.remaining = token.remaining;
+    point.continued = true;
+    return point;
+  }
+  SKIFF_TRY(const Revision requested, parse_revision(o.resource_version));
+  const Revision newest = core.store.revision();
+  if (requested > newest) return errors::future_revision(requested, newest);
+  if (is_exact(o, requested)) {
+    if (requested < core.store.compacted()) return too_old();
+    point.at = requested;
+  }
+  return point;
+}
+
+// Adds up to `limit` matching objects to `out` (0: no limit). Returns true if keys may remain.
+Result<bool> collect_matches(const Core& core, const Selection& selection, store::Range range,
+                             std::size_t limit, Revision at, Listing& out,
+                             std::size_t& remaining_keys) {
+  const bool everything = selection.everything();
+  while (true) {
+    const std::size_t chunk = limit == 0 ? 0 : everything ? limit : std::max(limit, kScanChunk);
+    SKIFF_TRY(store::Page page, core.store.range(range, chunk, at));
+    out.revision = page.revision;
+    at = page.revision;  // later chunks read the same state
+    if (everything) {
+      out.items = std::move(page.items);
+      remaining_keys = page.remaining;
+      return page.more;
+    }
+    for (std::size_t i = 0; i < page.items.size(); ++i) {
+      if (!selection.matches(*page.items[i])) continue;
+      out.items.push_back(std::move(page.items[i]));
+      if (limit != 0 && out.items.size() == limit) return page.more || i + 1 < page.items.size();
+    }
+    if (!page.more) return false;
+    range.begin = page.items.back()->key + '\0';
+  }
+}
+
+// The same from the log's history.
+Task<Result<bool>> collect_from_log(const Core* core, const Selection* selection,
+                                    store::Range range, std::size_t limit, Revision at,
+                                    Listing* out) {
+  const std::size_t wanted = limit != 0 && selection->everything() ? limit : kScanChunk;
+  out->revision = at;
+  std::size_t bytes = 0;
+  while (true) {
+    // Unlike current objects, these do not share the store's memory.
+    if (bytes > max_page_bytes() && MemoryMonitor::is_low()) co_return low_memory_error();
+    const std::size_t chunk = store::log_read_limit(wanted);
+    SKIFF_CO_TRY(store::Page page, co_await core->store.range_at(range, chunk, at));
+    for (std::size_t i = 0; i < page.items.size(); ++i) {
+      if (!selection->matches(*page.items[i])) continue;
+      out->items.push_back(page.items[i]);
+      bytes += page.items[i]->value.size();
+      if (limit != 0 && (out->items.size() == limit || bytes > max_page_bytes())) {
+        co_return page.more || i + 1 < page.items.size();
+      }
+    }
+    if (!page.more || page.items.empty()) co_return false;
+    range.begin = page.items.back()->key + '\0';
+  }
+}
+
+Result<ItemPtr> get_response(const Target& target, const Result<ItemPtr>& item) {
+  if (!item) {
+    if (item.error().code != Code::not_found) return item.error();
+    return errors::not_found(*target.resource, target.name);
+  }
+  if (target.subresource == "scale") return scale_of(*target.resource, *item);
+  return checked_item(*target.resource, *item);
+}
+
+}  // namespace
+
+// A page may have fewer objects than its limit. Ending it at this size bounds what informers,
+// controllers and the response encoder hold at once.
+std::size_t max_page_bytes() {
+  constexpr std::size_t kMaxPageBytes = 32U << 20U;
+  return std::min(kMaxPageBytes, MemoryMonitor::limit() / 32);
+}
+
+Result<Revision> parse_revision(std::string_view text) {
+  if (text.empty()) return Revision{0};
+  const Revision value = parse_integer<Revision>(text).value_or(-1);
+  if (value < 0) {
+    const std::string quoted = '"' + std::string(text) + '"';
+    return bad_request("resourceVersion: Invalid value: " + quoted +
+                       ": strconv.ParseUint: parsing " + quoted + ": invalid syntax");
+  }
+  return value;
+}
+
+Revision get_revision(const ListOptions& options) {
+  if (options.resource_version_match != "Exact") return 0;
+  const Result<Revision> requested = parse_revision(options.resource_version);
+  return requested ? *requested : 0;
+}
+
+Revision list_revision(const ListOptions& options) {
+  if (!options.continue_token.empty()) {
+    const Result<ContinueToken> token = ContinueToken::decode(options.continue_token);
+    return token ? std::max<Revision>(token->revision, 0) : 0;
+  }
+  const Result<Revision> requested = parse_revision(options.resource_version);
+  return requested && is_exact(options, *requested) ? *requested : 0;
+}
+
+Error read_expired(const ListOptions& options) {
+  const Result<ContinueToken> token = ContinueToken::decode(options.continue_token);
+  return token ? stale_continue(*token) : too_old();
+}
+
+bool is_stored_as_other(const api::Resource& served) { return keys::converts(served); }
+
+store::Range key_range(const Target& target) {
+  if (target.name.empty()) return keys::range(*target.resource, target.ns);
+  return store::Range::key(keys::of(*target.resource, target.ns, target.name));
+}
+
+Result<ItemPtr> read_one(const Core& core, const Target& target, const ListOptions& options) {
+  SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
+  if (requested > core.store.revision()) {
+    return errors::future_revision(requested, core.store.revision());
+  }
+  return get_response(target, core.store.get(keys::of(*target.resource, target.ns, target.name)));
+}
+
+Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions options) {
+  options.limit = 0;
+  options.continue_token.clear();
+  SKIFF_CO_CHECK(check_match(options));
+  if (options.resource_version_match != "Exact") co_return read_one(*core, target, options);
+  SKIFF_CO_TRY(const ReadPoint point, read_point_of(*core, options));
+  auto item =
+      co_await core->store.get_at(keys::of(*target.resource, target.ns, target.name), point.at);
+  if (!item && item.error().code == Code::expired) co_return too_old();
+  co_return get_response(target, item);
+}
+
+namespace {
+
+// The state of a list request.
+struct ListState {
+  Selection selection;
+  ReadPoint point;
+  store::Range range;
+  std::string prefix;
+  std::size_t limit = 0;
+  Listing out;
+  std::size_t remaining_keys = 0;  // keys beyond the limit, where the store counts them
+};
+
+Result<ListState> begin_list(const Core& core, const Target& target, const ListOptions& options) {
+  const api::Resource& served = *target.resource;
+  SKIFF_TRY(Selection selection,
+            Selection::make(served, options.label_selector, options.field_selector));
+  SKIFF_TRY(ReadPoint point, read_point_of(core, options));
+  store::Range range = selection.range(served, target.ns);
+  std::string prefix = keys::collection(served);
+  if (point.continued) {
+    // A token may come from a list of another namespace: it never widens the range.
+    const std::string from = prefix + point.after + '\0';
+    if (from > range.begin) range.begin = from;
+  }
+  return ListState{std::move(selection),
+                   std::move(point),
+                   std::move(range),
+                   std::move(prefix),
+                   static_cast<std::size_t>(std::max<std::int64_t>(options.limit, 0)),
+                   {},
+                   0};
+}
+
+// Returns true if it removed objects.
+bool shorten_page(ListState& r) {
+  if (r.limit == 0) return false;
+  std::vector<ItemPtr>& items = r.out.items;
+  const std::size_t max_bytes = max_page_bytes();
+  std::size_t kept = 0;
+  for (std::size_t bytes = 0; kept < items.size() && bytes <= max_bytes; ++kept) {
+    bytes += items[kept]->value.size();
+  }
+  const std::size_t removed = items.size() - kept;
+  if (r.remaining_keys > 0 || r.point.at == 0)
+    r.remaining_keys += removed;  // otherwise the store has not counted
+  items.resize(kept);
+  return removed > 0;
+}
+
+Result<Listing> finish_list(ListState& r, const Result<bool>& more) {
+  if (!more) {
+    if (more.error().code != Code::expired) return more.error();
+    if (r.point.continued) return stale_continue({r.point.at, r.point.after, -1, 0});
+    return too_old();
+  }
+  Listing& out = r.out;
+  const bool shortened = shorten_page(r);
+  if ((*more || shortened) && !out.items.empty()) {
+    ContinueToken token{out.revision, out.items.back()->key.substr(r.prefix.size()), -1,
+                        r.point.started_at};
+    if (r.selection.everything()) {
+      // An older revision is not counted by the store; the first page's count serves the rest.
+      const auto returned = static_cast<std::int64_t>(out.items.size());
+      token.remaining = r.remaining_keys > 0 ? static_cast<std::int64_t>(r.remaining_keys)
+                                             : r.point.remaining - returned;
+      if (token.remaining > 0) out.remaining = token.remaining;
+    }
+    out.continue_token = token.encode();
+  }
+  return std::move(out);
+}
+
+// Estimates the cost of testing the selector against the first objects of a list, in the unit of
+// Pacer.
+std::size_t selection_work(const Core& core, const ListState& r) {
+  if (r.selection.everything()) return 0;
+  const Result<store::Page> page = core.store.range(r.range, kScanChunk);
+  std::size_t work = 0;
+  if (page) {
+    for (const ItemPtr& item : page->items) work += r.selection.work(*item);
+  }
+  return work;
+}
+
+// Like collect_matches(), for a list with a selector, whose first kScanChunk objects have been
+// charged to the Pacer. If those do not fill the page, it takes references to all others before it
+// first yields, so that neither writes nor compaction can affect the result.
+Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
+  Revision at = r->point.at;
+  for (const std::size_t chunk : {kScanChunk, std::size_t{0}}) {
+    SKIFF_CO_TRY(const store::Page page, core->store.range(r->range, chunk, at));
+    at = r->out.revision = page.revision;
+    std::size_t work = 0;
+    for (const ItemPtr& item : page.items) {
+      if (chunk == 0 && (work += r->selection.work(*item)) >= 8 * Pacer::kMinWork) {
+        co_await core->pacer.take_turn(std::exchange(work, 0));
+      }
+      if (!r->selection.matches(*item)) continue;
+      r->out.items.push_back(item);
+      if (r->out.items.size() == r->limit) co_return page.more || &item != &page.items.back();
+    }
+    if (!page.more) break;
+    r->range.begin = page.items.back()->key + '\0';
+  }
+  co_return false;
+}
+
+}  // namespace
+
+Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options) {
+  SKIFF_TRY(ListState r, begin_list(core, target, options));
+  const auto more =
+      collect_matches(core, r.selection, r.range, r.limit, r.point.at, r.out, r.remaining_keys);
+  SKIFF_TRY(Listing listing, finish_list(r, more));
+  for (ItemPtr& item : listing.items) item = checked_item(*target.resource, item);
+  return listing;
+}
+
+Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options) {
+  SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
+  std::size_t work = selection_work(*core, r);
+  if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
+  Result<bool> more = false;
+  if (r.point.at != 0 && r.point.at < core->store.window()) {
+    more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
+  } else if (r.selection.everything()) {
+    more =
+        collect_matches(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.remaining_keys);
+  } else {
+    more = co_await collect_paced(core, &r);
+  }
+  SKIFF_CO_TRY(Listing listing, finish_list(r, more));
+  for (ItemPtr& item : listing.items) {
+    work += conversion_work(*target.resource, *item);
+    if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
+    item = checked_item(*target.resource, item);
+  }
+  co_return listing;
+}
+
+bool needs_catch_up(const Core& core, std::string_view resource_version) {
+  if (!core.options.shared) return false;
+  if (resource_version.empty()) return true;
+  // The read itself rejects a malformed resourceVersion.
+  const auto requested = parse_revision(resource_version);
+  return requested && *requested > core.store.revision();
+}
+
+namespace {
+
+const Value& value_at(const Value& root, const std::vector<std::string>& path) {
+  const Value* here = &root;
+  for (const std::string& name : path) here = &(*here)[name];
+  return *here;
+}
+
+}  // namespace
+
+ItemPtr scale_of(const api::Resource& resource, const ItemPtr& item) {
+  const ObjectPtr object = object_of(item);
+  const Value& from = object->root();
+  const api::appsv1::Deployment workload(from);  // all built-in kinds have these fields
+  std::string selector;
+  std::int64_t desired = workload.spec().replicas();
+  std::int64_t current = workload.status().replicas();
+  if (resource.custom) {
+    desired = value_at(from, resource.custom->spec_replicas).as_int();
+    current = value_at(from, resource.custom->status_replicas).as_int();
+    if (!resource.custom->label_selector.empty()) {
+      selector = value_at(from, resource.custom->label_selector).as_string();
+    }
+  } else if (resource.group.empty()) {
+    const auto labels = api::corev1::ReplicationController(from).spec().selector();
+    selector = api::LabelSelector::from_map(labels.json()).to_string();
+  } else if (auto parsed = api::LabelSelector::from(workload.spec().selector().json())) {
+    selector = parsed->to_string();
+  }
+  Value scale;
+  const auto out = api::edit<api::autoscalingv1::Scale>(scale).set_kind("Scale").set_api_version(
+      "autoscaling/v1");
+  out.metadata()
+      .set_name(api::omit_empty(workload.name()))
+      .set_namespace(api::omit_empty(workload.ns()))
+      .set_uid(api::omit_empty(workload.uid()))
+      .set_resource_version(api::omit_empty(workload.resource_version()))
+      .set_creation_timestamp(api::omit_empty(workload.metadata().creation_timestamp()));
+  out.spec().set_replicas(api::omit_empty(desired));
+  out.status().set_replicas(current).set_selector(api::omit_empty(std::move(selector)));
+  return make_item(item->key, api::to_json(scale), item->created, item->modified);
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,271 @@
+#include "read/selection.hpp"
+
+#include "core/errors.hpp"
+#include "read/continue_token.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "storage/keys.hpp"
+
+namespace skiff::registry {
+namespace {
+
+constexpr std::string_view kNodeName = "spec.nodeName";
+constexpr std::size_t kMaxLabelScans = 3;
+
+// A field selector's label, its path in the object and its default value.
+struct Selectable {
+  std::string_view group;
+  std::string_view plural;
+  std::string_view label;
+  std::array<std::string_view, 3> path;
+  std::string_view default_value = "";
+  // A top-level field that is read when the first is absent.
+  std::string_view fallback_field = "";
+};
+
+constexpr Selectable kSelectable[] = {
+    {"", "pods", "spec.nodeName", {"spec", "nodeName"}},
+    {"", "pods", "spec.restartPolicy", {"spec", "restartPolicy"}},
+    {"", "pods", "spec.schedulerName", {"spec", "schedulerName"}},
+    {"", "pods", "spec.serviceAccountName", {"spec", "serviceAccountName"}},
+    {"", "pods", "spec.hostNetwork", {"spec", "hostNetwork"}, "false"},
+    {"", "pods", "status.phase", {"status", "phase"}},
+    {"", "pods", "status.podIP", {"status", "podIP"}},
+    {"", "pods", "status.podIPs", {"status", "podIP"}},
+    {"", "pods", "status.nominatedNodeName", {"status", "nominatedNodeName"}},
+    {"", "nodes", "spec.unschedulable", {"spec", "unschedulable"}, "false"},
+    {"", "namespaces", "status.phase", {"status", "phase"}},
+    {"", "namespaces", "name", {"metadata", "name"}},
+    {"", "secrets", "type", {"type"}},
+    {"", "services", "spec.clusterIP", {"spec", "clusterIP"}},
+    {"", "services", "spec.type", {"spec", "type"}},
+    {"", "replicationcontrollers", "status.replicas", {"status", "replicas"}, "0"},
+    {"batch", "jobs", "status.successful", {"status", "succeeded"}, "0"},
+    {"certificates.k8s.io",
+     "certificatesigningrequests",
+     "spec.signerName",
+     {"spec", "signerName"}},
+    {"certificates.k8s.io", "clustertrustbundles", "spec.signerName", {"spec", "signerName"}},
+    {"certificates.k8s.io", "podcertificaterequests", "spec.signerName", {"spec", "signerName"}},
+    {"certificates.k8s.io", "podcertificaterequests", "spec.podName", {"spec", "podName"}},
+    {"certificates.k8s.io", "podcertificaterequests", "spec.nodeName", {"spec", "nodeName"}},
+    {"resource.k8s.io", "resourceslices", "spec.nodeName", {"spec", "nodeName"}},
+    {"resource.k8s.io", "resourceslices", "spec.driver", {"spec", "driver"}},
+    {"", "events", "involvedObject.kind", {"involvedObject", "kind"}},
+    {"", "events", "involvedObject.namespace", {"involvedObject", "namespace"}},
+    {"", "events", "involvedObject.name", {"involvedObject", "name"}},
+    {"", "events", "involvedObject.uid", {"involvedObject", "uid"}},
+    {"", "events", "involvedObject.apiVersion", {"involvedObject", "apiVersion"}},
+    {"", "events", "involvedObject.resourceVersion", {"involvedObject", "resourceVersion"}},
+    {"", "events", "involvedObject.fieldPath", {"involvedObject", "fieldPath"}},
+    {"", "events", "reason", {"reason"}},
+    {"", "events", "reportingComponent", {"reportingComponent"}},
+    {"", "events", "source", {"source", "component"}, "", "reportingComponent"},
+    {"", "events", "type", {"type"}},
+    {"events.k8s.io", "events", "regarding.kind", {"involvedObject", "kind"}},
+    {"events.k8s.io", "events", "regarding.namespace", {"involvedObject", "namespace"}},
+    {"events.k8s.io", "events", "regarding.name", {"involvedObject", "name"}},
+    {"events.k8s.io", "events", "regarding.uid", {"involvedObject", "uid"}},
+    {"events.k8s.io", "events", "regarding.apiVersion", {"involvedObject", "apiVersion"}},
+    {"events.k8s.io", "events", "regarding.resourceVersion", {"involvedObject", "resourceVersion"}},
+    {"events.k8s.io", "events", "regarding.fieldPath", {"involvedObject", "fieldPath"}},
+    {"events.k8s.io", "events", "reason", {"reason"}},
+    {"events.k8s.io", "events", "reportingController", {"reportingComponent"}},
+    {"events.k8s.io", "events", "type", {"type"}},
+};
+
+const Selectable* find_selectable(const api::Resource& served, std::string_view label,
+                                  bool& has_selectable_fields) {
+  const Selectable* found = nullptr;
+  for (const Selectable& s : kSelectable) {
+    if (s.group != served.group || s.plural != served.plural) continue;
+    has_selectable_fields = true;
+    if (s.label == label) found = &s;
+  }
+  return found;
+}
+
+const api::CompiledCrd::Selectable* find_custom(const api::Resource& served,
+                                                std::string_view label) {
+  if (!served.custom) return nullptr;
+  for (const auto& s : served.custom->selectable) {
+    if (s.label == label) return &s;
+  }
+  return nullptr;
+}
+
+bool requirement_matches(const api::LabelSelector::Requirement& r, std::string_view raw) {
+  using Operator = api::LabelSelector::Operator;
+  const auto listed = [&] {
+    constexpr std::size_t kLinear = 8;  // the parser has sorted them
+    if (r.values.size() > kLinear) return std::ranges::binary_search(r.values, scan::text(raw));
+    return std::any_of(r.values.begin(), r.values.end(),
+                       [&](const std::string& v) { return scan::equals(raw, v); });
+  };
+  switch (r.op) {
+    case Operator::exists:
+      return !raw.empty();
+    case Operator::not_exists:
+      return raw.empty();
+    case Operator::in:
+      return !raw.empty() && listed();
+    case Operator::not_in:
+      return raw.empty() || !listed();
+    case Operator::greater:
+    case Operator::less: {
+      if (raw.empty() || r.values.empty()) return false;
+      const auto actual = parse_integer(scan::text(raw));
+      const auto bound = parse_integer(r.values.front());
+      if (!actual || !bound) return false;
+      return r.op == Operator::greater ? *actual > *bound : *actual < *bound;
+    }
+  }
+  return false;
+}
+
+bool is_indexed_by_node(const api::Resource& r) {
+  return r.is("", "pods") || r.is("resource.k8s.io", "resourceslices");
+}
+
+// Each requirement is tested against each object, and each event of a watch.
+Result<void> check_requirements(std::size_t count) {
+  constexpr std::size_t kMaxRequirements = 256;
+  if (count <= kMaxRequirements) return {};
+  return bad_request("a selector may have at most 256 requirements");
+}
+
+}  // namespace
+
+Result<Selection> Selection::make(const api::Resource& served, std::string_view labels,
+                                  std::string_view fields) {
+  Selection s;
+  if (!labels.empty()) {
+    auto parsed = api::LabelSelector::parse(labels);
+    if (!parsed) return bad_request(parsed.error().message);
+    s.labels_ = std::move(*parsed);
+  }
+  SKIFF_CHECK(check_requirements(s.labels_.requirements().size()));
+  if (s.labels_.requirements().size() > kMaxLabelScans) {
+    for (const auto& r : s.labels_.requirements()) s.values_.try_emplace(r.key);
+  }
+  if (fields.empty()) return s;
+  const auto parsed = api::FieldSelector::parse(fields);
+  if (!parsed) return bad_request(parsed.error().message);
+  SKIFF_CHECK(check_requirements(parsed->requirements().size()));
+  for (const auto& r : parsed->requirements()) {
+    FieldTest test;
+    test.label = r.field;
+    test.value = r.value;
+    test.equal = r.equal;
+    bool has_selectable_fields = false;
+    if (r.field == "metadata.name") {
+      test.path = {"metadata", "name"};
+    } else if (r.field == "metadata.namespace" && served.namespaced) {
+      test.path = {"metadata", "namespace"};
+    } else if (const auto* own = find_custom(served, r.field)) {
+      test.path.assign(own->path.begin(), own->path.end());
+    } else if (const Selectable* found = find_selectable(served, r.field, has_selectable_fields)) {
+      for (const std::string_view step : found->path) {
+        if (!step.empty()) test.path.push_back(step);
+      }
+      test.default_value = found->default_value;
+      test.fallback_field = found->fallback_field;
+    } else if (has_selectable_fields || served.custom) {
+      return bad_request("field label not supported: " + r.field);
+    } else {
+      return bad_request("\"" + r.field +
+                         "\" is not a known field selector: only \"metadata.name\", "
+                         "\"metadata.namespace\"");
+    }
+    if (!s.node_ && test.equal && test.label == kNodeName && is_indexed_by_node(served))
+      s.node_ = test.value;
+    s.fields_.push_back(std::move(test));
+  }
+  std::ranges::stable_sort(s.fields_, {}, &FieldTest::label);
+  return s;
+}
+
+bool Selection::labels_match(std::string_view json) const {
+  if (labels_.empty()) return true;
+  if (labels_.selects_nothing()) return false;
+  const std::string_view labels = scan::find(json, {"metadata", "labels"});
+  const auto& requirements = labels_.requirements();
+  if (values_.empty()) {
+    return std::ranges::all_of(requirements, [&](const auto& r) {
+      return requirement_matches(r, scan::find(labels, {r.key}));
+    });
+  }
+  for (auto& [key, value] : values_) value = {};
+  scan::members(labels, [&](std::string_view name, std::string_view value) {
+    // Label keys have no characters that JSON escapes.
+    const auto wanted = values_.find(name.substr(1, name.size() - 2));
+    if (wanted != values_.end()) wanted->second = value;
+    return true;
+  });
+  return std::ranges::all_of(
+      requirements, [&](const auto& r) { return requirement_matches(r, values_.at(r.key)); });
+}
+
+bool Selection::fields_match(std::string_view json) const {
+  const std::string* label = nullptr;
+  std::string_view raw;
+  for (const FieldTest& test : fields_) {
+    if (label == nullptr || *label != test.label) {
+      label = &test.label;
+      raw = scan::find(json, test.path);
+      if (raw.empty() && !test.fallback_field.empty())
+        raw = scan::find(json, {test.fallback_field});
+    }
+    const bool same =
+        raw.empty() ? test.default_value == test.value : scan::equals(raw, test.value);
+    if (same != test.equal) return false;
+  }
+  return true;
+}
+
+bool Selection::is_on_other_node(const store::Item& item) const {
+  const auto is_other = [this](const auto& attribute) {
+    return attribute.first == kNodeName && attribute.second != *node_;
+  };
+  return node_ && std::ranges::any_of(item.attributes, is_other);
+}
+
+std::size_t Selection::work(const store::Item& item) const {
+  constexpr std::size_t kLookup = 32;
+  return is_on_other_node(item) ? kLookup : item.value.size() / 4;
+}
+
+bool Selection::matches(const store::Item& item) const {
+  return !is_on_other_node(item) && fields_match(item.value) && labels_match(item.value);
+}
+
+store::Range Selection::range(const api::Resource& served, std::string_view ns) const {
+  std::string_view wanted_ns = ns;
+  const std::string* name = nullptr;
+  for (const FieldTest& test : fields_) {
+    if (!test.equal || test.value.empty()) continue;
+    if (test.label == "metadata.namespace" && ns.empty()) wanted_ns = test.value;
+    if (test.label == "metadata.name") name = &test.value;
+  }
+  if (name && (!served.namespaced || !wanted_ns.empty())) {
+    return store::Range::key(keys::of(served, wanted_ns, *name));
+  }
+  return keys::range(served, wanted_ns);
+}
+
+std::optional<std::pair<std::string, std::string>> Selection::attribute() const {
+  if (!node_) return std::nullopt;
+  return std::pair(std::string(kNodeName), *node_);
+}
+
+store::Attributes attributes_of(const api::Resource& stored, const api::Value& root) {
+  store::Attributes out;
+  // A ResourceSlice has this field at the same path.
+  if (is_indexed_by_node(stored))
+    out.emplace_back(kNodeName, api::corev1::Pod(root).spec().node_name());
+  return out;
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,283 @@
+// The registry's public interface and startup.
+#include "skiff/controlplane/registry/registry.hpp"
+
+#include "admission/plugins.hpp"
+#include "bootstrap/bootstrap.hpp"
+#include "core/errors.hpp"
+#include "read/custom_versions.hpp"
+#include "read/read.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/seconds.hpp"
+#include "storage/keys.hpp"
+#include "write/allocations.hpp"
+#include "write/write.hpp"
+
+namespace skiff::registry {
+
+struct Registry::State {
+  Env env;
+  store::Store& store;
+  Options options;
+  Catalog catalog;
+  std::unique_ptr<Core> core;  // from start() on, which validates the service ranges
+  Admission* admission = nullptr;
+};
+
+Registry::Registry(Env env, store::Store& store, Options options)
+    : state_(std::make_unique<State>(
+          State{env, store, options, Catalog(store, options.disabled_groups), nullptr, nullptr})) {
+  auto& admission = state_->options.admission;
+  if (!admission) admission = std::make_shared<const AdmissionSettings>();
+}
+
+Registry::~Registry() = default;
+
+namespace {
+
+void connect_admission(Core& core, Admission* provider) {
+  core.admission = provider;
+  std::vector<PluginEntry> entries = admission::builtin_plugins(core);
+  if (provider) std::ranges::move(provider->plugins(), std::back_inserter(entries));
+  core.chain.assign(std::move(entries), *core.options.admission);
+}
+
+// Schedules the expiry of stored Events by their timestamps, except those younger than `min_age`.
+void schedule_event_expiry(Core& core, Duration min_age = Duration::zero()) {
+  const WallTime now = core.env.clock->wall();
+  for (const ItemPtr& item : core.all("", "events", "")) {
+    std::optional<WallTime> last;
+    for (const auto& path :
+         {std::initializer_list<std::string_view>{"metadata", "creationTimestamp"},
+          std::initializer_list<std::string_view>{"eventTime"},
+          std::initializer_list<std::string_view>{"lastTimestamp"},
+          std::initializer_list<std::string_view>{"series", "lastObservedTime"}}) {
+      const auto at = parse_clamped_time(scan::text(scan::find(item->value, path)));
+      if (at && (!last || *at > *last)) last = *at;
+    }
+    // An Event from the future, after the clock was set back, counts as new.
+    const Duration age = last && *last < now ? Duration(now - *last) : Duration::zero();
+    if (age < min_age) continue;
+    core.expiry.schedule(
+        *item, std::clamp(core.options.event_ttl - age, Duration::zero(), core.options.event_ttl));
+  }
+}
+
+// Writes the bootstrap objects as soon as the store accepts writes.
+Task<void> write_bootstrap_later(Core* core) {
+  constexpr Duration kRetryDelay = 1s;
+  for (;;) {
+    while (core->store.leader_role() == store::LeaderRole::none) {
+      co_await core->store.leader_changed();
+    }
+    const Result<void> written = co_await write_bootstrap(core);
+    if (written) break;
+    log::warn("registry", "failed to create bootstrap objects", {{"error", written.error()}});
+    co_await core->env.clock->sleep_for(kRetryDelay);
+  }
+  if (core->options.shared) co_await adopt_allocations(core);
+}
+
+// A new leader takes over the expiry of Events that other servers wrote.
+Task<void> adopt_peer_events(Core* core) {
+  for (;;) {
+    while (core->store.leader_role() != store::LeaderRole::leader) {
+      co_await core->store.leader_changed();
+    }
+    schedule_event_expiry(*core);
+    while (core->store.leader_role() == store::LeaderRole::leader) {
+      co_await core->store.leader_changed();
+    }
+  }
+}
+
+// The server that wrote an Event expires it. In case it is down, any server removes overdue Events,
+// because an external datastore has no store leader to take them over.
+Task<void> adopt_overdue_events(Core* core) {
+  constexpr Duration kOverdue = 5min;
+  const Duration lifetime = core->options.event_ttl;
+  for (;;) {
+    co_await core->env.clock->sleep_for(lifetime / 4);
+    schedule_event_expiry(*core, lifetime + kOverdue);
+  }
+}
+
+// The registry serves requests and is never rebuilt, so each of its tasks is restarted by itself.
+void spawn_restarting(Core* core, TaskGroup* group, const char* name, Task<void> (*task)(Core*)) {
+  group->spawn(name, retry_on_exception(core->env, "registry", name, std::bind_front(task, core)));
+}
+
+Task<void> expire_events(Core* core) { return core->expiry.run(&core->store); }
+
+Task<Result<void>> start_shared_tasks_and_bootstrap(Core* core, TaskGroup* group) {
+  if (core->options.shared) {
+    spawn_restarting(core, group, "registry: services", watch_services);
+    spawn_restarting(core, group, "registry: events", adopt_peer_events);
+    spawn_restarting(core, group, "registry: overdue events", adopt_overdue_events);
+  }
+  // Without quorum or on a full disk, the server starts and writes these objects later.
+  const Result<void> written = co_await write_bootstrap(core);
+  if (!written && written.error().code != Code::unavailable) co_return written;
+  if (!written) {
+    spawn_restarting(core, group, "registry: bootstrap objects", write_bootstrap_later);
+  } else if (core->options.shared) {
+    co_await adopt_allocations(core);
+  }
+  co_return Result<void>();
+}
+
+}  // namespace
+
+Task<Result<void>> Registry::start(TaskGroup& group) {
+  State& s = *state_;
+  SKIFF_CO_TRY(ServiceAllocator services,
+               ServiceAllocator::make(*s.env.random, s.options.service_cidr,
+                                      s.options.node_port_min, s.options.node_port_max));
+  s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services), group);
+  connect_admission(*s.core, s.admission);
+  adopt_ranges(*s.core);
+  adopt_services(*s.core);
+  schedule_event_expiry(*s.core);
+  SKIFF_CO_CHECK(co_await start_shared_tasks_and_bootstrap(s.core.get(), &group));
+  spawn_restarting(s.core.get(), &group, "registry: service ranges", watch_ranges);
+  spawn_restarting(s.core.get(), &group, "registry: addresses", watch_addresses);
+  spawn_restarting(s.core.get(), &group, "registry: allocations", repair_allocations);
+  spawn_restarting(s.core.get(), &group, "event expiry", expire_events);
+  spawn_restarting(s.core.get(), &group, "kubernetes service", ensure_kubernetes_service);
+  co_return Result<void>();
+}
+
+void Registry::set_admission(Admission* admission) {
+  state_->admission = admission;
+  if (state_->core) connect_admission(*state_->core, admission);
+}
+
+Admission* Registry::admission() const noexcept { return state_->admission; }
+
+Task<Result<void>> Registry::admit_connection(Target target, Value options, WriteContext context) {
+  const AdmissionChain& chain = state_->core->chain;
+  const AdmissionRequest request{.operation = Operation::connect,
+                                 .target = &target,
+                                 .resource = target.resource.get(),
+                                 .context = &context,
+                                 .object = &options};
+  SKIFF_CO_CHECK(co_await chain.call_mutating_hooks(&request, nullptr));
+  ValidationProgress progress{.with_hooks = true, .only_hooks = true};
+  SKIFF_CO_CHECK(chain.validate(request, progress));
+  co_return co_await chain.resume_validation(&request, &progress);
+}
+
+Task<Result<Written>> Registry::create(Target target, Value object, WriteContext context) {
+  Write write;
+  write.type = Write::Type::create;
+  write.target = std::move(target);
+  write.object = std::move(object);
+  return write_one(state_->core.get(), std::move(write), std::move(context));
+}
+
+Task<Result<Written>> Registry::update(Target target, Value object, WriteContext context) {
+  Write write;
+  write.type = Write::Type::update;
+  write.target = std::move(target);
+  write.object = std::move(object);
+  return write_one(state_->core.get(), std::move(write), std::move(context));
+}
+
+Task<Result<Written>> Registry::patch(Target target, api::PatchType type, Value patch,
+                                      WriteContext context) {
+  Write write;
+  write.type = Write::Type::patch;
+  write.target = std::move(target);
+  write.object = std::move(patch);
+  write.patch_type = type;
+  return write_one(state_->core.get(), std::move(write), std::move(context));
+}
+
+Task<Result<Written>> Registry::remove(Target target, DeleteOptions options, WriteContext context) {
+  Write write;
+  write.type = Write::Type::remove;
+  write.target = std::move(target);
+  context.dry_run = context.dry_run || options.dry_run;
+  write.delete_options = std::move(options);
+  return write_one(state_->core.get(), std::move(write), std::move(context));
+}
+
+Task<Result<Listing>> Registry::remove_collection(Target target, ListOptions list_options,
+                                                  DeleteOptions options, WriteContext context) {
+  context.dry_run = context.dry_run || options.dry_run;
+  return remove_matching(state_->core.get(), std::move(target), std::move(list_options),
+                         std::move(options), std::move(context));
+}
+
+Task<std::vector<Result<Written>>> Registry::batch(std::vector<Write> writes,
+                                                   WriteContext context) {
+  return write_many(state_->core.get(), std::move(writes), std::move(context));
+}
+
+Result<ItemPtr> Registry::get(const Target& target, const ListOptions& options) const {
+  return read_one(*state_->core, target, options);
+}
+
+Result<Listing> Registry::list(const Target& target, const ListOptions& options) const {
+  return read_list(*state_->core, target, options);
+}
+
+Result<std::unique_ptr<Watcher>> Registry::watch(const Target& target, const ListOptions& options) {
+  if (converts_by_webhook(*target.resource)) return watch_converted(*state_->core, target, options);
+  return start_watch(*state_->core, target, options);
+}
+
+Task<Result<void>> Registry::catch_up() { return state_->core->barrier.wait(); }
+
+bool Registry::needs_catch_up(std::string_view resource_version) const {
+  return registry::needs_catch_up(*state_->core, resource_version);
+}
+
+Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options, Consistency consistency) {
+  if (consistency == Consistency::linearizable && needs_catch_up(options.resource_version)) {
+    SKIFF_CO_CHECK(co_await catch_up());
+  }
+  Core* core = state_->core.get();
+  constexpr std::size_t kReadCost = 2048;
+  if (core->work.add(kReadCost)) co_await yield();
+  const api::ResourcePtr served = target.resource;
+  const bool scale = target.subresource == "scale";
+  SKIFF_CO_TRY(ItemPtr item, co_await read_one_at(core, std::move(target), std::move(options)));
+  if (scale || !converts_by_webhook(*served)) co_return item;
+  std::vector<ItemPtr> items{std::move(item)};
+  SKIFF_CO_CHECK(co_await convert_items(core, served, &items));
+  co_return std::move(items.front());
+}
+
+Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
+                                           Consistency consistency) {
+  if (consistency == Consistency::linearizable && needs_catch_up(options.resource_version)) {
+    SKIFF_CO_CHECK(co_await catch_up());
+  }
+  Core* core = state_->core.get();
+  if (converts_by_webhook(*target.resource)) {
+    co_return co_await list_converted(core, std::move(target), std::move(options));
+  }
+  co_return co_await read_list_at(core, std::move(target), std::move(options));
+}
+
+Catalog& Registry::catalog() noexcept { return state_->catalog; }
+store::Store& Registry::store() noexcept { return state_->store; }
+Pacer& Registry::pacer() noexcept { return state_->core->pacer; }
+const Options& Registry::options() const noexcept { return state_->options; }
+const Env& Registry::env() const noexcept { return state_->env; }
+
+ObjectPtr object_of(const ItemPtr& item) {
+  if (auto shared = item->decoded.lock()) {
+    return std::static_pointer_cast<const api::Object>(shared);
+  }
+  ObjectPtr object = api::Object::wrap(item, item->value);
+  item->decoded = std::static_pointer_cast<const void>(object);
+  return object;
+}
+
+Error not_found_error(const api::Resource& resource, std::string_view name) {
+  return errors::not_found(resource, name);
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,23 @@
+// Version conversion for kinds that are served under two group-versions but stored under one:
+// Events (core and events.k8s.io), HorizontalPodAutoscalers (autoscaling/v1 and v2), and custom
+// resources.
+#pragma once
+
+#include "skiff/api/schema.hpp"
+#include "skiff/api/value.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/storage/store/store.hpp"
+
+namespace skiff::registry {
+
+// Convert in place. to_served() also defaults and prunes a custom resource, in any version.
+void to_stored(const api::Resource& served, api::Value& doc);
+void to_served(const api::Resource& served, api::Value& doc);
+
+// The item as `served` shows it; the same item when nothing differs. For an item that may have been
+// corrupted in storage, which is any but that of a new write, use checked_item().
+store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item);
+// Estimates the cost of served_item(), in the unit of Pacer.
+std::size_t conversion_work(const api::Resource& served, const store::Item& item);
+
+}  // namespace skiff::registry

@@ -1,0 +1,89 @@
+#include "storage/corrupt_record.hpp"
+
+#include <rapidjson/memorystream.h>
+#include <rapidjson/reader.h>
+
+#include <algorithm>
+#include <set>
+
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
+
+namespace skiff::registry {
+namespace {
+
+constexpr api::ParseLimits kNoParseLimits{.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX};
+
+// Parses members into `doc` until one is malformed or repeated. True if none is.
+bool parse_intact_members(std::string_view json, api::Value& doc) {
+  std::set<std::string> seen;
+  return scan::members(json, [&](std::string_view raw_name, std::string_view raw_value) {
+    const auto name = api::parse_json(raw_name, kNoParseLimits);
+    auto value = api::parse_json(raw_value, kNoParseLimits);
+    if (!name || !value || !seen.insert(name->as_string()).second) return false;
+    doc.mutable_members().push_back(
+        {api::Name(std::string_view(name->as_string())), std::move(*value)});
+    return true;
+  });
+}
+
+}  // namespace
+
+bool has_corrupt_top_level(std::string_view json) {
+  static constexpr std::string_view kTypical[] = {R"("kind")", R"("apiVersion")", R"("metadata")",
+                                                  R"("spec")", R"("status")"};
+  const auto* next = std::begin(kTypical);
+  const bool typical = scan::members(json, [&](std::string_view name, std::string_view) {
+    next = std::find(next, std::end(kTypical), name);
+    if (next == std::end(kTypical)) return false;
+    ++next;
+    return true;
+  });
+  if (typical) return false;
+  api::Value doc = api::Value::object();
+  return !parse_intact_members(json, doc);
+}
+
+bool is_undecodable(const store::Item& item) {
+  // While Item::decoded holds no object, it refers to this to remember an intact value. Because the
+  // pointer is null, object_of() does not take it for an object.
+  static const std::shared_ptr<const void> intact(std::make_shared<char>(), nullptr);
+  if (const std::shared_ptr<const void> decoded = item.decoded.lock(); decoded.use_count() > 0) {
+    return decoded && static_cast<const api::Object*>(decoded.get())->root().empty();
+  }
+  // Several times faster than parse_json(), which confirms a rejection because it accepts more.
+  rapidjson::MemoryStream text(item.value.data(), item.value.size());
+  rapidjson::BaseReaderHandler<> ignore;
+  constexpr unsigned kFlags =
+      rapidjson::kParseIterativeFlag | rapidjson::kParseValidateEncodingFlag;
+  const bool valid = (!rapidjson::Reader().Parse<kFlags>(text, ignore).IsError() &&
+                      text.Tell() == item.value.size()) ||
+                     api::parse_json(item.value, kNoParseLimits).has_value();
+  if (!valid || !item.value.starts_with("{\"")) return true;
+  item.decoded = intact;
+  return false;
+}
+
+store::ItemPtr salvage_record(const api::Resource& resource, const store::Item& item) {
+  api::Value doc = api::Value::object();
+  parse_intact_members(item.value, doc);
+  if (!api::decode(*resource.type, doc, nullptr)) doc = api::Value::object();
+  const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc).set_kind(resource.kind);
+  if (object.view().api_version().empty()) {
+    const api::GroupVersion version{std::string(resource.group), std::string(resource.version)};
+    object.set_api_version(version.to_string());
+  }
+  const auto metadata = object.metadata().set_name(keys::name_of(item.key));
+  if (resource.namespaced) metadata.set_namespace(keys::namespace_of(item.key));
+  metadata.annotations().set(
+      "skiff.io/corrupt-record",
+      "failed to decode the stored object: fields may be missing; replace or delete it");
+  Encoded encoded = encode(doc);
+  encoded.json.insert(encoded.slot, std::to_string(item.modified));
+  return make_item(item.key, std::move(encoded.json), item.created, item.modified);
+}
+
+}  // namespace skiff::registry

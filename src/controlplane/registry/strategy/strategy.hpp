@@ -1,0 +1,131 @@
+// Per-kind hooks on the write path (upstream: REST strategies). Kinds without an entry use the
+// defaults.
+#pragma once
+
+#include <optional>
+
+#include "core/core.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/controlplane/registry/admission.hpp"
+
+namespace skiff::registry {
+
+struct Strategy {
+  std::string_view group;
+  std::string_view plural;
+
+  // metadata.generation counts changes of everything but metadata and status.
+  bool has_generation = false;
+  // For kinds that count other changes: whether an update raises metadata.generation.
+  // `spec_changed` is the general rule's answer.
+  bool (*raises_generation)(const Value& doc, const Value& old, bool spec_changed) = nullptr;
+  // A new object without labels gets those of its pod template, after on_create (Job).
+  bool inherits_labels = false;
+  // PUT on an absent object creates it.
+  bool create_on_update = false;
+  // PUT must name the resourceVersion it replaces.
+  bool needs_resource_version = false;
+  // DELETE answers with the object instead of a Status.
+  bool returns_deleted = false;
+  // Dependents are orphaned unless the caller says otherwise.
+  bool orphans_by_default = false;
+  // DELETE without a propagation policy gets a warning (Job).
+  bool warns_of_orphans = false;
+  // Marked for deletion, then emptied by a controller before it is removed (Namespace).
+  bool deletes_contents_first = false;
+  // Objects expire after Options::event_ttl (Event).
+  bool expires = false;
+  // If false, the garbage collector's finalizers are ignored (Events).
+  bool garbage_collected = true;
+  // The initial status of a new object, as JSON. If empty, none is set, and a given status is
+  // dropped if the kind has a status subresource.
+  std::string_view initial_status = "";
+  // A new object keeps the status it came with (Node).
+  bool keeps_status = false;
+
+  // The following hooks work on the storage version, after decoding and defaulting. The first three
+  // run after mutating admission and before validation, and set the server-managed fields.
+  Result<void> (*on_create)(Call&, Value& doc) = nullptr;
+  Result<void> (*on_update)(Call&, Value& doc, const Value& old) = nullptr;
+  void (*on_status)(Call&, Value& doc, const Value& old) = nullptr;
+  // Runs before each pass of the mutating admission plugins; `old` is null on create.
+  void (*before_admission)(Call&, Value& doc, const Value* old) = nullptr;
+  // Validation that needs more than the document. The rest is in the api module.
+  void (*validate)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
+  // Returns the deletion grace period in seconds. If null, objects are deleted immediately.
+  std::int64_t (*grace_period)(const Value& doc, std::optional<std::int64_t> requested) = nullptr;
+  // Runs for the first DELETE of an object, before its finalizers are examined.
+  void (*on_delete)(Call&, Value& doc) = nullptr;
+  // May refuse a DELETE.
+  Result<void> (*check_delete)(Call&, const Value& doc) = nullptr;
+  // Called when this write removes the object permanently.
+  void (*on_erase)(Call&, const Value& last) = nullptr;
+};
+
+// By stored group and plural; a row of defaults for kinds that have none.
+const Strategy& strategy_of(const api::Resource& stored);
+
+// For an editor's setter: copies a list, map or struct, or clears the field if that is absent.
+template <class T>
+std::optional<T> if_set(T view) {
+  return view.is_set() ? std::optional(view) : std::nullopt;
+}
+
+inline api::Editor<api::metav1::ObjectMeta> edit_metadata(Value& doc) {
+  return api::edit<api::metav1::PartialObjectMetadata>(doc).metadata();
+}
+
+// Does nothing if the object has it already.
+void add_finalizer(Value& doc, std::string_view finalizer);
+
+// The hooks, by file.
+namespace pods {
+// Where the ServiceAccount plugin mounts the token, and the prefix of its volume's name.
+inline constexpr std::string_view kTokenPath = "/var/run/secrets/kubernetes.io/serviceaccount";
+inline constexpr std::string_view kTokenVolumePrefix = "kube-api-access-";
+bool mounts_token(api::corev1::Container container);
+
+Result<void> on_create(Call& call, Value& doc);
+Result<void> on_update(Call& call, Value& doc, const Value& old);
+void on_status(Call& call, Value& doc, const Value& old);
+void before_admission(Call& call, Value& doc, const Value* old);
+std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested);
+}  // namespace pods
+
+namespace services {
+Result<void> on_create(Call& call, Value& doc);
+Result<void> on_update(Call& call, Value& doc, const Value& old);
+void on_erase(Call& call, const Value& last);
+// Marks the addresses and ports of a stored Service as allocated, or as free.
+void adopt(Core& core, const Value& service);
+void release_allocations(Core& core, const Value& service);
+// The same as names: "ip/10.96.0.7", "port/30080" (allocations.hpp).
+std::vector<std::string> allocations(const Value& service);
+}  // namespace services
+
+namespace kinds {
+Result<void> namespace_create(Call& call, Value& doc);
+Result<void> namespace_update(Call& call, Value& doc, const Value& old);
+Result<void> node_create(Call& call, Value& doc);
+Result<void> node_update(Call& call, Value& doc, const Value& old);
+Result<void> check_namespace_delete(Call& call, const Value& doc);
+Result<void> service_account_create(Call& call, Value& doc);
+Result<void> service_account_update(Call& call, Value& doc, const Value& old);
+Result<void> pv_create(Call& call, Value& doc);
+void pv_status(Call& call, Value& doc, const Value& old);
+Result<void> api_service_create(Call& call, Value& doc);
+Result<void> csr_create(Call& call, Value& doc);
+Result<void> csr_update(Call& call, Value& doc, const Value& old);
+void csr_status(Call& call, Value& doc, const Value& old);
+Result<void> job_create(Call& call, Value& doc);
+void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
+Result<void> crd_create(Call& call, Value& doc);
+Result<void> crd_update(Call& call, Value& doc, const Value& old);
+void crd_delete(Call& call, Value& doc);
+void deployment_status(Call& call, Value& doc, const Value& old);
+Result<void> check_priority_class_delete(Call& call, const Value& doc);
+void pvc_before_admission(Call& call, Value& doc, const Value* old);
+}  // namespace kinds
+
+}  // namespace skiff::registry

@@ -1,0 +1,203 @@
+#include "write/managed_fields.hpp"
+
+#include "core/errors.hpp"
+#include "skiff/api/apply.hpp"
+#include "skiff/api/wellknown/local_path_class.hpp"
+#include "skiff/lib/base/offload.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
+
+namespace skiff::registry {
+namespace {
+
+// The versions that one kind is served in; managers may have written in any of them. After
+// construction it does not use the catalog, so it may be used on a worker thread.
+class ServedVersions final : public api::KindVersions {
+ public:
+  ServedVersions(Catalog& catalog, const api::ResourcePtr& served) : served_(*served) {
+    if (!served->custom) return;
+    custom_ = catalog.equivalent_resources(*served);
+    custom_.push_back(served);
+  }
+
+  const api::Type* type(std::string_view api_version) const override {
+    const api::ResourcePtr other = find(api_version);
+    return other ? other->type : nullptr;
+  }
+  Value convert(const Value& doc, std::string_view api_version) const override {
+    Value out = doc;
+    if (const auto from = find(api::metav1::PartialObjectMetadata(doc).api_version()))
+      to_stored(*from, out);
+    if (const auto to = find(api_version)) to_served(*to, out);
+    return out;
+  }
+
+ private:
+  api::ResourcePtr find(std::string_view api_version) const {
+    const auto gv = api::GroupVersion::parse(api_version);
+    if (!gv) return {};
+    for (const api::ResourcePtr& other : custom_) {
+      if (other->group == gv->group && other->version == gv->version) return other;
+    }
+    const api::Resource* other = api::find_resource(gv->group, gv->version, served_.plural);
+    return other && &keys::stored(*other) == &keys::stored(served_) ? other : nullptr;
+  }
+  const api::Resource& served_;
+  std::vector<api::ResourcePtr> custom_;
+};
+
+// Fields that this request cannot set. They are reset to their old values and gain no owner.
+std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string_view subresource) {
+  const bool is_csr = r.is("certificates.k8s.io", "certificatesigningrequests");
+  if (subresource == "approval") return {"spec", "status.certificate"};
+  if (subresource == "resize" || subresource == "ephemeralcontainers")
+    return {"metadata", "status"};
+  if (subresource != "status") {
+    std::vector<std::string_view> out;
+    if (r.subresource("status")) out.push_back("status");
+    if (is_csr) out.push_back("spec");
+    return out;
+  }
+  std::vector<std::string_view> out{"spec"};
+  if (is_csr) out.push_back("status.conditions");
+  if (status_preserves_metadata(r)) out.push_back("metadata");
+  if (r.is("apps", "deployments")) out.push_back("metadata.labels");
+  if (r.is("", "pods")) {
+    out.push_back("metadata.deletionTimestamp");
+    out.push_back("metadata.ownerReferences");
+  }
+  return out;
+}
+
+// In-process components default to the manager names of their upstream counterparts.
+std::string_view manager_of(const WriteContext& context) {
+  if (!context.manager.empty()) return context.manager;
+  if (!context.user) return "kube-apiserver";
+  const std::string_view user = context.user->name;
+  if (user.starts_with("system:node:")) return "kubelet";
+  if (user.starts_with("system:serviceaccount:kube-system:")) return "kube-controller-manager";
+  constexpr std::string_view kSystem = "system:kube-";
+  return user.starts_with(kSystem) ? user.substr(kSystem.size() - 5) : std::string_view();
+}
+
+// Applying upstream's manifests takes over built-in objects without conflicts.
+bool replaces_builtin(const Extensions& extensions, const api::Resource& r, const Value* live,
+                      const Value& config) {
+  if (live == nullptr) return false;
+  if (r.is("storage.k8s.io", "storageclasses"))
+    return wellknown::replaces_local_path_class(*live, config);
+  return std::ranges::any_of(extensions.replaceable,
+                             [&](const ReplaceableRule& rule) { return rule(r, *live); });
+}
+
+// An api::FieldWrite with the data that it points to.
+struct FieldWriteState {
+  FieldWriteState(const Core& core, const Target& target, const WriteContext& context)
+      : api_version(api::api_version_of(*target.resource)),
+        now(core.now()),
+        ignored(ignored_fields(*target.resource, target.subresource)),
+        versions(core.catalog, target.resource) {
+    write.type = target.resource->type;
+    write.kind = target.resource->kind;
+    write.api_version = api_version;
+    write.manager = manager_of(context);
+    write.subresource = target.subresource;
+    write.now = now;
+    write.ignored = ignored;
+    write.keep_given = context.keep_managed_fields;
+    write.versions = &versions;
+  }
+  FieldWriteState(const FieldWriteState&) = delete;
+  FieldWriteState& operator=(const FieldWriteState&) = delete;
+
+  std::string api_version;
+  std::string now;
+  std::vector<std::string_view> ignored;
+  ServedVersions versions;
+  api::FieldWrite write;
+};
+
+// The existing object, in its served form.
+class LiveObject {
+ public:
+  LiveObject(const api::Resource& served, const ItemPtr& item)
+      : served_(served),
+        object_(item ? object_of(item) : nullptr),
+        stored_(object_ ? &object_->root() : nullptr) {}
+  // Null when there is none. May be called on a worker thread.
+  const Value* document() {
+    if (!stored_ || !keys::converts(served_)) return stored_;
+    converted_ = *stored_;
+    to_served(served_, converted_);
+    return &converted_;
+  }
+
+ private:
+  const api::Resource& served_;
+  ObjectPtr object_;
+  const Value* stored_;
+  Value converted_;
+};
+
+}  // namespace
+
+bool status_preserves_metadata(const api::Resource& r) {
+  return r.group == "resource.k8s.io" || r.group == "storage.k8s.io" ||
+         r.group == "flowcontrol.apiserver.k8s.io" || r.group == "apiregistration.k8s.io" ||
+         r.is("networking.k8s.io", "servicecidrs") || r.group == "admissionregistration.k8s.io" ||
+         r.is("certificates.k8s.io", "podcertificaterequests") ||
+         r.group == "storagemigration.k8s.io" || r.custom;
+}
+
+Value take_managed_fields(Value& doc) {
+  Value* metadata = doc.find("metadata");
+  Value* list = metadata ? metadata->find("managedFields") : nullptr;
+  if (!list) return {};
+  Value taken = std::move(*list);
+  metadata->erase("managedFields");
+  return taken;
+}
+
+Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
+                          const Value& given, Plan& plan) {
+  const FieldWriteState writer(core, target, context);
+  const std::string_view before =
+      plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
+  LiveObject live(*target.resource, plan.replaces);
+  return offload([&] {
+    plan.managed_fields =
+        api::track_fields(writer.write, live.document(), before, given, plan.document);
+  });
+}
+
+Result<void> apply_configuration(const Core& core, const Target& target,
+                                 const WriteContext& context, const Value& config, Plan& plan) {
+  const FieldWriteState writer(core, target, context);
+  const std::string_view before =
+      plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
+  const std::string& uid = api::object_meta(config).uid();
+  if (!plan.replaces && !uid.empty()) {
+    return errors::conflict(*target.resource, target.name,
+                            "uid mismatch: the provided object specified uid " + uid +
+                                ", and no existing object was found");
+  }
+  LiveObject live(*target.resource, plan.replaces);
+  return offload([&]() -> Result<void> {
+    const Value* current = live.document();
+    const bool force = context.force ||
+                       replaces_builtin(core.options.extensions, *target.resource, current, config);
+    SKIFF_TRY(api::Applied applied,
+              api::apply_configuration(writer.write, current, before, config, force));
+    plan.document = std::move(applied.document);
+    plan.managed_fields = std::move(applied.managed_fields);
+    return {};
+  });
+}
+
+std::string_view managed_fields_after(const Plan& plan) {
+  if (plan.managed_fields) return *plan.managed_fields;
+  return plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,139 @@
+// The plan of one write. draft() computes the requested object, admission may mutate it, and
+// finish() produces what is committed.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "core/core.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry {
+
+using Write = Registry::Write;
+
+struct Plan {
+  // The revision that created a pod whose eviction an earlier attempt of this write has charged to
+  // its disruption budget, or 0. Set before draft().
+  Revision charged_pod = 0;
+  // The outcome of draft() and complete(), if plan_batched() has run them.
+  std::optional<Result<void>> batched;
+
+  // From draft() on.
+
+  Operation operation = Operation::update;
+  // The existing object in the request's version, or null on create. Set before draft() if it needs
+  // a conversion webhook.
+  ItemPtr replaces;
+  ObjectPtr decoded;  // keeps the document of `replaces` from being parsed again
+  // The requested object, decoded and defaulted, in its storage version; after finish(), the object
+  // to commit.
+  Value document;
+  // The resulting managedFields (managed_fields.hpp); nullopt if unchanged.
+  std::optional<std::string> managed_fields;
+  // Whether `document` is the object itself. Otherwise it is a request about it: a Scale, a
+  // Binding.
+  bool is_object = true;
+  // The second phase of the work, chosen by the first.
+  Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
+  // The name was generated, so another may be tried.
+  bool name_generated = false;
+  // The new object had no labels before defaulting.
+  bool unlabeled = false;
+  bool dry_run = false;
+  // A create names a resourceVersion. As upstream, that is rejected after admission.
+  bool creates_with_version = false;
+
+  // From finish() on.
+
+  // If empty, the write is a no-op and `response` is the response.
+  std::optional<store::Op> op;
+  std::optional<store::Op> budget_charge;  // of an eviction; committed before `op`
+  ItemPtr response;
+  // How the committed item is shown (a Scale, a Status); null: as it is served.
+  ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
+  bool created = false;
+  bool removed = false;
+  ValidationProgress validation;
+  Reservations reservations;
+};
+
+// The keys that a write must lock while it is planned and committed. None: it can only create.
+std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
+
+// The two phases. draft() may consume write.object.
+Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan);
+// The two parts of finish(). The second runs validating admission, and never suspends.
+Result<void> complete(Core& core, const Write& write, const WriteContext& context, Plan& plan);
+Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan);
+// The plan as admission sees it.
+AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);
+
+// The first phase for each type of write; each sets plan.finish.
+Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan);
+// Like the above, from plan.document. Also used when an apply or PUT creates the object.
+Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan);
+Result<void> draft_update(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> draft_remove(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> draft_binding(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> draft_eviction(Core& core, Write& write, Plan& plan);
+Result<void> draft_token(Core& core, Write& write, Plan& plan);
+// plan.document is a decoded Scale whose replica count is written to plan.replaces.
+Result<void> finish_scale(Call& call, const Write& write, Plan& plan);
+// Server-side apply of a Scale: an apply to the replica count of the scaled object. Then
+// plan.document is the resulting Scale.
+Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
+                         const Value& scale, Plan& plan);
+
+// The PodDisruptionBudgets that select `pod`.
+std::vector<ItemPtr> budgets_of(const Core& core, api::corev1::Pod pod);
+
+// Returns the current version of the target, or not_found.
+Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan& plan);
+
+// Shared steps. Those that take time in proportion to the document use offload(), so the store may
+// change while they run; the commit detects changes to the object itself.
+
+// Applies the defaults of `resource`.
+Result<void> set_defaults(const api::Resource& resource, Value& doc);
+// Removes the fields of disabled features that `old` (null on create) does not use, with warnings.
+void drop_disabled_fields(Call& call, Value& doc, const Value* old);
+// Runs the synchronous part of mutating admission on an object in its stored form, or on a Binding.
+// `old` is null on create. May be repeated on its own result.
+Result<void> run_mutating_plugins(Call& call, Value& doc, const Value* old);
+// Adds the Op that stores plan.document under `key`, unless memory is too short for it.
+Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
+
+// Decodes `doc` as the target's kind: shape, unknown fields, kind and apiVersion, namespace.
+// `patch` is the write that produced `doc`, for messages; null if the client sent `doc` itself.
+Result<void> decode_document(const Target& target, const api::Type& type, Value& doc,
+                             const WriteContext& context, const Write* patch = nullptr);
+// Fails unless `doc` has the name that the URL has.
+Result<void> check_name(const Target& target, const Value& doc);
+// Validates a document in its storage version, and reports warnings.
+Result<void> check_document(Call& call, const Value& doc, const Value* old);
+// Replaces the stored object with plan.document, or removes it if nothing blocks its pending
+// deletion.
+Result<void> replace(Call& call, Plan& plan);
+// Fails if `doc` names another resourceVersion or UID than `old` has.
+Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
+                                        const Value& old);
+// Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
+// possibly modified.
+Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);
+
+store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,
+                 std::string_view managed_fields, std::optional<Revision> expect,
+                 std::string_view spec = {});
+// An internal update of `item` to `doc`, which assigns no field ownership.
+store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
+store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last);
+
+// Returns {"kind":"Status","status":"Success"}, for subresources without another response.
+ItemPtr success_status(const Target& target, const ItemPtr& item);
+
+}  // namespace skiff::registry

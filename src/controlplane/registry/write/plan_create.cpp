@@ -1,0 +1,136 @@
+// Plans the creation of an object.
+#include "core/errors.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/api/editors/common.hpp"
+#include "skiff/api/views/apiextensions.hpp"
+#include "skiff/api/views/batch.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "storage/conversion.hpp"
+#include "storage/encode.hpp"
+#include "storage/keys.hpp"
+#include "strategy/strategy.hpp"
+#include "write/managed_fields.hpp"
+#include "write/plan.hpp"
+
+namespace skiff::registry {
+namespace {
+
+// A longer generateName is truncated, so that the suffix fits.
+constexpr std::size_t kMaxNameBase = 58;
+constexpr std::size_t kSuffixLength = 5;
+
+Error terminating_definition() {
+  return {Code::method_not_allowed,
+          "create not allowed while custom resource definition is terminating"};
+}
+
+void generate_name(Core& core, api::Editor<api::metav1::ObjectMeta> metadata, Plan& plan) {
+  const std::string base = metadata.view().generate_name().substr(0, kMaxNameBase);
+  if (base.empty()) return;  // validation reports the missing name
+  metadata.set_name(base + core.env.random->name_suffix(kSuffixLength));
+  plan.name_generated = true;
+}
+
+void fill_system_fields(Core& core, Value& doc, const Strategy& strategy) {
+  const auto metadata = edit_metadata(doc);
+  metadata.set_uid(core.env.random->uuid()).set_creation_timestamp(core.now());
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  metadata.clear_resource_version();
+  metadata.clear_generation();
+  if (strategy.has_generation) metadata.set_generation(1);
+}
+
+Result<void> fill_status(const api::Resource& resource, const Strategy& strategy, Value& doc) {
+  const auto object = api::edit<api::commonv1::Object>(doc);
+  if (!strategy.initial_status.empty()) {
+    SKIFF_TRY(Value status, api::parse_json(strategy.initial_status));
+    object.set_status(api::Document<api::commonv1::Status>(std::move(status)));
+  } else if (!strategy.keeps_status && resource.subresource("status")) {
+    object.clear_status();
+  }
+  return {};
+}
+
+void inherit_labels(Value& job) {
+  const auto labels = edit_metadata(job).labels();
+  for (const auto [key, value] : api::batchv1::Job(job).spec().template_().metadata().labels()) {
+    labels.set(key, value);
+  }
+}
+
+Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
+  Value& doc = plan.document;
+  const Strategy& strategy = strategy_of(call.resource);
+  fill_system_fields(call.core, doc, strategy);
+  SKIFF_CHECK(fill_status(*call.target.resource, strategy, doc));
+  // A CRD may have a default for the status that was just removed.
+  if (call.resource.custom && api::apiextensionsv1::JSONSchemaProps(*call.resource.type->schema)
+                                  .properties()["status"]
+                                  .has_default())
+    SKIFF_CHECK(set_defaults(call.resource, doc));
+  drop_disabled_fields(call, doc, nullptr);
+  if (strategy.on_create) SKIFF_CHECK(strategy.on_create(call, doc));
+  if (strategy.inherits_labels && plan.unlabeled) inherit_labels(doc);
+  SKIFF_CHECK(check_document(call, doc, nullptr));
+
+  const std::string& name = api::object_meta(doc).name();
+  std::string key = keys::of(call.resource, write.target.ns, name);
+  if (plan.dry_run && call.core.store.get(key)) {
+    return errors::already_exists(*write.target.resource, name);
+  }
+  SKIFF_CHECK(add_put(call, std::move(key), 0, plan));
+  plan.created = true;
+  return {};
+}
+
+}  // namespace
+
+Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  plan.document = std::move(write.object);
+  return draft_new(core, write.target, context, plan);
+}
+
+Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan) {
+  const api::Resource& served = *target.resource;
+  const api::Resource& stored = keys::stored(served);
+  if (served.custom && served.custom->terminating) return terminating_definition();
+  if (!served.allows(api::kCreate)) return errors::method_not_allowed(served, "create");
+  plan.operation = Operation::create;
+  plan.finish = finish_create;
+  Value& doc = plan.document;
+  const Value managed_fields = take_managed_fields(doc);
+  SKIFF_CHECK(decode_document(target, *served.type, doc, context));
+  const auto metadata = edit_metadata(doc);
+  if (served.namespaced && target.ns.empty()) target.ns = metadata.view().namespace_();
+  if (served.namespaced && target.ns.empty()) {
+    return bad_request("an empty namespace may not be set during creation");
+  }
+  // A dry run may submit an object exactly as it was read, and so may an apply that recreates it.
+  plan.creates_with_version =
+      !context.dry_run && target.name.empty() &&
+      parse_integer<std::uint64_t>(metadata.view().resource_version()).value_or(0) != 0;
+  metadata.clear_resource_version();
+  if (!target.name.empty()) {
+    SKIFF_CHECK(check_name(target, doc));
+  } else if (metadata.view().name().empty()) {
+    generate_name(core, metadata, plan);
+  }
+  // The server sets these, so the creator does not own them.
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  plan.unlabeled = metadata.view().labels().empty();
+  SKIFF_CHECK(set_defaults(served, doc));
+  // Server-side apply has already computed managedFields.
+  if (!plan.managed_fields) {
+    SKIFF_CHECK(track_fields(core, target, context, managed_fields, plan));
+  }
+  if (keys::converts(served)) {
+    to_stored(served, doc);
+    SKIFF_CHECK(set_defaults(stored, doc));
+  }
+  Call call{core, target, stored, context, plan.reservations};
+  return run_mutating_plugins(call, doc, nullptr);
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,325 @@
+// Parses KubeSchedulerConfiguration.
+#include "skiff/controlplane/scheduler/configuration.hpp"
+
+#include <algorithm>
+#include <initializer_list>
+#include <set>
+
+#include "skiff/api/schedule.hpp"
+#include "skiff/api/views/kubescheduler.hpp"
+
+namespace skiff::scheduler {
+namespace {
+
+namespace kubeschedulerv1 = api::kubeschedulerv1;
+using api::Value;
+using Names = std::initializer_list<std::string_view>;
+
+constexpr const char* kVersion = "kubescheduler.config.k8s.io/v1";
+
+constexpr std::string_view kMultiPoint = "multiPoint";
+constexpr std::string_view kExtensionPoints[] = {
+    "preEnqueue", "queueSort", "preFilter", "filter",  "postFilter", "preScore",
+    "score",      "reserve",   "permit",    "preBind", "bind",       "postBind"};
+
+const PluginRef kDefaultPlugins[] = {{"SchedulingGates"},
+                                     {"PrioritySort"},
+                                     {"NodeUnschedulable"},
+                                     {"NodeName"},
+                                     {"TaintToleration", 3},
+                                     {"NodeAffinity", 2},
+                                     {"NodePorts"},
+                                     {"NodeResourcesFit"},
+                                     {"VolumeRestrictions"},
+                                     {"NodeVolumeLimits"},
+                                     {"VolumeBinding"},
+                                     {"VolumeZone"},
+                                     {"PodTopologySpread", 2},
+                                     {"InterPodAffinity", 2},
+                                     {"DynamicResources", 2},
+                                     {"DefaultPreemption"},
+                                     {"NodeResourcesBalancedAllocation"},
+                                     {"ImageLocality"},
+                                     {"DefaultBinder"}};
+
+Result<void> check_fields(api::View view, const std::string& path, Names known) {
+  const Value& document = view.json();
+  if (!document.is_null() && !document.is_object())
+    return bad_request(path + ": expected an object");
+  for (const api::Member& m : document.members()) {
+    if (std::ranges::find(known, std::string_view(m.name)) != known.end()) continue;
+    const std::string field = (path.empty() ? "" : path + ".") + std::string(m.name);
+    return bad_request("strict decoding error: unknown field \"" + field + "\"");
+  }
+  return {};
+}
+
+// The type that `field` must have, or "" if `value` has it. A name has the same type everywhere.
+std::string expected_type(std::string_view field, const Value& value) {
+  const auto among = [&](Names names) { return std::ranges::count(names, field) != 0; };
+  if (among({"weight", "percentageOfNodesToScore", "podInitialBackoffSeconds",
+             "podMaxBackoffSeconds", "utilization", "hardPodAffinityWeight", "maxSkew"})) {
+    return value.is_int() ? "" : "an integer";
+  }
+  if (among({"nodeCacheCapable", "ignorable", "insecure", "ignoredByScheduler",
+             "ignorePreferredTermsOfExistingPods"})) {
+    return value.is_bool() ? "" : "a boolean";
+  }
+  if (among({"profiles", "extenders", "pluginConfig", "enabled", "disabled", "managedResources",
+             "ignoredResources", "ignoredResourceGroups", "resources", "shape",
+             "defaultConstraints"})) {
+    return value.is_array() ? "" : "a list";
+  }
+  if (among({"plugins", "scoringStrategy", "requestedToCapacityRatio", "addedAffinity"})) {
+    return value.is_object() ? "" : "an object";
+  }
+  if (among({"name", "schedulerName", "serverName", "type", "defaultingType", "httpTimeout"}) ||
+      field.ends_with("Verb") || field.ends_with("File") || field.ends_with("Data")) {
+    return value.is_string() ? "" : "a string";
+  }
+  return "";
+}
+
+// Views read a value of the wrong type as zero. Skips plugin arguments, which may have any form.
+Result<void> check_types(const Value& value, const std::string& path) {
+  for (const Value& item : value.items()) SKIFF_CHECK(check_types(item, path));
+  for (const api::Member& m : value.members()) {
+    const std::string name(m.name);
+    if (m.value.is_null() || name == "args") continue;
+    const std::string field = path.empty() ? name : path + "." + name;
+    std::string expected = expected_type(name, m.value);
+    // The exception: elsewhere, "score" is an extension point.
+    if (field.ends_with("shape.score") && !m.value.is_int()) expected = "an integer";
+    if (!expected.empty()) return bad_request(field + ": expected " + expected);
+    SKIFF_CHECK(check_types(m.value, field));
+  }
+  return {};
+}
+
+void remove(std::vector<PluginRef>& from, api::ListView<kubeschedulerv1::Plugin> disabled) {
+  for (const auto item : disabled) {
+    const std::string& name = item.name();
+    std::erase_if(from, [&](const PluginRef& ref) { return name == "*" || ref.name == name; });
+  }
+}
+
+std::vector<PluginRef> enabled(kubeschedulerv1::PluginSet set) {
+  std::vector<PluginRef> out;
+  for (const auto item : set.enabled()) {
+    out.push_back({item.name(), std::max<std::int64_t>(1, item.weight())});
+  }
+  return out;
+}
+
+// A plugin that is already enabled keeps its position and takes the new weight.
+void merge(std::vector<PluginRef>& into, const std::vector<PluginRef>& more) {
+  for (const PluginRef& ref : more) {
+    const auto at = std::ranges::find(into, ref.name, &PluginRef::name);
+    if (at == into.end()) {
+      into.push_back(ref);
+    } else {
+      *at = ref;
+    }
+  }
+}
+
+Result<void> check_set(kubeschedulerv1::PluginSet set, const std::string& path) {
+  SKIFF_CHECK(check_fields(set, path, {"enabled", "disabled"}));
+  for (const auto& [list, items] :
+       {std::make_pair("enabled", set.enabled()), std::make_pair("disabled", set.disabled())}) {
+    for (const auto item : items) {
+      SKIFF_CHECK(check_fields(item, path + "." + list, {"name", "weight"}));
+      if (item.name().empty()) return bad_request(path + "." + list + ": a plugin has no name");
+    }
+  }
+  return {};
+}
+
+Result<void> read_plugins(api::MapView<kubeschedulerv1::PluginSet> plugins, const std::string& path,
+                          Profile& out) {
+  for (const api::Member& m : plugins.members()) {
+    const std::string point(m.name);
+    if (point != kMultiPoint &&
+        std::ranges::find(kExtensionPoints, point) == std::end(kExtensionPoints)) {
+      return bad_request("strict decoding error: unknown field \"" + path + "." + point + "\"");
+    }
+    SKIFF_CHECK(check_set(kubeschedulerv1::PluginSet(m.value), path + "." + point));
+  }
+  std::vector<PluginRef> multi_point(std::begin(kDefaultPlugins), std::end(kDefaultPlugins));
+  remove(multi_point, plugins[kMultiPoint].disabled());
+  merge(multi_point, enabled(plugins[kMultiPoint]));
+  for (const std::string_view point : kExtensionPoints) {
+    std::vector<PluginRef> rest = multi_point;
+    remove(rest, plugins[point].disabled());
+    // Plugins enabled explicitly for this extension point come first.
+    std::vector<PluginRef> refs = enabled(plugins[point]);
+    for (const PluginRef& ref : rest) {
+      if (std::ranges::find(refs, ref.name, &PluginRef::name) == refs.end()) refs.push_back(ref);
+    }
+    out.plugins.insert_or_assign(std::string(point), std::move(refs));
+  }
+  return {};
+}
+
+Result<std::int64_t> percentage(std::int64_t value, const std::string& path) {
+  if (value >= 0 && value <= 100) return value;
+  return bad_request(path + ".percentageOfNodesToScore: expected a number from 0 to 100");
+}
+
+Result<Profile> read_profile(kubeschedulerv1::KubeSchedulerProfile v, const std::string& path,
+                             std::int64_t default_percentage) {
+  SKIFF_CHECK(check_fields(
+      v, path, {"schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"}));
+  Profile out;
+  out.scheduler_name = v.scheduler_name();
+  out.percentage_of_nodes_to_score = default_percentage;
+  if (v.has_percentage_of_nodes_to_score()) {
+    SKIFF_TRY(out.percentage_of_nodes_to_score, percentage(v.percentage_of_nodes_to_score(), path));
+  }
+  SKIFF_CHECK(read_plugins(v.plugins(), path + ".plugins", out));
+  for (const auto config : v.plugin_config()) {
+    SKIFF_CHECK(check_fields(config, path + ".pluginConfig", {"name", "args"}));
+    const std::string& name = config.name();
+    if (std::ranges::count(kDefaultPlugins, name, &PluginRef::name) != 0) {
+      SKIFF_CHECK(check_types(config.args(), name));
+    }
+    if (!out.args.emplace(name, config.args()).second) {
+      return bad_request(path + ".pluginConfig: " + name + " is configured twice");
+    }
+  }
+  return out;
+}
+
+Result<std::vector<Profile>> read_profiles(kubeschedulerv1::KubeSchedulerConfiguration document) {
+  SKIFF_TRY(const std::int64_t default_percentage,
+            percentage(document.percentage_of_nodes_to_score(), ""));
+  const auto profiles = document.profiles();
+  std::vector<Profile> out;
+  if (profiles.empty()) {
+    out.emplace_back();
+    out.back().percentage_of_nodes_to_score = default_percentage;
+    return out;
+  }
+  std::set<std::string> names;
+  for (std::size_t i = 0; i < profiles.size(); ++i) {
+    const std::string path = "profiles[" + std::to_string(i) + "]";
+    SKIFF_TRY(Profile profile, read_profile(profiles[i], path, default_percentage));
+    if (profile.scheduler_name.empty() && profiles.size() == 1) {
+      profile.scheduler_name = "default-scheduler";
+    }
+    if (!names.insert(profile.scheduler_name).second || profile.scheduler_name.empty()) {
+      return bad_request(path + ".schedulerName: must be set and unique");
+    }
+    out.push_back(std::move(profile));
+  }
+  return out;
+}
+
+Result<std::string> read_pem(const std::string& data, const std::string& file,
+                             const Configuration::ReadPem& read) {
+  if (data.empty() && file.empty()) return std::string();
+  if (!read) return bad_request("extenders.tlsConfig: certificates cannot be read here");
+  return read(data, data.empty() ? file : "");
+}
+
+Result<void> read_tls(kubeschedulerv1::ExtenderTLSConfig tls, const Configuration::ReadPem& read,
+                      ExtenderOptions& out) {
+  SKIFF_CHECK(check_fields(tls, "extenders.tlsConfig",
+                           {"insecure", "serverName", "certFile", "keyFile", "caFile", "certData",
+                            "keyData", "caData"}));
+  out.insecure = tls.insecure();
+  out.server_name = tls.server_name();
+  SKIFF_TRY(out.ca, read_pem(tls.ca_data(), tls.ca_file(), read));
+  SKIFF_TRY(out.certificate, read_pem(tls.cert_data(), tls.cert_file(), read));
+  SKIFF_TRY(out.key, read_pem(tls.key_data(), tls.key_file(), read));
+  return {};
+}
+
+Result<ExtenderOptions> read_extender(kubeschedulerv1::Extender v,
+                                      const Configuration::ReadPem& read) {
+  SKIFF_CHECK(check_fields(v, "extenders",
+                           {"urlPrefix", "filterVerb", "preemptVerb", "prioritizeVerb", "weight",
+                            "bindVerb", "enableHTTPS", "tlsConfig", "httpTimeout",
+                            "nodeCacheCapable", "managedResources", "ignorable"}));
+  ExtenderOptions out;
+  out.url = v.url_prefix();
+  while (out.url.ends_with('/')) out.url.pop_back();
+  if (!out.url.starts_with("http://") && !out.url.starts_with("https://")) {
+    return bad_request("extenders.urlPrefix: expected http://... or https://..., not \"" + out.url +
+                       "\"");
+  }
+  out.filter_verb = v.filter_verb();
+  out.prioritize_verb = v.prioritize_verb();
+  out.bind_verb = v.bind_verb();
+  out.weight = !v.has_weight() && out.prioritize_verb.empty() ? 1 : v.weight();
+  out.preempt_verb = v.preempt_verb();
+  if (!out.prioritize_verb.empty() && out.weight < 1) {
+    return bad_request("extenders.weight: must have a positive weight applied to it");
+  }
+  if (!v.http_timeout().empty()) {
+    SKIFF_TRY(out.timeout, api::parse_go_duration(v.http_timeout()));
+  }
+  out.node_cache_capable = v.node_cache_capable();
+  out.ignorable = v.ignorable();
+  SKIFF_CHECK(read_tls(v.tls_config(), read, out));
+  for (const auto managed : v.managed_resources()) {
+    SKIFF_CHECK(
+        check_fields(managed, "extenders.managedResources", {"name", "ignoredByScheduler"}));
+    out.managed_resources.push_back(managed.name());
+    if (managed.ignored_by_scheduler()) {
+      out.ignored_resources.push_back(managed.name());
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+Profile::Profile() {
+  for (const std::string_view point : kExtensionPoints) {
+    plugins.emplace(point,
+                    std::vector<PluginRef>(std::begin(kDefaultPlugins), std::end(kDefaultPlugins)));
+  }
+}
+
+bool Profile::uses(std::string_view point, std::string_view plugin) const {
+  const auto at = plugins.find(point);
+  return at != plugins.end() &&
+         std::ranges::find(at->second, plugin, &PluginRef::name) != at->second.end();
+}
+
+Result<Configuration> Configuration::parse(const Value& json, const ReadPem& read) {
+  const kubeschedulerv1::KubeSchedulerConfiguration document(json);
+  if (document.api_version() != kVersion || document.kind() != "KubeSchedulerConfiguration") {
+    return bad_request(std::string("expected a KubeSchedulerConfiguration of ") + kVersion);
+  }
+  SKIFF_CHECK(check_fields(
+      document, "",
+      {"apiVersion", "kind", "parallelism", "leaderElection", "clientConnection", "enableProfiling",
+       "enableContentionProfiling", "percentageOfNodesToScore", "podInitialBackoffSeconds",
+       "podMaxBackoffSeconds", "profiles", "extenders", "delayCacheUntilActive"}));
+  SKIFF_CHECK(check_types(json, ""));
+  Configuration out;
+  SKIFF_TRY(out.profiles, read_profiles(document));
+  std::size_t binding_extenders = 0;
+  for (const auto extender : document.extenders()) {
+    SKIFF_TRY(ExtenderOptions options, read_extender(extender, read));
+    if (!options.bind_verb.empty() && ++binding_extenders > 1) {
+      return bad_request("extenders: only one can have a bindVerb");
+    }
+    out.extenders.push_back(std::move(options));
+  }
+  const std::int64_t initial_backoff_seconds =
+      document.has_pod_initial_backoff_seconds() ? document.pod_initial_backoff_seconds() : 1;
+  const std::int64_t max_backoff_seconds =
+      document.has_pod_max_backoff_seconds() ? document.pod_max_backoff_seconds() : 10;
+  if (initial_backoff_seconds < 1)
+    return bad_request("podInitialBackoffSeconds: must be greater than 0");
+  if (max_backoff_seconds < initial_backoff_seconds)
+    return bad_request("podMaxBackoffSeconds: must not be less than podInitialBackoffSeconds");
+  out.initial_backoff = std::chrono::seconds(initial_backoff_seconds);
+  out.max_backoff = std::chrono::seconds(max_backoff_seconds);
+  return out;
+}
+
+}  // namespace skiff::scheduler

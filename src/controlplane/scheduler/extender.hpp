@@ -1,0 +1,53 @@
+// HTTP scheduler extenders ("Scheduler Extender", extender/v1). They are called after the plugins,
+// with the remaining feasible nodes.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "framework.hpp"
+#include "skiff/controlplane/scheduler/configuration.hpp"
+#include "skiff/controlplane/scheduler/pod_info.hpp"
+#include "skiff/lib/http/client.hpp"
+
+namespace skiff::scheduler {
+
+// A node as sent to extenders.
+struct ExtenderNode {
+  std::string name;
+  Ptr<corev1::Node> node;
+};
+
+class Extender {
+ public:
+  Extender(Env env, ExtenderOptions options);
+
+  bool is_interested(const PodInfo& pod) const;
+  const ExtenderOptions& options() const noexcept { return options_; }
+
+  struct Filtered {
+    std::vector<std::string> nodes;  // that passed
+    std::map<std::string, std::size_t> reasons;
+  };
+  // All nodes pass if the extender has no filterVerb, or fails and is ignorable.
+  Task<Result<Filtered>> filter(PodInfoPtr pod, std::vector<ExtenderNode> nodes);
+  // Returns scores by node, on the same scale as plugin scores; empty if the extender fails.
+  Task<std::map<std::string, std::int64_t>> prioritize(PodInfoPtr pod,
+                                                       std::vector<ExtenderNode> nodes);
+  // Returns the preemption candidates that the extender accepts, with its victims. Returns all if
+  // it has no preemptVerb, or is unreachable and ignorable.
+  Task<Result<VictimsByNode>> preempt(PodInfoPtr pod, VictimsByNode candidates,
+                                      const Snapshot* snapshot);
+  // Returns true if it has bound the pod, and false if it has no bindVerb or is not interested.
+  Task<Result<bool>> bind(PodInfoPtr pod, std::string node);
+
+ private:
+  Task<Result<api::Value>> send_request(std::string verb, api::Value body);
+  api::Value arguments(const PodInfo& pod, const std::vector<ExtenderNode>& nodes) const;
+
+  ExtenderOptions options_;
+  http::Client client_;
+};
+
+}  // namespace skiff::scheduler

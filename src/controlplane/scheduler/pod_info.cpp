@@ -1,0 +1,221 @@
+// Extracts the pod fields that the scheduler needs.
+#include "skiff/controlplane/scheduler/pod_info.hpp"
+
+#include "skiff/api/helpers/claims.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/pod_resources.hpp"
+
+namespace skiff::scheduler {
+namespace {
+
+using api::LabelSelector;
+using api::Value;
+
+// matchLabelKeys and mismatchLabelKeys (KEP-3633) add the incoming pod's own label values to the
+// selector.
+void add_label_keys(LabelSelector& selector, api::ListView<std::string> keys, const Value& labels,
+                    LabelSelector::Operator op) {
+  for (const std::string& key : keys) {
+    if (const Value* value = labels.find(key)) selector.add({key, op, {value->as_string()}});
+  }
+}
+
+AffinityTerm affinity_term(corev1::PodAffinityTerm term, const PodInfo& pod) {
+  AffinityTerm out;
+  if (auto selector = LabelSelector::from(term.label_selector().json()))
+    out.selector = std::move(*selector);
+  add_label_keys(out.selector, term.match_label_keys(), pod.labels, LabelSelector::Operator::in);
+  add_label_keys(out.selector, term.mismatch_label_keys(), pod.labels,
+                 LabelSelector::Operator::not_in);
+  out.namespaces = api::to_vector(term.namespaces());
+  if (term.has_namespace_selector()) {
+    if (auto selector = LabelSelector::from(term.namespace_selector().json())) {
+      out.ns_selector = std::move(*selector);
+    }
+  } else if (out.namespaces.empty()) {
+    out.namespaces.push_back(pod.key.ns);
+  }
+  out.topology_key = term.topology_key();
+  return out;
+}
+
+// `Affinity` is PodAffinity or PodAntiAffinity.
+template <class Affinity>
+void read_affinity_terms(Affinity affinity, const PodInfo& pod, std::vector<AffinityTerm>& required,
+                         std::vector<AffinityTerm>& preferred) {
+  for (const auto term : affinity.required_during_scheduling_ignored_during_execution()) {
+    required.push_back(affinity_term(term, pod));
+  }
+  for (const auto weighted : affinity.preferred_during_scheduling_ignored_during_execution()) {
+    preferred.push_back(affinity_term(weighted.pod_affinity_term(), pod));
+    preferred.back().weight = weighted.weight();
+  }
+}
+
+Resources to_resources(const api::ResourceList& amounts) {
+  Resources r;
+  for (const auto& [name, amount] : amounts) {
+    if (name == "cpu") {
+      r.milli_cpu = amount.milli_value();
+    } else if (name == "memory") {
+      r.memory = amount.value();
+    } else if (name == "ephemeral-storage") {
+      r.ephemeral_storage = amount.value();
+    } else if (name == "pods") {
+      r.pods = amount.value();
+    } else {
+      r.scalar[name] = amount.value();
+    }
+  }
+  return r;
+}
+
+const api::ResourceOptions& scoring_defaults() {
+  static const api::ResourceOptions options{
+      .container_defaults = api::amounts_of(Value::object({{"cpu", "100m"}, {"memory", "200Mi"}}))};
+  return options;
+}
+
+void collect_host_ports(corev1::PodSpec spec, std::vector<HostPort>& out) {
+  const auto collect = [&](corev1::Container container) {
+    for (const corev1::ContainerPort p : container.ports()) {
+      if (p.host_port() <= 0) continue;
+      out.push_back({p.protocol().empty() ? "TCP" : p.protocol().str(),
+                     p.host_ip().empty() ? "0.0.0.0" : p.host_ip(), p.host_port()});
+    }
+  };
+  for (const corev1::Container c : spec.containers()) collect(c);
+  for (const corev1::Container c : spec.init_containers()) {
+    if (api::is_sidecar(c)) collect(c);
+  }
+  // NodePorts uses binary search.
+  std::ranges::sort(out, {}, [](const HostPort& p) { return std::tie(p.protocol, p.port, p.ip); });
+}
+
+// Normalizes an image name to the form in the node status.
+std::string with_tag(const std::string& image) {
+  const std::size_t slash = image.rfind('/');
+  const std::size_t colon = image.rfind(':');
+  const bool tagged = colon != std::string::npos && (slash == std::string::npos || colon > slash);
+  return tagged ? image : image + ":latest";
+}
+
+// Returns the node names that the term allows, or nullopt if it allows any.
+std::optional<std::vector<std::string>> names_of(const api::NodeSelectorTerm& term) {
+  for (const LabelSelector::Requirement& r : term.fields) {
+    if (r.key == "metadata.name" && r.op == LabelSelector::Operator::in) return r.values;
+  }
+  return std::nullopt;
+}
+
+std::vector<std::string> required_node_names(const std::vector<api::NodeSelectorTerm>& terms) {
+  std::vector<std::string> out;
+  for (const api::NodeSelectorTerm& term : terms) {
+    const auto names = names_of(term);
+    if (!names) return {};
+    for (const std::string& name : *names) {
+      if (std::find(out.begin(), out.end(), name) == out.end()) out.push_back(name);
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+SpreadConstraint SpreadConstraint::parse(corev1::TopologySpreadConstraint c) {
+  constexpr auto kHonor = corev1::NodeInclusionPolicy::kHonor;
+  SpreadConstraint out;
+  if (c.max_skew() != 0) out.max_skew = c.max_skew();
+  out.topology_key = c.topology_key();
+  out.hard = c.when_unsatisfiable() != corev1::UnsatisfiableConstraintAction::kScheduleAnyway;
+  if (auto selector = LabelSelector::from(c.label_selector().json()))
+    out.selector = std::move(*selector);
+  if (c.has_min_domains()) out.min_domains = c.min_domains();
+  out.honor_affinity = c.node_affinity_policy().empty() || c.node_affinity_policy() == kHonor;
+  out.honor_taints = c.node_taints_policy() == kHonor;
+  return out;
+}
+
+void Resources::add(const Resources& o) {
+  milli_cpu += o.milli_cpu;
+  memory += o.memory;
+  ephemeral_storage += o.ephemeral_storage;
+  for (const auto& [name, amount] : o.scalar) scalar[name] += amount;
+}
+
+void Resources::subtract(const Resources& o) {
+  milli_cpu -= o.milli_cpu;
+  memory -= o.memory;
+  ephemeral_storage -= o.ephemeral_storage;
+  for (const auto& [name, amount] : o.scalar) scalar[name] -= amount;
+}
+
+Resources Resources::parse(api::MapView<Value> quantities) {
+  return to_resources(api::amounts_of(quantities.json()));
+}
+
+bool HostPort::conflicts(const HostPort& o) const {
+  const auto any = [](const std::string& address) {
+    return address.empty() || address == "0.0.0.0";
+  };
+  return port == o.port && protocol == o.protocol && (ip == o.ip || any(ip) || any(o.ip));
+}
+
+PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
+  const corev1::Pod pod = *object;
+  const corev1::PodSpec spec = pod.spec();
+  key = pod.key();
+  uid = pod.uid();
+  node_name = spec.node_name();
+  scheduler_name = spec.scheduler_name();
+  controller_uid = api::controller_of(pod).uid();
+  priority = spec.priority();
+  can_preempt = spec.preemption_policy() != corev1::PreemptionPolicy::kNever;
+  nominated_node = pod.status().nominated_node_name();
+  start_time = pod.status().start_time();
+  terminal = api::is_pod_terminal(pod);
+  deleting = pod.deleting();
+  gated = !spec.scheduling_gates().empty();
+  labels = pod.labels().json();
+  requests = to_resources(api::pod_requests(pod.json()));
+  nonzero_requests = to_resources(api::pod_requests(pod.json(), scoring_defaults()));
+  collect_host_ports(spec, host_ports);
+  pvc_names = api::pvc_names(pod);
+  for (const auto containers : {spec.init_containers(), spec.containers()}) {
+    for (const corev1::Container c : containers) images.push_back(with_tag(c.image()));
+  }
+  for (const auto t : spec.tolerations()) tolerations.push_back(Toleration::parse(t.json()));
+  node_affinity = api::PodNodeAffinity::parse(spec.json());
+  if (const auto& required = node_affinity.terms.required)
+    pinned_nodes = required_node_names(*required);
+  read_affinity_terms(spec.affinity().pod_affinity(), *this, required_affinity_terms,
+                      preferred_affinity_terms);
+  read_affinity_terms(spec.affinity().pod_anti_affinity(), *this, required_anti_affinity_terms,
+                      preferred_anti_affinity_terms);
+  for (const auto c : spec.topology_spread_constraints()) {
+    spread_constraints.push_back(SpreadConstraint::parse(c));
+    add_label_keys(spread_constraints.back().selector, c.match_label_keys(), labels,
+                   LabelSelector::Operator::in);
+  }
+}
+
+bool PodInfo::same_template(const PodInfo& other) const {
+  const auto projected = [](const PodInfo& p) {
+    return std::tie(p.controller_uid, p.key.ns, p.priority, p.labels, p.requests,
+                    p.nonzero_requests, p.host_ports, p.images, p.node_name);
+  };
+  const auto terms = [](const PodInfo& p) {
+    const corev1::PodSpec spec = p.object->spec();
+    return std::tuple(spec.tolerations(), spec.node_selector(), spec.affinity(),
+                      spec.topology_spread_constraints());
+  };
+  return projected(*this) == projected(other) && terms(*this) == terms(other);
+}
+
+bool PodInfo::tolerates(const Taint& taint) const {
+  return std::any_of(tolerations.begin(), tolerations.end(),
+                     [&](const Toleration& t) { return t.tolerates(taint); });
+}
+
+}  // namespace skiff::scheduler

@@ -1,0 +1,287 @@
+// The scheduler's cache of nodes and pods.
+#include "skiff/controlplane/scheduler/snapshot.hpp"
+
+#include "skiff/api/wellknown/reserved_ports.hpp"
+
+namespace skiff::scheduler {
+
+using api::Value;
+
+namespace {
+constexpr const char* kZone = "topology.kubernetes.io/zone";
+
+template <class Key>
+void add_to(std::unordered_map<Key, std::size_t>& counts, const Key& key, int delta) {
+  std::size_t& n = counts[key];
+  n = delta > 0 ? n + 1 : n - 1;
+  if (n == 0) counts.erase(key);
+}
+}  // namespace
+
+const std::string* NodeInfo::label(const std::string& key) const {
+  const Value* value = labels.find(key);
+  return value != nullptr ? &value->as_string() : nullptr;
+}
+
+void NodeInfo::set_node(corev1::Node node) {
+  name = node.name();
+  labels = node.labels().json();
+  unschedulable = node.spec().unschedulable();
+  taints.clear();
+  for (const corev1::Taint t : node.spec().taints()) taints.push_back(Taint::parse(t.json()));
+  allocatable = Resources::parse(node.status().allocatable());
+  reserved_ports.clear();
+  for (const wellknown::ReservedPort& port : wellknown::reserved_ports(node.json())) {
+    reserved_ports.push_back({port.protocol, "0.0.0.0", port.number});
+  }
+  images.clear();
+  for (const corev1::ContainerImage image : node.status().images()) {
+    for (const std::string& image_name : image.names()) images[image_name] = image.size_bytes();
+  }
+}
+
+void NodeInfo::add_pod(PodInfoPtr pod) {
+  requested.add(pod->requests);
+  nonzero_requested.add(pod->nonzero_requests);
+  if (pod->has_affinity()) ++pods_with_affinity;
+  pods.push_back(std::move(pod));
+}
+
+PodInfoPtr NodeInfo::remove_pod(const std::string& uid) {
+  const auto it =
+      std::find_if(pods.begin(), pods.end(), [&](const PodInfoPtr& p) { return p->uid == uid; });
+  if (it == pods.end()) return nullptr;
+  requested.subtract((*it)->requests);
+  nonzero_requested.subtract((*it)->nonzero_requests);
+  if ((*it)->has_affinity()) --pods_with_affinity;
+  std::swap(*it, pods.back());
+  PodInfoPtr removed = std::move(pods.back());
+  pods.pop_back();
+  return removed;
+}
+
+void Topology::set(const NodeInfo& node, const std::string* value) {
+  if (node.position >= domains_.size()) domains_.resize(node.position + 1);
+  const auto next = static_cast<std::uint32_t>(numbers_.size());
+  domains_[node.position] = value ? numbers_.try_emplace(*value, next).first->second : kNone;
+}
+
+std::shared_ptr<const Topology> Snapshot::topology(const std::string& label) const {
+  if (const auto known = topologies_.find(label); known != topologies_.end()) return known->second;
+  constexpr std::size_t kMaxLabels = 64;  // pods may name any
+  if (topologies_.size() == kMaxLabels) topologies_.clear();
+  auto created = std::make_shared<Topology>();
+  for (const NodeInfo* node : nodes_) created->set(*node, node->label(label));
+  return topologies_[label] = std::move(created);
+}
+
+void Snapshot::nominations_or_victims_changed(const NodeInfo* node) {
+  if (node == nullptr || !node->exists()) return;
+  for (Observer* observer : observers_) observer->nominations_or_victims_changed(*node);
+}
+
+void Snapshot::cluster_changed() {
+  for (Observer* observer : observers_) observer->cluster_changed();
+}
+
+void Snapshot::mark_victim(const std::string& uid) {
+  victims_.insert(uid);
+  if (const auto at = pod_node_.find(uid); at != pod_node_.end())
+    nominations_or_victims_changed(find(at->second));
+}
+
+void Snapshot::unmark_victim(const std::string& uid) {
+  victims_.erase(uid);
+  if (const auto at = pod_node_.find(uid); at != pod_node_.end())
+    nominations_or_victims_changed(find(at->second));
+}
+
+NodeInfo* Snapshot::find(const std::string& name) const {
+  const auto it = by_name_.find(name);
+  return it != by_name_.end() ? it->second.get() : nullptr;
+}
+
+void Snapshot::set_node(corev1::Node node) {
+  auto& info = by_name_[node.name()];
+  if (!info) info = std::make_unique<NodeInfo>();
+  if (!info->exists()) {
+    info->position = nodes_.size();
+    nodes_.push_back(info.get());
+  } else {
+    count_node(*info, -1);
+  }
+  info->set_node(node);
+  count_node(*info, 1);
+  for (const auto& [label, topology] : topologies_) topology->set(*info, info->label(label));
+  cluster_changed();
+}
+
+void Snapshot::count_node(const NodeInfo& node, int delta) {
+  for (const auto& [image, size] : node.images) add_to(image_nodes_, image, delta);
+  if (const std::string* zone = node.label(kZone)) add_to(zones_, *zone, delta);
+}
+
+void Snapshot::remove_node(const std::string& name) {
+  const auto it = by_name_.find(name);
+  if (it == by_name_.end()) return;
+  NodeInfo& node = *it->second;
+  if (!node.exists()) return;
+  count_node(node, -1);
+  topologies_.clear();
+  cluster_changed();
+  // The order of nodes is arbitrary, so the last one fills the gap.
+  nodes_[node.position] = nodes_.back();
+  nodes_[node.position]->position = node.position;
+  nodes_.pop_back();
+  node.position = NodeInfo::kNoPosition;
+  if (node.pods.empty()) by_name_.erase(it);
+}
+
+void Snapshot::add_pod(PodInfoPtr pod, const std::string& node) {
+  auto& info = by_name_[node];
+  if (!info) {  // a pod can be seen before its node
+    info = std::make_unique<NodeInfo>();
+    info->name = node;
+  }
+  pod_node_[pod->uid] = node;
+  ++priorities_[pod->priority];
+  count_pod(*pod, *info, 1);
+  info->add_pod(std::move(pod));
+}
+
+void Snapshot::count_pod(const PodInfo& pod, const NodeInfo& node, int delta) {
+  if (node.exists()) {
+    for (Observer* observer : observers_) observer->pod_count_changed(pod, node, delta);
+  }
+  if (pod.has_affinity())
+    pods_with_affinity_ = delta > 0 ? pods_with_affinity_ + 1 : pods_with_affinity_ - 1;
+  if (pod.deleting || pod.controller_uid.empty()) return;
+  const auto controller = pods_by_controller_.try_emplace(pod.controller_uid).first;
+  const auto here = controller->second.try_emplace(&node, 0).first;
+  here->second += delta;
+  if (here->second == 0) controller->second.erase(here);
+  if (controller->second.empty()) pods_by_controller_.erase(controller);
+}
+
+void Snapshot::remove_pod(const std::string& uid) {
+  assumed_.erase(uid);
+  delete_nominated_pod(uid);
+  const auto it = pod_node_.find(uid);
+  if (it == pod_node_.end()) return;
+  const auto node = by_name_.find(it->second);
+  if (node != by_name_.end()) {
+    if (const PodInfoPtr removed = node->second->remove_pod(uid)) {
+      const auto at = priorities_.find(removed->priority);
+      if (--at->second == 0) priorities_.erase(at);
+      count_pod(*removed, *node->second, -1);
+    }
+    if (node->second->pods.empty() && !node->second->exists()) by_name_.erase(node);
+  }
+  pod_node_.erase(it);
+}
+
+void Snapshot::set_pod(PodInfoPtr pod) {
+  // An update that does not carry the binding yet must not undo an assumption.
+  if (pod->node_name.empty() && assumed_.contains(pod->uid) && !pod->terminal) return;
+  remove_pod(pod->uid);
+  if (pod->node_name.empty() || pod->terminal) return;
+  const std::string node = pod->node_name;
+  add_pod(std::move(pod), node);
+}
+
+void Snapshot::add_nominated_pod(PodInfoPtr pod, const std::string& node) {
+  delete_nominated_pod(pod->uid);
+  NodeInfo* info = find(node);
+  if (info == nullptr) return;
+  nominated_[pod->uid] = node;
+  if (!pod->required_anti_affinity_terms.empty()) nominated_with_anti_affinity_.insert(pod->uid);
+  info->nominated_pods.push_back(std::move(pod));
+  nominations_or_victims_changed(info);
+}
+
+const NodeInfo* Snapshot::nominated_node_of(const std::string& uid) const {
+  const auto at = nominated_.find(uid);
+  return at != nominated_.end() ? find(at->second) : nullptr;
+}
+
+void Snapshot::delete_nominated_pod(const std::string& uid) {
+  const auto at = nominated_.find(uid);
+  if (at == nominated_.end()) return;
+  if (NodeInfo* node = find(at->second)) {
+    std::erase_if(node->nominated_pods, [&](const PodInfoPtr& pod) { return pod->uid == uid; });
+    nominations_or_victims_changed(node);
+  }
+  nominated_with_anti_affinity_.erase(uid);
+  nominated_.erase(at);
+}
+
+void Snapshot::assume_pod(const PodInfoPtr& pod, const std::string& node) {
+  remove_pod(pod->uid);
+  add_pod(pod, node);
+  assumed_[pod->uid] = node;
+}
+
+std::string Snapshot::assumed_node_of(const std::string& uid) const {
+  const auto at = assumed_.find(uid);
+  return at != assumed_.end() ? at->second : std::string();
+}
+
+void Snapshot::forget_pod(const std::string& uid) {
+  if (assumed_.contains(uid)) remove_pod(uid);
+}
+
+void Snapshot::set_namespace(const std::string& name, Value labels) {
+  namespaces_[name] = std::move(labels);
+  cluster_changed();
+}
+
+void Snapshot::remove_namespace(const std::string& name) {
+  namespaces_.erase(name);
+  cluster_changed();
+}
+
+const Value& Snapshot::namespace_labels(const std::string& name) const {
+  static const Value kNone;
+  const auto it = namespaces_.find(name);
+  return it != namespaces_.end() ? it->second : kNone;
+}
+
+void Snapshot::set_service(const api::NamespacedName& key, const Value& selector) {
+  cluster_changed();
+  if (selector.empty()) {
+    services_.erase(key);
+  } else {
+    services_.insert_or_assign(key, api::LabelSelector::from_map(selector));
+  }
+}
+
+api::LabelSelector Snapshot::service_selector_of(const PodInfo& pod) const {
+  api::LabelSelector out;
+  for (auto at = services_.lower_bound({pod.key.ns, ""});
+       at != services_.end() && at->first.ns == pod.key.ns; ++at) {
+    if (!at->second.matches(pod.labels)) continue;
+    for (const auto& requirement : at->second.requirements()) out.add(requirement);
+  }
+  return out;
+}
+
+const PodCountsByNode& Snapshot::pod_counts_of_controller(const std::string& controller_uid) const {
+  static const PodCountsByNode kNone;
+  const auto it = pods_by_controller_.find(controller_uid);
+  return it != pods_by_controller_.end() ? it->second : kNone;
+}
+
+std::size_t Snapshot::nodes_with_image(const std::string& image) const {
+  const auto it = image_nodes_.find(image);
+  return it != image_nodes_.end() ? it->second : 0;
+}
+
+bool term_matches(const AffinityTerm& term, const PodInfo& pod, const Snapshot& snapshot) {
+  const bool in_namespace =
+      std::find(term.namespaces.begin(), term.namespaces.end(), pod.key.ns) !=
+          term.namespaces.end() ||
+      (term.ns_selector && term.ns_selector->matches(snapshot.namespace_labels(pod.key.ns)));
+  return in_namespace && term.selector.matches(pod.labels);
+}
+
+}  // namespace skiff::scheduler

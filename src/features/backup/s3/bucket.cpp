@@ -1,0 +1,345 @@
+// The S3 client.
+#include "s3/bucket.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "s3/error_response.hpp"
+#include "s3/file.hpp"
+#include "s3/sign.hpp"
+#include "s3/xml.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/http/proxy.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::s3 {
+namespace {
+
+constexpr std::size_t kMebibyte = 1U << 20U;
+constexpr std::uint64_t kMinPartBytes = 8 * kMebibyte;
+constexpr std::uint64_t kMaxParts = 9'000;  // the API's limit is 10,000
+constexpr Duration kRequestTimeout = 5min;  // a part of 8 MiB passes at 30 KB/s
+constexpr Duration kIdleTimeout = 2min;     // while reading a response
+constexpr int kAttempts = 6;
+constexpr Backoff kRetryBackoff(1s, 1min);
+constexpr std::size_t kMaxPages = 1'000;
+constexpr std::size_t kMaxResponseBytes = 8 * kMebibyte;
+
+std::uint64_t part_size(std::uint64_t size) {
+  const std::uint64_t minimum = size / kMaxParts / kMebibyte + 1;
+  return std::max(kMinPartBytes, minimum * kMebibyte);
+}
+
+struct Page {
+  std::vector<Object> objects;
+  std::string next;  // continuation token; "" on the last page
+};
+
+Result<Page> parse_page(const std::string& body, const std::string& prefix) {
+  Page page;
+  Object object;
+  bool more = false;
+  bool invalid_key = false;
+  const XmlVisitor each = [&](std::string_view path, const std::string& text) {
+    if (path == "ListBucketResult/Contents/Key") object.key = text;
+    if (path == "ListBucketResult/Contents/Size")
+      object.size = std::strtoull(text.c_str(), nullptr, 10);
+    if (path == "ListBucketResult/IsTruncated") more = text == "true";
+    if (path == "ListBucketResult/NextContinuationToken") page.next = text;
+    if (path != "ListBucketResult/Contents") return;
+    invalid_key = invalid_key || !object.key.starts_with(prefix);
+    page.objects.push_back(std::exchange(object, {}));
+  };
+  SKIFF_CHECK(read_xml(body, each));
+  if (invalid_key)
+    return Error{Code::invalid, "the response lists objects that were not requested"};
+  if (!more) page.next.clear();
+  if (more && page.next.empty())
+    return Error{Code::invalid, "the response has no valid continuation token"};
+  return page;
+}
+
+// Returns the text at `path` in an XML response. Fails with invalid if it is missing.
+Result<std::string> required_element(const std::string& body, std::string_view path) {
+  std::string out;
+  const XmlVisitor each = [&](std::string_view at, const std::string& text) {
+    if (at == path) out = text;
+  };
+  SKIFF_CHECK(read_xml(body, each));
+  if (out.empty()) return Error{Code::invalid, "the response lacks " + std::string(path)};
+  return out;
+}
+
+}  // namespace
+
+Bucket::Bucket(Env env, std::string name, Settings settings)
+    : env_(env), name_(std::move(name)), settings_(std::move(settings)), client_(env, [this] {
+        http::ClientOptions o;
+        o.tls.ca_pem = settings_.ca_pem;
+        return o;
+      }()) {}
+
+// Each attempt is signed again, because signatures expire within minutes.
+Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
+  const std::function<Result<Credentials>()> read = settings_.credentials;
+  SKIFF_CO_TRY(const Credentials credentials, co_await env_.blocking->run(read));
+  SKIFF_CO_TRY(http::Url url, http::Url::parse(settings_.endpoint));
+  SigningInput signing;
+  signing.path = "/" + http::percent_encode(call.key, "/");
+  if (settings_.addressing_style(name_) == AddressingStyle::dns) {
+    url.host = name_ + "." + url.host;
+  } else {
+    signing.path = "/" + name_ + (call.key.empty() ? "" : signing.path);
+  }
+  signing.method = http::name_of(call.method);
+  signing.host = url.authority();
+  signing.query = call.query;
+  signing.extra = call.headers;
+  signing.body_hash = call.body_hash.empty() ? pki::sha256_hex(call.body) : call.body_hash;
+  http::ClientRequest request;
+  request.headers = sign(signing, credentials, settings_.region, env_.clock->wall());
+  request.method = call.method;
+  request.url = (url.tls ? "https://" : "http://") + signing.host + signing.path;
+  if (!call.query.empty()) request.url += "?" + canonical_query(call.query);
+  request.body = std::move(call.body);
+  request.timeout = kRequestTimeout;
+  request.max_body = kMaxResponseBytes;
+  http::allow_proxy(request);
+  co_return request;
+}
+
+// False after the last attempt; else returns when it is time for the next.
+Task<bool> Bucket::wait_before_retry(int attempt) {
+  if (attempt + 1 >= kAttempts) co_return false;
+  const Duration pause = kRetryBackoff.after(attempt + 1);
+  // Add jitter, so that servers do not retry at the same time.
+  const auto max_jitter = static_cast<std::uint64_t>(pause.count() / 2);
+  co_await env_.clock->sleep_for(pause + Duration(env_.random->below(max_jitter)));
+  co_return true;
+}
+
+Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
+  const ObjectUrl object_url{name_, call.key};
+  for (int attempt = 0;; ++attempt) {
+    Call copy = call;
+    SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(copy)));
+    Result<http::ClientResponse> response = co_await client_.request(std::move(request));
+    if (response && response->status / 100 == 2) co_return response;
+    if (is_transient(response)) {
+      const bool again = co_await wait_before_retry(attempt);
+      if (again) continue;
+    }
+    if (response)
+      co_return error_from_response(response->status, response->body, object_url.to_string());
+    Error error = annotate(response.error(), object_url.to_string());
+    if (error.code == Code::unauthorized) error.message += " (see --s3-endpoint-ca)";
+    co_return error;
+  }
+}
+
+Task<Result<std::vector<Object>>> Bucket::list(std::string prefix) {
+  std::vector<Object> out;
+  std::string next;
+  for (std::size_t page = 0; page < kMaxPages; ++page) {
+    Call call;
+    call.query.add("list-type", "2");
+    if (!prefix.empty()) call.query.add("prefix", prefix);
+    if (!next.empty()) call.query.add("continuation-token", next);
+    SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
+    auto found = parse_page(response.body, prefix);
+    if (!found) co_return annotate(found.error(), "s3://" + name_);
+    for (Object& o : found->objects) out.push_back(std::move(o));
+    if (found->next.empty()) {
+      std::sort(out.begin(), out.end(),
+                [](const Object& a, const Object& b) { return a.key < b.key; });
+      co_return out;
+    }
+    next = std::move(found->next);
+  }
+  co_return Error{Code::invalid, "s3://" + name_ + ": the object listing has too many pages"};
+}
+
+Task<Result<void>> Bucket::remove(std::string key) {
+  Call call;
+  call.method = http::Method::delete_;
+  call.key = std::move(key);
+  const auto response = co_await perform(std::move(call));
+  if (response || response.error().code == Code::not_found) co_return Result<void>();
+  co_return response.error();
+}
+
+namespace {
+
+struct Part {
+  std::string bytes;
+  std::string hash;
+};
+
+// Runs off the event loop, because reading and hashing take tens of milliseconds.
+Task<Result<Part>> read_part(Env env, std::string file, std::uint64_t from, std::uint64_t size) {
+  const std::function<Result<Part>()> read = [file, from, size]() -> Result<Part> {
+    File in;
+    SKIFF_CHECK(in.open(file));
+    Part out;
+    SKIFF_TRY(out.bytes, in.read(from, size));
+    out.hash = pki::sha256_hex(out.bytes);
+    return out;
+  };
+  co_return co_await env.blocking->run(read);
+}
+
+}  // namespace
+
+Task<Result<void>> Bucket::put(std::string key, std::string file) {
+  std::error_code ec;
+  const std::uint64_t size = std::filesystem::file_size(file, ec);
+  if (ec) co_return errno_error(ec.value(), "failed to read " + file);
+  if (size > kMinPartBytes) co_return co_await put_parts(std::move(key), std::move(file), size);
+  SKIFF_CO_TRY(Part part, co_await read_part(env_, file, 0, size));
+  Call call;
+  call.method = http::Method::put;
+  call.key = std::move(key);
+  call.body = std::move(part.bytes);
+  call.body_hash = std::move(part.hash);
+  SKIFF_CO_CHECK(co_await perform(std::move(call)));
+  co_return Result<void>();
+}
+
+Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uint64_t size) {
+  Call begin;
+  begin.method = http::Method::post;
+  begin.key = key;
+  begin.query.add("uploads", "");
+  SKIFF_CO_TRY(const http::ClientResponse begun, co_await perform(std::move(begin)));
+  const auto upload_id = required_element(begun.body, "InitiateMultipartUploadResult/UploadId");
+  if (!upload_id) co_return annotate(upload_id.error(), ObjectUrl{name_, key}.to_string());
+  Call end;
+  end.key = key;
+  end.query.add("uploadId", *upload_id);
+  std::string id = *upload_id;
+  auto list = co_await send_parts(key, file, size, std::move(id));
+  Error error;
+  if (list) {
+    Call complete = end;
+    complete.method = http::Method::post;
+    complete.body = std::move(*list);
+    const auto done = co_await perform(std::move(complete));
+    // S3 can return status 200 with an error in the body.
+    const bool completed =
+        done && required_element(done->body, "CompleteMultipartUploadResult/ETag");
+    if (completed) co_return Result<void>();
+    const std::string what = ObjectUrl{name_, key}.to_string();
+    error = done ? error_from_response(500, done->body, what) : done.error();
+  } else {
+    error = list.error();
+  }
+  end.method = http::Method::delete_;
+  // Uploaded parts are billed until the multipart upload is aborted.
+  if (const auto aborted = co_await perform(std::move(end)); !aborted) {
+    log::warn("s3", "failed to abort a multipart upload",
+              {{"key", key}, {"error", aborted.error()}});
+  }
+  co_return error;
+}
+
+Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, std::uint64_t size,
+                                             std::string upload_id) {
+  const std::uint64_t step = part_size(size);
+  std::string list = "<CompleteMultipartUpload>";
+  std::uint64_t number = 1;
+  for (std::uint64_t from = 0; from < size; from += step, ++number) {
+    SKIFF_CO_TRY(Part part, co_await read_part(env_, file, from, std::min(step, size - from)));
+    Call call;
+    call.method = http::Method::put;
+    call.key = key;
+    call.query.add("partNumber", std::to_string(number));
+    call.query.add("uploadId", upload_id);
+    call.body = std::move(part.bytes);
+    call.body_hash = std::move(part.hash);
+    SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
+    const std::string_view tag = response.headers.get("ETag");
+    if (tag.empty()) {
+      co_return Error{Code::invalid,
+                      ObjectUrl{name_, key}.to_string() + ": a response lacks its ETag"};
+    }
+    list += "<Part><PartNumber>" + std::to_string(number) + "</PartNumber><ETag>" +
+            xml_escape(tag) + "</ETag></Part>";
+  }
+  co_return list + "</CompleteMultipartUpload>";
+}
+
+Task<Result<void>> Bucket::get(std::string key, std::string file) {
+  std::uint64_t received = 0;
+  for (int attempt = 0;; ++attempt) {
+    const std::uint64_t before = received;
+    const auto completed = co_await receive(key, file, &received);
+    if (completed && *completed) co_return Result<void>();
+    if (received > before) attempt = 0;  // progress resets the retry count
+    bool again = false;
+    if (completed) again = co_await wait_before_retry(attempt);
+    if (again) continue;
+    std::error_code ec;
+    std::filesystem::remove(file, ec);
+    if (!completed) co_return completed.error();
+    co_return Error{Code::unavailable,
+                    ObjectUrl{name_, key}.to_string() + ": the connection failed repeatedly"};
+  }
+}
+
+// Returns false if the download was interrupted and can resume at offset `received`.
+Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* received) {
+  Call call;
+  call.key = key;
+  if (*received > 0) call.headers.add("Range", "bytes=" + std::to_string(*received) + "-");
+  SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(call)));
+  const auto stream = co_await client_.stream(std::move(request));
+  if (!stream) {
+    const bool transient = is_transient(stream.error());
+    if (transient) co_return false;
+    co_return stream.error();
+  }
+  const int status = (*stream)->status();
+  if (status != 200 && status != 206) {
+    const auto body = co_await (*stream)->read_all(kMaxResponseBytes);
+    http::ClientResponse response;
+    response.status = status;
+    if (is_transient(response)) co_return false;
+    co_return error_from_response(status, body ? *body : "", ObjectUrl{name_, key}.to_string());
+  }
+  const std::string desired_range = "bytes " + std::to_string(*received) + "-";
+  if (status == 200) *received = 0;  // the server ignored the Range header
+  if (status == 206 && !(*stream)->headers().get("Content-Range").starts_with(desired_range)) {
+    co_return Error{Code::invalid, "the server returned a different byte range than requested"};
+  }
+  co_return co_await store(stream->get(), std::move(file), received);
+}
+
+Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
+                                 std::uint64_t* received) {
+  File out;
+  const std::uint64_t from = *received;
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.resume(file, from); }));
+  std::string buffer;
+  const std::function<Result<void>()> write = [&] { return out.append(buffer); };
+  bool ended = false;
+  while (!ended) {
+    buffer.clear();
+    while (buffer.size() < kMebibyte && !ended) {
+      auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", stream->read());
+      if (!part) {
+        SKIFF_CO_CHECK(co_await env_.blocking->run(write));
+        *received += buffer.size();
+        co_return false;
+      }
+      ended = part->empty();
+      buffer += *part;
+    }
+    SKIFF_CO_CHECK(co_await env_.blocking->run(write));
+    *received += buffer.size();
+  }
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.sync(); }));
+  co_return true;
+}
+
+}  // namespace skiff::s3

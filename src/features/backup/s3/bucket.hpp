@@ -1,0 +1,62 @@
+// An S3 client for Amazon S3, MinIO, Ceph and compatible stores, using AWS Signature Version 4.
+// Uploads are multipart and downloads are streamed, so only one part is in memory at a time.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "s3/settings.hpp"
+#include "skiff/lib/http/client.hpp"
+
+namespace skiff::s3 {
+
+struct Object {
+  std::string key;
+  std::uint64_t size = 0;
+};
+
+// Use only on the event loop; must outlive its calls. Connection failures and retryable responses
+// are retried with backoff for about a minute. Errors include a remedy: unauthorized or forbidden
+// (credentials), not_found (bucket or key), unavailable (retries exhausted), invalid (malformed
+// response).
+class Bucket {
+ public:
+  // complete() must have been called on `settings`.
+  Bucket(Env env, std::string name, Settings settings);
+
+  // Every object whose key begins with `prefix`, in the order of their keys.
+  Task<Result<std::vector<Object>>> list(std::string prefix);
+  // Uploads `file` to `key`. The object becomes visible only when complete.
+  Task<Result<void>> put(std::string key, std::string file);
+  // Downloads to a new file (mode 0600), which is removed on failure.
+  Task<Result<void>> get(std::string key, std::string file);
+  // Succeeds if the object does not exist.
+  Task<Result<void>> remove(std::string key);
+
+ private:
+  struct Call {
+    http::Method method = http::Method::get;
+    std::string key;
+    http::Query query;
+    std::string body;
+    std::string body_hash;  // SHA-256 in hex; "": computed from `body`
+    http::Headers headers;
+  };
+  Task<Result<http::ClientRequest>> prepare(Call call);
+  Task<Result<http::ClientResponse>> perform(Call call);
+  Task<bool> wait_before_retry(int attempt);
+  Task<Result<void>> put_parts(std::string key, std::string file, std::uint64_t size);
+  Task<Result<std::string>> send_parts(std::string key, std::string file, std::uint64_t size,
+                                       std::string upload_id);
+  Task<Result<bool>> receive(std::string key, std::string file, std::uint64_t* received);
+  Task<Result<bool>> store(http::ResponseStream* stream, std::string file, std::uint64_t* received);
+
+  Env env_;
+  std::string name_;
+  Settings settings_;
+  http::Client client_;
+};
+
+}  // namespace skiff::s3

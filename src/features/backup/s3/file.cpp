@@ -1,0 +1,53 @@
+#include "s3/file.hpp"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "skiff/lib/base/atomic_file.hpp"
+
+namespace skiff::s3 {
+
+Result<void> File::open(const std::string& path) {
+  path_ = path;
+  fd_.reset(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!fd_) return errno_error(errno, "failed to read " + path);
+  return {};
+}
+
+Result<void> File::resume(const std::string& path, std::uint64_t from) {
+  path_ = path;
+  if (from == 0) ::unlink(path.c_str());  // it may have a different mode
+  const int create_flags = from == 0 ? O_CREAT | O_EXCL : 0;
+  fd_.reset(::open(path.c_str(), O_WRONLY | O_CLOEXEC | create_flags, 0600));
+  const auto at = static_cast<off_t>(from);
+  if (!fd_ || ::ftruncate(fd_.get(), at) != 0 || ::lseek(fd_.get(), at, SEEK_SET) != at) {
+    return errno_error(errno, "failed to write " + path);
+  }
+  return {};
+}
+
+Result<std::string> File::read(std::uint64_t from, std::size_t bytes) const {
+  std::string out(bytes, '\0');
+  std::size_t received = 0;
+  while (received < bytes) {
+    const ssize_t n = ::pread(fd_.get(), out.data() + received, bytes - received,
+                              static_cast<off_t>(from + received));
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return errno_error(errno, "failed to read " + path_);
+    if (n == 0) return Error{Code::conflict, path_ + " was truncated while being read"};
+    received += static_cast<std::size_t>(n);
+  }
+  return out;
+}
+
+Result<void> File::append(std::string_view bytes) {
+  return files::write_all(fd_.get(), bytes, path_);
+}
+
+Result<void> File::sync() {
+  return ::fsync(fd_.get()) == 0 ? Result<void>() : errno_error(errno, "failed to write " + path_);
+}
+
+}  // namespace skiff::s3

@@ -1,0 +1,73 @@
+// Whole-file reads and atomic writes.
+#include "skiff/lib/base/files.hpp"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <filesystem>
+
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+
+namespace skiff::files {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr mode_t kPrivate = 0600;
+constexpr mode_t kPublic = 0644;
+
+// Writers of one file take turns, such as two pulls of an image under different tags. The wait is
+// bounded, because the other writer may be a suspended process.
+Result<void> open_when_free(AtomicFile& file, mode_t mode) {
+  constexpr int kMaxAttempts = 2000;
+  constexpr useconds_t kRetryDelay = 5000;
+  for (int attempt = 1;; ++attempt) {
+    Result<void> opened = file.open(mode);
+    if (opened || opened.error().code != Code::conflict || attempt == kMaxAttempts) return opened;
+    ::usleep(kRetryDelay);
+  }
+}
+
+Result<void> write_file(const std::string& path, std::string_view bytes, mode_t mode) {
+  SKIFF_CHECK(make_private_directory(fs::path(path).parent_path()));
+  AtomicFile file(path, ".new");
+  SKIFF_CHECK(open_when_free(file, mode));
+  SKIFF_CHECK(file.write(bytes));
+  SKIFF_CHECK(file.sync());
+  return file.commit();
+}
+
+}  // namespace
+
+Result<void> write_private(const std::string& path, std::string_view bytes) {
+  return write_file(path, bytes, kPrivate);
+}
+
+Result<void> write_public(const std::string& path, std::string_view bytes) {
+  return write_file(path, bytes, kPublic);
+}
+
+Result<std::string> read(const std::string& path, std::size_t max_bytes) {
+  SKIFF_TRY(const CString name, CString::from(path, "the path"));
+  const UniqueFd file{::open(name.c_str(), O_RDONLY | O_CLOEXEC)};
+  if (file.get() < 0) return errno_error(errno, "failed to open " + path);
+  std::string out;
+  char buffer[16 * 1024];
+  for (;;) {
+    const ssize_t n = ::read(file.get(), buffer, sizeof buffer);
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return errno_error(errno, "failed to read " + path);
+    if (n == 0) return out;
+    out.append(buffer, static_cast<std::size_t>(n));
+    if (out.size() > max_bytes) {
+      return Error{Code::too_large,
+                   path + " is larger than " + std::to_string(max_bytes) + " bytes"};
+    }
+  }
+}
+
+}  // namespace skiff::files

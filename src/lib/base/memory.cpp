@@ -1,0 +1,109 @@
+#include "skiff/lib/base/memory.hpp"
+
+#include <fcntl.h>
+#include <malloc.h>
+#include <sys/resource.h>
+
+#include <cstdio>
+
+namespace skiff {
+namespace {
+
+constexpr std::size_t kUnmonitoredLimit = std::size_t{4} << 30U;
+constexpr std::size_t kSingleArenaLimit = std::size_t{1} << 30U;
+constexpr Duration kSampleInterval = 2ms;
+constexpr Duration kLimitsInterval = 1s;
+constexpr int kHeapPauseFactor = 20;  // inspecting the heap takes at most 1/20 of the loop's time
+
+thread_local MemoryMonitor* monitor = nullptr;  // NOLINT: memory belongs to the process
+
+// Keeps `limit` if the call fails, as it does under the ingress proxy's seccomp filter.
+void read_rlimit(int resource, std::size_t& limit) {
+  rlimit value{};
+  if (::getrlimit(resource, &value) == 0) limit = value.rlim_cur;
+}
+
+std::size_t saturating_minus(std::size_t a, std::size_t b) { return a - std::min(a, b); }
+
+}  // namespace
+
+MemoryMonitor::MemoryMonitor(std::function<std::size_t()> machine_limit)
+    : machine_limit_(std::move(machine_limit)),
+      statm_(::open("/proc/self/statm", O_RDONLY | O_CLOEXEC)) {
+  SKIFF_ASSERT(monitor == nullptr, "memory is already monitored");
+  monitor = this;
+  sample();
+  // Memory that is free in one thread's arena cannot be used by another thread.
+  if (limit_ <= kSingleArenaLimit) ::mallopt(M_ARENA_MAX, 1);
+  // Fast bins put off merging freed blocks until a large allocation, which then takes hundreds of
+  // milliseconds after large documents were freed. The per-thread cache is as fast without them.
+  ::mallopt(M_MXFAST, 0);
+}
+
+MemoryMonitor::~MemoryMonitor() { monitor = nullptr; }
+
+std::size_t MemoryMonitor::limit() {
+  if (monitor == nullptr) return kUnmonitoredLimit;
+  monitor->sample();
+  return monitor->limit_;
+}
+
+std::size_t MemoryMonitor::available() {
+  if (monitor == nullptr) return kUnmonitoredLimit;
+  monitor->sample();
+  return monitor->available_;
+}
+
+void MemoryMonitor::sample() {
+  const TimePoint now = std::chrono::steady_clock::now();
+  if (now < next_sample_) return;
+  next_sample_ = now + kSampleInterval;
+  if (now >= next_limits_) {
+    next_limits_ = now + kLimitsInterval;
+    resident_limit_ = machine_limit_();
+  }
+  read_rlimit(RLIMIT_DATA, data_limit_);
+  read_rlimit(RLIMIT_AS, address_limit_);
+  limit_ = std::min({resident_limit_, data_limit_, address_limit_});
+
+  // In pages (proc(5)). If /proc is missing, nothing counts as used.
+  std::size_t size = 0, resident = 0, shared = 0, data = 0;
+  char text[128] = "";
+  ::lseek(statm_.get(), 0, SEEK_SET);
+  if (::read(statm_.get(), text, sizeof text - 1) > 0) {
+    std::sscanf(text, "%zu %zu %zu %*u %*u %zu", &size, &resident, &shared, &data);  // NOLINT
+  }
+  const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
+  const std::size_t anonymous = saturating_minus(resident, shared) * page;
+  std::size_t physical_left = saturating_minus(resident_limit_, anonymous);
+  std::size_t mappable = std::min(saturating_minus(data_limit_, data * page),
+                                  saturating_minus(address_limit_, size * page));
+  // The kernel counts memory that malloc holds for reuse. That matters only near the limit.
+  if (std::min(physical_left, mappable) < limit_ / 2) {
+    if (now >= next_heap_) trim_and_measure_heap();
+    // What is still resident after trimming is fragmented, and only partly usable.
+    physical_left += std::min({saturating_minus(anonymous, heap_used_), heap_free_, limit_ / 8});
+    mappable = std::min(mappable, limit_) + heap_free_;
+  }
+  available_ = std::min({physical_left, mappable, limit_});
+}
+
+void MemoryMonitor::trim_and_measure_heap() {
+  const TimePoint began = std::chrono::steady_clock::now();
+  ::malloc_trim(0);
+  const struct mallinfo2 heap = ::mallinfo2();
+  heap_free_ = heap.fordblks;
+  heap_used_ = heap.uordblks + heap.hblkhd;
+  const TimePoint ended = std::chrono::steady_clock::now();
+  next_heap_ = ended + std::min<Duration>(kHeapPauseFactor * (ended - began), 10s);
+}
+
+Error low_memory_error() {
+  auto details = std::make_shared<ErrorDetails>();
+  details->retry_after_seconds = 1;
+  return {Code::too_many_requests,
+          "the server is low on memory; try again later, delete objects, or raise its memory limit",
+          std::move(details)};
+}
+
+}  // namespace skiff

@@ -1,0 +1,336 @@
+// Restarts failed components.
+#include "skiff/lib/base/supervisor.hpp"
+
+#include <boost/asio/post.hpp>
+#include <boost/asio/this_coro.hpp>
+
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "strand.hpp"
+
+namespace skiff {
+
+struct SupervisedComponent {
+  SupervisedComponent(const Env& e, Strand* s, Lifecycle l)
+      : env(e),
+        strand(s),
+        lifecycle(std::move(l)),
+        tasks(e.executor),
+        teardown(e.executor),
+        failed(e.executor) {}
+
+  Env env;
+  Strand* strand;
+  Lifecycle lifecycle;
+  TaskGroup tasks;
+  TaskGroup teardown;  // never cancelled
+  Signal failed;
+  std::optional<std::string> error;  // set until it runs again
+
+  // Invalidates the callbacks that other components hold.
+  void retire_instance() const {
+    if (lifecycle.destroy) ++strand->generation;
+  }
+};
+
+namespace {
+
+constexpr Duration kInitialRestartDelay = 1s;
+constexpr Duration kMaxRestartDelay = 1min;
+constexpr Duration kStableRun = 5min;  // resets the delay
+constexpr Duration kTeardownTimeout = 5min;
+
+// Repeats, because a task that waits for another thread outlives its cancellation and may spawn
+// more.
+Task<void> keep_cancelling(SupervisedComponent* c) {
+  for (;;) {
+    c->tasks.cancel();
+    co_await c->env.clock->sleep_for(20ms);
+  }
+}
+
+Task<void> cancel_and_join_tasks(SupervisedComponent* c) {
+  while (c->tasks.size() > 0) co_await race(c->tasks.join(), keep_cancelling(c));
+}
+
+Task<void> tear_down(SupervisedComponent* c) {
+  co_await cancel_and_join_tasks(c);
+  if (!c->lifecycle.stop) co_return;
+  co_await c->lifecycle.stop();
+  co_await cancel_and_join_tasks(c);
+}
+
+// State that tasks still use cannot be destroyed, so only a new process can restore the component.
+Task<void> abort_if_stuck(SupervisedComponent* c) {
+  co_await c->env.clock->sleep_for(kTeardownTimeout);
+  log::error(c->strand->name, "timed out stopping the failed component",
+             {{"tasks", join(c->tasks.names(), ", ")}});
+  SKIFF_ASSERT(false, "the tasks of a failed component did not end");
+}
+
+Result<void> create_instance(SupervisedComponent* c) {
+  if (!c->lifecycle.create) return {};
+  c->strand->after_create.emplace();
+  SKIFF_CHECK(c->lifecycle.create());
+  const auto deferred = std::exchange(c->strand->after_create, std::nullopt);
+  for (const auto& function : *deferred) function();
+  return {};
+}
+
+void restart(SupervisedComponent* c) {
+  const ComponentScope scope(c->env);
+  c->error.reset();
+  try {
+    const Result<void> created = create_instance(c);
+    if (created) {
+      c->lifecycle.start(c->tasks);
+    } else {
+      c->strand->fail("restart", created.error().message);
+    }
+  } catch (...) {
+    c->strand->fail("restart", failure_message(std::current_exception()).value_or("cancelled"));
+  }
+  c->strand->after_create.reset();
+  if (!c->error) log::info(c->strand->name, "component restarted");
+}
+
+Task<void> restart_on_failure(SupervisedComponent* c) {
+  const bool& restart_enabled = c->strand->supervisor->restart_enabled;
+  for (Backoff backoff(kInitialRestartDelay, kMaxRestartDelay);;) {
+    const TimePoint started = c->env.clock->now();
+    while (!c->error || !restart_enabled) co_await c->failed.wait();
+    if (c->env.clock->now() - started >= kStableRun) backoff.reset();
+    const Duration delay = backoff.next();
+    c->teardown.spawn("teardown", tear_down(c));
+    co_await race(c->teardown.join(), abort_if_stuck(c));
+    if (!restart_enabled) continue;
+    c->retire_instance();  // again, for callbacks that were registered during the teardown
+    if (c->lifecycle.destroy) c->lifecycle.destroy();
+    c->strand->instance_resources.clear();
+    co_await c->env.clock->sleep_for(delay);
+    if (restart_enabled) restart(c);
+  }
+}
+
+Task<void> run_supervised(std::shared_ptr<SupervisedComponent> c) {
+  std::exception_ptr stopped;
+  try {
+    co_await restart_on_failure(c.get());
+  } catch (...) {
+    stopped = std::current_exception();
+  }
+  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  co_await cancel_and_join_tasks(c.get());
+  co_await c->teardown.join();
+  c->retire_instance();
+  c->strand->instance_resources.clear();
+  c->strand->supervised = nullptr;
+  std::rethrow_exception(stopped);
+}
+
+Task<void> throw_injected() {
+  throw std::runtime_error("injected exception");
+  co_return;
+}
+
+Env env_on_strand(Supervisor::State& state, Env env, std::string_view name, bool critical) {
+  const auto [entry, added] = state.strands.try_emplace(std::string(name));
+  Strand& strand = entry->second;
+  if (added) {
+    strand.supervisor = &state;
+    strand.name = name;
+    strand.critical = critical;
+    strand.shared.strand = &strand;
+  }
+  if (added && env.metrics != nullptr) {
+    strand.busy_seconds =
+        &env.metrics->counter("skiff_component_busy_seconds_total",
+                              "Time in seconds that a component has occupied the event loop.",
+                              {"component"}, {strand.name});
+  }
+  env.executor = strand_executor(env.executor, &strand.shared);
+  return env;
+}
+
+}  // namespace
+
+void Strand::fail(std::string_view task, const std::string& error) {
+  if (critical) {
+    const std::string cause = "task \"" + std::string(task) + "\" of " + name + " threw: " + error;
+    assertion_failed("critical component", cause.c_str(), __FILE__, __LINE__);
+  }
+  const Env& env = supervisor->env;
+  if (supervised == nullptr) {
+    log_contained(env, name, task, error);
+  } else {
+    log::error(name, "component failed; restarting it", {{"task", task}, {"error", error}});
+    supervised->retire_instance();
+    if (supervised->error) return;
+    supervised->error = error;
+    supervised->failed.notify_all();
+    if (env.metrics != nullptr) {
+      env.metrics
+          ->counter("skiff_component_failures_total",
+                    "Number of times that a component failed and had to be restarted.",
+                    {"component"}, {name})
+          .add();
+    }
+  }
+  if (!supervisor->on_incident) return;
+  supervisor->on_incident(Subject{.component = name},
+                          supervised != nullptr ? "ComponentFailed" : "InternalError",
+                          "task \"" + std::string(task) + "\" failed: " + error);
+}
+
+Supervisor::Supervisor(Env env) : state_(std::make_unique<State>()) {
+  state_->owner = this;
+  state_->env = env_on_strand(*state_, std::move(env), "main", false);
+}
+
+Supervisor::~Supervisor() = default;
+
+Supervisor* Supervisor::of(const Env& env) {
+  const Strand* strand = strand_of(env.executor);
+  return strand != nullptr ? strand->supervisor->owner : nullptr;
+}
+
+const Env& Supervisor::env() const noexcept { return state_->env; }
+
+std::vector<Supervisor::Failure> Supervisor::failures() const {
+  std::vector<Failure> out;
+  for (const auto& [name, strand] : state_->strands) {
+    const SupervisedComponent* c = strand.supervised;
+    if (c != nullptr && c->error) out.push_back({name, *c->error});
+  }
+  return out;
+}
+
+void Supervisor::stop_restarting() noexcept { state_->restart_enabled = false; }
+
+void Supervisor::on_incident(IncidentHandler handler) { state_->on_incident = std::move(handler); }
+
+void Supervisor::quarantine(Subject subject) {
+  std::string name = subject.name;
+  state_->quarantine.emplace(std::move(name), State::Quarantined{std::move(subject)});
+}
+
+void Supervisor::release(const Subject& subject) {
+  for (auto& [name, entry] : state_->quarantine) {
+    if (entry.subject == subject) entry.released = true;
+  }
+}
+
+std::vector<Subject> Supervisor::quarantined() const {
+  std::vector<Subject> out;
+  for (const auto& [name, entry] : state_->quarantine) {
+    if (!entry.released) out.push_back(entry.subject);
+  }
+  return out;
+}
+
+bool Supervisor::inject_exception(std::string_view component) {
+  const auto it = state_->strands.find(component);
+  if (it == state_->strands.end()) return false;
+  if (it->second.supervised != nullptr) {
+    it->second.supervised->tasks.spawn("fault injection", throw_injected());
+  } else {
+    asio::post(strand_executor(state_->env.executor, &it->second.shared),
+               [] { throw std::runtime_error("injected exception"); });
+  }
+  return true;
+}
+
+void Supervisor::on_activity(std::function<void(const Subject&)> hook) {
+  state_->on_activity = std::move(hook);
+}
+
+Env component_env(const Env& env, std::string_view name) {
+  const Strand* strand = strand_of(env.executor);
+  return strand != nullptr ? env_on_strand(*strand->supervisor, env, name, false) : env;
+}
+
+Env critical_component_env(const Env& env, std::string_view name) {
+  const Strand* strand = strand_of(env.executor);
+  return strand != nullptr ? env_on_strand(*strand->supervisor, env, name, true) : env;
+}
+
+TaskGroup& supervise(const Env& env, TaskGroup& parent, Lifecycle lifecycle) {
+  Strand* strand = strand_of(env.executor);
+  if (strand == nullptr) {
+    lifecycle.start(parent);
+    return parent;
+  }
+  SKIFF_ENSURE(strand->supervised == nullptr, "two components have the same name");
+  const auto c = std::make_shared<SupervisedComponent>(env, strand, std::move(lifecycle));
+  strand->supervised = c.get();
+  parent.spawn(strand->name, run_supervised(c));
+  const ComponentScope scope(env);
+  try {
+    c->lifecycle.start(c->tasks);
+  } catch (...) {
+    strand->fail("start", failure_message(std::current_exception()).value_or("cancelled"));
+  }
+  return c->tasks;
+}
+
+TaskGroup& supervise(const Env& env, std::string_view name, TaskGroup& parent,
+                     std::function<void(TaskGroup&)> start) {
+  return supervise(component_env(env, name), parent, Lifecycle{.start = std::move(start)});
+}
+
+void report_rate_limited(const Env& env, std::string_view component, const Activity& activity,
+                         std::string_view cause) {
+  const Activity::View& key = activity.view();
+  log::warn(component, "rate-limiting an object",
+            {{"namespace", key.ns}, {"name", key.name}, {"cause", cause}});
+  activity.report("RateLimited", std::string(cause));
+  if (env.metrics == nullptr) return;
+  env.metrics
+      ->counter("skiff_rate_limited_keys_total",
+                "Reports of objects that are rate-limited because they do not converge.",
+                {"component"}, {std::string(component)})
+      .add();
+}
+
+ComponentInstance ComponentInstance::current() noexcept {
+  ComponentInstance out;
+  if (const TaskContext* context = current_context()) {
+    out.strand_ = context->strand;
+    out.generation_ = context->strand->generation;
+  }
+  return out;
+}
+
+bool ComponentInstance::alive() const noexcept {
+  return strand_ == nullptr || strand_->generation == generation_;
+}
+
+void ComponentInstance::abandon() const noexcept {
+  if (strand_ != nullptr && alive()) ++strand_->generation;
+}
+
+bool ComponentInstance::keep(std::shared_ptr<void> resource) const {
+  if (strand_ == nullptr || strand_->supervised == nullptr) return false;
+  if (!strand_->supervised->lifecycle.destroy) return false;
+  strand_->instance_resources.push_back(std::move(resource));
+  return true;
+}
+
+void ComponentInstance::when_created(std::function<void()> function) const {
+  if (strand_ == nullptr || !strand_->after_create) return function();
+  strand_->after_create->push_back(std::move(function));
+}
+
+ComponentScope::ComponentScope(const Env& env) noexcept : previous_(current_context()) {
+  if (Strand* strand = strand_of(env.executor)) switch_context(&strand->shared);
+}
+
+ComponentScope::ComponentScope(const ComponentInstance& instance) noexcept
+    : previous_(current_context()) {
+  if (instance.strand_ != nullptr) switch_context(&instance.strand_->shared);
+}
+
+ComponentScope::~ComponentScope() { switch_context(previous_); }
+
+}  // namespace skiff

@@ -1,0 +1,269 @@
+// Task groups, coroutine synchronization and the blocking thread pool.
+#include "skiff/lib/base/task.hpp"
+
+#include <boost/asio/associated_executor.hpp>
+#include <boost/asio/async_result.hpp>
+#include <boost/asio/bind_cancellation_slot.hpp>
+#include <boost/asio/deferred.hpp>
+#include <boost/asio/dispatch.hpp>
+#include <boost/asio/executor_work_guard.hpp>
+#include <boost/asio/experimental/parallel_group.hpp>
+#include <boost/asio/multiple_exceptions.hpp>
+#include <boost/asio/post.hpp>
+#include <boost/asio/redirect_error.hpp>
+#include <boost/asio/this_coro.hpp>
+#include <boost/system/system_error.hpp>
+
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "stack_dump.hpp"
+#include "strand.hpp"
+
+namespace skiff {
+namespace {
+
+// Of two awaitables joined by || that were both cancelled, Asio throws both exceptions as one.
+std::exception_ptr unwrap_exception(std::exception_ptr error) {
+  try {
+    std::rethrow_exception(error);
+  } catch (const asio::multiple_exceptions& e) {
+    return e.first_exception() ? unwrap_exception(e.first_exception()) : error;
+  } catch (...) {
+    return error;
+  }
+}
+
+[[noreturn]] void throw_canceled() {
+  throw boost::system::system_error(asio::error::operation_aborted);
+}
+
+bool is_system_error(const std::exception_ptr& error) {
+  try {
+    std::rethrow_exception(unwrap_exception(error));
+  } catch (const boost::system::system_error&) {
+    return true;
+  } catch (...) {
+    return false;
+  }
+}
+
+// Ends a race when a branch returns or fails. Asio's || would wait for the other branch after a
+// failure, and then drop the exception.
+struct CancelOtherBranch {
+  bool decided = false;
+  asio::cancellation_type_t operator()(const std::exception_ptr& error) {
+    decided = decided || !error || failure_message(error).has_value();
+    return decided ? asio::cancellation_type::all : asio::cancellation_type::none;
+  }
+};
+
+}  // namespace
+
+std::optional<std::string> failure_message(std::exception_ptr error) {
+  try {
+    std::rethrow_exception(std::move(error));
+  } catch (const asio::multiple_exceptions& e) {
+    return e.first_exception() ? failure_message(e.first_exception()) : e.what();
+  } catch (const boost::system::system_error& e) {
+    if (e.code() == asio::error::operation_aborted) return std::nullopt;
+    return e.what();
+  } catch (const std::exception& e) {
+    return e.what();
+  } catch (...) {
+    return "unknown exception";
+  }
+}
+
+Signal::Signal(Executor executor) : timer_(executor, asio::steady_timer::time_point::max()) {}
+
+Task<void> Signal::wait() {
+  // A wake-up and a cancellation both end the wait with operation_aborted; the task's own
+  // cancellation state tells them apart.
+  boost::system::error_code ignored;
+  co_await timer_.async_wait(asio::redirect_error(asio::use_awaitable, ignored));
+  const auto state = co_await asio::this_coro::cancellation_state;
+  if (state.cancelled() != asio::cancellation_type::none) throw_canceled();
+}
+
+void Signal::notify_all() { timer_.cancel(); }
+
+TaskGroup::TaskGroup(Executor executor) : executor_(executor), ended_(std::move(executor)) {}
+
+TaskGroup::~TaskGroup() {
+  for (const auto& entry : entries_) {
+    log::error("base", "task group destroyed with a live task", {{"task", entry->name}});
+  }
+  SKIFF_ASSERT(entries_.empty(), "a task group was destroyed before its tasks were joined");
+}
+
+void TaskGroup::spawn(std::string name, Task<void> task) {
+  auto entry = std::make_shared<Entry>();
+  entry->name = std::move(name);
+  const auto it = entries_.insert(entries_.end(), entry);
+  Strand* const strand = strand_of(executor_);
+  TaskContext* const context = strand != nullptr ? strand->acquire_context(&entry->name) : nullptr;
+  // The handler keeps the entry alive: its signal must outlive the operation.
+  auto on_end = [this, it, entry, context](std::exception_ptr error) {
+    finished(it, std::move(error));
+    if (context != nullptr) context->strand->release_context(context);
+  };
+  asio::co_spawn(context != nullptr ? strand_executor(executor_, context) : executor_,
+                 std::move(task),
+                 asio::bind_cancellation_slot(entry->signal.slot(), std::move(on_end)));
+}
+
+void TaskGroup::finished(std::list<std::shared_ptr<Entry>>::iterator entry,
+                         std::exception_ptr error) {
+  if (const auto failure = error ? failure_message(std::move(error)) : std::nullopt) {
+    if (Strand* strand = strand_of(executor_)) {
+      strand->fail((*entry)->name, *failure);
+    } else {
+      log::error("base", "task failed", {{"task", (*entry)->name}, {"error", *failure}});
+      SKIFF_ASSERT(false, "an exception escaped from a task that is not supervised");
+    }
+  }
+  (*entry)->ended = true;
+  entries_.erase(entry);
+  if (entries_.empty()) ended_.notify_all();
+}
+
+std::vector<std::string> TaskGroup::names() const {
+  std::vector<std::string> out;
+  for (const auto& entry : entries_) out.push_back(entry->name);
+  return out;
+}
+
+void TaskGroup::cancel() {
+  // Emitting may finish tasks at once, which takes them off the list: walk a copy.
+  const std::vector<std::shared_ptr<Entry>> copy(entries_.begin(), entries_.end());
+  for (const auto& entry : copy) {
+    // From another thread, this runs later. The task may have ended by then, and co_spawn's
+    // cancellation handler would access freed memory.
+    asio::dispatch(executor_, [entry] {
+      if (!entry->ended) entry->signal.emit(asio::cancellation_type::terminal);
+    });
+  }
+}
+
+Task<void> TaskGroup::join() {
+  // A joiner that is itself being cancelled must still wait: the tasks use what it is about to
+  // free.
+  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  while (!entries_.empty()) co_await ended_.wait();
+}
+
+Task<void> wait_for_all(TaskGroup* group) {
+  const auto executor = co_await asio::this_coro::executor;
+  auto uncancellable = asio::bind_cancellation_slot(asio::cancellation_slot(), asio::use_awaitable);
+  co_await asio::co_spawn(executor, group->join(), std::move(uncancellable));
+}
+
+Task<void> race(Task<void> one, Task<void> other) {
+  const Executor executor = co_await asio::this_coro::executor;
+  auto branches = asio::experimental::make_parallel_group(
+      asio::co_spawn(executor, std::move(one), asio::deferred),
+      asio::co_spawn(executor, std::move(other), asio::deferred));
+  const auto [order, one_error, other_error] =
+      co_await branches.async_wait(CancelOtherBranch(), asio::deferred);
+  const std::exception_ptr first = order[0] == 0 ? one_error : other_error;
+  const std::exception_ptr second = order[0] == 0 ? other_error : one_error;
+  if (first && failure_message(first)) std::rethrow_exception(unwrap_exception(first));
+  // An I/O error in the cancelled branch is an effect of the cancellation.
+  if (second && (first || !is_system_error(second)))
+    std::rethrow_exception(unwrap_exception(second));
+}
+
+BlockingPool::BlockingPool(std::size_t threads) {
+  if (threads > 0) pool_ = std::make_unique<asio::thread_pool>(threads);
+}
+
+BlockingPool::~BlockingPool() { join(); }
+
+void BlockingPool::join() {
+  if (pool_) pool_->join();
+}
+
+void BlockingPool::post(std::function<void()> work) {
+  if (!pool_) return work();
+  asio::post(*pool_, std::move(work));
+}
+
+void BlockingPool::post_after(std::chrono::nanoseconds wait, std::function<void()> work) {
+  if (!pool_ || wait <= wait.zero()) return post(std::move(work));
+  auto timer = std::make_shared<asio::steady_timer>(*pool_, wait);
+  timer->async_wait([timer, work = std::move(work)](boost::system::error_code) { work(); });
+}
+
+// Not a co_spawn on the pool: cancelling that would reach into a coroutine that another thread
+// runs.
+Task<void> BlockingPool::on_pool(std::function<void()> work) {
+  auto start = [this](auto handler, std::function<void()> w) {
+    const auto caller_executor = asio::get_associated_executor(handler);
+    auto guard = asio::make_work_guard(caller_executor);
+    asio::post(*pool_, [handler = std::move(handler), w = std::move(w), caller_executor,
+                        guard = std::move(guard), context = current_context()]() mutable {
+      // A crash on this thread counts against the object that the waiting task works on.
+      use_signal_stack();
+      set_waiting_context(context);
+      w();
+      set_waiting_context(nullptr);
+      asio::post(caller_executor, std::move(handler));
+    });
+  };
+  // Asio takes references, but moves the arguments into its coroutine.
+  // NOLINTBEGIN(clang-diagnostic-return-stack-address)
+  return asio::async_initiate<const asio::use_awaitable_t<>, void()>(
+      std::move(start), asio::use_awaitable, std::move(work));
+  // NOLINTEND(clang-diagnostic-return-stack-address)
+}
+
+void log_contained(const Env& env, std::string_view component, std::string_view subject,
+                   const std::string& error) {
+  log::error(component, "unexpected exception", {{"subject", subject}, {"error", error}});
+  if (env.metrics == nullptr) return;
+  env.metrics
+      ->counter("skiff_contained_failures_total",
+                "Number of exceptions that failed a single key, pod or request.", {"component"},
+                {std::string(component)})
+      .add();
+}
+
+Error contain_exception(const Env& env, std::string_view component, std::string_view subject) {
+  const std::optional<std::string> what = failure_message(std::current_exception());
+  if (!what) std::rethrow_exception(unwrap_exception(std::current_exception()));
+  log_contained(env, component, subject, *what);
+  if (const Activity* activity = Activity::current()) activity->report("InternalError", *what);
+  return {Code::internal, "internal error: " + *what};
+}
+
+Task<void> contain(Env env, std::string_view component, std::string subject, Task<void> task) {
+  try {
+    co_await std::move(task);
+  } catch (...) {
+    contain_exception(env, component, subject);
+  }
+}
+
+Task<void> retry_on_exception(Env env, std::string_view component, std::string subject,
+                              std::function<Task<void>()> start) {
+  for (Backoff backoff(1s, 1min);;) {
+    try {
+      co_await start();
+      co_return;
+    } catch (...) {
+      contain_exception(env, component, subject);
+    }
+    co_await env.clock->sleep_for(backoff.next());
+  }
+}
+
+Task<bool> stop_requested() {
+  const auto state = co_await asio::this_coro::cancellation_state;
+  co_return state.cancelled() != asio::cancellation_type::none;
+}
+
+Task<void> yield() { co_await asio::post(asio::use_awaitable); }
+
+}  // namespace skiff

@@ -1,0 +1,211 @@
+// String utilities, hex and base64.
+#include "skiff/lib/base/text.hpp"
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+
+namespace skiff {
+namespace {
+
+constexpr std::string_view kStandard =
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+constexpr std::string_view kUrl =
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+constexpr std::string_view kHex = "0123456789abcdef";
+
+// Maps each byte to its index in `alphabet`, or -1.
+constexpr std::array<std::int8_t, 256> values_of(std::string_view alphabet) {
+  std::array<std::int8_t, 256> values{};
+  values.fill(-1);
+  for (std::size_t i = 0; i < alphabet.size(); ++i) {
+    values[static_cast<unsigned char>(alphabet[i])] = static_cast<std::int8_t>(i);
+  }
+  return values;
+}
+
+constexpr char lowered(char c) noexcept {
+  return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
+}
+
+std::string encode(std::string_view bytes, std::string_view alphabet) {
+  std::string out;
+  out.reserve((bytes.size() + 2) / 3 * 4);
+  std::uint32_t bits = 0;
+  unsigned pending_bits = 0;
+  for (const char c : bytes) {
+    bits = bits << 8U | static_cast<unsigned char>(c);
+    for (pending_bits += 8; pending_bits >= 6;) {
+      pending_bits -= 6;
+      out += alphabet[bits >> pending_bits & 63U];
+    }
+  }
+  if (pending_bits > 0) out += alphabet[bits << (6 - pending_bits) & 63U];
+  return out;
+}
+
+// Assembles bytes from base64 digits of six bits each.
+class Decoder {
+ public:
+  explicit Decoder(std::size_t digits) { out_.reserve(digits / 4 * 3 + 3); }
+  void add(std::int8_t digit) {
+    bits_ = bits_ << 6U | static_cast<std::uint32_t>(digit);
+    pending_bits_ += 6;
+    if (pending_bits_ < 8) return;
+    pending_bits_ -= 8;
+    out_ += static_cast<char>(bits_ >> pending_bits_ & 255U);
+  }
+  bool trailing_bits_are_zero() const noexcept {
+    return (bits_ & ((1U << pending_bits_) - 1U)) == 0;
+  }
+  std::string take() { return std::move(out_); }
+
+ private:
+  std::string out_;
+  std::uint32_t bits_ = 0;
+  unsigned pending_bits_ = 0;
+};
+
+Error illegal_base64_error(std::size_t at) {
+  return Error{Code::bad_request, "illegal base64 data at input byte " + std::to_string(at)};
+}
+
+std::size_t skip_line_breaks(std::string_view text, std::size_t at) {
+  while (at < text.size() && (text[at] == '\n' || text[at] == '\r')) ++at;
+  return at;
+}
+
+}  // namespace
+
+std::string lower(std::string_view text) {
+  std::string out(text);
+  std::transform(out.begin(), out.end(), out.begin(), lowered);
+  return out;
+}
+
+std::string upper(std::string_view text) {
+  std::string out(text);
+  for (char& c : out) c = c >= 'a' && c <= 'z' ? static_cast<char>(c - 'a' + 'A') : c;
+  return out;
+}
+
+bool contains(const std::vector<std::string>& list, std::string_view text) noexcept {
+  return std::find(list.begin(), list.end(), text) != list.end();
+}
+
+bool iequals(std::string_view a, std::string_view b) noexcept {
+  return std::equal(a.begin(), a.end(), b.begin(), b.end(),
+                    [](char x, char y) { return lowered(x) == lowered(y); });
+}
+
+std::string_view trim(std::string_view text, std::string_view blank) noexcept {
+  const std::size_t begin = text.find_first_not_of(blank);
+  if (begin == std::string_view::npos) return {};
+  return text.substr(begin, text.find_last_not_of(blank) + 1 - begin);
+}
+
+std::string_view next_token(std::string_view& rest, char separator) noexcept {
+  const std::size_t at = rest.find(separator);
+  const std::string_view part = rest.substr(0, at);
+  rest = at == std::string_view::npos ? std::string_view() : rest.substr(at + 1);
+  return part;
+}
+
+std::vector<std::string_view> split(std::string_view text, char separator) {
+  std::vector<std::string_view> parts;
+  for (;;) {
+    const std::size_t end = text.find(separator);
+    parts.push_back(text.substr(0, end));
+    if (end == std::string_view::npos) return parts;
+    text.remove_prefix(end + 1);
+  }
+}
+
+template <class Part>
+std::vector<Part> split_nonempty(std::string_view text, std::string_view separators) {
+  std::vector<Part> parts;
+  parts.reserve(8);  // one allocation for the path of an API request
+  while (!text.empty()) {
+    const std::size_t end =
+        separators.size() == 1 ? text.find(separators[0]) : text.find_first_of(separators);
+    if (end != 0) parts.emplace_back(text.substr(0, end));
+    if (end == std::string_view::npos) break;
+    text.remove_prefix(end + 1);
+  }
+  return parts;
+}
+template std::vector<std::string_view> split_nonempty(std::string_view, std::string_view);
+template std::vector<std::string> split_nonempty(std::string_view, std::string_view);
+
+std::string join(std::span<const std::string> parts, std::string_view separator) {
+  std::string out;
+  for (std::size_t i = 0; i < parts.size(); ++i) {
+    if (i > 0) out += separator;
+    out += parts[i];
+  }
+  return out;
+}
+
+std::string to_hex(std::string_view bytes) {
+  std::string out;
+  out.reserve(bytes.size() * 2);
+  for (const char c : bytes) {
+    const auto byte = static_cast<unsigned char>(c);
+    out += kHex[byte >> 4U];
+    out += kHex[byte & 15U];
+  }
+  return out;
+}
+
+std::string base64_encode(std::string_view bytes) {
+  std::string out = encode(bytes, kStandard);
+  out.append((4 - out.size() % 4) % 4, '=');
+  return out;
+}
+
+Result<std::string> base64_decode(std::string_view text) {
+  static constexpr auto kValues = values_of(kStandard);
+  Decoder out(text.size());
+  std::size_t digits = 0;
+  std::size_t group = 0;  // where the four digits that are being read begin
+  std::size_t i = 0;
+  for (; (i = skip_line_breaks(text, i)) < text.size(); ++i) {
+    const std::int8_t value = kValues[static_cast<unsigned char>(text[i])];
+    if (value < 0) break;
+    if (digits++ % 4 == 0) group = i;
+    out.add(value);
+  }
+  const std::size_t last = digits % 4;  // digits of the group that was not filled
+  if (i == text.size()) {
+    if (last != 0) return illegal_base64_error(group);
+    return out.take();
+  }
+  if (text[i] != '=' || last < 2) return illegal_base64_error(i);
+  if (last == 2) {
+    const std::size_t second = skip_line_breaks(text, i + 1);
+    if (second == text.size()) return illegal_base64_error(second);
+    if (text[second] != '=') return illegal_base64_error(second - 1);
+    i = second;
+  }
+  i = skip_line_breaks(text, i + 1);
+  if (i != text.size()) return illegal_base64_error(i);
+  return out.take();
+}
+
+std::string base64url_encode(std::string_view bytes) { return encode(bytes, kUrl); }
+
+Result<std::string> base64url_decode(std::string_view text) {
+  static constexpr auto kValues = values_of(kUrl);
+  if (text.size() % 4 == 1) return illegal_base64_error(text.size() - 1);
+  Decoder out(text.size());
+  for (std::size_t i = 0; i < text.size(); ++i) {
+    const std::int8_t value = kValues[static_cast<unsigned char>(text[i])];
+    if (value < 0) return illegal_base64_error(i);
+    out.add(value);
+  }
+  // Otherwise a signed token would have several valid encodings.
+  if (!out.trailing_bits_are_zero()) return illegal_base64_error(text.size() - 1);
+  return out.take();
+}
+
+}  // namespace skiff

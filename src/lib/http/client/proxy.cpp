@@ -1,0 +1,118 @@
+#include "skiff/lib/http/proxy.hpp"
+
+#include <arpa/inet.h>
+
+#include <algorithm>
+#include <array>
+#include <cstdlib>
+
+#include "client/response_reader.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::http {
+namespace {
+
+thread_local std::string thread_proxy_exceptions;
+
+// IPv4 addresses are in their IPv4-mapped form.
+using AddressBytes = std::array<std::uint8_t, 16>;
+constexpr unsigned kMappedPrefixBits = 96;
+
+std::optional<AddressBytes> address_bytes(std::string_view text) {
+  const bool v6 = text.find(':') != std::string_view::npos;
+  const std::string full = (v6 ? "" : "::ffff:") + std::string(text);
+  AddressBytes bytes{};
+  if (!v6 && text.find('.') == std::string_view::npos) return std::nullopt;
+  if (::inet_pton(AF_INET6, full.c_str(), bytes.data()) != 1) return std::nullopt;
+  return bytes;
+}
+
+bool in_cidr(const AddressBytes& address, std::string_view cidr) {
+  const std::string_view text = next_token(cidr, '/');
+  const auto network = address_bytes(text);
+  const auto length = parse_integer<std::uint8_t>(cidr);
+  if (!network || !length) return false;
+  const bool v4 = text.find(':') == std::string_view::npos;
+  const unsigned bits = *length + (v4 ? kMappedPrefixBits : 0U);
+  if (bits > 128 || (!v4 && in_cidr(address, "0.0.0.0/0"))) return false;
+  for (unsigned bit = 0; bit < bits; ++bit) {
+    if (((address[bit / 8] ^ (*network)[bit / 8]) & (0x80 >> bit % 8)) != 0) return false;
+  }
+  return true;
+}
+
+// `host` and `entry` are in lower case.
+bool matches_entry(std::string_view entry, std::string_view host, std::uint16_t port) {
+  if (entry == "*") return true;
+  const auto address = address_bytes(host);
+  if (entry.find('/') != std::string_view::npos) return address && in_cidr(*address, entry);
+  if (const auto entry_address = address_bytes(entry)) return entry_address == address;
+  const std::size_t colon = entry.rfind(':');
+  if (colon != std::string_view::npos && !entry.ends_with(']')) {
+    if (entry.substr(colon + 1) != std::to_string(port)) return false;
+    entry = entry.substr(0, colon);
+  }
+  if (address) return address_bytes(trim(entry, "[]")) == address;
+  if (entry.starts_with("*.")) entry.remove_prefix(1);
+  if (entry.empty() || !host.ends_with(entry)) return false;
+  return entry.front() == '.' || host == entry || host[host.size() - entry.size() - 1] == '.';
+}
+
+std::string_view proxy_variable(const char* name, const char* lower_case) {
+  const char* value = std::getenv(name);
+  if (value == nullptr || *value == '\0') value = std::getenv(lower_case);
+  return value != nullptr ? value : "";
+}
+
+}  // namespace
+
+void allow_proxy(ClientRequest& request) { request.headers.set(std::string(kProxyAllowed), ""); }
+
+void set_proxy_exceptions(std::string list) { thread_proxy_exceptions = std::move(list); }
+const std::string& proxy_exceptions() { return thread_proxy_exceptions; }
+
+Result<ProxyServer> ProxyServer::parse(std::string_view text) {
+  const Error malformed{Code::bad_request, "expected a URL such as http://USER:PASSWORD@HOST:PORT"};
+  text = trim(text);
+  if (const std::size_t end = text.find("://"); end != std::string_view::npos) {
+    if (!iequals(text.substr(0, end), "http")) {
+      return Error{Code::bad_request, "only http:// proxies are supported"};
+    }
+    text.remove_prefix(end + 3);
+  }
+  ProxyServer proxy;
+  if (const std::size_t at = text.rfind('@'); at != std::string_view::npos) {
+    const std::string_view user = text.substr(0, at);
+    const Result<std::string> decoded = percent_decode(user);
+    if (!decoded) return malformed;
+    const bool has_password = user.find(':') != std::string_view::npos;
+    proxy.authorization = "Basic " + base64_encode(*decoded + (has_password ? "" : ":"));
+    text.remove_prefix(at + 1);
+  }
+  Result<Url> url = Url::parse("http://" + std::string(text));
+  if (!url) return malformed;
+  proxy.url = std::move(*url);
+  return proxy;
+}
+
+bool bypasses_proxy(const Url& url, std::string_view no_proxy) {
+  const std::string host = lower(url.host);
+  const std::string list = "127.0.0.0/8,::1," + lower(no_proxy);
+  return host == "localhost" || std::ranges::any_of(split(list, ','), [&](std::string_view entry) {
+           return matches_entry(trim(entry), host, url.port);
+         });
+}
+
+Result<std::optional<ProxyServer>> proxy_for(const Url& url) {
+  const char* name = url.tls ? "HTTPS_PROXY" : "HTTP_PROXY";
+  const std::string_view value = proxy_variable(name, url.tls ? "https_proxy" : "http_proxy");
+  if (value.empty() || bypasses_proxy(url, proxy_variable("NO_PROXY", "no_proxy")) ||
+      bypasses_proxy(url, thread_proxy_exceptions)) {
+    return std::optional<ProxyServer>();
+  }
+  Result<ProxyServer> proxy = ProxyServer::parse(value);
+  if (!proxy) return annotate(proxy.error(), name);
+  return std::optional<ProxyServer>(std::move(*proxy));
+}
+
+}  // namespace skiff::http

@@ -1,0 +1,57 @@
+// Header filtering and body streaming shared by the reverse proxies.
+#include "skiff/lib/http/reverse_proxy.hpp"
+
+#include <algorithm>
+#include <set>
+
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/header_names.hpp"
+
+namespace skiff::http {
+namespace {
+
+constexpr std::string_view kNeverForwarded[] = {"connection",
+                                                "content-length",
+                                                "expect",
+                                                "keep-alive",
+                                                "proxy-authenticate",
+                                                "proxy-authorization",
+                                                "proxy-connection",
+                                                "te",
+                                                "trailer",
+                                                "transfer-encoding",
+                                                "upgrade"};
+
+}  // namespace
+
+Headers end_to_end_headers(const Headers& headers) {
+  std::set<std::string> named;
+  for (std::string_view list : headers.all("Connection")) {
+    while (!list.empty()) named.insert(lower(trim(next_token(list, ','))));
+  }
+  Headers out;
+  out.reserve(headers.size() + 8);  // callers add X-Forwarded-* headers
+  for (const Headers::Field& field : headers) {
+    const auto is_field = [&](std::string_view name) { return same_header_name(name, field.name); };
+    if (std::ranges::any_of(kNeverForwarded, is_field)) continue;
+    if (!named.empty() && named.contains(lower(field.name))) continue;
+    out.add(field.name, field.value);
+  }
+  return out;
+}
+
+Task<Result<void>> send_rest(ResponseStream* response, Exchange* exchange) {
+  for (;;) {
+    auto part = co_await response->read();
+    if (!part) {
+      exchange->abort();
+      co_return part.error();
+    }
+    if (part->empty()) co_return Result<void>();
+    Buffers bytes;
+    bytes.emplace_back(std::move(*part));
+    SKIFF_CO_CHECK(co_await exchange->write(std::move(bytes)));
+  }
+}
+
+}  // namespace skiff::http

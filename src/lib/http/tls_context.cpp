@@ -1,0 +1,329 @@
+#include "tls_context.hpp"
+
+#include <arpa/inet.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <unistd.h>
+
+#include <filesystem>
+
+#include "pem.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::http {
+namespace {
+
+// The protocols of RFC 7301 that servers and clients support, in order of preference.
+constexpr unsigned char kServerAlpn[] = "\x02h2\x08http/1.1";
+constexpr unsigned char kClientAlpn[] = "\x08http/1.1";
+constexpr long kSessionLifetime = 3600;  // seconds a session ticket is good for
+
+// Where distributions keep the CAs they trust; the first that exists is used.
+constexpr const char* kSystemRoots[] = {
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+};
+
+Error tls_error(Code code, std::string_view what) {
+  return {code, std::string(what) + ": " + tls_error_text()};
+}
+
+// Whether this session's client certificate failed a check; see remember_failure.
+int failure_index() {
+  static const int index = SSL_get_ex_new_index(0, nullptr, nullptr, nullptr, nullptr);
+  return index;
+}
+
+// The server admits clients with an untrusted certificate as anonymous, so the verification error
+// is recorded for describe().
+int remember_failure(int ok, X509_STORE_CTX* store) {
+  if (ok == 0) {
+    auto* ssl =
+        static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
+    const auto error = static_cast<std::uintptr_t>(X509_STORE_CTX_get_error(store));
+    if (SSL_get_ex_data(ssl, failure_index()) == nullptr) {
+      SSL_set_ex_data(ssl, failure_index(), reinterpret_cast<void*>(error));  // NOLINT
+    }
+    // A ticket would preserve the failure, even if its cause is only a clock that is corrected.
+    SSL_set_num_tickets(ssl, 0);
+  }
+  return 1;
+}
+
+// Set for the sessions of decline_alpn().
+int no_alpn_index() {
+  static const int index = SSL_get_ex_new_index(0, nullptr, nullptr, nullptr, nullptr);
+  return index;
+}
+
+int select_alpn(SSL* ssl, const unsigned char** out, unsigned char* out_size,
+                const unsigned char* in, unsigned in_size, void* /*arg*/) {
+  if (SSL_get_ex_data(ssl, no_alpn_index()) != nullptr) return SSL_TLSEXT_ERR_NOACK;
+  auto* chosen = const_cast<unsigned char*>(*out);
+  if (SSL_select_next_proto(&chosen, out_size, kServerAlpn, sizeof kServerAlpn - 1, in, in_size) !=
+      OPENSSL_NPN_NEGOTIATED) {
+    return SSL_TLSEXT_ERR_ALERT_FATAL;
+  }
+  *out = chosen;
+  return SSL_TLSEXT_ERR_OK;
+}
+
+// Whether a ClientHello extension lists `value`. Its 16-bit values follow `prefix` bytes of length.
+bool client_lists(SSL* ssl, unsigned extension, std::size_t prefix, unsigned value) {
+  const unsigned char* data = nullptr;
+  std::size_t size = 0;
+  if (SSL_client_hello_get0_ext(ssl, extension, &data, &size) != 1) return false;
+  for (std::size_t i = prefix; i + 2 <= size; i += 2) {
+    if (data[i] * 256U + data[i + 1] == value) return true;
+  }
+  return false;
+}
+
+// OpenSSL uses any acceptable key share that the client sends. P-384 takes several milliseconds of
+// CPU time, so a client that also supports X25519 is asked for that instead. In TLS 1.2 the server
+// chooses anyway, and the list also restricts certificates.
+int prefer_x25519(SSL* ssl, int* /*alert*/, void* /*arg*/) {
+  constexpr unsigned kX25519 = 29;  // RFC 8446 section 4.2.7
+  if (client_lists(ssl, TLSEXT_TYPE_supported_versions, 1, TLS1_3_VERSION) &&
+      client_lists(ssl, TLSEXT_TYPE_supported_groups, 2, kX25519)) {
+    SSL_set1_groups_list(ssl, "X25519:P-256");
+  }
+  return SSL_CLIENT_HELLO_SUCCESS;
+}
+
+void set_common(SSL_CTX* context) {
+  SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
+  SSL_CTX_set_cipher_list(context, "ECDHE+AESGCM:ECDHE+CHACHA20");
+  SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384");
+  SSL_CTX_set_options(
+      context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE);
+  // Idle connections give their buffers back; a record's header and body are read together.
+  SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
+                                SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+  SSL_CTX_set_read_ahead(context, 1);
+}
+
+Result<void> use_identity(SSL_CTX* context, const TlsIdentity& identity, WallTime& not_before) {
+  SKIFF_TRY(const std::vector<X509Ptr> chain, read_certificates(identity.certificate_pem));
+  SKIFF_TRY(const PkeyPtr key, read_private_key(identity.key_pem));
+  if (SSL_CTX_use_certificate(context, chain.front().get()) != 1) {
+    return tls_error(Code::invalid, "the TLS certificate cannot be used");
+  }
+  for (std::size_t i = 1; i < chain.size(); ++i) SSL_CTX_add1_chain_cert(context, chain[i].get());
+  if (SSL_CTX_use_PrivateKey(context, key.get()) != 1 || SSL_CTX_check_private_key(context) != 1) {
+    return tls_error(Code::invalid, "the TLS private key does not match its certificate");
+  }
+  not_before = time_of(X509_get0_notBefore(chain.front().get()));
+  return {};
+}
+
+Result<void> trust(SSL_CTX* context, std::string_view ca_pem) {
+  SKIFF_TRY(const std::vector<X509Ptr> roots, read_certificates(ca_pem));
+  X509_STORE* store = SSL_CTX_get_cert_store(context);
+  for (const X509Ptr& root : roots) X509_STORE_add_cert(store, root.get());
+  // A CA named by the user is trusted as it is, even where it is itself signed by another.
+  X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
+  ERR_clear_error();
+  return {};
+}
+
+// Returns the path of the bundle, or "" if there is none.
+Result<std::string> trust_bundle(SSL_CTX* context) {
+  if (const char* file = ::getenv("SSL_CERT_FILE"); file != nullptr) {
+    if (SSL_CTX_load_verify_file(context, file) == 1) return std::string(file);
+    return tls_error(Code::invalid, "SSL_CERT_FILE names a file that contains no certificates");
+  }
+  for (const char* file : kSystemRoots) {
+    if (::access(file, R_OK) == 0 && SSL_CTX_load_verify_file(context, file) == 1) {
+      return std::string(file);
+    }
+  }
+  SSL_CTX_set_default_verify_paths(context);
+  return std::string();
+}
+
+// As in Go, all files in the directories of SSL_CERT_DIR are trusted in addition to the bundle.
+Result<void> trust_system(SSL_CTX* context) {
+  SKIFF_TRY(const std::string bundle, trust_bundle(context));
+  const char* directories = ::getenv("SSL_CERT_DIR");
+  for (const auto& path : split_nonempty<std::string>(directories ? directories : "", ":")) {
+    // The system's bundle already holds the certificates beside it.
+    if (bundle == kSystemRoots[0] && path == "/etc/ssl/certs") continue;
+    std::error_code ec;
+    for (std::filesystem::directory_iterator it(path, ec), end; !ec && it != end;
+         it.increment(ec)) {
+      SSL_CTX_load_verify_file(context, it->path().c_str());
+    }
+  }
+  ERR_clear_error();
+  return {};
+}
+
+bool is_address(const std::string& host) {
+  unsigned char bytes[16];
+  return ::inet_pton(AF_INET, host.c_str(), bytes) == 1 ||
+         ::inet_pton(AF_INET6, host.c_str(), bytes) == 1;
+}
+
+std::vector<std::string> name_entries(X509_NAME* name, int nid) {
+  std::vector<std::string> values;
+  for (int i = -1; (i = X509_NAME_get_index_by_NID(name, nid, i)) >= 0;) {
+    unsigned char* utf8 = nullptr;
+    const int size =
+        ASN1_STRING_to_UTF8(&utf8, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(name, i)));
+    if (size < 0) continue;
+    values.emplace_back(reinterpret_cast<char*>(utf8), static_cast<std::size_t>(size));
+    OPENSSL_free(utf8);
+  }
+  return values;
+}
+
+ClientCertificate client_certificate(X509* x) {
+  ClientCertificate c;
+  X509_NAME* subject = X509_get_subject_name(x);
+  auto names = name_entries(subject, NID_commonName);
+  if (!names.empty()) c.common_name = std::move(names.front());
+  c.organizations = name_entries(subject, NID_organizationName);
+  unsigned char* der = nullptr;
+  if (const int size = i2d_X509(x, &der); size > 0) {
+    c.der.assign(reinterpret_cast<char*>(der), static_cast<std::size_t>(size));
+  }
+  OPENSSL_free(der);
+  c.not_after = time_of(X509_get0_notAfter(x));
+  return c;
+}
+
+void set_check_time(SSL* ssl, WallTime when) {
+  X509_VERIFY_PARAM_set_time(SSL_get0_param(ssl), to_time_t(when));
+}
+
+}  // namespace
+
+void SslFree::operator()(ssl_st* ssl) const noexcept { SSL_free(ssl); }
+
+TlsContext::~TlsContext() { SSL_CTX_free(context_); }
+
+std::string tls_error_text() {
+  const unsigned long code = ERR_peek_last_error();
+  ERR_clear_error();
+  if (code == 0) return "unknown TLS error";
+  const char* reason = ERR_reason_error_string(code);
+  return reason != nullptr ? reason : "TLS error " + std::to_string(code);
+}
+
+Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServerOptions& options) {
+  init_openssl();
+  SSL_CTX* context = SSL_CTX_new(TLS_server_method());
+  SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
+  std::shared_ptr<TlsContext> self(new TlsContext(context));
+  set_common(context);
+  SKIFF_CHECK(use_identity(context, options.identity, self->not_before_));
+  // Resumption by tickets alone: the server keeps no state per client.
+  SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+  SSL_CTX_set_num_tickets(context, 1);
+  SSL_CTX_set_timeout(context, kSessionLifetime);
+  static constexpr unsigned char kSessionContext[] = "skiff";
+  SSL_CTX_set_session_id_context(context, kSessionContext, sizeof kSessionContext - 1);
+  SSL_CTX_set_client_hello_cb(context, prefer_x25519, nullptr);
+  SSL_CTX_set_alpn_select_cb(context, select_alpn, nullptr);
+  if (!options.client_ca_pem.empty()) {
+    SKIFF_CHECK(trust(context, options.client_ca_pem));
+    SKIFF_TRY(const std::vector<X509Ptr> roots, read_certificates(options.client_ca_pem));
+    for (const X509Ptr& root : roots) SSL_CTX_add_client_CA(context, root.get());
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, remember_failure);
+  }
+  SKIFF_CHECK(self->add_names(options));
+  return std::shared_ptr<const TlsContext>(std::move(self));
+}
+
+Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClientOptions& options) {
+  init_openssl();
+  SSL_CTX* context = SSL_CTX_new(TLS_client_method());
+  SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
+  std::shared_ptr<TlsContext> self(new TlsContext(context));
+  set_common(context);
+  if (!options.identity.empty()) {
+    SKIFF_CHECK(use_identity(context, options.identity, self->not_before_));
+  }
+  self->expected_name_ = options.server_name;
+  self->verify_ = !options.insecure_skip_verify;
+  if (self->verify_) {
+    if (options.ca_pem.empty() || options.trust_system_too) SKIFF_CHECK(trust_system(context));
+    if (!options.ca_pem.empty()) SKIFF_CHECK(trust(context, options.ca_pem));
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
+  }
+  SSL_CTX_set_alpn_protos(context, kClientAlpn, sizeof kClientAlpn - 1);
+  self->cache_sessions();
+  return std::shared_ptr<const TlsContext>(std::move(self));
+}
+
+void decline_alpn(ssl_st& ssl) noexcept { SSL_set_ex_data(&ssl, no_alpn_index(), &ssl); }
+
+void offer_http2(ssl_st& ssl) noexcept {
+  static constexpr unsigned char kHttp2[] = "\x02h2";
+  SSL_set_alpn_protos(&ssl, kHttp2, sizeof kHttp2 - 1);
+}
+
+bool speaks_http2(const ssl_st& ssl) noexcept {
+  const unsigned char* name = nullptr;
+  unsigned size = 0;
+  SSL_get0_alpn_selected(&ssl, &name, &size);
+  return size == 2 && std::memcmp(name, "h2", 2) == 0;
+}
+
+SslPtr TlsContext::server_session(WallTime now) const {
+  SslPtr ssl(SSL_new(context_));
+  SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
+  SSL_set_accept_state(ssl.get());
+  set_check_time(ssl.get(), check_time(now));
+  return ssl;
+}
+
+Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host,
+                                          std::uint16_t port) const {
+  SslPtr ssl(SSL_new(context_));
+  SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
+  SSL_set_connect_state(ssl.get());
+  const std::string& name = expected_name_.empty() ? host : expected_name_;
+  const bool address = is_address(name);
+  if (!address) SSL_set_tlsext_host_name(ssl.get(), name.c_str());
+  if (verify_) {
+    X509_VERIFY_PARAM* param = SSL_get0_param(ssl.get());
+    X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    const int ok = address ? X509_VERIFY_PARAM_set1_ip_asc(param, name.c_str())
+                           : X509_VERIFY_PARAM_set1_host(param, name.c_str(), name.size());
+    if (ok != 1) return Error{Code::bad_request, "\"" + name + "\" is not a valid TLS server name"};
+    set_check_time(ssl.get(), check_time(now));
+  }
+  if (port != 0) resume(*ssl, host + ":" + std::to_string(port), check_time(now));
+  return ssl;
+}
+
+void TlsContext::describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info) const {
+  info.tls_version = SSL_get_version(&ssl);
+  info.tls_cipher = SSL_get_cipher_name(&ssl);
+  if (!certificate_requests_.empty()) return describe_requested_certificate(ssl, info);
+  X509* peer = SSL_get0_peer_certificate(&ssl);
+  if (peer == nullptr) return;
+  auto failure = static_cast<long>(
+      reinterpret_cast<std::uintptr_t>(SSL_get_ex_data(&ssl, failure_index())));  // NOLINT
+  if (failure == X509_V_OK) failure = SSL_get_verify_result(&ssl);
+  ClientCertificate certificate = client_certificate(peer);
+  // A resumed session carries the verification result of its first handshake, but the certificate
+  // may have expired since.
+  if (failure == X509_V_OK && certificate.not_after < check_time(now)) {
+    failure = X509_V_ERR_CERT_HAS_EXPIRED;
+  }
+  if (failure == X509_V_OK) {
+    info.client_certificate = std::move(certificate);
+  } else {
+    info.client_certificate_error = X509_verify_cert_error_string(failure);
+  }
+}
+
+}  // namespace skiff::http

@@ -1,0 +1,245 @@
+// Host preflight checks for `skiff check`.
+#include "skiff/lib/linux/check.hpp"
+
+#include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/netlink.h>
+#include <linux/seccomp.h>
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstddef>
+#include <filesystem>
+
+#include "run_in_child.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/kernel.hpp"
+#include "skiff/lib/linux/overlay.hpp"
+#include "skiff/lib/linux/security.hpp"
+
+namespace skiff::sys {
+namespace {
+
+Finding finding(std::string what, int error, std::string success_detail, std::string advice) {
+  Finding f;
+  f.what = std::move(what);
+  f.ok = error == 0;
+  f.detail = f.ok ? std::move(success_detail) : std::string(error_text(error));
+  if (!f.ok) f.advice = std::move(advice);
+  return f;
+}
+
+Finding check_namespaces() {
+  int error = run_in_child([] {
+    int flags = CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS;
+    return ::unshare(flags | CLONE_NEWCGROUP) == 0 ? 0 : errno;
+  });
+  return finding("namespaces", error,
+                 "mount, pid, net, ipc, uts and cgroup namespaces can be created",
+                 "pods cannot run: start skiff as root (or with CAP_SYS_ADMIN); inside another "
+                 "container, make that one privileged");
+}
+
+Finding check_user_namespaces() {
+  int error = run_in_child([] { return ::unshare(CLONE_NEWUSER) == 0 ? 0 : errno; });
+  return finding("user namespaces", error, "can be created",
+                 "pods with hostUsers: false cannot run; set sysctl user.max_user_namespaces "
+                 "above 0 and kernel.unprivileged_userns_clone to 1 where it exists");
+}
+
+// Mounts and writes to an overlay in `directory`, in a new mount namespace. Call in a child.
+int try_overlay(const char* directory, const char* options) {
+  if (::unshare(CLONE_NEWNS) != 0) return errno;
+  if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
+  if (::chdir(directory) != 0) return errno;
+  for (const char* dir : {"l", "u", "w", "m"}) {
+    if (::mkdir(dir, 0755) != 0 && errno != EEXIST) return errno;
+  }
+  if (::mount("overlay", "m", "overlay", 0, options) != 0) return errno;
+  int fd = ::open("m/probe", O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+  return fd >= 0 ? 0 : errno;
+}
+
+std::string probe_options() { return overlay_options({"l"}, "u", "w"); }
+
+int try_overlay_on_tmpfs(const char* options) {
+  if (::unshare(CLONE_NEWNS) != 0) return errno;
+  if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
+  if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
+  return try_overlay("/tmp", options);
+}
+
+Finding check_overlay() {
+  const std::string options = probe_options();
+  const int error = run_in_child([&] { return try_overlay_on_tmpfs(options.c_str()); });
+  return finding("overlayfs", error, "mounted and written to",
+                 "each container gets a full copy of its image instead: slower starts, more disk; "
+                 "load the overlay module, or use a data directory that overlayfs accepts");
+}
+
+// `ip netns exec` mounts a new /sys, which hides the cgroup mounts, so skiff mounts them elsewhere.
+// This tries that in a child's private mount namespace.
+bool can_mount_cgroups() {
+  return run_in_child([] {
+           if (::unshare(CLONE_NEWNS) != 0) return errno;
+           if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
+           if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
+           if (!mount_cgroup_hierarchies(real_system(), "/tmp/cgroup")) return EPERM;
+           const auto mounted_layout = detect_cgroup_layout(real_system());
+           const bool has_controllers = mounted_layout && mounted_layout->has("cpu") &&
+                                        mounted_layout->has("memory") &&
+                                        mounted_layout->has("pids");
+           return has_controllers ? 0 : ENOENT;
+         }) == 0;
+}
+
+Finding check_cgroups() {
+  auto layout = detect_cgroup_layout(real_system());
+  Finding f;
+  f.what = "cgroups";
+  if (!layout && can_mount_cgroups()) {
+    f.ok = true;
+    f.detail = "not mounted here (inside ip netns exec?); skiff mounts them for itself";
+    return f;
+  }
+  if (!layout) {
+    f.detail = layout.error().message;
+    f.advice = "resource limits and statistics are not available, and pods cannot run";
+    return f;
+  }
+  std::string missing;
+  for (const char* c : {"cpu", "memory", "pids"}) {
+    if (!layout->has(c)) missing += std::string(missing.empty() ? "" : ", ") + c;
+  }
+  f.detail = layout->unified() ? "version 2" : "version 1";
+  f.ok = missing.empty();
+  if (!f.ok) {
+    f.detail += ", without " + missing;
+    f.advice = "limits on " + missing +
+               " have no effect; enable the controllers (some boards need cgroup_enable=memory on "
+               "the kernel command line)";
+    return f;
+  }
+  const auto& h = layout->hierarchies.front();
+  std::string probe = h.mount_point + h.own_path + "/skiff-check-" + std::to_string(::getpid());
+  int r = real_system().make_directory(probe.c_str(), 0755);
+  if (r == 0) real_system().remove_directory(probe.c_str());
+  if (r < 0) {
+    f.ok = false;
+    f.detail += ", not writable: " + std::string(error_text(r));
+    f.advice = "pods cannot run: start skiff as root, or delegate a writable cgroup to it";
+  }
+  return f;
+}
+
+Finding check_seccomp() {
+  int error = run_in_child([] {
+    // A filter that allows everything.
+    sock_filter allow = BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW);
+    sock_fprog program{1, &allow};
+    if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) return errno;
+    int r = real_system().load_seccomp(program, 0);
+    return r < 0 ? -r : 0;
+  });
+  return finding("seccomp", error, "filters can be loaded",
+                 "containers with a seccomp profile cannot run; use a kernel with "
+                 "CONFIG_SECCOMP_FILTER");
+}
+
+Finding check_nftables() {
+  int error = run_in_child([] {
+    int fd = ::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
+    if (fd < 0) return errno;
+    // NFT_MSG_GETGEN (type 0x0a10): answered by any kernel with nf_tables.
+    struct {
+      nlmsghdr header;
+      unsigned char family, version;
+      unsigned short resource;
+    } request{};
+    request.header.nlmsg_len = sizeof request;
+    request.header.nlmsg_type = 0x0a10;
+    request.header.nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK;
+    if (::send(fd, &request, sizeof request, 0) < 0) return errno;
+    alignas(nlmsghdr) char reply[512];
+    ssize_t n = ::recv(fd, reply, sizeof reply, 0);
+    if (n < static_cast<ssize_t>(sizeof(nlmsghdr))) return EPROTO;
+    auto* header = reinterpret_cast<const nlmsghdr*>(reply);
+    if (header->nlmsg_type != NLMSG_ERROR) return 0;
+    int status = 0;
+    std::memcpy(&status, reply + sizeof(nlmsghdr), sizeof status);
+    return -status;
+  });
+  return finding("nftables", error, "supported by the kernel",
+                 "Services fall back to the userspace proxy, and pods selected by a NetworkPolicy "
+                 "cannot run; load nf_tables and give skiff CAP_NET_ADMIN");
+}
+
+Finding check_forwarding() {
+  std::string text;
+  int r = real_system().read_file("/proc/sys/net/ipv4/ip_forward", text);
+  bool on = r >= 0 && text.starts_with('1');
+  // skiff enables it if it is writable.
+  bool can_enable = on || ::access("/proc/sys/net/ipv4/ip_forward", W_OK) == 0;
+  Finding f;
+  f.what = "ip_forward";
+  f.ok = can_enable;
+  f.detail = on ? "on" : (can_enable ? "off; skiff enables it" : "off and not writable");
+  if (!can_enable) f.advice = "pod traffic cannot leave the node; set sysctl net.ipv4.ip_forward=1";
+  return f;
+}
+
+Finding check_kernel_version() {
+  const Result<void> usable = check_kernel();
+  if (!usable)
+    return {"kernel", false, usable.error().message,
+            "pods run only in a CRI runtime, and without subPath"};
+  std::string detail = "Linux 5.10 or later";
+  if (!supports_idmapped_mounts()) detail += "; hostUsers: false needs 6.3";
+  if (!supports_recursive_read_only()) detail += "; recursiveReadOnly needs 5.12";
+  return {"kernel", true, detail, ""};
+}
+
+Finding check_capabilities() {
+  Finding f;
+  f.what = "capabilities";
+  CapabilitySet missing = default_capabilities() & ~bounding_capabilities();
+  f.ok = missing == 0 && ::geteuid() == 0;
+  f.detail = ::geteuid() == 0 ? "root" : "user " + std::to_string(::geteuid());
+  for (int i = 0; i < 64; ++i) {
+    if (((missing >> static_cast<unsigned>(i)) & 1U) != 0) {
+      f.detail += ", without " + std::string(capability_name(i));
+    }
+  }
+  if (!f.ok) {
+    f.advice = ::geteuid() == 0 ? "containers run without those capabilities"
+                                : "pods cannot run: start skiff as root";
+  }
+  return f;
+}
+
+}  // namespace
+
+Result<void> probe_overlay(const std::string& directory) {
+  std::string probe = directory + "/overlay-probe";
+  std::error_code ignored;
+  std::filesystem::remove_all(probe, ignored);
+  if (::mkdir(probe.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + probe);
+  const std::string options = probe_options();
+  int error = run_in_child([&] { return try_overlay(probe.c_str(), options.c_str()); });
+  std::filesystem::remove_all(probe, ignored);
+  if (error) return errno_error(error, "failed to mount an overlay below " + directory);
+  return {};
+}
+
+std::vector<Finding> check_host() {
+  return {check_capabilities(),   check_namespaces(), check_user_namespaces(),
+          check_kernel_version(), check_overlay(),    check_cgroups(),
+          check_seccomp(),        check_nftables(),   check_forwarding()};
+}
+
+}  // namespace skiff::sys

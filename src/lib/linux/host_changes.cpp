@@ -1,0 +1,207 @@
+#include "skiff/lib/linux/host_changes.hpp"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <optional>
+
+#include "host_undo.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/fnv.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+
+namespace skiff::sys {
+namespace {
+
+// By HostChange::Kind. A later version of skiff reads these names.
+constexpr std::string_view kChangeKinds[] = {
+    "sysctl", "loopback-address", "cgroup", "apparmor-profile", "mount", "file", "directory"};
+
+struct ProcessRecords {
+  HostRecord kernel;
+  HostRecord files;
+};
+
+std::optional<ProcessRecords>& process_records() {
+  static std::optional<ProcessRecords> records;
+  return records;
+}
+
+// Each field ends with a NUL, the only byte that a path cannot contain.
+std::string encode_change(const HostChange& change) {
+  std::string out;
+  const auto add = [&](std::string_view field) { out.append(field).push_back('\0'); };
+  add(kChangeKinds[static_cast<std::size_t>(change.kind)]);
+  add(change.name);
+  add(change.value);
+  for (const Sysctl& sysctl : change.previous) {
+    add(sysctl.name);
+    add(sysctl.value);
+  }
+  return out;
+}
+
+std::optional<HostChange> decode_change(std::string_view text) {
+  if (!text.ends_with('\0')) return std::nullopt;
+  std::vector<std::string> fields;
+  while (!text.empty()) fields.emplace_back(next_token(text, '\0'));
+  if (fields.size() < 3 || fields.size() % 2 == 0) return std::nullopt;
+  const auto* kind = std::find(std::begin(kChangeKinds), std::end(kChangeKinds), fields[0]);
+  if (kind == std::end(kChangeKinds)) return std::nullopt;
+  HostChange change{static_cast<HostChange::Kind>(kind - kChangeKinds), fields[1], fields[2]};
+  for (std::size_t i = 3; i < fields.size(); i += 2) {
+    change.previous.push_back({fields[i], fields[i + 1]});
+  }
+  return change;
+}
+
+Result<void> add_to_process_record(const HostChange& change) {
+  const auto& records = process_records();
+  if (!records) return {};
+  const bool on_disk =
+      change.kind == HostChange::Kind::file || change.kind == HostChange::Kind::directory;
+  return (on_disk ? records->files : records->kernel).add(change);
+}
+
+// Returns `name`, followed by the sysctls that the kernel overwrites when it changes.
+std::vector<std::string> sysctls_changed_with(const std::string& name) {
+  std::vector<std::string> names{name};
+  const bool v4 = name == "net/ipv4/ip_forward";
+  if (!v4 && name != "net/ipv6/conf/all/forwarding") return names;
+  if (v4) names.emplace_back("net/ipv4/conf/all/accept_redirects");
+  const std::string links = v4 ? "net/ipv4/conf/" : "net/ipv6/conf/";
+  std::error_code ec;
+  for (std::filesystem::directory_iterator it("/proc/sys/" + links, ec), end; !ec && it != end;
+       it.increment(ec)) {
+    const std::string link = it->path().filename();
+    if (link != "all") names.push_back(links + link + "/forwarding");
+  }
+  return names;
+}
+
+}  // namespace
+
+std::string HostRecord::path_of(const HostChange& change) const {
+  return fmt::format("{}/{}-{:016x}", directory_,
+                     kChangeKinds[static_cast<std::size_t>(change.kind)], fnv1a_64(change.name));
+}
+
+bool HostRecord::exists() const { return ::access(directory_.c_str(), F_OK) == 0; }
+
+Result<void> HostRecord::create() const {
+  if (::mkdir(directory_.c_str(), 0700) == 0 || errno == EEXIST) return {};
+  return errno_error(errno, "failed to create " + directory_);
+}
+
+Result<void> HostRecord::add(const HostChange& change) const {
+  const std::string path = path_of(change);
+  const std::string text = encode_change(change);
+  if (const auto recorded = files::read(path); recorded && *recorded == text) return {};
+  SKIFF_CHECK(create());
+  files::AtomicFile file(path);
+  SKIFF_CHECK(file.open());
+  SKIFF_CHECK(file.write(text));
+  return file.commit();
+}
+
+void HostRecord::forget(const HostChange& change) const { ::unlink(path_of(change).c_str()); }
+
+Result<std::vector<HostChange>> HostRecord::read() const {
+  std::vector<HostChange> changes;
+  if (!exists()) return changes;
+  std::error_code ec;
+  for (std::filesystem::directory_iterator it(directory_, ec), end; !ec && it != end;
+       it.increment(ec)) {
+    const Result<std::string> text = files::read(it->path());
+    if (!text && text.error().code != Code::not_found) return text.error();
+    std::optional<HostChange> change = text ? decode_change(*text) : std::nullopt;
+    if (change && it->path() == path_of(*change)) changes.push_back(std::move(*change));
+  }
+  if (ec) return errno_error(ec.value(), "failed to read " + directory_);
+  // Descending names put a directory before its parent.
+  std::ranges::sort(changes, [](const HostChange& a, const HostChange& b) {
+    return a.kind != b.kind ? a.kind < b.kind : a.name > b.name;
+  });
+  return changes;
+}
+
+Result<void> HostRecord::undo(std::vector<std::string>& report) const {
+  SKIFF_TRY(const std::vector<HostChange> changes, read());
+  HostUndo host(report);
+  Result<void> outcome;
+  for (const HostChange& change : changes) {
+    const Result<void> undone = host.undo(change);
+    if (undone) forget(change);
+    if (outcome) outcome = undone;
+  }
+  std::error_code ec;
+  if (outcome) std::filesystem::remove_all(directory_, ec);
+  return outcome;
+}
+
+void record_host_changes_in(HostRecord kernel, HostRecord files) {
+  process_records() = ProcessRecords{std::move(kernel), std::move(files)};
+}
+
+void record_host_change(const HostChange& change) {
+  const Result<void> recorded = add_to_process_record(change);
+  if (recorded) return;
+  log::warn("linux", "failed to record a change to the host; skiff uninstall will not undo it",
+            {{"name", change.name}, {"error", recorded.error()}});
+}
+
+Result<void> set_host_sysctl(const Sysctl& wanted) {
+  if (wanted.differs()) {
+    HostChange change{HostChange::Kind::sysctl, wanted.name, wanted.value};
+    for (const std::string& name : sysctls_changed_with(wanted.name)) {
+      const Result<std::string> text = files::read("/proc/sys/" + name);
+      if (text) change.previous.push_back({name, std::string(trim(*text))});
+    }
+    if (wanted.name == kRouteLocalnet) {
+      SKIFF_CHECK(add_to_process_record(change));
+    } else {
+      record_host_change(change);
+    }
+  }
+  return netlink::write_sysctl(wanted.name, wanted.value);
+}
+
+Result<void> restore_host_sysctl(const std::string& name) {
+  const auto& records = process_records();
+  if (!records) return {};
+  SKIFF_TRY(const std::vector<HostChange> changes, records->kernel.read());
+  for (const HostChange& change : changes) {
+    if (change.kind != HostChange::Kind::sysctl || change.name != name) continue;
+    std::vector<std::string> report;
+    SKIFF_CHECK(HostUndo(report).undo(change));
+    records->kernel.forget(change);
+  }
+  return {};
+}
+
+std::vector<std::string> missing_directories(const std::string& path) {
+  std::vector<std::string> missing;
+  std::error_code ec;
+  for (std::filesystem::path at = path;
+       at.has_relative_path() && !std::filesystem::exists(std::filesystem::symlink_status(at, ec));
+       at = at.parent_path()) {
+    missing.push_back(at);
+  }
+  return missing;
+}
+
+Result<void> create_host_directories(const std::string& path) {
+  for (const std::string& directory : missing_directories(path)) {
+    record_host_change({HostChange::Kind::directory, directory});
+  }
+  std::error_code ec;
+  std::filesystem::create_directories(path, ec);
+  if (ec) return errno_error(ec.value(), "failed to create " + path);
+  return {};
+}
+
+}  // namespace skiff::sys

@@ -1,0 +1,286 @@
+#include "skiff/lib/linux/tree_copy.hpp"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <linux/fs.h>
+#include <linux/limits.h>
+#include <sys/ioctl.h>
+#include <sys/sendfile.h>
+#include <sys/sysmacros.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <memory>
+
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/system.hpp"
+
+namespace skiff::sys {
+namespace {
+
+constexpr std::size_t kMaxCopyDepth = 1000;  // each level takes two descriptors and a stack frame
+
+UniqueFd open_directory_at(int parent, const std::string& name) {
+  return UniqueFd(::openat(parent, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+}
+
+bool is_plain_name(std::string_view name) { return !name.empty() && name != "." && name != ".."; }
+
+Error create_error(const std::string& path) {
+  const int error = errno;
+  return errno_error(error, "failed to create " + path);
+}
+
+Error read_error(const std::string& path) {
+  const int error = errno;
+  return errno_error(error, "failed to read " + path);
+}
+
+// `fd` is the entry itself if it is a regular file or a directory.
+Result<void> set_metadata(int parent, const std::string& name, int fd, const TreeEntry& entry) {
+  // The owner comes first, because changing it clears set-user-ID and capabilities.
+  if (::fchownat(parent, name.c_str(), entry.uid, entry.gid, AT_SYMLINK_NOFOLLOW) != 0) {
+    if (errno != EINVAL) return create_error(entry.path);
+    return invalid("failed to create " + entry.path + ": its owner " + std::to_string(entry.uid) +
+                   ":" + std::to_string(entry.gid) +
+                   " needs the uidmap package and ranges in /etc/subuid and /etc/subgid");
+  }
+  for (const auto& [key, value] : entry.xattrs) {
+    if (::fsetxattr(fd, key.c_str(), value.data(), value.size(), 0) == 0) continue;
+    const int error = errno;
+    return errno_error(error, "failed to set the attribute " + key + " of " + entry.path);
+  }
+  const timespec times[2] = {entry.modified, entry.modified};
+  if ((!S_ISLNK(entry.mode) && ::fchmodat(parent, name.c_str(), entry.mode & 07777U, 0) != 0) ||
+      ::utimensat(parent, name.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) {
+    return create_error(entry.path);
+  }
+  return {};
+}
+
+Result<void> read_xattrs(int fd, TreeEntry& entry) {
+  const ssize_t size = ::flistxattr(fd, nullptr, 0);
+  if (size == 0 || (size < 0 && errno == ENOTSUP)) return {};
+  std::string names(XATTR_LIST_MAX, '\0');
+  const ssize_t listed = ::flistxattr(fd, names.data(), names.size());
+  if (listed < 0) return read_error(entry.path);
+  names.resize(static_cast<std::size_t>(listed));
+  for (const std::string_view name : split(names, '\0')) {
+    // Security modules label new files themselves.
+    if (name.empty() || (name.starts_with("security.") && name != "security.capability")) continue;
+    std::string value(XATTR_SIZE_MAX, '\0');
+    const ssize_t got = ::fgetxattr(fd, std::string(name).c_str(), value.data(), value.size());
+    if (got < 0) return read_error(entry.path);
+    entry.xattrs[std::string(name)] = value.substr(0, static_cast<std::size_t>(got));
+  }
+  return {};
+}
+
+// Keeps the holes of a sparse file.
+Result<void> copy_content(int from, int to, const TreeEntry& entry) {
+  if (entry.size == 0 || ::ioctl(to, FICLONE, from) == 0) return {};
+  for (off_t at = 0; at < entry.size;) {
+    at = ::lseek(from, at, SEEK_DATA);
+    if (at < 0 && errno == ENXIO) break;  // only a hole is left
+    const off_t end = at < 0 ? at : ::lseek(from, at, SEEK_HOLE);
+    if (end < 0 || ::lseek(to, at, SEEK_SET) < 0) return read_error(entry.path);
+    while (at < end) {
+      const ssize_t sent = ::sendfile(to, from, &at, static_cast<std::size_t>(end - at));
+      if (sent == 0) errno = EIO;
+      if (sent <= 0) return create_error(entry.path);
+    }
+  }
+  return ::ftruncate(to, entry.size) == 0 ? Result<void>() : create_error(entry.path);
+}
+
+class TreeReader {
+ public:
+  // Offered each file that may be shared. Returns false if it must be visited instead.
+  using Share =
+      std::function<Result<bool>(const std::string& path, int directory, const std::string& name)>;
+
+  TreeReader(const TreeFilter& filter, TreeVisitor visit, Share share)
+      : filter_(filter), visit_(std::move(visit)), share_(std::move(share)) {}
+
+  Result<void> run(const std::string& root) {
+    const UniqueFd fd(::open(root.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!fd) return read_error(root);
+    return read_directory(fd.get(), "", 0);
+  }
+
+ private:
+  Result<void> read_directory(int fd, const std::string& prefix, std::size_t depth) {
+    if (depth > kMaxCopyDepth) return invalid("failed to read " + prefix + ": nested too deeply");
+    std::vector<std::string> names;
+    {
+      const std::unique_ptr<DIR, int (*)(DIR*)> entries(
+          ::fdopendir(::fcntl(fd, F_DUPFD_CLOEXEC, 0)), ::closedir);
+      if (!entries) return read_error(prefix);
+      for (;;) {
+        errno = 0;
+        const dirent* found = ::readdir(entries.get());
+        if (found == nullptr && errno != 0) return read_error(prefix);
+        if (found == nullptr) break;
+        if (is_plain_name(found->d_name)) names.emplace_back(found->d_name);
+      }
+    }
+    for (const std::string& name : names) SKIFF_CHECK(read_entry(fd, name, prefix + name, depth));
+    return {};
+  }
+
+  Result<void> read_entry(int parent, const std::string& name, const std::string& path,
+                          std::size_t depth) {
+    struct statx s {};
+    if (::statx(parent, name.c_str(), AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, STATX_BASIC_STATS,
+                &s) != 0) {
+      return errno == ENOENT ? Result<void>() : read_error(path);  // a temporary file is gone
+    }
+    if (S_ISSOCK(s.stx_mode)) return {};
+    TreeEntry entry;
+    entry.path = path;
+    entry.mode = s.stx_mode;
+    entry.uid = s.stx_uid;
+    entry.gid = s.stx_gid;
+    entry.modified = {s.stx_mtime.tv_sec, s.stx_mtime.tv_nsec};
+    entry.size = S_ISREG(entry.mode) ? static_cast<off_t>(s.stx_size) : 0;
+    entry.device = makedev(s.stx_rdev_major, s.stx_rdev_minor);
+    if (S_ISLNK(entry.mode)) {
+      const int r = sys::real_system().read_link(parent, name.c_str(), entry.link_target);
+      if (r < 0) return errno_error(-r, "failed to read " + path);
+    }
+    SKIFF_TRY(const Transfer transfer, filter_(entry));
+    if (transfer == Transfer::skip) return {};
+    if ((s.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+      return Error{Code::conflict, "failed to copy " + path + ": it is a mount point; unmount it"};
+    }
+    if (transfer == Transfer::share && share_ && !S_ISDIR(entry.mode)) {
+      SKIFF_TRY(const bool shared, share_(path, parent, name));
+      if (shared) return {};
+    }
+    if (S_ISREG(entry.mode) && s.stx_nlink > 1) {
+      const auto [first, is_first] = linked_.try_emplace(
+          std::pair(makedev(s.stx_dev_major, s.stx_dev_minor), s.stx_ino), path);
+      if (!is_first) entry.hard_link_target = first->second;
+    }
+    if (!entry.hard_link_target.empty() || (!S_ISREG(entry.mode) && !S_ISDIR(entry.mode))) {
+      return visit_(entry, -1);
+    }
+    const UniqueFd fd(
+        ::openat(parent, name.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+    if (!fd) return read_error(path);
+    SKIFF_CHECK(read_xattrs(fd.get(), entry));
+    SKIFF_CHECK(visit_(entry, fd.get()));
+    return S_ISDIR(entry.mode) ? read_directory(fd.get(), path + "/", depth + 1) : Result<void>();
+  }
+
+  const TreeFilter& filter_;
+  TreeVisitor visit_;
+  Share share_;                                                    // may be empty
+  std::map<std::pair<dev_t, std::uint64_t>, std::string> linked_;  // first paths, by inode
+};
+
+}  // namespace
+
+Result<TreeWriter> TreeWriter::open(const std::string& root) {
+  UniqueFd fd = open_directory_at(AT_FDCWD, root);
+  if (!fd) return read_error(root);
+  TreeWriter writer;
+  writer.open_.push_back({TreeEntry(), std::move(fd)});
+  return writer;
+}
+
+Result<std::string> TreeWriter::enter_parent(const std::string& path) {
+  const std::size_t slash = path.rfind('/');
+  const std::string parent = slash == std::string::npos ? "" : path.substr(0, slash);
+  const std::string name = path.substr(slash + 1);
+  while (open_.size() > 1 && open_.back().entry.path != parent) SKIFF_CHECK(leave_directory());
+  if (slash != 0 && open_.back().entry.path == parent && is_plain_name(name)) return name;
+  return invalid("failed to create " + path + ": it is not in a directory that was just created");
+}
+
+// The metadata comes last, because new entries change the time and inherit the group and ACL.
+Result<void> TreeWriter::leave_directory() {
+  const OpenDirectory directory = std::move(open_.back());
+  open_.pop_back();
+  const std::string name = directory.entry.path.substr(directory.entry.path.rfind('/') + 1);
+  return set_metadata(open_.back().fd.get(), name, directory.fd.get(), directory.entry);
+}
+
+Result<void> TreeWriter::add_hard_link(const TreeEntry& entry, const std::string& name) {
+  const std::vector<std::string_view> parts = split(entry.hard_link_target, '/');
+  const Error refused = invalid("failed to create " + entry.path + ": it is a hard link to " +
+                                entry.hard_link_target + ", which is not an earlier file");
+  if (!std::ranges::all_of(parts, is_plain_name)) return refused;
+  UniqueFd directory = open_directory_at(open_.front().fd.get(), ".");
+  for (std::size_t i = 0; i + 1 < parts.size(); ++i) {
+    directory = open_directory_at(directory.get(), std::string(parts[i]));
+  }
+  const std::string target(parts.back());
+  struct stat status {};
+  if (::fstatat(directory.get(), target.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0 ||
+      !S_ISREG(status.st_mode)) {
+    return refused;
+  }
+  if (::linkat(directory.get(), target.c_str(), open_.back().fd.get(), name.c_str(), 0) == 0)
+    return {};
+  return create_error(entry.path);
+}
+
+Result<void> TreeWriter::add(const TreeEntry& entry,
+                             const std::function<Result<void>(int fd)>& fill) {
+  SKIFF_TRY(const std::string name, enter_parent(entry.path));
+  if (!entry.hard_link_target.empty()) return add_hard_link(entry, name);
+  const int parent = open_.back().fd.get();
+  UniqueFd fd;
+  if (S_ISDIR(entry.mode)) {
+    if (open_.size() > kMaxCopyDepth) return invalid(entry.path + " is nested too deeply");
+    if (::mkdirat(parent, name.c_str(), 0700) == 0) fd = open_directory_at(parent, name);
+    if (!fd) return create_error(entry.path);
+    open_.push_back({entry, std::move(fd)});
+    return {};
+  }
+  if (S_ISREG(entry.mode)) {
+    fd.reset(::openat(parent, name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+    if (!fd) return create_error(entry.path);
+    SKIFF_CHECK(fill(fd.get()));
+  } else if (S_ISLNK(entry.mode)
+                 ? ::symlinkat(entry.link_target.c_str(), parent, name.c_str()) != 0
+                 : ::mknodat(parent, name.c_str(), entry.mode & S_IFMT, entry.device) != 0) {
+    return create_error(entry.path);
+  }
+  return set_metadata(parent, name, fd.get(), entry);
+}
+
+Result<bool> TreeWriter::add_shared(const std::string& path, int directory,
+                                    const std::string& name) {
+  SKIFF_TRY(const std::string own_name, enter_parent(path));
+  if (::linkat(directory, name.c_str(), open_.back().fd.get(), own_name.c_str(), 0) == 0)
+    return true;
+  if (errno == EXDEV || errno == EMLINK || errno == EPERM) return false;
+  return create_error(path);
+}
+
+Result<void> TreeWriter::finish() {
+  while (open_.size() > 1) SKIFF_CHECK(leave_directory());
+  return {};
+}
+
+Result<void> walk_tree(const std::string& root, const TreeFilter& filter,
+                       const TreeVisitor& visit) {
+  return TreeReader(filter, visit, nullptr).run(root);
+}
+
+Result<void> copy_tree(const std::string& from, const std::string& to, const TreeFilter& filter) {
+  if (::mkdir(to.c_str(), 0700) != 0 && errno != EEXIST) return create_error(to);
+  SKIFF_TRY(TreeWriter writer, TreeWriter::open(to));
+  const auto copy = [&](const TreeEntry& entry, int source) {
+    return writer.add(entry, [&](int fd) { return copy_content(source, fd, entry); });
+  };
+  const auto share = std::bind_front(&TreeWriter::add_shared, &writer);
+  SKIFF_CHECK(TreeReader(filter, copy, share).run(from));
+  return writer.finish();
+}
+
+}  // namespace skiff::sys

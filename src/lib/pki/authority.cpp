@@ -1,0 +1,245 @@
+// The certificate authority (CA): issues certificates and creates signing requests.
+#include <openssl/pem.h>
+
+#include "skiff/lib/base/files.hpp"
+#include "x509.hpp"
+
+namespace skiff::pki {
+namespace {
+
+// An earlier time means that the clock is wrong, and certificates would expire once it is
+// corrected.
+constexpr WallTime kMinPlausibleTime{std::chrono::sys_days{std::chrono::year(2025) / 12 / 1}};
+constexpr std::size_t kSerialBytes = 16;
+
+using ExtensionPtr = std::unique_ptr<X509_EXTENSION, OpensslFree<X509_EXTENSION_free>>;
+using AddressPtr = std::unique_ptr<ASN1_OCTET_STRING, OpensslFree<ASN1_OCTET_STRING_free>>;
+
+struct ExtensionsFree {
+  void operator()(STACK_OF(X509_EXTENSION) * stack) const noexcept {
+    sk_X509_EXTENSION_pop_free(stack, X509_EXTENSION_free);
+  }
+};
+using ExtensionsPtr = std::unique_ptr<STACK_OF(X509_EXTENSION), ExtensionsFree>;
+
+void add_entry(X509_NAME* name, int nid, std::string_view value) {
+  // As plain UTF-8, which has no upper bound: a node's name may be longer than the 64 characters
+  // that X.520 once gave to common names.
+  ensure_openssl(X509_NAME_add_entry_by_NID(name, nid, V_ASN1_UTF8STRING,
+                                            reinterpret_cast<const unsigned char*>(value.data()),
+                                            static_cast<int>(value.size()), -1, 0) == 1,
+                 "set a subject name");
+}
+
+void fill_name(X509_NAME* name, const Subject& subject) {
+  for (const std::string& organization : subject.organizations) {
+    add_entry(name, NID_organizationName, organization);
+  }
+  add_entry(name, NID_commonName, subject.common_name);
+}
+
+Result<NamesPtr> alternative_names(const std::vector<std::string>& dns,
+                                   const std::vector<std::string>& ips) {
+  NamesPtr names(sk_GENERAL_NAME_new_null());
+  const auto add = [&](int type, ASN1_STRING* value) {
+    GENERAL_NAME* name = GENERAL_NAME_new();
+    GENERAL_NAME_set0_value(name, type, value);
+    sk_GENERAL_NAME_push(names.get(), name);
+  };
+  for (const std::string& text : dns) {
+    ASN1_IA5STRING* value = ASN1_IA5STRING_new();
+    ASN1_STRING_set(value, text.data(), static_cast<int>(text.size()));
+    add(GEN_DNS, value);
+  }
+  for (const std::string& text : ips) {
+    AddressPtr value(a2i_IPADDRESS(text.c_str()));
+    ERR_clear_error();
+    if (!value) return Error{Code::bad_request, "\"" + text + "\" is not a valid IP address"};
+    add(GEN_IPADD, value.release());
+  }
+  return names;
+}
+
+void add_extension(X509* x509, int nid, const char* value, X509* issuer = nullptr) {
+  X509V3_CTX context;
+  X509V3_set_ctx_nodb(&context);
+  X509V3_set_ctx(&context, issuer != nullptr ? issuer : x509, x509, nullptr, nullptr, 0);
+  const ExtensionPtr extension(X509V3_EXT_conf_nid(nullptr, &context, nid, value));
+  ensure_openssl(extension && X509_add_ext(x509, extension.get(), -1) == 1, "add an extension");
+}
+
+void set_serial(X509* x509, Random& random) {
+  std::array<std::uint8_t, kSerialBytes> bytes{};
+  random.fill(bytes);
+  bytes[0] = static_cast<std::uint8_t>((bytes[0] & 0x7F) | 0x40);  // positive, of full length
+  const BnPtr number(BN_bin2bn(bytes.data(), static_cast<int>(bytes.size()), nullptr));
+  ensure_openssl(BN_to_ASN1_INTEGER(number.get(), X509_get_serialNumber(x509)) != nullptr,
+                 "number");
+}
+
+WallTime clamp_time(WallTime clock) { return std::max(clock, kMinPlausibleTime); }
+
+void set_validity(X509* x509, WallTime clock, Duration backdate, Duration lifetime,
+                  WallTime latest_expiry) {
+  const auto micros = [](Duration d) {
+    return std::chrono::duration_cast<std::chrono::microseconds>(d);
+  };
+  const WallTime start = clock - micros(backdate);
+  const WallTime end = std::min(clamp_time(clock) + micros(lifetime), latest_expiry);
+  ASN1_TIME_set(X509_getm_notBefore(x509), to_time_t(start));
+  ASN1_TIME_set(X509_getm_notAfter(x509), to_time_t(end));
+}
+
+X509Ptr new_certificate(Random& random) {
+  init_openssl();
+  X509Ptr x509(X509_new());
+  ensure_openssl(x509 && X509_set_version(x509.get(), X509_VERSION_3) == 1, "allocate");
+  set_serial(x509.get(), random);
+  return x509;
+}
+
+void sign_with(X509* x509, const PrivateKey& key) {
+  ensure_openssl(X509_sign(x509, key.impl().key.get(), EVP_sha256()) > 0, "sign a certificate");
+}
+
+}  // namespace
+
+CertificateAuthority CertificateAuthority::self_signed(const Clock& clock, Random& random,
+                                                       PrivateKey key, std::string_view common_name,
+                                                       Duration lifetime) {
+  X509Ptr x509 = new_certificate(random);
+  X509* x = x509.get();
+  set_validity(x, clock.wall(), {}, lifetime, WallTime::max());
+  ASN1_TIME_set(X509_getm_notBefore(x), 0);
+  fill_name(X509_get_subject_name(x), {std::string(common_name), {}});
+  X509_set_issuer_name(x, X509_get_subject_name(x));
+  X509_set_pubkey(x, key.impl().key.get());
+  add_extension(x, NID_basic_constraints, "critical,CA:TRUE");
+  add_extension(x, NID_key_usage, "critical,digitalSignature,keyEncipherment,keyCertSign");
+  add_extension(x, NID_subject_key_identifier, "hash");
+  sign_with(x, key);
+  return {std::move(key), to_certificate(std::move(x509))};
+}
+
+CertificateAuthority CertificateAuthority::create(const Clock& clock, Random& random,
+                                                  std::string_view common_name, Duration lifetime) {
+  PrivateKey key = PrivateKey::generate(random);
+  return self_signed(clock, random, std::move(key), common_name, lifetime);
+}
+
+Result<CertificateAuthority> CertificateAuthority::load(const KeyPair& pair) {
+  SKIFF_TRY(Certificate certificate, Certificate::from_pem(pair.certificate_pem));
+  SKIFF_TRY(PrivateKey key, PrivateKey::from_pem(pair.key_pem));
+  if (!certificate.is_authority()) {
+    return Error{Code::invalid, "the certificate of \"" + certificate.subject().common_name +
+                                    "\" is not a CA certificate"};
+  }
+  if (certificate.public_key().id() != key.public_key().id()) {
+    return Error{Code::conflict, "the CA key does not match its certificate"};
+  }
+  return CertificateAuthority(std::move(key), std::move(certificate));
+}
+
+Result<CertificateAuthority> CertificateAuthority::load_or_create(const Clock& clock,
+                                                                  Random& random,
+                                                                  const std::string& directory,
+                                                                  const std::string& name,
+                                                                  std::string_view common_name) {
+  constexpr Duration kLifetime = std::chrono::hours(24 * 3650);
+  const auto pair = load_key_pair(directory, name);
+  if (pair) {
+    auto loaded = load(*pair);
+    if (!loaded) return annotate(loaded.error(), directory + "/" + name + ".crt");
+    return loaded;
+  }
+  const auto existing_key = files::read(directory + "/" + name + ".key");
+  const auto existing_certificate = files::read(directory + "/" + name + ".crt");
+  const bool only_key =
+      existing_key && !existing_certificate && existing_certificate.error().code == Code::not_found;
+  if (pair.error().code != Code::not_found && !only_key) return pair.error();
+  PrivateKey key = PrivateKey::generate(random);
+  if (only_key) {
+    auto kept = PrivateKey::from_pem(*existing_key);
+    if (!kept) return annotate(kept.error(), directory + "/" + name + ".key");
+    key = std::move(*kept);
+  }
+  CertificateAuthority authority =
+      self_signed(clock, random, std::move(key), common_name, kLifetime);
+  SKIFF_CHECK(save_key_pair(directory, name, authority.key_pair()));
+  return authority;
+}
+
+KeyPair CertificateAuthority::key_pair() const { return {certificate_.to_pem(), key_.to_pem()}; }
+
+Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& random,
+                                               const PublicKey& key,
+                                               const LeafOptions& options) const {
+  if (options.subject.common_name.empty()) {
+    return Error{Code::bad_request, "a certificate needs a common name"};
+  }
+  SKIFF_TRY(const NamesPtr names, alternative_names(options.dns_names, options.ip_addresses));
+  const X509Ptr x509 = new_certificate(random);
+  X509* x = x509.get();
+  X509* issuer = certificate_.impl().x509.get();
+  set_validity(x, clock.wall(), options.backdate, options.lifetime, certificate_.not_after());
+  // No earlier than a custom CA, so that the chain verifies at the start of the validity period.
+  if (options.valid_from_epoch) X509_set1_notBefore(x, X509_get0_notBefore(issuer));
+  fill_name(X509_get_subject_name(x), options.subject);
+  X509_set_issuer_name(x, X509_get_subject_name(issuer));
+  X509_set_pubkey(x, key.impl().key.get());
+  add_extension(x, NID_basic_constraints, "critical,CA:FALSE");
+  // RSA keys from CSRs may be used for key encipherment (TLS 1.2); our own keys only sign.
+  add_extension(x, NID_key_usage, "critical,digitalSignature,keyEncipherment");
+  if (options.server || options.client) {
+    const char* usage = !options.client   ? "serverAuth"
+                        : !options.server ? "clientAuth"
+                                          : "serverAuth,clientAuth";
+    add_extension(x, NID_ext_key_usage, usage);
+  }
+  if (X509_get0_subject_key_id(issuer) != nullptr) {  // a supplied CA may have none
+    add_extension(x, NID_authority_key_identifier, "keyid", issuer);
+  }
+  if (sk_GENERAL_NAME_num(names.get()) > 0) {
+    ensure_openssl(X509_add1_ext_i2d(x, NID_subject_alt_name, names.get(), 0, 0) == 1, "add names");
+  }
+  sign_with(x, key_);
+  const BioPtr bio = memory_bio();
+  ensure_openssl(PEM_write_bio_X509(bio.get(), x) == 1, "encode a certificate");
+  return text_of(bio.get());
+}
+
+Result<KeyPair> CertificateAuthority::issue(const Clock& clock, Random& random,
+                                            const LeafOptions& options) const {
+  const PrivateKey key = PrivateKey::generate(random);
+  // sign() reads only the public part. OpenSSL 3 needs longer for public_key() than for a
+  // signature.
+  EVP_PKEY* same = key.impl().key.get();
+  ensure_openssl(EVP_PKEY_up_ref(same) == 1, "reference a key");
+  const PublicKey subject(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{PkeyPtr(same)}));
+  SKIFF_TRY(std::string certificate, sign(clock, random, subject, options));
+  return KeyPair{std::move(certificate), key.to_pem()};
+}
+
+std::string make_signing_request(const PrivateKey& key, const Subject& subject,
+                                 const std::vector<std::string>& dns_names,
+                                 const std::vector<std::string>& ip_addresses) {
+  const RequestPtr request(X509_REQ_new());
+  ensure_openssl(request != nullptr, "allocate");
+  fill_name(X509_REQ_get_subject_name(request.get()), subject);
+  X509_REQ_set_pubkey(request.get(), key.impl().key.get());
+  const auto names = alternative_names(dns_names, ip_addresses);
+  SKIFF_ENSURE(names, "invalid IP address in a certificate signing request");
+  if (sk_GENERAL_NAME_num(names->get()) > 0) {
+    STACK_OF(X509_EXTENSION)* raw = nullptr;
+    X509V3_add1_i2d(&raw, NID_subject_alt_name, names->get(), 0, 0);
+    const ExtensionsPtr extensions(raw);
+    ensure_openssl(X509_REQ_add_extensions(request.get(), extensions.get()) == 1, "add names");
+  }
+  ensure_openssl(X509_REQ_sign(request.get(), key.impl().key.get(), EVP_sha256()) > 0,
+                 "sign a request");
+  const BioPtr bio = memory_bio();
+  ensure_openssl(PEM_write_bio_X509_REQ(bio.get(), request.get()) == 1, "encode a request");
+  return text_of(bio.get());
+}
+
+}  // namespace skiff::pki

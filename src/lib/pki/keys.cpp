@@ -1,0 +1,225 @@
+// Generates, parses and encodes keys.
+#include "skiff/lib/pki/keys.hpp"
+
+#include <openssl/core_names.h>
+#include <openssl/crypto.h>
+#include <openssl/ec.h>
+#include <openssl/param_build.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
+
+#include "openssl.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::pki {
+namespace {
+
+constexpr char kCurve[] = "P-256";
+constexpr std::size_t kScalarBytes = 32;  // bytes of a coordinate, and of a private key
+
+using GroupPtr = std::unique_ptr<EC_GROUP, OpensslFree<EC_GROUP_free>>;
+using PointPtr = std::unique_ptr<EC_POINT, OpensslFree<EC_POINT_free>>;
+using ParamBuildPtr = std::unique_ptr<OSSL_PARAM_BLD, OpensslFree<OSSL_PARAM_BLD_free>>;
+using ParamsPtr = std::unique_ptr<OSSL_PARAM, OpensslFree<OSSL_PARAM_free>>;
+
+Result<void> check_key_type(const EVP_PKEY* key) {
+  const int bits = EVP_PKEY_get_bits(key);
+  const bool rsa = EVP_PKEY_is_a(key, "RSA") == 1 && bits >= 2048 && bits <= 8192;
+  if (rsa || coordinate_size(key) != 0) return {};
+  return Error{Code::invalid,
+               "unsupported key; use ECDSA P-256, P-384 or P-521, or RSA with 2048 to 8192 bits"};
+}
+
+std::string public_der(EVP_PKEY* key) {
+  unsigned char* der = nullptr;
+  const int size = i2d_PUBKEY(key, &der);
+  ensure_openssl(size > 0, "encode a public key");
+  std::string out(reinterpret_cast<char*>(der), static_cast<std::size_t>(size));
+  OPENSSL_free(der);
+  return out;
+}
+
+}  // namespace
+
+void init_openssl() {
+  static const int once = OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
+  ensure_openssl(once == 1, "start");
+}
+
+void ensure_openssl(bool ok, const char* what) {
+  if (ok) return;
+  const unsigned long code = ERR_peek_last_error();
+  const char* reason = ERR_reason_error_string(code);
+  log::error("pki", "OpenSSL failed",
+             {{"operation", what}, {"reason", reason != nullptr ? reason : "unknown"}});
+  SKIFF_ENSURE(false, "unexpected OpenSSL failure");
+}
+
+BioPtr memory_bio(std::string_view text) {
+  BioPtr bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
+  ensure_openssl(bio != nullptr, "allocate");
+  return bio;
+}
+
+BioPtr memory_bio() {
+  BioPtr bio(BIO_new(BIO_s_mem()));
+  ensure_openssl(bio != nullptr, "allocate");
+  return bio;
+}
+
+std::string text_of(BIO* bio) {
+  char* data = nullptr;
+  const long size = BIO_get_mem_data(bio, &data);
+  return {data, static_cast<std::size_t>(size)};
+}
+
+std::vector<std::string_view> pem_blocks(std::string_view pem) {
+  constexpr std::string_view kBegin = "-----BEGIN";
+  std::vector<std::string_view> out;
+  for (std::size_t at = pem.find(kBegin); at != std::string_view::npos;) {
+    const std::size_t next = pem.find(kBegin, at + 1);
+    out.push_back(pem.substr(at, next - at));
+    at = next;
+  }
+  return out;
+}
+
+std::size_t coordinate_size(const EVP_PKEY* key) {
+  char name[64] = "";
+  std::size_t size = 0;
+  if (EVP_PKEY_is_a(key, "EC") != 1) return 0;
+  if (EVP_PKEY_get_group_name(key, name, sizeof name, &size) != 1) return 0;
+  const int curve = OBJ_sn2nid(name);
+  if (curve == NID_X9_62_prime256v1) return 32;
+  if (curve == NID_secp384r1) return 48;
+  return curve == NID_secp521r1 ? 66 : 0;
+}
+
+std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t size) {
+  BIGNUM* raw = nullptr;
+  ensure_openssl(EVP_PKEY_get_bn_param(key, name, &raw) == 1, "read a public key");
+  const BnPtr number(raw);
+  std::string bytes(size != 0 ? size : static_cast<std::size_t>(BN_num_bytes(raw)), '\0');
+  ensure_openssl(BN_bn2binpad(raw, reinterpret_cast<unsigned char*>(bytes.data()),
+                              static_cast<int>(bytes.size())) > 0,
+                 "read a public key");
+  return bytes;
+}
+
+int no_pass_phrase(char* /*buffer*/, int /*size*/, int /*writing*/, void* /*arg*/) { return -1; }
+
+PrivateKey PrivateKey::generate(Random& random) {
+  init_openssl();
+  const GroupPtr group(EC_GROUP_new_by_curve_name(NID_X9_62_prime256v1));
+  ensure_openssl(group != nullptr, "find the curve");
+  const BIGNUM* order = EC_GROUP_get0_order(group.get());
+  // Rejection sampling gives a uniform scalar in [1, order).
+  BnPtr scalar;
+  do {
+    std::array<std::uint8_t, kScalarBytes> bytes{};
+    random.fill(bytes);
+    scalar.reset(BN_bin2bn(bytes.data(), static_cast<int>(bytes.size()), BN_secure_new()));
+    OPENSSL_cleanse(bytes.data(), bytes.size());
+    ensure_openssl(scalar != nullptr, "allocate");
+    BN_set_flags(scalar.get(), BN_FLG_CONSTTIME);
+  } while (BN_is_zero(scalar.get()) || BN_cmp(scalar.get(), order) >= 0);
+
+  const PointPtr point(EC_POINT_new(group.get()));
+  ensure_openssl(
+      EC_POINT_mul(group.get(), point.get(), scalar.get(), nullptr, nullptr, nullptr) == 1,
+      "derive a public key");
+  std::array<unsigned char, 2 * kScalarBytes + 1> encoded{};
+  ensure_openssl(EC_POINT_point2oct(group.get(), point.get(), POINT_CONVERSION_UNCOMPRESSED,
+                                    encoded.data(), encoded.size(), nullptr) == encoded.size(),
+                 "encode a public key");
+
+  const ParamBuildPtr build(OSSL_PARAM_BLD_new());
+  OSSL_PARAM_BLD_push_utf8_string(build.get(), OSSL_PKEY_PARAM_GROUP_NAME, kCurve, 0);
+  OSSL_PARAM_BLD_push_octet_string(build.get(), OSSL_PKEY_PARAM_PUB_KEY, encoded.data(),
+                                   encoded.size());
+  OSSL_PARAM_BLD_push_BN(build.get(), OSSL_PKEY_PARAM_PRIV_KEY, scalar.get());
+  const ParamsPtr params(OSSL_PARAM_BLD_to_param(build.get()));
+  const PkeyCtxPtr context(EVP_PKEY_CTX_new_from_name(nullptr, "EC", nullptr));
+  EVP_PKEY* key = nullptr;
+  ensure_openssl(params && EVP_PKEY_fromdata_init(context.get()) == 1 &&
+                     EVP_PKEY_fromdata(context.get(), &key, EVP_PKEY_KEYPAIR, params.get()) == 1,
+                 "generate a key");
+  return PrivateKey(std::make_shared<const Impl>(Impl{PkeyPtr(key)}));
+}
+
+Result<PrivateKey> PrivateKey::from_pem(std::string_view pem) {
+  init_openssl();
+  const BioPtr bio = memory_bio(pem);
+  PkeyPtr key(PEM_read_bio_PrivateKey(bio.get(), nullptr, no_pass_phrase, nullptr));
+  ERR_clear_error();
+  if (!key) return Error{Code::invalid, "not an unencrypted PEM private key"};
+  SKIFF_CHECK(check_key_type(key.get()));
+  return PrivateKey(std::make_shared<const Impl>(Impl{std::move(key)}));
+}
+
+// SEC 1 for ECDSA and PKCS #1 for RSA, as kubeadm and k3s write them. The fabric8 Java client takes
+// every PKCS #8 key for an RSA key.
+std::string PrivateKey::to_pem() const {
+  const BioPtr bio = memory_bio();
+  ensure_openssl(PEM_write_bio_PrivateKey_traditional(bio.get(), impl_->key.get(), nullptr, nullptr,
+                                                      0, nullptr, nullptr) == 1,
+                 "encode a key");
+  return text_of(bio.get());
+}
+
+PublicKey PrivateKey::public_key() const {
+  const std::string der = public_der(impl_->key.get());
+  const auto* in = reinterpret_cast<const unsigned char*>(der.data());
+  PkeyPtr key(d2i_PUBKEY(nullptr, &in, static_cast<long>(der.size())));
+  ensure_openssl(key != nullptr, "decode a public key");
+  return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
+}
+
+Result<PublicKey> PublicKey::from_pem(std::string_view pem) {
+  init_openssl();
+  PkeyPtr key;
+  if (pem.find("CERTIFICATE-----") != std::string_view::npos) {
+    SKIFF_TRY(const Certificate certificate, Certificate::from_pem(pem));
+    key.reset(X509_get_pubkey(certificate.impl().x509.get()));
+  } else {
+    const BioPtr bio = memory_bio(pem);
+    key.reset(PEM_read_bio_PUBKEY(bio.get(), nullptr, no_pass_phrase, nullptr));
+  }
+  ERR_clear_error();
+  if (!key) return Error{Code::invalid, "not a PEM public key or certificate"};
+  return PublicKey(std::make_shared<const Impl>(Impl{std::move(key)}));
+}
+
+Result<std::vector<PublicKey>> PublicKey::all_from_pem(std::string_view pem) {
+  std::vector<PublicKey> out;
+  for (const std::string_view block : pem_blocks(pem)) {
+    if (block.find("PRIVATE KEY-----") != std::string_view::npos) {
+      SKIFF_TRY(const PrivateKey key, PrivateKey::from_pem(block));
+      out.push_back(key.public_key());
+    } else if (!block.starts_with("-----BEGIN EC PARAMETERS")) {  // openssl ecparam writes them
+      SKIFF_TRY(PublicKey key, from_pem(block));
+      SKIFF_CHECK(check_key_type(key.impl().key.get()));
+      out.push_back(std::move(key));
+    }
+  }
+  if (out.empty()) return Error{Code::invalid, "no PEM key found"};
+  return out;
+}
+
+std::string PublicKey::to_pem() const {
+  const BioPtr bio = memory_bio();
+  ensure_openssl(PEM_write_bio_PUBKEY(bio.get(), impl_->key.get()) == 1, "encode a public key");
+  return text_of(bio.get());
+}
+
+std::string PublicKey::id() const { return base64url_encode(sha256(public_der(impl_->key.get()))); }
+
+PublicKey::Point PublicKey::point() const {
+  const EVP_PKEY* key = impl_->key.get();
+  const std::size_t size = coordinate_size(key);
+  if (size == 0) return {};
+  return {base64url_encode(key_parameter(key, OSSL_PKEY_PARAM_EC_PUB_X, size)),
+          base64url_encode(key_parameter(key, OSSL_PKEY_PARAM_EC_PUB_Y, size))};
+}
+
+}  // namespace skiff::pki

@@ -1,0 +1,64 @@
+// OpenSSL's types behind owning pointers. Included by .cpp files only.
+#pragma once
+
+#include <openssl/bio.h>
+#include <openssl/bn.h>
+#include <openssl/err.h>
+#include <openssl/evp.h>
+#include <openssl/x509.h>
+#include <openssl/x509v3.h>
+
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "skiff/lib/pki/certificate.hpp"
+
+namespace skiff::pki {
+
+template <auto Free>
+struct OpensslFree {
+  template <class T>
+  void operator()(T* object) const noexcept {
+    Free(object);
+  }
+};
+using BioPtr = std::unique_ptr<BIO, OpensslFree<BIO_free_all>>;
+using BnPtr = std::unique_ptr<BIGNUM, OpensslFree<BN_clear_free>>;
+using PkeyPtr = std::unique_ptr<EVP_PKEY, OpensslFree<EVP_PKEY_free>>;
+using PkeyCtxPtr = std::unique_ptr<EVP_PKEY_CTX, OpensslFree<EVP_PKEY_CTX_free>>;
+using MdCtxPtr = std::unique_ptr<EVP_MD_CTX, OpensslFree<EVP_MD_CTX_free>>;
+using X509Ptr = std::unique_ptr<X509, OpensslFree<X509_free>>;
+using RequestPtr = std::unique_ptr<X509_REQ, OpensslFree<X509_REQ_free>>;
+
+struct PublicKey::Impl {
+  PkeyPtr key;
+};
+struct PrivateKey::Impl {
+  PkeyPtr key;
+};
+struct Certificate::Impl {
+  X509Ptr x509;
+};
+
+// Call before any other use of OpenSSL, so that the host's configuration file is ignored.
+void init_openssl();
+// Throws, like SKIFF_ENSURE, on an OpenSSL failure that cannot be caused by external input.
+void ensure_openssl(bool ok, const char* what);
+BioPtr memory_bio(std::string_view text);  // to read from
+BioPtr memory_bio();                       // to write to
+std::string text_of(BIO* bio);
+// Splits `pem` before each "-----BEGIN"; text before the first is dropped.
+std::vector<std::string_view> pem_blocks(std::string_view pem);
+// The size in bytes of a coordinate on the key's curve; 0 unless that is P-256, P-384 or P-521.
+std::size_t coordinate_size(const EVP_PKEY* key);
+// A parameter of `key` as big-endian bytes, padded to `size` unless that is 0.
+std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t size = 0);
+// A PEM password callback that fails, so that OpenSSL does not prompt on the terminal.
+int no_pass_phrase(char* buffer, int size, int writing, void* arg);
+
+inline const unsigned char* octets(std::string_view text) {
+  return reinterpret_cast<const unsigned char*>(text.data());
+}
+
+}  // namespace skiff::pki

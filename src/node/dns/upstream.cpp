@@ -1,0 +1,155 @@
+#include "upstream.hpp"
+
+#include <net/if.h>
+
+#include <algorithm>
+
+#include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/ip/udp.hpp>
+#include <boost/asio/read.hpp>
+#include <boost/asio/redirect_error.hpp>
+#include <boost/asio/write.hpp>
+
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/resolv_conf.hpp"
+
+namespace skiff::dns {
+namespace {
+
+using boost::system::error_code;
+
+constexpr Duration kTimeout = 1500ms;  // for one server; stub resolvers wait 5 s
+constexpr Duration kReloadPeriod = 30s, kReloadPeriodAfterFailure = 1s;
+constexpr std::size_t kMaxAttempts = 3;
+
+asio::ip::address address_of(const Nameserver& server) {
+  if (server.address.v6) return asio::ip::address_v6(server.address.bytes, server.zone);
+  return asio::ip::address_v4(server.address.v4_value());
+}
+
+Error socket_error(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
+
+// Datagrams can be spoofed, so accept only a response that matches the query.
+bool matches_query(const Message& m, const QueryKey& key, std::uint16_t id) {
+  return m.response && m.id == id && m.question.type == key.question.type &&
+         m.question.klass == key.question.klass && same_name(m.question.name, key.question.name);
+}
+
+// Each query uses a new socket, so that its source port is unpredictable (RFC 5452).
+Task<Result<Message>> query_udp(Executor executor, Nameserver server, std::string packet,
+                                QueryKey key, std::uint16_t id) {
+  asio::ip::udp::socket socket(executor);
+  const asio::ip::udp::endpoint to(address_of(server), server.port);
+  error_code ec;
+  socket.open(to.protocol(), ec);
+  if (!ec) socket.connect(to, ec);
+  if (!ec) socket.send(asio::buffer(packet), 0, ec);
+  std::string received(4096, '\0');
+  while (!ec) {
+    const std::size_t n = co_await socket.async_receive(
+        asio::buffer(received), asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) break;
+    auto message = parse_message(std::string_view(received).substr(0, n));
+    if (message && matches_query(*message, key, id)) co_return std::move(*message);
+  }
+  co_return socket_error(ec);
+}
+
+Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::string packet,
+                                QueryKey key, std::uint16_t id) {
+  asio::ip::tcp::socket socket(executor);
+  error_code ec;
+  const asio::ip::tcp::endpoint to(address_of(server), server.port);
+  co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return socket_error(ec);
+  std::string framed;
+  append_u16(framed, static_cast<std::uint16_t>(packet.size()));
+  framed += packet;
+  co_await asio::async_write(socket, asio::buffer(framed),
+                             asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return socket_error(ec);
+  std::string received(2, '\0');
+  co_await asio::async_read(socket, asio::buffer(received),
+                            asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return socket_error(ec);
+  const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(received[0])) << 8U |
+                           static_cast<unsigned char>(received[1]);
+  received.assign(size, '\0');
+  co_await asio::async_read(socket, asio::buffer(received),
+                            asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return socket_error(ec);
+  auto message = parse_message(received);
+  if (!message) co_return message.error();
+  if (!matches_query(*message, key, id)) {
+    co_return Error{Code::unavailable, "DNS: the response does not match the query"};
+  }
+  co_return std::move(*message);
+}
+
+}  // namespace
+
+Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf)
+    : env_(env), own_addresses_(std::move(own_addresses)), resolv_conf_(std::move(resolv_conf)) {}
+
+Task<void> Upstream::reload_resolv_conf() {
+  const TimePoint now = env_.clock->now();
+  if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod))
+    co_return;
+  if (read_at_) read_at_ = now;  // other queries use the previous list meanwhile, if there is one
+  sys::ResolvConf conf = co_await env_.blocking->run([path = resolv_conf_] {
+    return path.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(path);
+  });
+  read_at_ = now;
+  if (conf.servers.empty()) conf.servers = {"127.0.0.1"};  // the default in resolv.conf(5)
+  std::vector<Nameserver> servers;
+  for (std::string_view text : conf.servers) {
+    const auto address = netlink::IpAddress::parse(next_token(text, '%'));
+    if (!address || std::ranges::find(own_addresses_, *address) != own_addresses_.end()) continue;
+    const unsigned named = text.empty() ? 0 : ::if_nametoindex(std::string(text).c_str());
+    servers.push_back({*address, 53, parse_integer<unsigned>(text).value_or(named)});
+  }
+  if (servers == host_servers_) co_return;
+  host_servers_ = std::move(servers);
+  preferred_ = 0;
+}
+
+Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet, QueryKey key,
+                                             std::uint16_t id) {
+  Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS",
+                                                 query_udp(env_.executor, server, packet, key, id));
+  if (!answer || !answer->truncated) co_return answer;
+  Result<Message> complete = co_await with_timeout(
+      *env_.clock, kTimeout, "DNS", query_tcp(env_.executor, server, packet, key, id));
+  co_return complete ? std::move(complete) : std::move(answer);  // else the truncated response
+}
+
+Task<Result<Message>> Upstream::exchange(QueryKey key) {
+  co_await reload_resolv_conf();
+  Message query;
+  query.id = static_cast<std::uint16_t>(env_.random->next());
+  query.recursion_desired = true;
+  query.checking_disabled = key.checking_disabled;
+  query.question = key.question;
+  query.edns = Edns{kEdnsUdpSize, 0, key.dnssec_ok};
+  const std::string packet = encode(query);
+  const std::vector<Nameserver>* stub = settings_.stub_for(key.question.name);
+  const std::vector<Nameserver> servers = stub != nullptr             ? *stub
+                                          : settings_.servers.empty() ? host_servers_
+                                                                      : settings_.servers;
+  const bool from_resolv_conf = servers == host_servers_;
+  const std::size_t first = from_resolv_conf ? preferred_ : 0;
+  Result<Message> answer = Error{Code::unavailable, "DNS: no upstream server is configured"};
+  for (std::size_t i = 0; i < std::min(servers.size(), kMaxAttempts); ++i) {
+    const std::size_t index = (first + i) % servers.size();
+    answer = co_await query_server(servers[index], packet, key, query.id);
+    const bool useful =
+        answer && answer->rcode != Rcode::server_failure && answer->rcode != Rcode::refused;
+    if (!useful) continue;
+    if (from_resolv_conf && index < host_servers_.size()) preferred_ = index;
+    break;
+  }
+  if (from_resolv_conf) failed_ = !answer;
+  co_return answer;
+}
+
+}  // namespace skiff::dns

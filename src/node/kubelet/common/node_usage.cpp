@@ -1,0 +1,106 @@
+#include "common/node_usage.hpp"
+
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <charconv>
+#include <filesystem>
+#include <sstream>
+
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+std::string read_or_empty(const std::string& path) {
+  Result<std::string> text = files::read(path);
+  return text ? std::move(*text) : "";
+}
+
+std::uint64_t number_at(std::string_view text) {
+  const std::size_t start = text.find_first_of("0123456789");
+  if (start == std::string_view::npos) return 0;
+  std::uint64_t value = 0;
+  std::from_chars(text.data() + start, text.data() + text.size(), value);
+  return value;
+}
+
+// "MemTotal:       24113852 kB", in bytes.
+std::uint64_t bytes_of(std::string_view meminfo, std::string_view name) {
+  std::size_t at = meminfo.find(name);
+  while (at != std::string_view::npos && at != 0 && meminfo[at - 1] != '\n') {
+    at = meminfo.find(name, at + 1);
+  }
+  if (at == std::string_view::npos) return 0;
+  const std::string_view rest = meminfo.substr(at + name.size());
+  return number_at(rest.substr(0, rest.find('\n'))) * 1024;
+}
+
+}  // namespace
+
+NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
+                           std::string_view loadavg, std::uint64_t ticks) {
+  NodeUsage u;
+  // cpu user nice system idle iowait irq softirq steal (proc(5))
+  std::istringstream cpu{std::string(stat.substr(0, stat.find('\n')))};
+  std::string word;
+  cpu >> word;
+  std::uint64_t busy = 0;
+  std::uint64_t amount = 0;
+  for (int column = 0; column < 8 && cpu >> amount; ++column) {
+    if (column != 3 && column != 4) busy += amount;
+  }
+  u.cpu_nanoseconds = ticks == 0 ? 0 : busy * (1'000'000'000 / ticks);
+  u.memory_total = bytes_of(meminfo, "MemTotal:");
+  u.memory_available = bytes_of(meminfo, "MemAvailable:");
+  u.memory_used = u.memory_total - std::min(u.memory_total, bytes_of(meminfo, "MemFree:"));
+  u.memory_rss = bytes_of(meminfo, "AnonPages:");
+  u.swap_total = bytes_of(meminfo, "SwapTotal:");
+  u.swap_used = u.swap_total - std::min(u.swap_total, bytes_of(meminfo, "SwapFree:"));
+  // 0.20 0.18 0.12 1/80 11206
+  if (const std::size_t slash = loadavg.find('/'); slash != std::string_view::npos) {
+    u.processes = number_at(loadavg.substr(slash));
+  }
+  return u;
+}
+
+NodeUsage read_node_usage() {
+  const auto ticks = static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
+  NodeUsage u = parse_node_usage(read_or_empty("/proc/stat"), read_or_empty("/proc/meminfo"),
+                                 read_or_empty("/proc/loadavg"), ticks);
+  u.max_processes = number_at(read_or_empty("/proc/sys/kernel/pid_max"));
+  return u;
+}
+
+// "  eth0: 8 numbers for receiving, then 8 for transmitting" (proc_net(5))
+std::vector<InterfaceUsage> read_network_usage(int pid) {
+  std::vector<InterfaceUsage> out;
+  const std::string text = read_or_empty("/proc/" + std::to_string(pid) + "/net/dev");
+  for (std::string_view line : split_nonempty(text, "\n")) {
+    const std::string_view name = trim(next_token(line, ':'));
+    const std::vector<std::string_view> columns = split_nonempty(line, " ");
+    if (columns.size() < 16 || name == "lo" || name.starts_with("veth")) continue;
+    const auto from = [&](std::size_t i) {
+      return InterfaceUsage::Direction{number_at(columns[i]), number_at(columns[i + 1]),
+                                       number_at(columns[i + 2]), number_at(columns[i + 3])};
+    };
+    out.push_back({std::string(name), from(0), from(8)});
+  }
+  return out;
+}
+
+std::string block_device_name(const std::string& number) {
+  std::error_code ec;
+  const auto target = std::filesystem::read_symlink("/sys/dev/block/" + number, ec);
+  return ec ? number : "/dev/" + target.filename().string();
+}
+
+DiskUsage read_disk_usage(const std::string& path) {
+  struct statvfs fs {};
+  if (::statvfs(path.c_str(), &fs) != 0) return {};
+  return {std::uint64_t{fs.f_blocks} * fs.f_frsize, std::uint64_t{fs.f_bavail} * fs.f_frsize,
+          fs.f_files, fs.f_ffree, std::uint64_t{fs.f_blocks - fs.f_bfree} * fs.f_frsize};
+}
+
+}  // namespace skiff::kubelet

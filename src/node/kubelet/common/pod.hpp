@@ -1,0 +1,77 @@
+// Lookups in a pod. The functions are pure, and the views that they return point into the pod.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "common/api_types.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/lib/base/seconds.hpp"
+
+namespace skiff::kubelet {
+
+using api::is_sidecar;
+
+// The element with this name; check is_set().
+template <class T>
+T find_named(api::ListView<T> list, std::string_view name) {
+  return list.find_if([&](T item) { return item.name() == name; });
+}
+
+// The regular, init or ephemeral container with this name; check is_set().
+inline corev1::Container find_container(corev1::Pod pod, std::string_view name) {
+  for (const auto list : api::container_lists(pod.spec())) {
+    if (const auto container = find_named(list, name); container.is_set()) return container;
+  }
+  return api::absent<corev1::Container>();
+}
+
+// Includes sidecars.
+inline bool is_init_container(corev1::Pod pod, std::string_view name) {
+  return find_named(pod.spec().init_containers(), name).is_set();
+}
+
+// An ephemeral container (KEP-277) runs at most once and does not affect the pod's state.
+inline bool is_ephemeral(corev1::Pod pod, std::string_view name) {
+  return find_named(pod.spec().ephemeral_containers(), name).is_set();
+}
+
+// The fieldPath of Events about a container, such as "spec.initContainers{setup}"; "" if the pod
+// has no such container.
+inline std::string container_field(corev1::Pod pod, const std::string& name) {
+  if (is_init_container(pod, name)) return "spec.initContainers{" + name + "}";
+  if (is_ephemeral(pod, name)) return "spec.ephemeralContainers{" + name + "}";
+  return find_container(pod, name).is_set() ? "spec.containers{" + name + "}" : "";
+}
+
+// The statuses of the init, regular and ephemeral containers, in this order.
+inline std::array<api::ListView<corev1::ContainerStatus>, 3> container_status_lists(
+    corev1::PodStatus status) {
+  return {status.init_container_statuses(), status.container_statuses(),
+          status.ephemeral_container_statuses()};
+}
+
+// The runtime's ID in the containerID of a pod's status, which is "RUNTIME://ID".
+inline std::string runtime_container_id(const std::string& id) {
+  return id.substr(id.rfind('/') + 1);
+}
+
+// A static pod's UID is the hash of its manifest. UIDs from the API server are UUIDs, with dashes.
+inline constexpr std::size_t kStaticUidLength = 32;
+inline bool is_static_uid(std::string_view uid) {
+  return uid.size() == kStaticUidLength && uid.find('-') == std::string_view::npos;
+}
+
+// "web_default(uid)", as upstream's messages name pods.
+inline std::string format_pod(corev1::Pod pod) {
+  return pod.name() + "_" + pod.ns() + "(" + pod.uid() + ")";
+}
+
+// Pods from this priority on are not evicted, and are stopped last: system-cluster-critical.
+inline constexpr std::int64_t kSystemCriticalPriority = 2'000'000'000;
+
+}  // namespace skiff::kubelet

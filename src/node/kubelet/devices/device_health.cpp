@@ -1,0 +1,87 @@
+#include "devices/device_health.hpp"
+
+#include "skiff/lib/grpc/grpc.hpp"
+#include "skiff/lib/grpc/message.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using grpc::Fields;
+
+constexpr Duration kRetryDelay = 5s;      // after a stream has ended
+constexpr Duration kHealthTimeout = 30s;  // default lifetime of a health report
+constexpr std::size_t kMaxMessageBytes = 1024;
+std::string shorten(std::string message) {
+  if (message.size() <= kMaxMessageBytes) return message;
+  std::size_t end = kMaxMessageBytes - 3;
+  while (end > 0 && (static_cast<unsigned char>(message[end]) & 0xC0) == 0x80) --end;
+  return message.substr(0, end) + "...";
+}
+
+}  // namespace
+
+void DeviceHealth::watch(const std::string& driver, const std::string& socket) {
+  const std::uint64_t generation = ++generations_;
+  watches_[socket] = generation;
+  tasks_.spawn("health of " + driver, listen(driver, socket, generation));
+}
+
+Task<void> DeviceHealth::stop() {
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uint64_t generation) {
+  const auto is_current = [&] {
+    const auto it = watches_.find(socket);
+    return it != watches_.end() && it->second == generation;
+  };
+  while (is_current()) {
+    auto stream = co_await grpc::open_stream(env_, socket,
+                                             "/v1alpha1.DRAResourceHealth/NodeWatchResources", "");
+    while (stream && is_current()) {
+      const auto report = co_await (*stream)->next();
+      if (!report || !*report) break;
+      if (is_current()) record_report(driver, **report);
+    }
+    if (known_.erase(driver) > 0 && changed_) changed_(driver);
+    if (is_current()) co_await env_.clock->sleep_for(kRetryDelay);
+  }
+}
+
+void DeviceHealth::record_report(const std::string& driver, const std::string& report) {
+  const auto fields = Fields::read(report);
+  if (!fields) return;
+  std::map<std::string, Health>& known = known_[driver];
+  bool changed = false;
+  for (const std::string_view one : fields->items(1)) {
+    const auto device = Fields::read(one);
+    if (!device) continue;
+    const std::string identifier = device->text(1);
+    const auto id = Fields::read(identifier);
+    if (!id) continue;
+    Health health;
+    const std::uint64_t status = device->number(2);
+    if (status == 1) health.status = "Healthy";
+    if (status == 2) health.status = "Unhealthy";
+    health.message = shorten(device->text(5));
+    const auto seconds = static_cast<std::int64_t>(device->number(4));
+    constexpr std::int64_t kYear = 365 * 24 * 3600;
+    health.until = env_.clock->now() +
+                   (seconds > 0 ? std::chrono::seconds(std::min(seconds, kYear)) : kHealthTimeout);
+    Health& before = known[id->text(1) + "/" + id->text(2)];
+    changed = changed || !(before == health);
+    before = std::move(health);
+  }
+  if (changed && changed_) changed_(driver);
+}
+
+DeviceHealth::Health DeviceHealth::of(const std::string& driver, const std::string& device) const {
+  const auto known = known_.find(driver);
+  if (known == known_.end()) return {};
+  const auto it = known->second.find(device);
+  const bool valid = it != known->second.end() && env_.clock->now() <= it->second.until;
+  return valid ? it->second : Health{};
+}
+
+}  // namespace skiff::kubelet

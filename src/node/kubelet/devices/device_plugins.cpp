@@ -1,0 +1,302 @@
+#include "devices/device_plugins.hpp"
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+
+#include "common/pod.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/pod_resources.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/grpc/message.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+using grpc::Fields;
+using grpc::Message;
+
+constexpr const char* kVersion = "v1beta1";
+constexpr Duration kDevicePluginTimeout = 30s;
+
+// Returns the container's extended resources: "example.com/gpu" -> 2.
+std::map<std::string, std::int64_t> extended_resources(corev1::Container container) {
+  std::map<std::string, std::int64_t> out;
+  for (const auto [key, value] : container.resources().limits()) {
+    const std::string name(key);
+    if (name.find('/') == std::string::npos || name.starts_with("kubernetes.io/")) continue;
+    const auto quantity = api::Quantity::parse(value.as_string());
+    if (quantity && quantity->value() > 0) out[name] = quantity->value();
+  }
+  return out;
+}
+
+// Adds the edits of a plugin's ContainerAllocateResponse to `out`.
+Result<void> add_response(const std::string& response, const std::vector<Value>& cdi,
+                          DeviceEdits& out) {
+  SKIFF_TRY(const Fields fields, Fields::read(response));
+  SKIFF_TRY(const grpc::Strings env, fields.map(1));
+  out.env.insert(out.env.end(), env.begin(), env.end());
+  for (const std::string_view one : fields.items(2)) {
+    SKIFF_TRY(const Fields m, Fields::read(one));
+    runtime::Mount mount;
+    mount.container_path = m.text(1);
+    mount.host_path = m.text(2);
+    mount.read_only = m.number(3) != 0;
+    out.mounts.push_back(std::move(mount));
+  }
+  for (const std::string_view one : fields.items(3)) {
+    SKIFF_TRY(const Fields d, Fields::read(one));
+    out.devices.push_back({d.text(2), d.text(1), d.text(3)});
+  }
+  SKIFF_TRY(const grpc::Strings annotations, fields.map(4));
+  out.annotations.insert(annotations.begin(), annotations.end());
+  for (const std::string_view one : fields.items(5)) {
+    SKIFF_TRY(const Fields device, Fields::read(one));
+    SKIFF_CHECK(add_cdi_device(cdi, device.text(1), out));
+  }
+  return {};
+}
+
+}  // namespace
+
+DeviceManager::DeviceManager(Env env, const Options& options)
+    : env_(env),
+      options_(options),
+      directory_(options.root_dir + "/device-plugins"),
+      server_(env, {{"/v1beta1.Registration/Register",
+                     [this](std::string request) { return on_register(std::move(request)); }}}),
+      tasks_(env.executor) {}
+
+Result<void> DeviceManager::start() {
+  std::error_code ec;
+  fs::create_directories(directory_, ec);
+  read_checkpoint();
+  for (fs::directory_iterator it(directory_, ec), end; !ec && it != end; it.increment(ec)) {
+    std::error_code ignored;
+    if (it->is_socket(ignored)) fs::remove(it->path(), ignored);
+  }
+  return server_.listen(directory_ + "/kubelet.sock");
+}
+
+Task<void> DeviceManager::stop() {
+  co_await server_.stop();
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+std::map<std::string, DeviceManager::Count> DeviceManager::counts() const {
+  std::map<std::string, Count> out;
+  for (const auto& [name, resource] : resources_) {
+    Count& count = out[name];
+    for (const auto& [id, healthy] : resource.devices) {
+      ++count.capacity;
+      count.healthy += healthy ? 1 : 0;
+    }
+  }
+  return out;
+}
+
+DeviceManager::DeviceIds DeviceManager::assigned(const std::string& uid,
+                                                 const std::string& container) const {
+  DeviceIds out;
+  for (const DeviceAllocation& allocation : allocations_) {
+    if (allocation.uid == uid && allocation.container == container)
+      out[allocation.resource] = allocation.ids;
+  }
+  return out;
+}
+
+DeviceManager::DeviceIds DeviceManager::allocatable() const {
+  DeviceIds out;
+  for (const auto& [name, resource] : resources_) {
+    for (const auto& [id, healthy] : resource.devices) {
+      if (healthy) out[name].push_back(id);
+    }
+  }
+  return out;
+}
+
+Task<Result<std::string>> DeviceManager::on_register(std::string request) {
+  SKIFF_CO_TRY(const Fields fields, Fields::read(request));
+  const std::string name = fields.text(3);
+  const std::string endpoint = fields.text(2);
+  if (fields.text(1) != kVersion) {
+    co_return Error{Code::invalid, "requested API version \"" + fields.text(1) +
+                                       "\" is not supported by kubelet. Supported version is " +
+                                       kVersion};
+  }
+  if (name.find('/') == std::string::npos || endpoint.empty() ||
+      endpoint.find('/') != std::string::npos) {
+    co_return Error{Code::invalid, "the ResourceName \"" + name + "\" is invalid"};
+  }
+  const std::string encoded_options = fields.text(4);
+  SKIFF_CO_TRY(const Fields options, Fields::read(encoded_options));
+  PluginResource& resource = resources_[name];
+  resource.socket = directory_ + "/" + endpoint;
+  resource.pre_start = options.number(1) != 0;
+  resource.registration = ++registrations_;
+  log::info("kubelet", "device plugin registered", {{"resource", name}});
+  tasks_.spawn("devices " + name, list_and_watch(name, resource.registration));
+  co_return std::string();
+}
+
+// The plugin sends its full device list on every change.
+Task<void> DeviceManager::list_and_watch(std::string name, std::uint64_t registration) {
+  const std::string socket = resources_.at(name).socket;
+  auto stream = co_await grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
+  while (stream) {
+    const auto message = co_await (*stream)->next();
+    PluginResource& resource = resources_.at(name);
+    if (resource.registration != registration) co_return;
+    if (!message || !*message) break;
+    const auto fields = Fields::read(**message);
+    if (!fields) break;
+    std::map<std::string, bool> listed;
+    for (const std::string_view one : fields->items(1)) {
+      const auto device = Fields::read(one);
+      if (device) listed[device->text(1)] = device->text(2) == "Healthy";
+    }
+    if (listed == resource.devices) continue;
+    resource.devices = std::move(listed);
+    if (changed_) changed_();
+  }
+  log::warn("kubelet", "device plugin disconnected; its devices are no longer allocatable",
+            {{"resource", name}});
+  for (auto& [id, healthy] : resources_.at(name).devices) healthy = false;
+  if (changed_) changed_();
+}
+
+std::vector<std::string> DeviceManager::available_devices(const std::string& resource,
+                                                          const std::string& uid) const {
+  std::set<std::string> in_use;
+  for (const DeviceAllocation& a : allocations_) {
+    const bool reusable = a.reusable && a.uid == uid;
+    if (a.resource == resource && !reusable) in_use.insert(a.ids.begin(), a.ids.end());
+  }
+  std::vector<std::string> out;
+  const auto it = resources_.find(resource);
+  if (it == resources_.end()) return out;
+  for (const auto& [id, healthy] : it->second.devices) {
+    if (healthy && !in_use.contains(id)) out.push_back(id);
+  }
+  return out;
+}
+
+DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
+                                                     const std::string& container,
+                                                     const std::string& resource) {
+  for (DeviceAllocation& a : allocations_) {
+    if (a.uid == uid && a.container == container && a.resource == resource) return &a;
+  }
+  return nullptr;
+}
+
+std::optional<Rejection> DeviceManager::check_admission(corev1::Pod pod) const {
+  const std::string& uid = pod.uid();
+  for (const auto& [name, limit] : api::pod_limits(pod.json())) {
+    const std::int64_t count = limit.value();
+    // Extended resources added to the Node by hand have no devices to allocate.
+    const bool known = resources_.contains(name);
+    const auto available = static_cast<std::int64_t>(available_devices(name, uid).size());
+    if (!known || available >= count) continue;
+    return Rejection{"UnexpectedAdmissionError",
+                     "Allocate failed due to requested number of devices unavailable for " + name +
+                         ". Requested: " + std::to_string(count) +
+                         ", Available: " + std::to_string(available) + ", which is unexpected"};
+  }
+  return std::nullopt;
+}
+
+Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string container,
+                                                    std::string resource, std::int64_t count) {
+  const std::string uid = pod->uid();
+  if (find(uid, container, resource) != nullptr) co_return Result<void>();
+  std::vector<std::string> ids = available_devices(resource, uid);
+  if (static_cast<std::int64_t>(ids.size()) < count) {
+    co_return Error{Code::unavailable, "requested number of devices unavailable for " + resource};
+  }
+  ids.resize(static_cast<std::size_t>(count));
+  const corev1::Container init = find_named(pod->spec().init_containers(), container);
+  const bool reusable = init.is_set() && !api::is_sidecar(init);
+  // Reserve the devices while the plugin is being called.
+  allocations_.push_back({uid, container, resource, ids, "", false, reusable});
+  Message container_request;
+  for (const std::string& id : ids) container_request.item(1, id);
+  const std::string socket = resources_.at(resource).socket;
+  const auto reply =
+      co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
+                          Message().item(1, container_request.take()).take(), kDevicePluginTimeout);
+  DeviceAllocation* allocation = find(uid, container, resource);
+  if (allocation == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
+  const auto fields = reply ? Fields::read(*reply) : reply.error();
+  if (!fields || fields->items(1).size() != 1) {
+    allocations_.erase(allocations_.begin() + (allocation - allocations_.data()));
+    co_return fields ? Error{Code::invalid, "the device plugin of " + resource +
+                                                " returned no container allocation response"}
+                     : annotate(fields.error(), "Allocate failed");
+  }
+  allocation->reply = fields->items(1).front();
+  allocation->complete = true;
+  write_checkpoint();
+  co_return Result<void>();
+}
+
+Task<Result<DeviceEdits>> DeviceManager::allocate(PodPtr pod, std::string container) {
+  DeviceEdits out;
+  for (const auto& [resource, count] : extended_resources(find_container(*pod, container))) {
+    // After a restart, earlier allocations are valid even before the plugin registers again.
+    const bool allocated = find(pod->uid(), container, resource) != nullptr;
+    if (!allocated && !resources_.contains(resource)) continue;
+    SKIFF_CO_CHECK(co_await allocate_resource(pod, container, resource, count));
+    const DeviceAllocation* allocation = find(pod->uid(), container, resource);
+    const std::string reply = allocation->reply;
+    if (resources_.contains(resource) && resources_.at(resource).pre_start) {
+      Message ids;
+      for (const std::string& id : allocation->ids) ids.item(1, id);
+      const std::string socket = resources_.at(resource).socket;
+      const auto ready =
+          co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
+                              kDevicePluginTimeout);
+      if (!ready) co_return annotate(ready.error(), "PreStartContainer failed");
+    }
+    const std::vector<Value> cdi =
+        co_await env_.blocking->run([] { return read_cdi_directories(); });
+    SKIFF_CO_CHECK(add_response(reply, cdi, out));
+  }
+  co_return out;
+}
+
+void DeviceManager::release(const std::string& uid) {
+  if (std::erase_if(allocations_, [&](const DeviceAllocation& a) { return a.uid == uid; }) > 0)
+    write_checkpoint();
+}
+
+std::set<std::string> DeviceManager::pods() const {
+  std::set<std::string> out;
+  for (const DeviceAllocation& allocation : allocations_) out.insert(allocation.uid);
+  return out;
+}
+
+Value DeviceManager::health(const std::string& uid, const std::string& container) const {
+  Value out = Value::array();
+  for (const DeviceAllocation& a : allocations_) {
+    if (a.uid != uid || a.container != container) continue;
+    const auto resource = resources_.find(a.resource);
+    const auto status =
+        api::edit<corev1::ResourceStatus>(out.push_back(Value())).set_name(a.resource);
+    for (const std::string& id : a.ids) {
+      bool healthy = true;  // also before its plugin has registered again after a restart
+      if (resource != resources_.end()) {
+        const auto device = resource->second.devices.find(id);
+        healthy = device == resource->second.devices.end() || device->second;
+      }
+      status.resources().add().set_resource_id(id).set_health(healthy ? "Healthy" : "Unhealthy");
+    }
+  }
+  return out;
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,96 @@
+// The device plugin manager, for GPUs, NICs and similar devices ("Device Plugins" in the Kubernetes
+// documentation; device plugin API v1beta1).
+//
+// A plugin registers at ROOT/device-plugins/kubelet.sock and then streams its device list. The
+// devices become extended resources of the node. A container that requests some is allocated
+// specific devices, with the settings that the plugin returns for them.
+//
+//   ROOT/device-plugins/kubelet_internal_checkpoint    allocations, kept across restarts
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "common/api_types.hpp"
+#include "devices/cdi.hpp"
+#include "skiff/lib/grpc/grpc.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
+#include "spec/admission.hpp"
+
+namespace skiff::kubelet {
+
+class DeviceManager {
+ public:
+  DeviceManager(Env env, const Options& options);
+
+  // Deletes all sockets in the directory and opens its own. Plugins watch either the kubelet's
+  // socket or theirs, and register again.
+  Result<void> start();
+  Task<void> stop();
+  // Called when counts() has changed.
+  void on_change(std::function<void()> callback) { changed_ = std::move(callback); }
+
+  struct Count {
+    std::int64_t capacity = 0;
+    std::int64_t healthy = 0;
+  };
+  std::map<std::string, Count> counts() const;  // by resource, "example.com/gpu"
+
+  // Returns a rejection if the pod's device requests cannot be met.
+  std::optional<Rejection> check_admission(corev1::Pod pod) const;
+  // Allocates devices to the container and returns their edits. A restarted container gets the same
+  // devices.
+  Task<Result<DeviceEdits>> allocate(PodPtr pod, std::string container);
+  void release(const std::string& uid);
+  // The UIDs of the pods that have devices.
+  std::set<std::string> pods() const;
+  // Returns the container's allocatedResourcesStatus (device health).
+  Value health(const std::string& uid, const std::string& container) const;
+  // Device IDs by resource: those of one container, and all healthy ones.
+  using DeviceIds = std::map<std::string, std::vector<std::string>>;
+  DeviceIds assigned(const std::string& uid, const std::string& container) const;
+  DeviceIds allocatable() const;
+
+ private:
+  struct PluginResource {
+    std::string socket;
+    bool pre_start = false;
+    std::uint64_t registration = 0;       // a newer registration replaces an older one
+    std::map<std::string, bool> devices;  // id -> healthy
+  };
+  struct DeviceAllocation {
+    std::string uid;
+    std::string container;
+    std::string resource;
+    std::vector<std::string> ids;
+    std::string reply;      // the plugin's ContainerAllocateResponse
+    bool complete = false;  // the plugin has replied
+    bool reusable = false;  // an init container's, so later containers may reuse it
+  };
+
+  Task<Result<std::string>> on_register(std::string request);
+  Task<void> list_and_watch(std::string name, std::uint64_t registration);
+  Task<Result<void>> allocate_resource(PodPtr pod, std::string container, std::string resource,
+                                       std::int64_t count);
+  std::vector<std::string> available_devices(const std::string& resource,
+                                             const std::string& uid) const;
+  DeviceAllocation* find(const std::string& uid, const std::string& container,
+                         const std::string& resource);
+  void read_checkpoint();
+  void write_checkpoint() const;
+
+  Env env_;
+  const Options& options_;
+  std::string directory_;
+  std::function<void()> changed_;
+  std::map<std::string, PluginResource> resources_;
+  std::vector<DeviceAllocation> allocations_;
+  std::uint64_t registrations_ = 0;
+  grpc::Server server_;
+  TaskGroup tasks_;
+};
+
+}  // namespace skiff::kubelet

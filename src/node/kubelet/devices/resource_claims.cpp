@@ -1,0 +1,438 @@
+#include "devices/resource_claims.hpp"
+
+#include <algorithm>
+
+#include "common/node_selector.hpp"
+#include "common/pod.hpp"
+#include "skiff/api/client/resource.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/grpc/grpc.hpp"
+#include "skiff/lib/grpc/message.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using grpc::Fields;
+using grpc::Message;
+
+namespace resourcev1 = api::resourcev1;
+
+constexpr Duration kDraDriverTimeout = 45s;   // per driver call
+constexpr Duration kDriverGracePeriod = 30s;  // for a driver to restart
+constexpr Duration kPollPeriod = 5s;          // between checks of the drivers' sockets
+
+// The supported registration versions and their gRPC service names.
+constexpr std::pair<std::string_view, std::string_view> kServices[] = {
+    {"v1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"},
+    {"v1beta1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin"},
+};
+
+// Returns "" if the claim is not created yet, and nullopt if none is needed.
+std::optional<std::string> claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
+  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
+  const auto status = find_named(pod.status().resource_claim_statuses(), entry.name());
+  if (status.is_set() && !status.has_resource_claim_name()) return std::nullopt;
+  return status.resource_claim_name();
+}
+
+// The claims of the pod's spec, and the one that its scheduler made for extended resources.
+std::vector<std::string> claim_names(corev1::Pod pod) {
+  std::vector<std::string> out;
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
+    if (auto name = claim_name(pod, entry)) out.push_back(std::move(*name));
+  }
+  const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
+  if (!extended.empty()) out.push_back(extended);
+  return out;
+}
+
+// The ResourceClaim that a container's entry refers to, like claim_name().
+std::optional<std::string> claim_name(corev1::Pod pod, corev1::ResourceClaim reference) {
+  const auto entry = find_named(pod.spec().resource_claims(), reference.name());
+  return entry.is_set() ? claim_name(pod, entry) : std::nullopt;
+}
+
+// "gpu" of "gpu/large": drivers name requests without the alternative that was chosen.
+std::string_view parent_request(std::string_view request) {
+  return request.substr(0, request.find('/'));
+}
+
+std::set<std::string> drivers_of(resourcev1::ResourceClaim claim) {
+  std::set<std::string> out;
+  for (const auto result : claim.status().allocation().devices().results())
+    out.insert(result.driver());
+  return out;
+}
+
+// The requests that the container uses, by claim name; "" for all requests of a claim.
+std::multimap<std::string, std::string> claim_requests(corev1::Pod pod,
+                                                       corev1::Container container) {
+  std::multimap<std::string, std::string> out;
+  for (const corev1::ResourceClaim reference : container.resources().claims()) {
+    if (const auto name = claim_name(pod, reference)) out.emplace(*name, reference.request());
+  }
+  const auto extended = pod.status().extended_resource_claim_status();
+  for (const auto mapping : extended.request_mappings()) {
+    if (mapping.container_name() != container.name()) continue;
+    out.emplace(extended.resource_claim_name(), mapping.request_name());
+  }
+  return out;
+}
+
+}  // namespace
+
+DraManager::DraManager(Env env, client::Client& client, const Options& options)
+    : env_(env), client_(client), options_(options), health_(env) {
+  read_checkpoint();
+}
+
+Task<Result<void>> DraManager::add(Plugin driver) {
+  for (const auto& [offered, service] : kServices) {
+    if (std::ranges::find(driver.versions, offered) == driver.versions.end()) continue;
+    std::vector<Endpoint>& endpoints = drivers_[driver.name];
+    std::erase_if(endpoints, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
+    endpoints.push_back({driver.endpoint, std::string(service)});
+    disconnected_since_.erase(driver.name);
+    health_.watch(driver.name, driver.endpoint);
+    log::info("kubelet", "DRA driver registered",
+              {{"driver", driver.name}, {"socket", driver.endpoint}});
+    co_return Result<void>();
+  }
+  std::string offered_versions;
+  for (const std::string& version : driver.versions)
+    offered_versions += (offered_versions.empty() ? "" : " ") + version;
+  co_return Error{Code::invalid, "none of services supported by the plugin ([" + offered_versions +
+                                     "]) are supported by the kubelet ([v1.DRAPlugin "
+                                     "v1beta1.DRAPlugin])"};
+}
+
+void DraManager::remove(const Plugin& driver) {
+  const auto known = drivers_.find(driver.name);
+  if (known == drivers_.end()) return;
+  health_.forget(driver.endpoint);
+  std::erase_if(known->second, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
+  if (!known->second.empty()) return;
+  log::info("kubelet", "DRA driver unregistered", {{"driver", driver.name}});
+  disconnected_since_.emplace(driver.name, env_.clock->now());
+}
+
+Result<DraManager::Endpoint> DraManager::endpoint_of(const std::string& driver) const {
+  const auto known = drivers_.find(driver);
+  if (known != drivers_.end() && !known->second.empty()) return known->second.back();
+  return Error{Code::unavailable, "DRA driver " + driver + " is not registered"};
+}
+
+// Fails unless the pod may use the claim on this node.
+Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
+                                                                    std::string name) const {
+  if (name.empty()) {
+    co_return Error{Code::unavailable,
+                    "pod \"" + pod->key().to_string() + "\": ResourceClaim not created yet"};
+  }
+  const client::Resource<resourcev1::ResourceClaim> claims(client_);
+  const auto claim = co_await claims.get(api::NamespacedName{pod->ns(), name});
+  if (!claim) co_return annotate(claim.error(), "fetch ResourceClaim " + name);
+  const auto is_this_pod = [&](auto consumer) { return consumer.uid() == pod->uid(); };
+  if (!(*claim)->status().reserved_for().find_if(is_this_pod).is_set()) {
+    co_return Error{Code::unavailable, "pod " + pod->name() + " (" + pod->uid() +
+                                           ") is not allowed to use ResourceClaim " + name + " (" +
+                                           (*claim)->uid() + ")"};
+  }
+  // A pod keeps its claim after a reboot, even if labels or owners have changed.
+  const auto known = claims_.find((*claim)->uid());
+  if (known == claims_.end() || !known->second.pods.contains(pod->uid())) {
+    const auto is_named = [&](auto entry) { return entry.resource_claim_name() == name; };
+    const bool generated = pod->status().resource_claim_statuses().find_if(is_named).is_set();
+    if (generated && api::controller_of(**claim).uid() != pod->uid()) {
+      co_return invalid(
+          fmt::format("ResourceClaim {} was not created for pod {}", name, pod->name()));
+    }
+    // A claim is reserved for a pod that names its node, wherever its devices are.
+    const Result<void> matched = co_await check_node_selector(
+        &client_, options_.node_name, (*claim)->status().allocation().node_selector());
+    if (!matched)
+      co_return annotate(matched.error(), "failed to use ResourceClaim " + name + " on this node");
+  }
+  for (const std::string& driver : drivers_of(**claim)) {
+    // Require the driver even for prepared claims, because its absence indicates a node problem.
+    const auto endpoint = endpoint_of(driver);
+    if (!endpoint) co_return endpoint.error();
+  }
+  co_return *claim;
+}
+
+Task<Result<void>> DraManager::prepare(PodPtr pod) {
+  std::vector<std::string> uids;
+  std::vector<Ptr<resourcev1::ResourceClaim>> found;
+  const std::vector<std::string> names = claim_names(*pod);
+  for (const std::string& name : names) {
+    SKIFF_CO_TRY(const auto claim, co_await read_claim(pod, name));
+    if (std::ranges::find(uids, claim->uid()) != uids.end()) continue;
+    uids.push_back(claim->uid());
+    found.push_back(claim);
+  }
+  if (found.empty()) co_return Result<void>();
+  const KeyedMutex::Lock lock = co_await busy_.lock_all(uids);
+  std::map<std::string, std::vector<std::string>> claims_by_driver;  // driver -> claims
+  for (const auto& object : found) {
+    for (const auto& [uid, claim] : claims_) {
+      if (uid == object->uid() || claim.name != object->name() || claim.ns != object->ns())
+        continue;
+      co_return Error{Code::unavailable,
+                      "old ResourceClaim with same name " + claim.name + " and different UID " +
+                          uid + " still exists (a force-deleted pod has not terminated yet)"};
+    }
+    Claim& claim = claims_[object->uid()];
+    claim.ns = object->ns();
+    claim.name = object->name();
+    claim.pods.insert(pod->uid());
+    if (claim.prepared) continue;
+    for (const std::string& driver : drivers_of(*object)) {
+      claim.devices[driver].clear();
+      claims_by_driver[driver].push_back(object->uid());
+    }
+  }
+  // Checkpoint before calling drivers, so that partial work can be undone after a crash.
+  write_checkpoint();
+  for (auto& [driver, claims] : claims_by_driver) {
+    SKIFF_CO_CHECK(co_await call(driver, "NodePrepareResources", claims));
+  }
+  for (const std::string& uid : uids) claims_.at(uid).prepared = true;
+  write_checkpoint();
+  co_return Result<void>();
+}
+
+Task<Result<void>> DraManager::call(std::string driver, std::string method,
+                                    std::vector<std::string> claims) {
+  SKIFF_CO_TRY(const Endpoint endpoint, endpoint_of(driver));
+  Message request;
+  for (const std::string& uid : claims) {
+    const Claim& claim = claims_.at(uid);
+    request.item(1, Message().text(1, claim.ns).text(2, uid).text(3, claim.name).take());
+  }
+  const auto response =
+      co_await grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
+                          request.take(), kDraDriverTimeout);
+  if (!response) co_return annotate(response.error(), method);
+  SKIFF_CO_TRY(const Fields fields, Fields::read(*response));
+  SKIFF_CO_TRY(const grpc::Strings results, fields.map(1));
+  const bool prepares = method == "NodePrepareResources";
+  for (const std::string& uid : claims) {
+    const auto result = results.find(uid);
+    if (result == results.end()) {
+      co_return Error{Code::invalid, method + " skipped ResourceClaim " + claims_.at(uid).name};
+    }
+    SKIFF_CO_TRY(const Fields one, Fields::read(result->second));
+    const std::string error = one.text(prepares ? 2 : 1);
+    if (!error.empty()) {
+      co_return Error{Code::unavailable,
+                      method + " failed for ResourceClaim " + claims_.at(uid).name + ": " + error};
+    }
+    if (prepares) SKIFF_CO_CHECK(record_devices(driver, uid, result->second));
+  }
+  co_return Result<void>();
+}
+
+Result<void> DraManager::record_devices(const std::string& driver, const std::string& claim,
+                                        const std::string& response) {
+  SKIFF_TRY(const Fields fields, Fields::read(response));
+  std::vector<Device>& devices = claims_.at(claim).devices[driver];
+  for (const std::string_view one : fields.items(1)) {
+    SKIFF_TRY(const Fields device, Fields::read(one));
+    devices.push_back({device.texts(1), device.texts(4), device.text(2) + "/" + device.text(3)});
+  }
+  return {};
+}
+
+std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>>
+DraManager::prepared_devices(corev1::Pod pod, const std::string& claim,
+                             const std::string& request) const {
+  const auto known = std::ranges::find_if(claims_, [&](const auto& entry) {
+    const Claim& c = entry.second;
+    return c.name == claim && c.ns == pod.ns() && c.pods.contains(pod.uid());
+  });
+  if (known == claims_.end()) return std::nullopt;
+  std::vector<std::pair<std::string, const Device*>> out;
+  for (const auto& [driver, devices] : known->second.devices) {
+    for (const Device& device : devices) {
+      const bool matches = request.empty() || device.requests.empty() ||
+                           std::ranges::any_of(device.requests, [&](const std::string& r) {
+                             return parent_request(r) == parent_request(request);
+                           });
+      if (matches) out.emplace_back(driver, &device);
+    }
+  }
+  return out;
+}
+
+std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assigned(
+    corev1::Pod pod, corev1::Container container) const {
+  std::map<std::string, std::vector<AssignedDevice>> out;
+  for (const auto& [claim, request] : claim_requests(pod, container)) {
+    const auto devices = prepared_devices(pod, claim, request);
+    if (!devices) continue;
+    for (const auto& [driver, device] : *devices) {
+      out[claim].push_back({driver, device->name, device->cdi});
+    }
+  }
+  return out;
+}
+
+Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
+  DeviceEdits out;
+  const auto requests = claim_requests(*pod, find_container(*pod, container));
+  std::vector<std::string> names;  // unique CDI device names
+  for (const auto& [name, request] : requests) {
+    const auto devices = prepared_devices(*pod, name, request);
+    if (!devices) co_return Error{Code::unavailable, "ResourceClaim " + name + " is not prepared"};
+    for (const auto& [driver, device] : *devices) {
+      for (const std::string& id : device->cdi) {
+        if (std::ranges::find(names, id) == names.end()) names.push_back(id);
+      }
+    }
+  }
+  if (names.empty()) co_return out;
+  const std::vector<Value> documents =
+      co_await env_.blocking->run([] { return read_cdi_directories(); });
+  for (const std::string& id : names) SKIFF_CO_CHECK(add_cdi_device(documents, id, out));
+  co_return out;
+}
+
+Task<Result<void>> DraManager::unprepare(std::string pod) {
+  std::vector<std::string> uids;
+  for (const auto& [uid, claim] : claims_) {
+    if (claim.pods.contains(pod)) uids.push_back(uid);
+  }
+  if (uids.empty()) co_return Result<void>();
+  const KeyedMutex::Lock lock = co_await busy_.lock_all(uids);
+  std::map<std::string, std::vector<std::string>> claims_by_driver;  // driver -> claims
+  std::vector<std::string> unused;
+  for (const std::string& uid : uids) {
+    const auto claim = claims_.find(uid);
+    if (claim == claims_.end()) continue;
+    if (claim->second.pods.size() > 1) {
+      claim->second.pods.erase(pod);
+      continue;
+    }
+    unused.push_back(uid);
+    for (const auto& [driver, devices] : claim->second.devices)
+      claims_by_driver[driver].push_back(uid);
+  }
+  for (auto& [driver, claims] : claims_by_driver) {
+    SKIFF_CO_CHECK(co_await call(driver, "NodeUnprepareResources", claims));
+  }
+  for (const std::string& uid : unused) claims_.erase(uid);
+  write_checkpoint();
+  co_return Result<void>();
+}
+
+bool DraManager::has_prepared_claims(const std::string& uid) const {
+  return std::ranges::any_of(claims_,
+                             [&](const auto& known) { return known.second.pods.contains(uid); });
+}
+
+std::set<std::string> DraManager::pods() const {
+  std::set<std::string> out;
+  for (const auto& [uid, claim] : claims_) out.insert(claim.pods.begin(), claim.pods.end());
+  return out;
+}
+
+void DraManager::on_health_change(std::function<void(const std::string&)> callback) {
+  health_.on_change([this, callback = std::move(callback)](const std::string& driver) {
+    std::set<std::string> affected;
+    for (const auto& [uid, claim] : claims_) {
+      if (claim.devices.contains(driver)) affected.insert(claim.pods.begin(), claim.pods.end());
+    }
+    for (const std::string& pod : affected) callback(pod);
+  });
+}
+
+Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
+  Value out = Value::array();
+  for (const corev1::ResourceClaim reference : container.resources().claims()) {
+    const std::string& request = reference.request();
+    const auto claim = claim_name(pod, reference);
+    const auto devices = claim ? prepared_devices(pod, *claim, request) : std::nullopt;
+    if (!devices || devices->empty()) continue;
+    const auto status = api::edit<corev1::ResourceStatus>(out.push_back(Value()));
+    status.set_name("claim:" + reference.name() + (request.empty() ? "" : "/" + request));
+    std::set<std::string> seen;
+    for (const auto& [driver, device] : *devices) {
+      const std::string id = device->cdi.empty() ? driver + "/" + device->name : device->cdi[0];
+      if (!seen.insert(id).second) continue;
+      const DeviceHealth::Health health = health_.of(driver, device->name);
+      status.resources()
+          .add()
+          .set_resource_id(id)
+          .set_health(health.status)
+          .set_message(api::omit_empty(health.message));
+    }
+  }
+  return out;
+}
+
+// A killed driver leaves its sockets behind, so check that a connection is accepted.
+Task<bool> DraManager::driver_responds(std::string driver) const {
+  const std::vector<Endpoint> endpoints = drivers_.at(driver);
+  for (const Endpoint& endpoint : endpoints) {
+    const bool listening = co_await grpc::is_listening(env_, endpoint.socket);
+    if (listening) co_return true;
+  }
+  co_return false;
+}
+
+Task<void> DraManager::start() {
+  const Result<void> deleted = co_await delete_slices("");
+  stale_slices_deleted_ = deleted.has_value();
+  if (!stale_slices_deleted_) {
+    log::warn("kubelet", "failed to delete ResourceSlices", {{"error", deleted.error()}});
+  }
+}
+
+Task<void> DraManager::run() {
+  for (Backoff backoff(1s, 5min); !stale_slices_deleted_;) {
+    co_await env_.clock->sleep_for(backoff.next());
+    co_await start();
+  }
+  for (;;) {
+    co_await env_.clock->sleep_for(kPollPeriod);
+    std::vector<std::string> names;
+    for (const auto& [driver, endpoints] : drivers_) names.push_back(driver);
+    for (const std::string& driver : names) {
+      const bool responds = co_await driver_responds(driver);
+      const TimePoint now = env_.clock->now();
+      if (responds) {
+        disconnected_since_.erase(driver);
+        continue;
+      }
+      const auto since = disconnected_since_.emplace(driver, now).first->second;
+      if (now - since < kDriverGracePeriod) continue;
+      const Result<void> deleted = co_await delete_slices(driver);
+      if (deleted && drivers_[driver].empty()) {
+        drivers_.erase(driver);
+        disconnected_since_.erase(driver);
+      }
+    }
+  }
+}
+
+Task<Result<void>> DraManager::delete_slices(std::string driver) {
+  client::ListOptions options;
+  options.field_selector = "spec.nodeName=" + options_.node_name;
+  if (!driver.empty()) options.field_selector += ",spec.driver=" + driver;
+  const client::Resource<resourcev1::ResourceSlice> resource(client_);
+  SKIFF_CO_TRY(const auto slices, co_await resource.list("", options));
+  for (const auto& slice : slices.items) {
+    const auto removed = co_await resource.remove(slice);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  }
+  if (!slices.items.empty()) {
+    log::info("kubelet", "deleted ResourceSlices of unregistered DRA drivers",
+              {{"driver", driver}, {"slices", slices.items.size()}});
+  }
+  co_return Result<void>();
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,140 @@
+#include "images/image_api.hpp"
+
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr std::string_view kLayers = "/images/layers/";
+constexpr std::size_t kChunkBytes = 1U << 20U;
+
+// Empty at the end.
+Result<std::string> read_chunk(int fd, off_t from) {
+  std::string chunk(kChunkBytes, '\0');
+  const ssize_t n = ::pread(fd, chunk.data(), chunk.size(), from);
+  if (n < 0) return errno_error(errno, "failed to read a layer");
+  chunk.resize(static_cast<std::size_t>(n));
+  return chunk;
+}
+
+http::Response image_response(const api::Value& value) {
+  http::Buffers body;
+  body.emplace_back(api::to_json(value));
+  return http::Response::make(200, "application/json", std::move(body));
+}
+
+http::Response to_response(const std::vector<runtime::PullProgress>& pulls) {
+  api::Value items = api::Value::array();
+  for (const runtime::PullProgress& pull : pulls) {
+    api::Value item = api::Value::object({{"ref", pull.ref}});
+    item.set("done", static_cast<std::int64_t>(pull.done));
+    item.set("total", static_cast<std::int64_t>(pull.total));
+    items.push_back(std::move(item));
+  }
+  return image_response(api::Value::object({{"items", std::move(items)}}));
+}
+
+http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
+  if (!images) {
+    const Code code = images.error().code;
+    const int status = code == Code::not_found ? 404 : code == Code::conflict ? 409 : 400;
+    return http::Response::text(status, images.error().message + "\n");
+  }
+  api::Value items = api::Value::array();
+  for (const runtime::Image& image : *images) items.push_back(runtime::to_value(image));
+  api::Value list = api::Value::object();
+  list.set("items", std::move(items));
+  return image_response(list);
+}
+
+}  // namespace
+
+bool is_image_path(std::string_view path) {
+  return path == "/images" || path.starts_with("/images/");
+}
+
+bool is_layer_path(std::string_view path) { return path.starts_with(kLayers); }
+
+Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, http::Request request,
+                      http::Exchange* exchange) {
+  const std::string names = request.path.substr(kLayers.size());
+  const std::size_t slash = std::min(names.find('/'), names.size());
+  runtime::LayerDigests layer{names.substr(0, slash),
+                              names.substr(std::min(slash + 1, names.size()))};
+  runtime::ImageStore* store = images->store();
+  if (store == nullptr) co_return exchange->respond(http::Response::text(404, "no such layer\n"));
+  const auto opened =
+      co_await store->open_compressed(std::move(layer), std::string(request.query.get("image")));
+  if (!opened) {
+    exchange->respond(http::Response::text(404, opened.error().message + "\n"));
+    co_return;
+  }
+  const UniqueFd file(*opened);
+  off_t from = 0;
+  const std::string_view from_text = request.query.get("from");
+  std::from_chars(from_text.data(), from_text.data() + from_text.size(), from);
+  http::Response head = http::Response::make(from == 0 ? 200 : 206, "application/octet-stream", {});
+  if (!co_await exchange->start(std::move(head))) co_return;
+  for (;;) {
+    auto chunk = co_await blocking->run([fd = file.get(), from] { return read_chunk(fd, from); });
+    if (!chunk) {
+      exchange->abort();
+      co_return;
+    }
+    if (chunk->empty()) co_return;
+    from += static_cast<off_t>(chunk->size());
+    http::Buffers body;
+    body.emplace_back(std::move(*chunk));
+    const Result<void> sent = co_await exchange->write(std::move(body));
+    if (!sent) co_return;
+  }
+}
+
+Task<http::Response> handle_images(runtime::ImageService* images, http::Request request) {
+  const std::string ref(request.query.get("ref"));
+  Result<std::vector<runtime::Image>> result = std::vector<runtime::Image>();
+  runtime::ImageStore* store = images->store();
+  if (request.method == http::Method::get && request.path == "/images") {
+    result = co_await images->list();
+  } else if (request.method == http::Method::get && request.path == "/images/pulls") {
+    co_return to_response(store != nullptr ? store->pulls() : std::vector<runtime::PullProgress>());
+  } else if (request.method != http::Method::post) {
+    co_return http::Response::text(405, "method not allowed\n");
+  } else if (store == nullptr &&
+             (request.path == "/images/import" || request.path == "/images/tag")) {
+    result = bad_request(
+        "this node uses a CRI runtime, and the CRI cannot import or tag images; for containerd, "
+        "use ctr --namespace k8s.io images");
+  } else if (request.path == "/images/import") {
+    const std::string path(request.query.get("path"));
+    const std::string name(request.query.get("name"));
+    result = co_await store->import_archive(path, name);
+  } else if (request.path == "/images/pull") {
+    Result<runtime::Image> image = co_await images->pull(ref, {}, runtime::LayerCheck::content);
+    if (image) {
+      result->push_back(std::move(*image));
+    } else {
+      result = image.error();
+    }
+  } else if (request.path == "/images/tag" || request.path == "/images/rm") {
+    const bool tag = request.path == "/images/tag";
+    const std::string to(request.query.get("to"));
+    Result<void> done;
+    if (tag) {
+      done = co_await store->tag(ref, to);
+    } else {
+      done = co_await images->remove(ref);
+    }
+    if (!done) result = done.error();
+  } else {
+    co_return http::Response::text(404, "404 page not found\n");
+  }
+  co_return to_response(result);
+}
+
+}  // namespace skiff::kubelet

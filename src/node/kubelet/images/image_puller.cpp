@@ -1,0 +1,240 @@
+#include "images/image_puller.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "common/pod.hpp"
+#include "skiff/api/wellknown/pull_failure.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/image_names.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr Duration kNeverPullRetry = 10s;
+
+std::string seconds_text(Duration d) {
+  return fmt::format("{:.3g}s", std::chrono::duration<double>(d).count());
+}
+
+wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_copy) {
+  using enum wellknown::PullFailure;
+  if (has_usable_copy) return already_present;
+  if (error.reason == runtime::kRegistryCertificate) return untrusted_registry;
+  if (error.code == Code::unauthorized) return access_denied;
+  if (error.code == Code::too_many_requests) return rate_limited;
+  // A full disk has the same code.
+  const bool no_space = error.reason == ErrorReason::from_errno(ENOSPC) ||
+                        error.reason == ErrorReason::from_errno(EDQUOT);
+  const bool failed = error.code == Code::unavailable || error.code == Code::timeout;
+  return failed && !no_space ? registry_unavailable : other;
+}
+
+}  // namespace
+
+ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageService& images,
+                         ObjectCache& objects, client::EventRecorder& events,
+                         const Options& options)
+    : env_(env),
+      images_(images),
+      objects_(objects),
+      events_(events),
+      default_registry_(options.default_registry),
+      providers_(env, client, options.credential_providers) {}
+
+Result<ImagePuller::PullRequest> ImagePuller::pull_request_of(std::string image,
+                                                              corev1::PullPolicy policy,
+                                                              std::string field_path) {
+  PullRequest out;
+  out.image = std::move(image);
+  if (policy == corev1::PullPolicy::kAlways) out.policy = Policy::always;
+  if (policy == corev1::PullPolicy::kNever) out.policy = Policy::never;
+  out.field_path = std::move(field_path);
+  SKIFF_TRY(const auto reference, runtime::ImageReference::parse(out.image));
+  out.has_registry = !reference.registry.empty();
+  return out;
+}
+
+Result<ImagePuller::PullRequest> ImagePuller::request_for(corev1::Pod pod,
+                                                          const std::string& container) {
+  const corev1::Container spec = find_container(pod, container);
+  if (!spec.is_set()) return Error{Code::invalid, "container " + container + " not found"};
+  return pull_request_of(spec.image(), spec.image_pull_policy(), container_field(pod, container));
+}
+
+// An imported or built-in image with a short name has no source registry. Pulling it from the
+// default registry would fetch an unrelated image.
+bool ImagePuller::always_pulls(const PullRequest& request, const runtime::Image& local) const {
+  if (request.policy != Policy::always || local.pinned) return false;
+  if (request.has_registry) return true;
+  const auto name = runtime::ImageReference::parse(request.image);
+  const bool has_exact_tag = name && std::find(local.tags.begin(), local.tags.end(),
+                                               name->to_string()) != local.tags.end();
+  return !has_exact_tag && !default_registry_.empty();
+}
+
+Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
+  const auto request = request_for(*pod, container);
+  if (!request) co_return false;
+  const std::optional<runtime::Image> local = co_await usable_image(pod, *request);
+  co_return !local;
+}
+
+Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRequest request) {
+  Result<runtime::Image> local = co_await images_.resolve(request.image);
+  if (!local || always_pulls(request, *local)) co_return std::nullopt;
+  if (local->access.is_restricted() && !verified_[pod->uid()].contains(local->id)) {
+    // The pull that follows reports a malformed Secret.
+    const Result<runtime::Keyring> keys = co_await keyring(pod, request.image);
+    if (!keys || !local->access.allows(keys->identities())) co_return std::nullopt;
+    verified_[pod->uid()].insert(local->id);
+  }
+  co_return std::move(*local);
+}
+
+Task<PullOutcome> ImagePuller::ensure(PodPtr pod, std::string container) {
+  const auto request = request_for(*pod, container);
+  if (request) {
+    PullRequest copy = *request;
+    co_return co_await ensure_image(pod, std::move(copy));
+  }
+  const std::string& image = find_container(*pod, container).image();
+  PullOutcome out;
+  out.problem = {"InvalidImageName",
+                 "Failed to apply default image tag \"" + image + "\": " + request.error().message,
+                 TimePoint::max()};
+  events_.event(*pod, "Warning", "InspectFailed", out.problem.message,
+                container_field(*pod, container));
+  co_return out;
+}
+
+Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, std::string container,
+                                             std::string volume) {
+  const auto source = find_named(pod->spec().volumes(), volume).image();
+  const auto request =
+      pull_request_of(source.reference(), source.pull_policy(), container_field(*pod, container));
+  if (request) {
+    PullRequest copy = *request;
+    co_return co_await ensure_image(pod, std::move(copy));
+  }
+  PullOutcome out;
+  out.problem = {"InvalidImageName", "image volume \"" + volume + "\": " + request.error().message,
+                 TimePoint::max()};
+  co_return out;
+}
+
+Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
+  PullOutcome out;
+  std::optional<runtime::Image> local = co_await usable_image(pod, request);
+  if (local) {
+    events_.event(*pod, "Normal", "Pulled",
+                  "Container image \"" + request.image + "\" already present on machine",
+                  request.field_path);
+    out.image = std::move(*local);
+    co_return out;
+  }
+  if (request.policy == Policy::never) {
+    out.problem = {
+        "ErrImageNeverPull",
+        "Container image \"" + request.image + "\" is not present with pull policy of Never",
+        env_.clock->now() + kNeverPullRetry};  // it may be imported later
+    events_.event(*pod, "Warning", "ErrImageNeverPull", out.problem.message, request.field_path);
+    co_return out;
+  }
+  const auto it = failures_.find({pod->uid(), request.image});
+  if (it != failures_.end() && it->second.until > env_.clock->now()) {
+    out.problem = {
+        "ImagePullBackOff",
+        "Back-off pulling image \"" + request.image + "\": ErrImagePull: " + it->second.message,
+        it->second.until, it->second.unreachable};
+    events_.event(*pod, "Normal", "BackOff", "Back-off pulling image \"" + request.image + "\"",
+                  request.field_path);
+    events_.event(*pod, "Warning", "Failed", "Error: ImagePullBackOff", request.field_path);
+    co_return out;
+  }
+  co_return co_await pull(pod, std::move(request));
+}
+
+Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
+  PullOutcome out;
+  events_.event(*pod, "Normal", "Pulling", "Pulling image \"" + request.image + "\"",
+                request.field_path);
+  const TimePoint start = env_.clock->now();
+  Result<runtime::Keyring> keys = co_await keyring(pod, request.image);
+  Result<runtime::Image> image = Error{Code::internal, ""};
+  if (keys) {
+    image = co_await images_.pull(request.image, std::move(*keys));
+  } else {
+    image = keys.error();
+  }
+  const std::pair key(pod->uid(), request.image);
+  if (image) {
+    failures_.erase(key);
+    if (image->access.is_restricted()) verified_[pod->uid()].insert(image->id);
+    const std::string took = seconds_text(env_.clock->now() - start);
+    events_.event(*pod, "Normal", "Pulled",
+                  fmt::format("Successfully pulled image \"{}\" in {} ({} including waiting). "
+                              "Image size: {} bytes.",
+                              request.image, took, took, image->size),
+                  request.field_path);
+    out.image = std::move(*image);
+    co_return out;
+  }
+  const Result<runtime::Image> local = co_await images_.resolve(request.image);
+  const bool has_usable_copy =
+      request.policy == Policy::always && local && !local->access.is_restricted();
+  PullFailure& failure = failures_[key];
+  failure.until = env_.clock->now() + failure.delay.next();
+  failure.message = image.error().message;
+  failure.message +=
+      wellknown::pull_failure_note(cause_of_failed_pull(image.error(), has_usable_copy));
+  failure.unreachable =
+      image.error().code == Code::unavailable || image.error().code == Code::timeout;
+  events_.event(*pod, "Warning", "Failed",
+                "Failed to pull image \"" + request.image + "\": " + image.error().message,
+                request.field_path);
+  events_.event(*pod, "Warning", "Failed", "Error: ErrImagePull", request.field_path);
+  // The next sync changes this to ImagePullBackOff, as upstream.
+  out.problem = {"ErrImagePull", failure.message, env_.clock->now() + 1s, failure.unreachable};
+  co_return out;
+}
+
+Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string image) {
+  runtime::Keyring keys;
+  std::set<std::string_view> seen;
+  const auto references = pod->spec().image_pull_secrets();
+  for (const corev1::LocalObjectReference reference : references) {
+    if (!seen.insert(reference.name()).second) continue;
+    const client::Ref ref = client::resources::kSecrets.at(pod->ns(), reference.name());
+    // Not watched: without a server, waiting for the watch would block the pod.
+    const Result<ObjectPtr> secret = co_await objects_.get(ref);
+    if (!secret) continue;  // upstream goes on without it, too: the image may be public
+    const auto data = corev1::Secret((*secret)->root()).data();
+    const std::string owner = "Secret:" + (*secret)->uid();
+    if (data.contains(".dockerconfigjson")) {
+      SKIFF_CO_TRY(const std::string json, base64_decode(data[".dockerconfigjson"]));
+      SKIFF_CO_CHECK(keys.add_docker_config_json(json, owner));
+    } else if (data.contains(".dockercfg")) {
+      SKIFF_CO_TRY(const std::string json, base64_decode(data[".dockercfg"]));
+      SKIFF_CO_CHECK(keys.add_docker_cfg(json, owner));
+    }
+  }
+  const auto name = runtime::ImageReference::parse(image);
+  if (name) {
+    std::string qualified_name = runtime::normalize_reference(*name, default_registry_).name();
+    keys.add(co_await providers_.credentials(pod, std::move(qualified_name)));
+  }
+  co_return keys;
+}
+
+void ImagePuller::forget(const std::string& pod_uid) {
+  const auto first = failures_.lower_bound({pod_uid, ""});
+  auto last = first;
+  while (last != failures_.end() && last->first.first == pod_uid) ++last;
+  failures_.erase(first, last);
+  verified_.erase(pod_uid);
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,83 @@
+// Pulls a container's image according to its imagePullPolicy, with backoff after failures.
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+
+#include "common/api_types.hpp"
+#include "common/object_cache.hpp"
+#include "common/pod.hpp"
+#include "images/credential_providers.hpp"
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/node/runtime/images.hpp"
+
+namespace skiff::kubelet {
+
+// Why an image is unavailable: a waiting reason with its message, and when to try again.
+struct PullError {
+  std::string reason;
+  std::string message;
+  TimePoint retry_at{};
+  bool unreachable = false;  // the registry did not answer, as opposed to refusing
+};
+
+struct PullOutcome {
+  std::optional<runtime::Image> image;
+  PullError problem;  // when there is no image
+};
+
+class ImagePuller {
+ public:
+  // All references outlive this.
+  ImagePuller(Env env, client::Client& client, runtime::ImageService& images, ObjectCache& objects,
+              client::EventRecorder& events, const Options& options);
+
+  Task<PullOutcome> ensure(PodPtr pod, std::string container);
+  // The image of an image volume that the container mounts (KEP-4639).
+  Task<PullOutcome> ensure_volume(PodPtr pod, std::string container, std::string volume);
+  // Whether ensure() would have to fetch the image (or is waiting to).
+  Task<bool> would_pull(PodPtr pod, std::string container);
+  Task<Result<runtime::Image>> find_local(std::string id) { return images_.resolve(std::move(id)); }
+  bool has_layer_directories() const { return images_.store() != nullptr; }
+  void forget(const std::string& pod_uid);
+
+ private:
+  struct PullFailure {
+    Backoff delay{10s, 300s};
+    TimePoint until{};
+    std::string message;
+    bool unreachable = false;
+  };
+  enum class Policy : std::uint8_t { always, if_not_present, never };
+  struct PullRequest {
+    std::string image;
+    Policy policy = Policy::if_not_present;
+    std::string field_path;
+    bool has_registry = false;
+  };
+  static Result<PullRequest> request_for(corev1::Pod pod, const std::string& container);
+  static Result<PullRequest> pull_request_of(std::string image, corev1::PullPolicy policy,
+                                             std::string field_path);
+  // Returns true if the image should be pulled although it exists locally.
+  bool always_pulls(const PullRequest& request, const runtime::Image& local) const;
+  // Returns the image if the pod may use it without asking its registry (KEP-2535).
+  Task<std::optional<runtime::Image>> usable_image(PodPtr pod, PullRequest request);
+  Task<PullOutcome> ensure_image(PodPtr pod, PullRequest request);
+  Task<Result<runtime::Keyring>> keyring(PodPtr pod, std::string image);
+  Task<PullOutcome> pull(PodPtr pod, PullRequest request);
+
+  Env env_;
+  runtime::ImageService& images_;
+  ObjectCache& objects_;
+  client::EventRecorder& events_;
+  std::string default_registry_;
+  CredentialProviders providers_;
+  std::map<std::pair<std::string, std::string>, PullFailure> failures_;  // (pod uid, image)
+  // IDs of the private images that a pod has shown its credentials for, by pod UID. Its containers
+  // can then restart while the API server, which has its Secrets, is unreachable.
+  std::map<std::string, std::set<std::string>> verified_;
+};
+
+}  // namespace skiff::kubelet

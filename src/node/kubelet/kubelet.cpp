@@ -1,0 +1,595 @@
+// The kubelet: wires up its components and runs the pod workers.
+#include "skiff/node/kubelet/kubelet.hpp"
+
+#include "common/node_policy.hpp"
+#include "common/plugin_watcher.hpp"
+#include "common/pod.hpp"
+#include "devices/device_plugins.hpp"
+#include "devices/pod_resources_api.hpp"
+#include "eviction/eviction_manager.hpp"
+#include "images/peer_mirror.hpp"
+#include "node/node.hpp"
+#include "pod/static_pods.hpp"
+#include "pod/terminal_state.hpp"
+#include "pod/worker.hpp"
+#include "server/node_api.hpp"
+#include "skiff/node/kubelet/pod_logs.hpp"
+#include "volumes/csi_volumes.hpp"
+#include "volumes/local_volumes.hpp"
+
+namespace skiff::kubelet {
+
+namespace resources = client::resources;
+
+namespace {
+
+constexpr Duration kNetworkTimeout = 5s;
+constexpr Duration kOrphanTimeout = 10s;
+constexpr Duration kApiTimeout = 3s;  // for startup steps that can proceed without the API
+
+client::ListOptions on_node(const std::string& node) {
+  client::ListOptions options;
+  options.field_selector = "spec.nodeName=" + node;
+  return options;
+}
+
+http::ClientOptions probe_options() {
+  http::ClientOptions options;
+  options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
+  options.max_idle_per_host = 0;
+  options.connect_timeout = 24h;  // each probe and hook has its own timeout
+  options.user_agent.clear();
+  return options;
+}
+
+std::shared_ptr<PeerImageMirror> make_peers(Env env, client::InformerFactory& informers,
+                                            const Options& options) {
+  if (options.upstream_cluster) return nullptr;
+  const client::TypedInformer<corev1::Node> nodes(informers);
+  return std::make_shared<PeerImageMirror>(env, nodes, options);
+}
+
+}  // namespace
+
+class Kubelet::Impl {
+ public:
+  Impl(Env env, client::Client& client, client::InformerFactory& informers,
+       runtime::Runtime& runtime, runtime::ImageService& images, network::PodNetwork* network,
+       Options options)
+      : env_(env),
+        options_(std::move(options)),
+        runtime_(runtime),
+        network_(network),
+        objects_(env, client),
+        drivers_(env, client, options_),
+        csi_(env, client, objects_, drivers_, options_),
+        devices_(env, options_),
+        dra_(env, client, options_),
+        pod_resources_(env, devices_, dra_, [this] { return all_pods(); }),
+        plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
+        volumes_(env, client, objects_, options_),
+        local_volumes_(env, client, options_),
+        events_(env, client, "kubelet", options_.node_name),
+        puller_(env, client, images, objects_, events_, options_),
+        statuses_(env, client),
+        node_(env, client, runtime, images, options_),
+        allocations_(node_.allocatable()),
+        eviction_(env, options_, runtime, images, local_volumes_, node_, pressures_,
+                  [this] { return workers(); }),
+        probes_(env, probe_options()),
+        services_(informers),
+        peers_(make_peers(env, informers, options_)),
+        pod_informer_(env, client, resources::kPods, on_node(options_.node_name)),
+        static_pods_(env, client, pods_, statuses_, options_),
+        context_{env,
+                 client,
+                 runtime,
+                 network,
+                 options_,
+                 objects_,
+                 volumes_,
+                 puller_,
+                 statuses_,
+                 events_,
+                 probes_,
+                 services_,
+                 node_.allocatable(),
+                 allocations_,
+                 pressures_,
+                 &devices_,
+                 &dra_},
+        api_(
+            env, client, options_, runtime, images, volumes_,
+            [this](const std::string& ns, const std::string& name) { return find(ns, name); },
+            [this] { return all_pods(); }),
+        server_(env, api_, server_options()),
+        registration_(env.executor),
+        worker_tasks_(env.executor) {
+    if (peers_ && images.store() != nullptr && !options_.client_identity.empty()) {
+      images.store()->set_peers([mirror = std::weak_ptr(peers_)](std::string image,
+                                                                 runtime::LayerDigests layer,
+                                                                 std::uint64_t from) {
+        return PeerImageMirror::request_layer(mirror.lock(), std::move(image), std::move(layer),
+                                              from);
+      });
+    }
+    volumes_.set_csi(&csi_);
+    csi_.on_in_use_change([this] { return node_.report(); });
+    devices_.on_change([this] {
+      worker_tasks_.spawn("node's devices", node_.report());
+      for (const auto& [uid, w] : workers_) w->request_sync();
+    });
+    dra_.on_health_change([this](const std::string& uid) {
+      const auto it = workers_.find(uid);
+      if (it != workers_.end()) it->second->request_sync();
+    });
+    node_.set_extras([this] { return NodeReporter::Extras{devices_.counts(), csi_.in_use()}; });
+  }
+
+  Task<Result<void>> start(TaskGroup& group) {
+    SKIFF_CO_CHECK(eviction_.load_thresholds());
+    node_.set_pressures(&pressures_);
+    SKIFF_CO_CHECK(server_.listen());
+    listening_ = true;
+    if (const Result<void> open = devices_.start(); !open) {
+      log::warn("kubelet", "failed to open the device plugin registration socket",
+                {{"error", open.error()}});
+    }
+    if (const Result<void> open = pod_resources_.start(options_.root_dir); !open) {
+      log::warn("kubelet", "failed to open the pod-resources socket", {{"error", open.error()}});
+    }
+    // Driver manifests mount these with the hostPath type Directory.
+    for (const char* name : {"/pods", "/plugins"}) {
+      std::error_code ec;
+      std::filesystem::create_directories(options_.root_dir + name, ec);
+    }
+    objects_.on_change([this](const std::string& uid) {
+      const auto it = workers_.find(uid);
+      if (it != workers_.end()) it->second->request_sync();
+    });
+    allocations_.on_capacity([this](const std::string& uid) {
+      const auto it = workers_.find(uid);
+      if (it != workers_.end()) it->second->try_resize();
+    });
+    // Pods with hostNetwork run even while the pod network is not ready.
+    if (network_ != nullptr && !network_->ready()) {
+      node_.set_ready(false, network_->not_ready_reason());
+      waiting_for_network_ = true;
+    }
+    events_.start(group);
+    group.spawn("storage directory", local_volumes_.restrict_storage());
+    group.spawn("kubelet statuses", statuses_.run());
+    group.spawn("kubelet", run(&group));
+    co_return Result<void>();
+  }
+
+  Task<void> stop() {
+    stopping_ = true;  // ignore further informer events
+    if (listening_) co_await server_.stop(1s);
+    co_await pod_resources_.stop();
+    co_await devices_.stop();
+    co_await dra_.stop();
+    worker_tasks_.cancel();
+    co_await worker_tasks_.join();
+    co_await objects_.stop();
+  }
+
+  Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity) {
+    options_.tls = tls;  // for the expiry metrics
+    if (peers_) SKIFF_CHECK(peers_->set_tls(tls.client_ca_pem, client_identity));
+    options_.client_identity = std::move(client_identity);
+    return server_.set_tls(std::move(tls));
+  }
+
+  // KEP-2000. Critical pods are stopped after the grace period of the other pods.
+  Task<void> kill_pods() {
+    constexpr Duration kDefaultGrace = 10s, kDefaultCriticalGrace = 5s;
+    const bool configured = options_.shutdown_grace > Duration::zero();
+    const Duration critical = configured ? options_.shutdown_grace_critical : kDefaultCriticalGrace;
+    const Duration others = configured ? options_.shutdown_grace - critical : kDefaultGrace;
+    // A terminated pod needs a control plane to replace it, and a bare pod would be lost.
+    const bool terminate = configured && !options_.autonomous;
+    log::info("kubelet", "node is shutting down; stopping pods");
+    shutting_down_ = true;
+    node_.set_ready(false, "node is shutting down");
+    worker_tasks_.spawn("node status", node_.report());
+    co_await shut_down_pods(false, others, terminate);
+    co_await shut_down_pods(true, critical, terminate);
+    co_await env_.clock->sleep_for(1s);  // allow final status updates
+  }
+
+ private:
+  Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
+    std::vector<std::shared_ptr<PodWorker>> ending;
+    for (const auto& worker : workers()) {
+      const bool is_critical = worker->pod()->spec().priority() >= kSystemCriticalPriority;
+      if (is_critical != critical) continue;
+      if (terminate && worker->has_running_containers() && !is_static_uid(worker->pod()->uid())) {
+        worker->terminate("Terminated", "Pod was terminated in response to imminent node shutdown.",
+                          grace);
+      } else {
+        worker->suspend(grace);
+      }
+      ending.push_back(worker);
+    }
+    const TimePoint deadline = env_.clock->now() + grace;
+    const auto is_running = [](const std::shared_ptr<PodWorker>& w) {
+      return w->has_running_containers();
+    };
+    while (env_.clock->now() < deadline && std::any_of(ending.begin(), ending.end(), is_running)) {
+      co_await env_.clock->sleep_for(100ms);
+    }
+  }
+
+  std::map<std::string, PluginWatcher::Handler> plugin_handlers() {
+    PluginWatcher::Handler storage;
+    storage.added = [this](Plugin p) { return drivers_.add(p.name, p.endpoint); };
+    storage.removed = [this](Plugin p) -> Task<void> {
+      const Result<void> unregistered = co_await drivers_.remove(p.name);
+      if (!unregistered)
+        log::warn("kubelet", "failed to remove driver from CSINode",
+                  {{"error", unregistered.error()}});
+    };
+    PluginWatcher::Handler devices;
+    devices.added = [this](Plugin p) { return dra_.add(std::move(p)); };
+    devices.removed = [this](Plugin p) -> Task<void> {
+      dra_.remove(p);
+      co_return;
+    };
+    return {{"CSIPlugin", storage}, {"DRAPlugin", devices}};
+  }
+
+  Task<Result<void>> remove_sandbox(std::string id) {
+    if (network_ != nullptr) {
+      const Result<void> detached = co_await network_->detach(id);
+      if (!detached) co_return detached;
+    }
+    co_return co_await runtime_.remove_sandbox(id);
+  }
+
+  Task<void> remove_orphans(std::vector<std::string> sandboxes) {
+    for (const std::string& id : sandboxes) {
+      log::info("kubelet", "removing orphaned pod sandbox", {{"sandbox", id}});
+      const Result<void> removed = co_await remove_sandbox(id);
+      if (!removed) log::warn("kubelet", "failed to remove sandbox", {{"error", removed.error()}});
+    }
+  }
+
+  // Removes the sandboxes and volumes of a pod that has no worker. Retries until that succeeds; a
+  // volume's driver, for example, may not have registered yet.
+  Task<void> remove_leftovers(std::string uid) {
+    for (;;) {
+      Result<void> done;
+      const std::vector<runtime::SandboxStatus> sandboxes = runtime_.list_sandboxes();
+      for (const runtime::SandboxStatus& sandbox : sandboxes) {
+        const std::string id = sandbox.id;
+        if (done && sandbox.config.uid == uid) done = co_await remove_sandbox(id);
+      }
+      if (done) done = co_await volumes_.tear_down(uid);
+      if (done) done = co_await forget_terminal_state(uid);
+      if (done) co_return;
+      log::warn("kubelet", "failed to clean up an orphaned pod",
+                {{"uid", uid}, {"error", done.error()}});
+      co_await env_.clock->sleep_for(10s);
+    }
+  }
+
+  Task<Result<void>> forget_terminal_state(std::string uid) {
+    co_return co_await env_.blocking->run(
+        [&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); });
+  }
+
+  // Unprepares the ResourceClaims of an orphaned pod, retrying until that succeeds.
+  Task<void> unprepare_orphan(std::string uid) {
+    for (;;) {
+      const Result<void> done = co_await dra_.unprepare(uid);
+      if (done) co_return;
+      log::warn("kubelet", "failed to release devices of an orphaned pod",
+                {{"uid", uid}, {"error", done.error()}});
+      co_await env_.clock->sleep_for(10s);
+    }
+  }
+
+  http::ServerOptions server_options() const {
+    http::ServerOptions o;
+    o.address = options_.bind_address;
+    o.port = options_.port;
+    o.port_flag = "--kubelet-port";
+    o.tls = options_.tls;
+    o.name = "kubelet";
+    return o;
+  }
+
+  // Pods and eviction do not depend on the registration, which needs a reachable, writable API.
+  Task<void> run(TaskGroup* group) {
+    group->spawn("node registration", register_node(group));
+    co_await race(wait_registered(), env_.clock->sleep_for(kApiTimeout));
+    if (options_.autonomous) start_plugins(group);  // pods need their CSI drivers offline too
+    group->spawn("runtime events", watch_runtime());
+    group->spawn("clock steps", watch_clock());
+    pod_informer_.start(*group);
+    local_volumes_.start(*group);  // eviction needs it, also if a full disk blocks the registration
+    co_await race(wait_synced(), env_.clock->sleep_for(kApiTimeout));
+    co_await static_pods_.load();
+    // Adopt all pods before starting any, unless the API server is unreachable.
+    const bool synced = pods_.synced() && services_.synced();
+    co_await adopt(true);
+    if (synced) co_await start_api_pods();
+    static_pods_.start(*group, std::bind_front(&Impl::on_pod, this));
+    group->spawn("eviction", eviction_.run());
+    if (synced) co_return;
+    co_await wait_synced();
+    co_await start_api_pods();
+  }
+
+  Task<void> register_node(TaskGroup* group) {
+    co_await node_.register_node();
+    // Needed even if the network is ready by now, because the Node status is outdated.
+    if (waiting_for_network_) group->spawn("node network", await_network());
+    group->spawn("node status", node_.run([this] { drivers_.publish_again(); }));
+    co_await dra_.start();
+    group->spawn("drivers of devices", dra_.run());
+    group->spawn("CSI volume limits", drivers_.run(group));
+    group->spawn("CSI unstaging", csi_.run());
+    start_plugins(group);
+    registered_ = true;
+    registration_.notify_all();
+  }
+
+  void start_plugins(TaskGroup* group) {
+    if (!std::exchange(plugins_started_, true)) group->spawn("plugins", plugins_.run());
+  }
+
+  Task<void> wait_registered() {
+    while (!registered_) co_await registration_.wait();
+  }
+
+  Task<void> wait_synced() {
+    co_await pods_.wait_synced();
+    co_await services_.wait_synced();
+  }
+
+  Task<void> start_api_pods() {
+    const std::vector<PodPtr> adopted = all_pods();
+    co_await adopt(false);
+    pods_.add_handler([this](const PodPtr& old, const PodPtr& now) {
+      if (now && !has_usable_names(*now)) {
+        log::error("kubelet", "ignoring a pod with invalid names",
+                   {{"pod", now->key().to_string()}});
+      }
+      on_pod(old, now && gets_worker(*now) ? now : nullptr);
+    });
+    // The handler gets no event for pods that were deleted during the adoption.
+    for (const PodPtr& pod : adopted) {
+      const PodPtr cached = pods_.get(pod->key());
+      if (is_static_uid(pod->uid()) || (cached && cached->uid() == pod->uid())) continue;
+      on_pod(nullptr, pod);
+      on_pod(pod, nullptr);
+    }
+    api_.mark_pods_adopted();
+  }
+
+  // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.
+  Task<void> await_network() {
+    const auto ready_in_time =
+        co_await with_timeout(*env_.clock, kNetworkTimeout, "pod network", network_->wait_ready());
+    if (!ready_in_time) {
+      log::warn("kubelet", "waiting for the pod network",
+                {{"reason", network_->not_ready_reason()}});
+      co_await node_.report();
+      const Result<void> ready = co_await network_->wait_ready();
+      SKIFF_ENSURE(ready, "waiting for the pod network without a timeout failed");
+    }
+    if (shutting_down_) co_return;
+    node_.set_ready(true, "");
+    co_await node_.report();
+  }
+
+  // Assigns the state left by a previous kubelet to its pods, and removes orphans: either for the
+  // static pods or for the others.
+  Task<void> adopt(bool static_pods) {
+    std::map<std::string, PodPtr> known;
+    for (const PodPtr& pod : all_pods()) known[pod->uid()] = pod;
+    const auto selected = [&](const std::string& uid) { return is_static_uid(uid) == static_pods; };
+    std::vector<std::string> orphans;
+    for (const runtime::SandboxStatus& sandbox : runtime_.list_sandboxes()) {
+      if (!selected(sandbox.config.uid)) continue;
+      const auto pod = known.find(sandbox.config.uid);
+      if (pod == known.end()) {
+        orphans.push_back(sandbox.id);
+        continue;
+      }
+      std::vector<runtime::ContainerStatus> containers;
+      for (runtime::ContainerStatus& c : runtime_.list_containers()) {
+        if (c.sandbox_id == sandbox.id) containers.push_back(std::move(c));
+      }
+      ensure_worker(pod->second).adopt(sandbox, containers);
+    }
+    // Their processes may be blocked on a hung mount. remove_leftovers() takes over what remains.
+    co_await race(remove_orphans(std::move(orphans)), env_.clock->sleep_for(kOrphanTimeout));
+    const std::set<std::string> with_leftovers = co_await pods_with_leftovers();
+    for (const std::string& uid : with_leftovers) {
+      if (selected(uid) && !known.contains(uid))
+        worker_tasks_.spawn("leftovers of " + uid, remove_leftovers(uid));
+    }
+    for (const std::string& uid : devices_.pods()) {
+      if (selected(uid) && !known.contains(uid)) devices_.release(uid);
+    }
+    for (const std::string& uid : dra_.pods()) {
+      if (selected(uid) && !known.contains(uid))
+        worker_tasks_.spawn("devices of " + uid, unprepare_orphan(uid));
+    }
+    std::set<std::string> uids;
+    for (const auto& [uid, pod] : known) uids.insert(uid);
+    // A static pod that was rejected or has ended is tried again when the kubelet restarts.
+    if (static_pods) {
+      auto forget = [&root = options_.root_dir, &uids] {
+        for (const std::string& uid : uids) {
+          if (!is_static_uid(uid)) continue;
+          if (const auto removed = remove_terminal_state(root, uid); !removed) {
+            log::warn("kubelet", "failed to reset a static pod", {{"error", removed.error()}});
+          }
+        }
+      };
+      co_await env_.blocking->run(std::move(forget));
+      co_return;
+    }
+    co_await env_.blocking->run([&root = options_.root_dir, &uids] {
+      prune_terminal_states(root, uids);
+      remove_pod_logs(root, [&](const std::string& uid) { return !uids.contains(uid); });
+    });
+  }
+
+  Task<std::set<std::string>> pods_with_leftovers() {
+    const std::vector<std::string> with_volumes = co_await volumes_.pods_with_directories();
+    std::set<std::string> uids = co_await env_.blocking->run(
+        [&root = options_.root_dir] { return pods_with_terminal_state(root); });
+    uids.insert(with_volumes.begin(), with_volumes.end());
+    for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
+    co_return uids;
+  }
+
+  PodWorker& ensure_worker(const PodPtr& pod) {
+    auto& slot = workers_[pod->uid()];
+    if (!slot) slot = std::make_shared<PodWorker>(context_, pod);
+    return *slot;
+  }
+
+  void on_pod(const PodPtr& old, const PodPtr& now) {
+    if (old && (!now || now->uid() != old->uid())) {
+      const auto it = workers_.find(old->uid());
+      if (it != workers_.end()) it->second->update(nullptr);
+      finished_.erase(old->uid());
+    }
+    if (now && finished_.contains(now->uid())) return;
+    if (!now || stopping_ || (shutting_down_ && !workers_.contains(now->uid()))) return;
+    PodWorker& w = ensure_worker(now);
+    const bool is_new = started_.insert(now->uid()).second;
+    w.update(now);
+    if (is_new) {
+      worker_tasks_.spawn("pod " + now->key().to_string(), run_worker(workers_.at(now->uid())));
+    }
+  }
+
+  Task<void> run_worker(std::shared_ptr<PodWorker> worker) {
+    const std::string uid = worker->pod()->uid();
+    co_await worker->run();
+    // While the pod is cached, an outdated version of it must not start another worker, which would
+    // overwrite the last status.
+    const PodPtr cached = pods_.get(worker->pod()->key());
+    if (cached && cached->uid() == uid) finished_.insert(uid);
+    workers_.erase(uid);
+    co_await remove_leftovers(uid);
+    started_.erase(uid);
+    static_pods_.finished(uid);
+  }
+
+  // activeDeadlineSeconds is measured in wall-clock time.
+  Task<void> watch_clock() {
+    for (;;) {
+      co_await env_.clock->wait_for_wall_step();
+      for (const auto& [uid, w] : workers_) w->request_sync();
+    }
+  }
+
+  Task<void> watch_runtime() {
+    while (const auto event = co_await runtime_.next_event()) {
+      if (event->type == runtime::RuntimeEvent::Type::resync) {
+        if (registered_ && !stopping_) worker_tasks_.spawn("node status", node_.report());
+        for (const auto& [uid, w] : workers_) w->request_sync();
+        continue;
+      }
+      const auto it = workers_.find(event->pod_uid);
+      if (it != workers_.end()) it->second->request_sync();
+    }
+  }
+
+  std::vector<std::shared_ptr<PodWorker>> workers() const {
+    std::vector<std::shared_ptr<PodWorker>> out;
+    for (const auto& [uid, worker] : workers_) out.push_back(worker);
+    return out;
+  }
+
+  PodWorker* find(const std::string& ns, const std::string& name) {
+    PodPtr pod = pods_.get(ns, name);
+    if (!pod || is_mirror_pod(*pod)) pod = static_pods_.find({ns, name});
+    const auto it = pod ? workers_.find(pod->uid()) : workers_.end();
+    return it != workers_.end() ? it->second.get() : nullptr;
+  }
+
+  bool has_usable_names(corev1::Pod pod) const {
+    return options_.pod_security == SecurityLevel::privileged || has_safe_file_names(pod);
+  }
+  // `pod` comes from the API.
+  bool gets_worker(corev1::Pod pod) const { return !is_mirror_pod(pod) && has_usable_names(pod); }
+
+  // The static pods and those from the API, without mirror pods.
+  std::vector<PodPtr> all_pods() {
+    std::vector<PodPtr> out = static_pods_.all();
+    for (const PodPtr& pod : pods_.all()) {
+      if (gets_worker(*pod)) out.emplace_back(pod);
+    }
+    return out;
+  }
+
+  Env env_;
+  Options options_;
+  runtime::Runtime& runtime_;
+  network::PodNetwork* network_;
+  ObjectCache objects_;
+  CsiDrivers drivers_;
+  CsiVolumes csi_;
+  DeviceManager devices_;
+  DraManager dra_;
+  PodResourcesApi pod_resources_;
+  PluginWatcher plugins_;
+  VolumeManager volumes_;
+  LocalVolumes local_volumes_;
+  client::EventRecorder events_;
+  ImagePuller puller_;
+  StatusWriter statuses_;
+  NodeReporter node_;
+  AllocationManager allocations_;
+  PressureSet pressures_;
+  EvictionManager eviction_;
+  http::Client probes_;
+  client::TypedInformer<corev1::Service> services_;
+  std::shared_ptr<PeerImageMirror> peers_;
+  client::Informer pod_informer_;
+  client::TypedInformer<corev1::Pod> pods_{pod_informer_};
+  StaticPods static_pods_;
+  Context context_;
+  NodeApi api_;
+  http::Server server_;
+  bool listening_ = false;
+  bool waiting_for_network_ = false;  // it was not ready when the kubelet started
+  bool stopping_ = false;
+  bool shutting_down_ = false;  // the host; no further pods are started
+  std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
+  std::set<std::string> started_;   // pods whose run_worker() has not returned
+  std::set<std::string> finished_;  // pods that only their finalizers keep
+  bool registered_ = false;
+  bool plugins_started_ = false;
+  Signal registration_;
+  TaskGroup worker_tasks_;
+};
+
+Kubelet::Kubelet(Env env, client::Client& client, client::InformerFactory& informers,
+                 runtime::Runtime& runtime, runtime::ImageService& images,
+                 network::PodNetwork* network, Options options)
+    : impl_(std::make_unique<Impl>(env, client, informers, runtime, images, network,
+                                   std::move(options))) {}
+
+Kubelet::~Kubelet() = default;
+
+Task<Result<void>> Kubelet::start(TaskGroup& group) { return impl_->start(group); }
+
+Task<void> Kubelet::kill_pods() { return impl_->kill_pods(); }
+
+Task<void> Kubelet::stop() { return impl_->stop(); }
+
+Result<void> Kubelet::set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity) {
+  return impl_->set_tls(std::move(tls), std::move(client_identity));
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,459 @@
+#include "node/node.hpp"
+
+#include <sys/statvfs.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include "node/pressure.hpp"
+#include "pod/status_writer.hpp"
+#include "skiff/api/client/reconcile.hpp"
+#include "skiff/api/editors/coordination.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/api/version.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/kernel.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using api::Quantity;
+using api::Value;
+using StatusEditor = api::Editor<corev1::NodeStatus>;
+
+constexpr Duration kLeaseInterval = 10s;
+constexpr int kLeaseSeconds = 40;
+constexpr Duration kStatusInterval = 5min;
+constexpr std::size_t kMaxImages = 50;  // as many as upstream reports
+
+std::string first_line(const char* path) {
+  const Result<std::string> text = files::read(path);
+  return text ? text->substr(0, text->find('\n')) : "";
+}
+
+std::string os_release_name() {
+  constexpr std::string_view kKey = "PRETTY_NAME=";
+  const Result<std::string> text = files::read("/etc/os-release");
+  if (!text) return "Linux";
+  for (const std::string_view line : split_nonempty<std::string_view>(*text, "\n")) {
+    if (!line.starts_with(kKey)) continue;
+    std::string name(line.substr(kKey.size()));
+    std::erase(name, '"');
+    return name;
+  }
+  return "Linux";
+}
+
+std::string go_architecture(const std::string& machine) {
+  if (machine == "x86_64") return "amd64";
+  if (machine == "aarch64") return "arm64";
+  if (machine.rfind("arm", 0) == 0) return "arm";
+  return machine;
+}
+
+std::string in_kibibytes(std::int64_t bytes) { return std::to_string(bytes / 1024) + "Ki"; }
+
+// Returns `capacity` minus reservations and the eviction threshold.
+std::string allocatable_of(const std::string& capacity, const Options& options,
+                           const std::string& resource) {
+  auto remaining = *Quantity::parse(capacity);
+  const auto reserved = options.reserved.find(resource);
+  if (reserved != options.reserved.end())
+    remaining = remaining - *Quantity::parse(reserved->second);
+  const auto thresholds = parse_thresholds(options.eviction_hard);
+  for (const Threshold& t : thresholds ? *thresholds : std::vector<Threshold>()) {
+    if (resource != "memory" || t.signal != "memory.available" || t.fraction > 0) continue;
+    remaining = remaining - *Quantity::parse(std::to_string(t.quantity));
+  }
+  if (remaining.negative()) return "0";
+  return resource == "memory" ? in_kibibytes(remaining.value()) : remaining.to_string();
+}
+
+// Happens after a suspend or network partition. Pods are evicted unless the status is updated.
+bool is_marked_unknown(corev1::Node node) {
+  return api::find_condition(node.status(), "Ready").status() == "Unknown";
+}
+
+// An agent's release follows the cluster's, also after the kubelet has started.
+std::string with_current_release(const std::string& version) {
+  constexpr std::string_view kMark = "+skiff";
+  const std::size_t mark = version.find(kMark);
+  if (mark == std::string::npos) return version;
+  return api::git_version() + version.substr(mark + kMark.size());
+}
+
+}  // namespace
+
+Document<corev1::Taint> parse_taint(const std::string& text) {
+  const std::size_t colon = std::min(text.rfind(':'), text.size());
+  const std::size_t equals = std::min(text.find('='), colon);
+  const Value effect(text.substr(std::min(colon + 1, text.size())));
+  Document<corev1::Taint> taint;
+  taint.edit().set_key(text.substr(0, equals));
+  if (equals + 1 < colon) taint.edit().set_value(text.substr(equals + 1, colon - equals - 1));
+  taint.edit().set_effect(corev1::TaintEffect(effect));
+  return taint;
+}
+
+MachineInfo read_machine(const std::string& data_dir) {
+  MachineInfo m;
+  m.cpus = ::sysconf(_SC_NPROCESSORS_ONLN);
+  m.memory_bytes = static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
+  struct statvfs fs {};
+  if (::statvfs(data_dir.c_str(), &fs) == 0) {
+    m.disk_bytes = static_cast<std::int64_t>(fs.f_blocks) * static_cast<std::int64_t>(fs.f_frsize);
+  }
+  m.machine_id = first_line("/etc/machine-id");
+  m.boot_id = first_line("/proc/sys/kernel/random/boot_id");
+  m.system_uuid = first_line("/sys/class/dmi/id/product_uuid");
+  if (m.system_uuid.empty()) m.system_uuid = m.machine_id;
+  utsname names{};
+  ::uname(&names);
+  m.kernel_version = names.release;
+  m.architecture = go_architecture(names.machine);
+  m.os_image = os_release_name();
+  return m;
+}
+
+runtime::Resources limits_of_all_pods(const Options& options) {
+  const auto limit = [&](const std::string& name, std::int64_t capacity) -> std::int64_t {
+    if (!options.reserved.contains(name)) return -1;
+    if (options.capacity.contains(name))
+      capacity = Quantity::parse(options.capacity.at(name))->value();
+    const std::int64_t remaining = capacity - Quantity::parse(options.reserved.at(name))->value();
+    return remaining > 0 ? remaining : -1;
+  };
+  const auto sysctl = [](const char* path) {
+    return parse_integer<std::int64_t>(first_line(path)).value_or(0);
+  };
+  runtime::Resources out;
+  out.memory_limit_bytes = limit("memory", read_machine(options.root_dir).memory_bytes);
+  out.pids_limit = limit(
+      "pid", std::min(sysctl("/proc/sys/kernel/pid_max"), sysctl("/proc/sys/kernel/threads-max")));
+  return out;
+}
+
+NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
+                           runtime::ImageService& images, const Options& options)
+    : env_(env),
+      nodes_(client),
+      leases_(client),
+      runtime_(runtime),
+      images_(images),
+      options_(options),
+      machine_(read_machine(options.root_dir)) {
+  capacity_ = {{"cpu", std::to_string(machine_.cpus)},
+               {"memory", in_kibibytes(machine_.memory_bytes)},
+               {"ephemeral-storage", in_kibibytes(machine_.disk_bytes)},
+               {"pods", std::to_string(options.max_pods)}};
+  for (const auto& [name, amount] : options.capacity) capacity_[name] = amount;
+  // Reserve 10% of the disk, as upstream.
+  const std::string disk = std::to_string(machine_.disk_bytes / 10 * 9);
+  allocatable_ = {{"cpu", allocatable_of(capacity_["cpu"], options, "cpu")},
+                  {"ephemeral-storage", allocatable_of(disk, options, "ephemeral-storage")},
+                  {"pods", std::to_string(options.max_pods)}};
+  std::int64_t without_huge_pages = Quantity::parse(capacity_["memory"])->value();
+  for (const auto& [page, bytes] : sys::huge_pages(sys::real_system())) {
+    const std::string name = "hugepages-" + api::Quantity::parse(in_kibibytes(page))->to_string();
+    capacity_[name] = allocatable_[name] = api::Quantity::parse(in_kibibytes(bytes))->to_string();
+    without_huge_pages -= bytes;
+  }
+  allocatable_["memory"] = allocatable_of(in_kibibytes(without_huge_pages), options, "memory");
+}
+
+void NodeReporter::set_ready(bool ready, std::string message) {
+  ready_ = ready;
+  not_ready_message_ = std::move(message);
+}
+
+void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status) const {
+  const std::string now = format_time(env_.clock->wall());
+  const runtime::RuntimeInfo info = runtime_.info();
+  const bool ready = info.ready && ready_;
+  const std::string not_ready_message = !info.ready ? info.message : not_ready_message_;
+  const auto add = [&](const char* type, bool value, const char* reason, std::string message) {
+    const char* text = value ? "True" : "False";
+    const std::string since =
+        api::transition_time(api::find_condition(before, type).json(), text, now);
+    status.conditions()
+        .add()
+        .set_type(type)
+        .set_status(text)
+        .set_last_heartbeat_time(now)
+        .set_last_transition_time(since)
+        .set_reason(reason)
+        .set_message(std::move(message));
+  };
+  const auto pressure = [&](const char* type, const char* bad, const char* bad_message,
+                            const char* good, const char* good_message) {
+    const bool under_pressure = pressures_ != nullptr && pressures_->contains(type);
+    add(type, under_pressure, under_pressure ? bad : good,
+        under_pressure ? bad_message : good_message);
+  };
+  pressure("MemoryPressure", "KubeletHasInsufficientMemory",
+           "kubelet has insufficient memory available", "KubeletHasSufficientMemory",
+           "kubelet has sufficient memory available");
+  pressure("DiskPressure", "KubeletHasDiskPressure", "kubelet has disk pressure",
+           "KubeletHasNoDiskPressure", "kubelet has no disk pressure");
+  pressure("PIDPressure", "KubeletHasInsufficientPID", "kubelet has insufficient PID available",
+           "KubeletHasSufficientPID", "kubelet has sufficient PID available");
+  add("Ready", ready, ready ? "KubeletReady" : "KubeletNotReady",
+      ready ? "kubelet is posting ready status" : not_ready_message);
+}
+
+void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
+  const Extras extras = read_extras_ ? read_extras_() : Extras();
+  // Devices from an earlier run are unavailable until their plugin registers again.
+  for (const auto [key, amount] : before.capacity()) {
+    const std::string name(key);
+    const bool extended = name.find('/') != std::string::npos;
+    if (reported_ || !extended || extras.devices.contains(name)) continue;
+    status.capacity().set(name, Value("0"));
+    status.allocatable().set(name, Value("0"));
+  }
+  for (const auto& [name, count] : extras.devices) {
+    status.capacity().set(name, Value(std::to_string(count.capacity)));
+    status.allocatable().set(name, Value(std::to_string(count.healthy)));
+  }
+  if (extras.volumes_in_use.empty() && before.volumes_in_use().empty()) return;
+  status.set_volumes_in_use(extras.volumes_in_use);
+}
+
+void NodeReporter::add_node_info(StatusEditor status) const {
+  const runtime::RuntimeInfo info = runtime_.info();
+  status.node_info()
+      .set_machine_id(machine_.machine_id)
+      .set_system_uuid(machine_.system_uuid)
+      .set_boot_id(machine_.boot_id)
+      .set_kernel_version(machine_.kernel_version)
+      .set_os_image(machine_.os_image)
+      .set_container_runtime_version(info.name + "://" + info.version)
+      .set_kubelet_version(with_current_release(options_.version))
+      .set_kube_proxy_version("")
+      .set_operating_system("linux")
+      .set_architecture(machine_.architecture);
+  status.features().set_supplemental_groups_policy(info.supplemental_groups_policy);
+  status.runtime_handlers().reset();
+  for (const runtime::Handler& handler : info.handlers) {
+    const auto features = status.runtime_handlers().add().set_name(handler.name).features();
+    features.set_recursive_read_only_mounts(handler.recursive_read_only_mounts);
+    features.set_user_namespaces(handler.user_namespaces);
+  }
+}
+
+Task<Document<corev1::NodeStatus>> NodeReporter::make_status(corev1::NodeStatus before) {
+  Document<corev1::NodeStatus> out;
+  const StatusEditor status = out.edit();
+  for (const auto& [name, amount] : capacity_) status.capacity().set(name, Value(amount));
+  for (const auto& [name, amount] : allocatable_) status.allocatable().set(name, Value(amount));
+  add_extras(before, status);
+  add_conditions(before, status);
+  for (const std::string& ip : {options_.node_ip, options_.second_node_ip}) {
+    if (!ip.empty()) status.addresses().add().set_type("InternalIP").set_address(ip);
+  }
+  for (const std::string& ip : options_.external_ips) {
+    status.addresses().add().set_type("ExternalIP").set_address(ip);
+  }
+  status.addresses().add().set_type("Hostname").set_address(options_.node_name);
+  status.daemon_endpoints().kubelet_endpoint().set_port(options_.port);
+  add_node_info(status);
+  status.images().reset();
+  if (const auto list = co_await images_.list()) {
+    for (const runtime::Image& image : *list) {
+      if (out->images().size() == kMaxImages) break;
+      std::vector<std::string> names = image.digests;
+      names.insert(names.end(), image.tags.begin(), image.tags.end());
+      status.images().add().set_names(names).set_size_bytes(image.size);
+    }
+  }
+  co_return out;
+}
+
+Document<corev1::Node> NodeReporter::make_node() const {
+  Document<corev1::Node> node;
+  const auto metadata = node.edit().metadata().set_name(options_.node_name);
+  const auto labels = metadata.labels();
+  labels.set("beta.kubernetes.io/arch", machine_.architecture);
+  labels.set("beta.kubernetes.io/os", "linux");
+  labels.set("kubernetes.io/arch", machine_.architecture);
+  labels.set("kubernetes.io/hostname", options_.node_name);
+  labels.set("kubernetes.io/os", "linux");
+  for (const auto& [key, value] : options_.node_labels) labels.set(key, value);
+  // Publishes the directory in which the local-path provisioner creates volumes.
+  if (!options_.upstream_cluster) {
+    metadata.annotations().set("skiff.io/local-path", options_.storage_dir);
+  }
+  // Without it, kube-controller-manager attaches no volumes to the node.
+  metadata.annotations().set("volumes.kubernetes.io/controller-managed-attach-detach", "true");
+  for (const auto& [key, value] : options_.node_annotations) {
+    if (!value.empty()) metadata.annotations().set(key, value);
+  }
+  return node;
+}
+
+Task<void> NodeReporter::register_node() {
+  for (std::string last_failure;;) {
+    Result<Ptr<corev1::Node>> known = co_await nodes_.get(key_);
+    Document<corev1::Node> node = make_node();
+    if (!known && known.error().code == Code::not_found) {
+      Document<corev1::NodeStatus> status = co_await make_status(api::absent<corev1::NodeStatus>());
+      if (!ready_) status.edit().clear_conditions();
+      node.edit().set_status(std::move(status));
+      for (const std::string& text : options_.node_taints) {
+        node.edit().spec().taints().add(parse_taint(text));
+      }
+      known = co_await nodes_.create(std::move(node));
+    } else if (known) {
+      // Only the presence of a role counts, but pods select its value, which is "true" in k3s.
+      for (const auto& [key, value] : options_.node_labels) {
+        const bool is_role = key.starts_with("node-role.kubernetes.io/") && value.empty();
+        if (is_role && (*known)->labels().contains(key)) node.edit().metadata().labels().erase(key);
+      }
+      Value annotations = node->annotations().json();
+      for (const auto& [key, value] : options_.node_annotations) {
+        if (value.empty()) annotations.set(key, Value());  // which a merge patch removes
+      }
+      node.edit().metadata().set_annotations(api::MapView<std::string>(annotations));
+      known = co_await nodes_.patch(key_, api::PatchType::merge, std::move(node));
+    }
+    // An unchanged Node's revision may be very old, so a first registration leaves this.
+    if (known && existed_at_ != 0) existed_at_ = client::revision_of(*known->object());
+    if (known && !ready_) co_return;
+    if (known && co_await write_status()) co_return;
+    if (!known && last_failure != known.error().message) {
+      last_failure = known.error().message;
+      log::warn("kubelet", "failed to register node; retrying", {{"error", known.error()}});
+    }
+    co_await env_.clock->sleep_for(1s);
+  }
+}
+
+Task<void> NodeReporter::report() {
+  for (;;) {
+    const Result<void> written = co_await write_status();
+    if (written) co_return;
+    log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
+    co_await env_.clock->sleep_for(1s);
+  }
+}
+
+Task<void> NodeReporter::try_report() {
+  const Result<void> written =
+      co_await with_timeout(*env_.clock, 2s, "node status", write_status());
+  outdated_ = !written;
+}
+
+Task<Result<void>> NodeReporter::write_status() {
+  const Mutex::Lock lock = co_await status_mutex_.lock();
+  SKIFF_CO_TRY(const auto node, co_await nodes_.get(key_));
+  const corev1::NodeStatus before = node->status();
+  Document<corev1::NodeStatus> status = co_await make_status(before);
+  reported_ = true;
+  // Skip updates that change only heartbeat times: the Lease already shows liveness.
+  Document<corev1::NodeStatus> without_heartbeat = status;
+  for (const auto& condition : without_heartbeat.edit().conditions().items()) {
+    condition.clear_last_heartbeat_time();
+  }
+  const TimePoint now = env_.clock->now();
+  const bool address_removed = before.addresses().size() > status->addresses().size();
+  if (address_removed || !covers(before.json(), without_heartbeat.json())) {
+    // Patches merge addresses by their type, which the two of a dual-stack node share.
+    status.edit().addresses().add().json().set("$patch", "replace");
+    Document<corev1::Node> patch;
+    patch.edit().set_status(std::move(status));
+    SKIFF_CO_CHECK(
+        co_await nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status"));
+  }
+  status_written_ = now;
+  co_return Result<void>();
+}
+
+Task<void> NodeReporter::renew_lease() {
+  const api::NamespacedName key{"kube-node-lease", options_.node_name};
+  const std::string now = format_micro_time(env_.clock->wall());
+  if (!lease_) {
+    const auto known = co_await leases_.get(key);
+    if (known) lease_ = *known;
+  }
+  Document<api::coordinationv1::Lease> next;
+  if (lease_) {
+    next = Document(*lease_);
+  } else {
+    next.edit().metadata().set_name(key.name).set_namespace(key.ns);
+    if (const auto node = co_await nodes_.get(key_)) {
+      const auto owner = next.edit().metadata().owner_references().add();
+      owner.set_api_version("v1").set_kind("Node").set_name(key_.name).set_uid((*node)->uid());
+    }
+    next.edit().spec().set_lease_duration_seconds(kLeaseSeconds);
+  }
+  next.edit().spec().set_holder_identity(options_.node_name).set_renew_time(now);
+  auto writing = lease_ ? leases_.update(std::move(next)) : leases_.create(std::move(next));
+  const auto written = co_await std::move(writing);
+  if (written) {
+    lease_ = *written;
+  } else {
+    lease_ = nullptr;  // conflict or deleted: read it again
+    // A restore that has reverted the Lease may have reverted the status too.
+    if (written.error().code == Code::conflict) outdated_ = true;
+    log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
+  }
+}
+
+// `node` was read just after renew_lease().
+Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
+  if (options_.upstream_cluster) co_return false;
+  if (node) {
+    const std::int64_t revision = client::revision_of(*node->object());
+    existed_at_ = std::max(revision, lease_ ? client::revision_of(*lease_.object()) : existed_at_);
+    co_return revision < std::exchange(node_revision_, revision);
+  }
+  if (node.error().code != Code::not_found) co_return false;
+  // Elsewhere, deleting a Node gives its name to another machine.
+  if (options_.node_labels.contains(wellknown::kLocalCluster)) co_return true;
+  if (existed_at_ == 0) co_return false;
+  // A restore or a reset makes the revisions jump (store/history_fork.hpp). Missing history would
+  // prove nothing: it expires, and a server that has just joined has none.
+  constexpr std::int64_t kMinJump = 1'000'000;
+  api::ListOptions own;
+  own.field_selector = "metadata.name=" + key_.name;
+  const auto list = co_await nodes_.list(key_.ns, own);
+  if (!list || !list->items.empty()) co_return false;
+  const auto newest = parse_integer<std::int64_t>(list->resource_version);
+  if (!newest) co_return false;
+  if (*newest < existed_at_ || *newest - existed_at_ > kMinJump) co_return true;
+  log::warn("kubelet", "the Node was deleted; restart skiff to register it again");
+  existed_at_ = 0;
+  co_return false;
+}
+
+Task<void> NodeReporter::run(std::function<void()> on_registered) {
+  for (;;) {
+    co_await renew_lease();
+    const auto node = co_await nodes_.get(key_);
+    const bool lost = co_await needs_registration(node);
+    if (lost) {
+      log::info("kubelet", "the Node is missing or was reverted; registering it again");
+      co_await register_node();
+      on_registered();
+      outdated_ = true;
+    }
+    const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||
+                     (node && is_marked_unknown(**node));
+    // The first report waits until the pod network is ready, or has taken too long.
+    if (reported_ && due) {
+      outdated_ = false;
+      const Result<void> written = co_await write_status();
+      outdated_ = outdated_ || !written;
+      if (!written)
+        log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
+    }
+    co_await env_.clock->sleep_for(kLeaseInterval);
+  }
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,99 @@
+// Node registration, status updates and the heartbeat Lease.
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+
+#include "common/api_types.hpp"
+#include "devices/device_plugins.hpp"
+#include "skiff/api/client/resource.hpp"
+#include "skiff/api/views/coordination.hpp"
+#include "skiff/lib/base/mutex.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
+
+namespace skiff::kubelet {
+
+// Machine information, read once.
+struct MachineInfo {
+  std::int64_t cpus = 0;
+  std::int64_t memory_bytes = 0;
+  std::int64_t disk_bytes = 0;
+  std::string machine_id;
+  std::string boot_id;
+  std::string system_uuid;
+  std::string kernel_version;
+  std::string os_image;
+  std::string architecture;  // as Go names it: amd64, arm64
+};
+MachineInfo read_machine(const std::string& data_dir);
+
+// Parses "KEY=VALUE:EFFECT" or "KEY:EFFECT".
+Document<corev1::Taint> parse_taint(const std::string& text);
+
+class NodeReporter {
+ public:
+  NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
+               runtime::ImageService& images, const Options& options);
+
+  // Creates or updates the Node, retrying until it succeeds. Omits conditions while the network is
+  // not ready; call report() next.
+  Task<void> register_node();
+  // Writes the status if it changed. Retries until it succeeds.
+  Task<void> report();
+  // Makes one brief attempt to write the status and leaves retries to run(). For callers that must
+  // work on a full disk or without the API server.
+  Task<void> try_report();
+  // Renews the Lease every 10 s (KEP-589). Writes a changed status every 5 minutes, and sooner
+  // after a failure or if the node was marked as Unknown. Registers the Node again if a restore
+  // has removed or reverted it, and then calls `on_registered`. Runs until cancelled.
+  Task<void> run(std::function<void()> on_registered);
+  // allocatable as text, for the downward API.
+  const std::map<std::string, std::string>& allocatable() const noexcept { return allocatable_; }
+  // Sets the kubelet's part of the Ready condition: false while the pod network is not ready, and
+  // during a shutdown. `message` gives the cause.
+  void set_ready(bool ready, std::string message);
+  // Read at each report; outlives this.
+  void set_pressures(const std::set<std::string>* pressures) { pressures_ = pressures; }
+  // Status from other components, fetched for each report.
+  struct Extras {
+    std::map<std::string, DeviceManager::Count> devices;  // by resource
+    std::vector<std::string> volumes_in_use;
+  };
+  void set_extras(std::function<Extras()> read) { read_extras_ = std::move(read); }
+
+ private:
+  Task<Document<corev1::NodeStatus>> make_status(corev1::NodeStatus before);
+  void add_conditions(corev1::NodeStatus before, api::Editor<corev1::NodeStatus> status) const;
+  void add_extras(corev1::NodeStatus before, api::Editor<corev1::NodeStatus> status);
+  void add_node_info(api::Editor<corev1::NodeStatus> status) const;
+  // The Node with this kubelet's labels and annotations.
+  Document<corev1::Node> make_node() const;
+  Task<Result<void>> write_status();
+  Task<void> renew_lease();
+  Task<bool> needs_registration(Result<Ptr<corev1::Node>> node);
+
+  Env env_;
+  client::Resource<corev1::Node> nodes_;
+  client::Resource<api::coordinationv1::Lease> leases_;
+  runtime::Runtime& runtime_;
+  runtime::ImageService& images_;
+  const Options& options_;
+  const api::NamespacedName key_{"", options_.node_name};
+  Mutex status_mutex_{env_.executor};  // an older status must not overwrite a newer one
+  MachineInfo machine_;
+  std::map<std::string, std::string> capacity_;
+  std::map<std::string, std::string> allocatable_;
+  std::function<Extras()> read_extras_;
+  bool reported_ = false;
+  bool outdated_ = false;  // run() must write the status
+  bool ready_ = true;
+  std::string not_ready_message_;
+  const std::set<std::string>* pressures_ = nullptr;
+  Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
+  std::int64_t node_revision_ = 0;         // of the Node as last read
+  std::int64_t existed_at_ = 0;  // a recent revision at which it existed; 0 once it is deleted
+  TimePoint status_written_{};
+};
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,277 @@
+#include "pod/container_records.hpp"
+
+#include <filesystem>
+
+#include "common/operation_metrics.hpp"
+#include "pod/container_files.hpp"
+#include "pod/log_files.hpp"
+#include "pod/log_reader.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "spec/container_config.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr const char* kCheckpointFile = "/container-statuses.json";
+// Its member beside those of a pod's status: "unhealthy" or "replaced", by the IDs of instances.
+constexpr const char* kRestartsKey = "restarts";
+
+// Orders the statuses of one container by age.
+auto progress_of(corev1::ContainerStatus status) {
+  return std::tuple(status.restart_count(), !status.container_id().empty(),
+                    !status.state().running().is_set());
+}
+
+// Keeps the newer of the reported and the saved status of each container.
+void merge_saved(api::ListEditor<corev1::ContainerStatus> reported,
+                 api::ListView<corev1::ContainerStatus> saved) {
+  for (const auto local : saved) {
+    const auto known =
+        reported.find_if([&](corev1::ContainerStatus s) { return s.name() == local.name(); });
+    if (!known) {
+      reported.add(local);
+    } else if (progress_of(known->view()) <= progress_of(local)) {
+      known->json() = local.json();
+    }
+  }
+}
+
+Result<void> write_checkpoint(const std::string& directory, const std::string& json, bool durable) {
+  std::error_code ec;
+  std::filesystem::create_directories(directory, ec);
+  files::AtomicFile file(directory + kCheckpointFile);
+  SKIFF_CHECK(file.open());
+  SKIFF_CHECK(file.write(json));
+  if (durable) SKIFF_CHECK(file.sync());
+  return file.commit();
+}
+
+// The termination message that the API already shows for this instance.
+std::string reported_message(corev1::Pod pod, const std::string& id) {
+  for (const auto list : container_status_lists(pod.status())) {
+    for (const auto status : list) {
+      for (const auto state : {status.state().terminated(), status.last_state().terminated()}) {
+        if (runtime_container_id(state.container_id()) == id) return state.message();
+      }
+    }
+  }
+  return "";
+}
+
+}  // namespace
+
+std::optional<runtime::ContainerStatus> ContainerRecords::status_of(const std::string& id) const {
+  if (const auto it = restored_.find(id); it != restored_.end()) return it->second;
+  auto status = ctx_.runtime.container_status(id);
+  if (!status) return std::nullopt;
+  return std::move(*status);
+}
+
+std::optional<runtime::ContainerStatus> ContainerRecords::instance(const std::string& name,
+                                                                   std::size_t age) const {
+  const auto it = instances_.find(name);
+  if (it == instances_.end() || it->second.size() <= age) return std::nullopt;
+  return status_of(it->second[it->second.size() - 1 - age].id);
+}
+
+std::optional<runtime::ContainerStatus> ContainerRecords::newest(const std::string& name) const {
+  return instance(name, 0);
+}
+
+std::optional<runtime::ContainerStatus> ContainerRecords::previous(const std::string& name) const {
+  return instance(name, 1);
+}
+
+ContainerRecords::Statuses ContainerRecords::all_newest() const {
+  Statuses out;
+  for (const auto& [name, list] : instances_) {
+    if (auto status = status_of(list.back().id)) out.emplace(name, std::move(*status));
+  }
+  return out;
+}
+
+ContainerRecords::Statuses ContainerRecords::running() const {
+  Statuses out = all_newest();
+  std::erase_if(out, [](const auto& entry) {
+    return entry.second.state != runtime::ContainerState::running;
+  });
+  return out;
+}
+
+std::vector<std::string> ContainerRecords::names() const {
+  std::vector<std::string> out;
+  for (const auto& [name, list] : instances_) out.push_back(name);
+  return out;
+}
+
+void ContainerRecords::observe(const std::string& sandbox_id, Observed& observed) const {
+  for (const auto& [name, list] : instances_) {
+    auto status = status_of(list.back().id);
+    if (!status) continue;
+    const Restart restart = list.back().restart;
+    if (restart == Restart::replaced && status->state != runtime::ContainerState::running) continue;
+    if (!sandbox_id.empty() && status->sandbox_id != sandbox_id) {
+      if (restart != Restart::by_policy || runs_in_new_sandbox(*pod_, name, *status)) continue;
+      observed.from_old_sandbox.insert(name);
+    }
+    if (restart != Restart::by_policy) observed.must_restart.insert(name);
+    observed.containers[name] = std::move(*status);
+  }
+}
+
+void ContainerRecords::add_history(StatusInput& input) const {
+  for (const auto& [name, list] : instances_) {
+    auto before = input.observed.containers.contains(name) ? previous(name) : newest(name);
+    if (before) input.previous[name] = std::move(*before);
+    input.restarts[name] = list.back().attempt;
+  }
+  input.termination_messages = termination_messages_;
+}
+
+int ContainerRecords::next_attempt(const std::string& name) const {
+  const auto it = instances_.find(name);
+  return it == instances_.end() ? 0 : it->second.back().attempt + 1;
+}
+
+void ContainerRecords::add(const std::string& name, std::string id, int attempt) {
+  std::vector<Instance>& list = instances_[name];
+  const auto later = std::ranges::upper_bound(list, attempt, {}, &Instance::attempt);
+  list.insert(later, Instance{std::move(id), attempt});
+}
+
+void ContainerRecords::mark(const std::string& name, Restart restart) {
+  if (const auto it = instances_.find(name); it != instances_.end())
+    it->second.back().restart = std::max(it->second.back().restart, restart);
+}
+
+Task<void> ContainerRecords::prune(std::string name) {
+  std::vector<Instance>& list = instances_.at(name);
+  while (list.size() > 2) {
+    const std::string id = list.front().id;
+    termination_messages_.erase(id);
+    list.erase(list.begin());
+    const auto status = status_of(id);
+    restored_.erase(id);
+    // Fails for a restored instance. Any other that remains is removed with its sandbox.
+    (void)co_await ctx_.runtime.remove_container(id);
+    if (!status) continue;
+    // A crash loop would otherwise leave two files for each restart.
+    const std::string directory = pod_directory();
+    co_await ctx_.env.blocking->run([&] {
+      remove_container_log(ctx_.options, *status);
+      remove_termination_message(directory, *status);
+    });
+  }
+}
+
+bool ContainerRecords::has_unread_termination_messages() const {
+  return std::ranges::any_of(all_newest(), [this](const auto& entry) {
+    const runtime::ContainerStatus& status = entry.second;
+    return status.state == runtime::ContainerState::exited &&
+           !termination_messages_.contains(status.id);
+  });
+}
+
+Task<void> ContainerRecords::read_termination_messages() {
+  for (const auto& [name, list] : instances_) {
+    const auto status = newest(name);
+    if (!status || status->state != runtime::ContainerState::exited ||
+        termination_messages_.contains(status->id)) {
+      continue;
+    }
+    const corev1::Container container = find_container(*pod_, name);
+    const bool from_log =
+        status->exit_code != 0 && container.termination_message_policy() ==
+                                      corev1::TerminationMessagePolicy::kFallbackToLogsOnError;
+    auto read = [directory = pod_directory(), exited = *status, from_log] {
+      std::string text = read_termination_message(directory, exited);
+      if (text.empty() && from_log) text = log_tail(exited.log_path, 80, 2048);
+      return text;
+    };
+    if (container.is_set()) count_terminated_container(ctx_.env, *pod_, *status);
+    std::string text = co_await ctx_.env.blocking->run(std::move(read));
+    // The file is deleted with the pod's directory, so keep the message already reported.
+    if (text.empty()) text = reported_message(*pod_, status->id);
+    termination_messages_[status->id] = std::move(text);
+  }
+}
+
+Task<api::Document<corev1::Pod>> ContainerRecords::restore() {
+  const Result<Value> checkpoint = co_await ctx_.env.blocking->run(
+      [path = pod_directory() + kCheckpointFile]() -> Result<Value> {
+        SKIFF_TRY(const std::string json, files::read(path));
+        return api::parse_json(json);
+      });
+  api::Document<corev1::Pod> pod(*pod_);
+  if (checkpoint) {
+    const corev1::PodStatus saved(*checkpoint);
+    const auto status = pod.edit().status();
+    merge_saved(status.init_container_statuses(), saved.init_container_statuses());
+    merge_saved(status.container_statuses(), saved.container_statuses());
+    merge_saved(status.ephemeral_container_statuses(), saved.ephemeral_container_statuses());
+  } else if (checkpoint.error().code != Code::not_found) {
+    pod_.log_warning("failed to read the container statuses of a pod", checkpoint.error());
+  }
+  const std::string logs = ctx_.options.log_dir + "/" + log_directory_name(*pod) + "/";
+  for (const auto list : container_status_lists(pod->status())) {
+    for (const auto reported : list) {
+      const std::string& name = reported.name();
+      if (!find_container(*pod, name).is_set()) continue;
+      for (runtime::ContainerStatus& lost : reported_instances(reported, ctx_.env.clock->wall())) {
+        const std::vector<Instance>& known = instances_[name];
+        const int attempt = static_cast<int>(lost.config.attempt);
+        if (known.size() >= 2 || (!known.empty() && known.front().attempt <= attempt)) continue;
+        lost.log_path = logs + container_log_name(name, attempt);
+        add(name, lost.id, attempt);
+        restored_[lost.id] = lost;
+      }
+    }
+  }
+  if (!checkpoint) co_return pod;
+  for (const auto& [name, list] : instances_) {
+    const std::string& restart = (*checkpoint)[kRestartsKey][list.back().id].as_string();
+    if (!restart.empty())
+      mark(name, restart == "replaced" ? Restart::replaced : Restart::unhealthy);
+  }
+  co_return pod;
+}
+
+Task<void> ContainerRecords::save() {
+  Value restarts = Value::object();
+  std::string states;
+  // Only whether a container has completed is worth an fsync. Losing other changes lowers a restart
+  // count.
+  bool durable = false;
+  for (const auto& [name, status] : all_newest()) {
+    const bool exited = status.state == runtime::ContainerState::exited;
+    states += status.id + (exited ? "-" : "+");
+    durable = durable || (exited && !runs_in_new_sandbox(*pod_, name, status));
+    const Restart restart = instances_.at(name).back().restart;
+    if (restart == Restart::by_policy) continue;
+    const char* text = restart == Restart::replaced ? "replaced" : "unhealthy";
+    restarts.set(status.id, text);
+    states += text;
+    durable = durable || after_exit(*pod_, find_container(*pod_, name), 0) == AfterExit::no_restart;
+  }
+  if (states == saved_states_) co_return;
+  const StatusPatch current = pod_status_();
+  api::Document<corev1::PodStatus> lists;
+  lists.edit()
+      .set_init_container_statuses(current->init_container_statuses())
+      .set_container_statuses(current->container_statuses())
+      .set_ephemeral_container_statuses(current->ephemeral_container_statuses());
+  lists.edit().json().set(kRestartsKey, std::move(restarts));
+  const Result<void> written = co_await ctx_.env.blocking->run(
+      [directory = pod_directory(), json = api::to_json(lists.json()), durable] {
+        return write_checkpoint(directory, json, durable);
+      });
+  if (written) {
+    saved_states_ = std::move(states);
+  } else {
+    pod_.log_warning("failed to write the container statuses of a pod", written.error());
+  }
+}
+
+}  // namespace skiff::kubelet

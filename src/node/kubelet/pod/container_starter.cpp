@@ -1,0 +1,324 @@
+#include "pod/container_starter.hpp"
+
+#include "common/operation_metrics.hpp"
+#include "pod/container_files.hpp"
+#include "pod/lifecycle_hooks.hpp"
+#include "pod/log_files.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/node/runtime/error_reasons.hpp"
+#include "spec/container_config.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr Backoff kCrashLoopBackoff(10s, 300s);
+constexpr Duration kBackoffReset = 600s;  // a run this long resets the back-off
+constexpr Duration kStartRetryDelay = 10s;
+constexpr Duration kSlowStart = 15s;
+
+// Waiting reasons.
+constexpr const char* kConfigError = "CreateContainerConfigError";
+constexpr const char* kCreateError = "CreateContainerError";
+
+// "40s", "1m20s".
+std::string format_seconds(Duration d) {
+  const auto s = std::chrono::duration_cast<std::chrono::seconds>(d).count();
+  return s >= 60 ? std::to_string(s / 60) + "m" + std::to_string(s % 60) + "s"
+                 : std::to_string(s) + "s";
+}
+
+std::size_t env_and_args_bytes(const runtime::ContainerConfig& config) {
+  std::size_t bytes = 0;
+  for (const auto& [name, value] : config.env) bytes += name.size() + value.size();
+  for (const std::string& part : config.command) bytes += part.size();
+  for (const std::string& part : config.args) bytes += part.size();
+  return bytes;
+}
+
+}  // namespace
+
+Task<TimePoint> ContainerStarter::start_all(std::vector<std::string> names) {
+  TimePoint next = TimePoint::max();
+  for (const std::string& name : names) {
+    if (pod_.ending()) break;
+    const std::optional<TimePoint> retry_at = co_await start(name);
+    if (retry_at) {
+      next = std::min(next, *retry_at);
+      co_await yield();  // a failure may not have suspended
+    } else {
+      waiting_.erase(name);
+      pod_.sync_trigger().request();
+    }
+  }
+  co_return next;
+}
+
+Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
+  if (!find_container(*pod_, name).is_set()) co_return TimePoint::max();
+  if (const auto later = update_back_off(find_container(*pod_, name))) co_return later;
+  if (const auto next = next_creation_.find(name);
+      next != next_creation_.end() && next->second > ctx_.env.clock->now()) {
+    co_return next->second;
+  }
+  std::optional<PullOutcome> pulled = co_await pull(name);
+  if (!pulled) co_return TimePoint();
+  if (!pulled->image && pulled->problem.unreachable && ctx_.options.reuse_last_image) {
+    pulled->image = co_await last_image(name);
+  }
+  std::optional<PullError> problem = pulled->problem;
+  if (pulled->image) problem = co_await mount_image_volumes(name);
+  if (problem) {
+    waiting_[name] = {problem->reason, problem->message};
+    co_return problem->retry_at;
+  }
+  const auto before = containers_.newest(name);
+  const Result<void> started = co_await create_and_start(name, std::move(*pulled->image));
+  if (started) co_return std::nullopt;
+  // A container that exits immediately is handled like any other exited container.
+  const auto after = containers_.newest(name);
+  const bool created = after && (!before || before->id != after->id);
+  if (created && after->state == runtime::ContainerState::exited) {
+    pod_.sync_trigger().request();
+    co_return ctx_.env.clock->now();
+  }
+  co_return ctx_.env.clock->now() + kStartRetryDelay;
+}
+
+std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container container) {
+  const std::string& name = container.name();
+  const auto last = containers_.newest(name);
+  if (!last || last->state != runtime::ContainerState::exited) return std::nullopt;
+  CrashLoop& loop = crash_loops_[name];
+  if (last->config.image != container.image()) loop = {};
+  const TimePoint now = ctx_.env.clock->now();
+  if (loop.last_id != last->id) {
+    const bool ran_long = last->started_at && last->finished_at &&
+                          *last->finished_at - *last->started_at >= kBackoffReset;
+    if (ran_long) loop.exits = 0;
+    const Duration delay = loop.exits == 0 ? Duration(0) : kCrashLoopBackoff.after(loop.exits);
+    // The runtime reports the exit in wall time, which may have been stepped since.
+    const Duration ago =
+        last->finished_at ? Duration(ctx_.env.clock->wall() - *last->finished_at) : Duration(0);
+    loop.last_id = last->id;
+    loop.until = now + delay - std::clamp<Duration>(ago, Duration(0), delay);
+    ++loop.exits;
+    if (delay > Duration(0)) {
+      const std::string label = format_pod(*pod_);
+      waiting_[name] = {"CrashLoopBackOff",
+                        fmt::format("back-off {} restarting failed container={} pod={}",
+                                    format_seconds(delay), name, label)};
+      pod_.event("Warning", "BackOff",
+                 "Back-off restarting failed container " + name + " in pod " + label, name);
+    }
+  }
+  if (loop.until <= now) return std::nullopt;
+  return loop.until;
+}
+
+Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
+  const bool needs_pull = co_await ctx_.puller.would_pull(pod_.ptr(), name);
+  if (needs_pull) pod_.publish_status();
+  co_return co_await race_for(ctx_.puller.ensure(pod_.ptr(), name), pod_.wait_ending());
+}
+
+// The image that this container ran last. Using it without the registry gives the pod nothing that
+// it was not allowed to pull.
+Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string name) {
+  const auto last = containers_.newest(name);
+  if (!last || last->config.image != find_container(*pod_, name).image()) co_return std::nullopt;
+  const std::string id = last->config.image_id;
+  Result<runtime::Image> image = co_await ctx_.puller.find_local(id);
+  if (!image) co_return std::nullopt;
+  log::warn("kubelet", "the registry is unreachable; using the image that the container ran last",
+            {{"pod", pod_->key().to_string()}, {"container", name}});
+  co_return std::move(*image);
+}
+
+// Pulls and mounts the images that the container uses as volumes. Returns the first failure.
+Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string name) {
+  const PodPtr pod = pod_.ptr();
+  for (const auto mount : find_container(*pod, name).volume_mounts()) {
+    const std::string& volume = mount.name();
+    if (!find_named(pod->spec().volumes(), volume).has_image()) continue;
+    if (!ctx_.puller.has_layer_directories()) {
+      co_return PullError{kCreateError, "image volumes require the built-in container runtime",
+                          TimePoint::max()};
+    }
+    const auto outcome =
+        co_await race_for(ctx_.puller.ensure_volume(pod, name, volume), pod_.wait_ending());
+    if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
+    if (!outcome->image) co_return outcome->problem;
+    const runtime::Image& image = *outcome->image;
+    const Result<void> mounted =
+        co_await ctx_.volumes.mount_image(pod, volume, image.id, image.layers);
+    if (!mounted) {
+      co_return PullError{kCreateError, mounted.error().message,
+                          ctx_.env.clock->now() + kStartRetryDelay};
+    }
+    image_volumes_[volume] = image.id;
+  }
+  co_return std::nullopt;
+}
+
+Error ContainerStarter::report_failure(const std::string& name, const char* reason,
+                                       const Error& error) {
+  count_container_error(ctx_.env, *pod_, name, reason);
+  waiting_[name] = {reason, error.message};
+  pod_.event("Warning", "Failed", "Error: " + error.message, name);
+  return error;
+}
+
+Task<Result<std::vector<runtime::Mount>>> ContainerStarter::write_files(PodPtr pod,
+                                                                        std::string name,
+                                                                        int attempt) {
+  std::vector<std::string> ips{sandbox_.ip(), sandbox_.second_ip()};
+  std::erase(ips, "");
+  auto write = [directory = ctx_.volumes.pod_directory(pod->uid()), pod, name, attempt, ips,
+                domain = ctx_.options.cluster_domain] {
+    return write_container_files(directory, *pod, find_container(*pod, name), attempt, ips, domain);
+  };
+  co_return co_await ctx_.env.blocking->run(std::move(write));
+}
+
+Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod, std::string name,
+                                                                     runtime::Image image) {
+  const corev1::Container container = find_container(*pod, name);
+  EnvironmentSources sources = ctx_.sources(sandbox_.ip(), sandbox_.second_ip());
+  sources.max_bytes = environments_.reserve(name);
+  const Result<Environment> environment =
+      co_await make_environment(pod, name, std::move(sources), &ctx_.objects);
+  if (!environment) co_return report_failure(name, kConfigError, environment.error());
+  auto config = container_config(*pod, container, image, *environment, ctx_.options);
+  if (!config) co_return report_failure(name, kConfigError, config.error());
+  environments_.set_used(name, env_and_args_bytes(*config));
+  auto mounts = ctx_.volumes.mounts(*pod, container, *environment);
+  // The volume refresh reports why a volume is not set up.
+  if (!mounts && mounts.error().code == Code::unavailable) {
+    waiting_[name] = {"ContainerCreating", mounts.error().message};
+    co_return mounts.error();
+  }
+  if (!mounts) co_return report_failure(name, kConfigError, mounts.error());
+  const int attempt = containers_.next_attempt(name);
+  const auto files = co_await write_files(pod, name, attempt);
+  if (!files) co_return report_failure(name, kCreateError, files.error());
+  config->mounts = std::move(*mounts);
+  config->mounts.insert(config->mounts.end(), files->begin(), files->end());
+  const auto devices = ctx_.volumes.devices(*pod, container);
+  if (!devices) co_return report_failure(name, kConfigError, devices.error());
+  config->devices.insert(config->devices.end(), devices->begin(), devices->end());
+  if (ctx_.devices != nullptr) {
+    const auto edits = co_await ctx_.devices->allocate(pod, name);
+    if (!edits) co_return report_failure(name, kConfigError, edits.error());
+    edits->apply(*config);
+  }
+  if (ctx_.claims != nullptr) {
+    const auto edits = co_await ctx_.claims->edits(pod, name);
+    if (!edits) co_return report_failure(name, kConfigError, edits.error());
+    edits->apply(*config);
+  }
+  config->attempt = static_cast<std::uint32_t>(attempt);
+  config->log_path = container_log_name(name, attempt);
+  config->log_max_bytes = static_cast<std::uint64_t>(ctx_.options.log_max_bytes);
+  config->log_max_files = static_cast<std::uint32_t>(ctx_.options.log_max_files);
+  for (const auto mount : container.volume_mounts()) {
+    const auto volume = image_volumes_.find(mount.name());
+    if (volume != image_volumes_.end()) config->volume_images.push_back(volume->second);
+  }
+  const auto ephemeral = find_named(pod->spec().ephemeral_containers(), name);
+  if (const auto target = containers_.newest(ephemeral.target_container_name())) {
+    config->target_container_id = target->id;
+  }
+  co_return config;
+}
+
+Task<void> ContainerStarter::report_blocked(std::string name) {
+  co_await ctx_.env.clock->sleep_for(kSlowStart);
+  pod_.event("Warning", "SlowContainerStart",
+             "The container has not started after " + format_seconds(kSlowStart) +
+                 "; the file system of a volume may be slow or not responding",
+             name);
+  if (!pod_.ending()) pod_.publish_status();
+  co_await pod_.wait_ending();
+}
+
+template <class T>
+Task<Result<T>> ContainerStarter::await_runtime_call(std::string name, Task<Result<T>> call) {
+  std::optional<Result<T>> result = co_await race_for(std::move(call), report_blocked(name));
+  if (!result) co_return Error{Code::canceled, "the pod was stopped before the container started"};
+  co_return std::move(*result);
+}
+
+// Images are safe from removal only once a container has them. Removes the new container `id` if
+// one was removed before that.
+Task<Result<void>> ContainerStarter::confirm_images(std::string id) {
+  if (!ctx_.puller.has_layer_directories()) co_return Result<void>();
+  SKIFF_CO_TRY(const runtime::ContainerStatus created, ctx_.runtime.container_status(id));
+  std::vector<std::string> images = created.config.volume_images;
+  images.push_back(created.config.image_id);
+  for (const std::string& image : images) {
+    const Result<runtime::Image> found = co_await ctx_.puller.find_local(image);
+    if (found) continue;
+    SKIFF_CO_CHECK(co_await ctx_.runtime.remove_container(id));
+    co_return found.error();
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime::Image image) {
+  const PodPtr pod = pod_.ptr();
+  const corev1::Container container = find_container(*pod, name);
+  SKIFF_CO_TRY(runtime::ContainerConfig config, co_await make_config(pod, name, std::move(image)));
+  const int attempt = static_cast<int>(config.attempt);
+  VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());
+  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config);
+  if (!prepared) co_return report_failure(name, kCreateError, prepared.error());
+  auto creating =
+      await_runtime_call(name, ctx_.runtime.create_container(sandbox_.id(), std::move(config)));
+  const Result<std::string> id =
+      co_await measure_runtime(ctx_.env, "create_container", std::move(creating));
+  if (!id) {
+    next_creation_[name] = ctx_.env.clock->now() + kStartRetryDelay;
+    // Only the runtime can tell that a subPath is invalid, but it is an error in the pod's spec.
+    const bool sub_path = id.error().reason == runtime::kInvalidSubPath;
+    co_return report_failure(name, sub_path ? kConfigError : kCreateError, id.error());
+  }
+  const Result<void> confirmed = co_await confirm_images(*id);
+  if (!confirmed) co_return report_failure(name, kCreateError, confirmed.error());
+  pod_.event("Normal", "Created", "Container created", name);
+  containers_.add(name, *id, attempt);
+  resize_.set_actuated(container);
+  const Result<void> started = co_await measure_runtime(
+      ctx_.env, "start_container", await_runtime_call(name, ctx_.runtime.start_container(*id)));
+  lock.reset();
+  count_started_container(ctx_.env, *pod, name);
+  co_await link_log(name);
+  co_await containers_.prune(name);
+  if (!started) co_return report_failure(name, "RunContainerError", started.error());
+  pod_.event("Normal", "Started", "Container started", name);
+  if (container.lifecycle().has_post_start()) co_await run_post_start(container, *id);
+  co_return Result<void>();
+}
+
+Task<void> ContainerStarter::link_log(std::string name) {
+  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_.id());
+  const auto container = containers_.newest(name);
+  if (!sandbox || !container || container->log_path.empty()) co_return;
+  const Result<void> linked = co_await ctx_.env.blocking->run(
+      [&] { return link_container_log(ctx_.options, sandbox->config, *container); });
+  if (!linked)
+    pod_.log_warning("failed to link a container log for log collectors", linked.error());
+}
+
+Task<void> ContainerStarter::run_post_start(corev1::Container container, std::string id) {
+  Task<Result<void>> running = run_hook(&pod_, container, container.lifecycle().post_start(), id,
+                                        sandbox_.probe_address(), Duration(0));
+  // A hook that never ends must not delay the termination of the pod.
+  const auto ended = co_await race_for(std::move(running), pod_.wait_ending());
+  if (!ended || *ended) co_return;
+  const std::string& name = container.name();
+  pod_.event("Warning", "FailedPostStartHook", "PostStartHook failed: " + ended->error().message,
+             name);
+  co_await stopper_.stop_one(name, id, pod_.grace_period());
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,319 @@
+#include "pod/static_pods.hpp"
+
+#include <filesystem>
+
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/schema.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/linux/directory_watcher.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+using client::resources::kNodes;
+using client::resources::kPods;
+
+constexpr const char* kHash = "kubernetes.io/config.hash";
+constexpr const char* kMirror = "kubernetes.io/config.mirror";
+constexpr const char* kSource = "kubernetes.io/config.source";
+constexpr Duration kDebounceDelay = 100ms;  // editors write in several steps
+constexpr Duration kStaticPodRetryDelay = 10s;
+constexpr std::size_t kMaxManifest = 1 << 20;
+
+bool is_manifest(const fs::path& path) {
+  const std::string extension = path.extension();
+  return !path.filename().string().starts_with('.') &&
+         (extension == ".yaml" || extension == ".yml" || extension == ".json");
+}
+
+// The API server's handling of a status patch, for the parts that the kubelet reads back.
+void merge_status(api::Editor<corev1::PodStatus> status, const StatusPatch& patch) {
+  for (const auto& [name, value] : patch.json().members()) status.json().set(name, value);
+  status.conditions().erase_if([](corev1::PodCondition c) { return c.json().has("$patch"); });
+}
+
+bool is_mirror_of(corev1::Pod mirror, corev1::Pod pod) {
+  return is_mirror_pod(mirror) && mirror.annotations()[kHash] == pod.uid();
+}
+
+PodPtr make_pod(api::Document<corev1::Pod> pod) {
+  return PodPtr(api::Object::make(std::move(pod).release()));
+}
+
+}  // namespace
+
+Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::string& node) {
+  SKIFF_TRY(Value value, api::parse_yaml(text));
+  const corev1::Pod manifest(value);
+  if (manifest.kind() != "Pod" || manifest.name().empty()) {
+    return Error{Code::invalid, "the manifest must be a Pod with a name"};
+  }
+  const api::Resource& resource = *api::find_resource("", "v1", "pods");
+  SKIFF_CHECK(api::decode(*resource.type, value, nullptr));
+  const std::string hash =
+      pki::sha256_hex(node + "\n" + std::string(text)).substr(0, kStaticUidLength);
+  const auto pod = api::edit<corev1::Pod>(value);
+  const auto metadata = pod.metadata();
+  metadata.set_name(manifest.name() + "-" + node);
+  if (manifest.ns().empty()) metadata.set_namespace("default");
+  metadata.clear_resource_version();
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  metadata.set_uid(hash).set_generation(1);
+  metadata.annotations().set(kHash, hash);
+  metadata.annotations().set(kSource, "file");
+  pod.spec().set_node_name(node);
+  // Static pods tolerate all NoExecute taints.
+  pod.spec()
+      .tolerations()
+      .add()
+      .set_operator(corev1::TolerationOperator::kExists)
+      .set_effect(corev1::TaintEffect::kNoExecute);
+  pod.clear_status();
+  api::apply_defaults(resource, value);
+  api::FieldErrors errors;
+  api::validate(resource, value, nullptr, "", errors);
+  if (!errors.causes().empty()) {
+    return invalid(errors.causes().front().field + ": " + errors.causes().front().message);
+  }
+  return api::Document<corev1::Pod>(std::move(value));
+}
+
+bool is_mirror_pod(corev1::Pod pod) {
+  return pod.annotations().contains(kMirror) && pod.annotations()[kSource] == "file";
+}
+
+void StaticPods::Trigger::fire() {
+  fired = true;
+  signal.notify_all();
+}
+
+Task<void> StaticPods::Trigger::wait() {
+  while (!fired) co_await signal.wait();
+  fired = false;
+}
+
+StaticPods::StaticPods(Env env, client::Client& client, client::TypedInformer<corev1::Pod>& pods,
+                       StatusWriter& statuses, const Options& options)
+    : env_(env),
+      client_(client),
+      pods_(pods),
+      statuses_(statuses),
+      options_(options),
+      pods_changed_(env.executor),
+      mirrors_changed_(env.executor) {
+  statuses_.on_static_pod([this](corev1::Pod pod, StatusPatch status) {
+    const auto it = entries_.find(pod.key());
+    if (it == entries_.end() || it->second.status == status) return;
+    it->second.status = std::move(status);
+    pods_changed_.fire();
+  });
+}
+
+StaticPods::Manifests StaticPods::read_directory(const std::string& directory,
+                                                 const std::string& node) {
+  Manifests out;
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    if (!is_manifest(entry.path()) || entry.file_size(ec) > kMaxManifest) continue;
+    const Result<std::string> text = files::read(entry.path().string(), kMaxManifest);
+    Result<api::Document<corev1::Pod>> pod = text ? static_pod(*text, node) : text.error();
+    if (!pod) {
+      log::warn("kubelet", "invalid static pod manifest",
+                {{"file", entry.path().string()}, {"error", pod.error()}});
+      continue;
+    }
+    const api::NamespacedName key = (*pod)->key();
+    out.insert_or_assign(key, std::move(*pod));
+  }
+  return out;
+}
+
+Task<void> StaticPods::read_manifests() {
+  if (options_.static_pods.empty()) co_return;
+  manifests_ =
+      co_await env_.blocking->run([directory = options_.static_pods, node = options_.node_name] {
+        return read_directory(directory, node);
+      });
+  for (const std::string& text : options_.builtin_pods) {
+    Result<api::Document<corev1::Pod>> pod = static_pod(text, options_.node_name);
+    if (pod) {
+      const api::NamespacedName key = (*pod)->key();
+      manifests_.insert_or_assign(key, std::move(*pod));
+    } else {
+      log::error("kubelet", "failed to define a built-in pod", {{"error", pod.error()}});
+    }
+  }
+}
+
+Task<void> StaticPods::load() {
+  co_await read_manifests();
+  for (const auto& [key, manifest] : manifests_) {
+    api::Document<corev1::Pod> pod = manifest;
+    // Keep the start time across restarts, if the API server is reachable.
+    const PodPtr mirror = pods_.get(key);
+    if (mirror->annotations()[kHash] == pod->uid() && mirror->status().has_start_time()) {
+      pod.edit().status().set_start_time(mirror->status().start_time());
+    }
+    entries_[key].pod = make_pod(std::move(pod));
+  }
+}
+
+void StaticPods::start(TaskGroup& group, Handler handler) {
+  handler_ = std::move(handler);
+  for (const auto& [key, entry] : entries_) handler_(nullptr, entry.pod);
+  pods_.add_handler([this](const PodPtr& old, const PodPtr& now) { on_mirror(old, now); });
+  if (!options_.static_pods.empty()) group.spawn("static pod manifests", watch_manifests());
+  group.spawn("static pods", run_pods());
+  group.spawn("mirror pods", run_mirrors());
+}
+
+void StaticPods::finished(const std::string& uid) {
+  const auto matches = [&](const auto& entry) { return entry.second.pod->uid() == uid; };
+  if (std::erase_if(entries_, matches) > 0) pods_changed_.fire();
+}
+
+std::vector<PodPtr> StaticPods::all() const {
+  std::vector<PodPtr> out;
+  for (const auto& [key, entry] : entries_) out.push_back(entry.pod);
+  return out;
+}
+
+PodPtr StaticPods::find(const api::NamespacedName& key) const {
+  const auto it = entries_.find(key);
+  return it == entries_.end() ? nullptr : it->second.pod;
+}
+
+Task<void> StaticPods::watch_manifests() {
+  std::error_code ec;
+  fs::create_directories(options_.static_pods, ec);
+  sys::DirectoryWatcher watcher(env_);
+  const bool watched = watcher.watch({options_.static_pods});
+  // Poll if no inotify watch is available.
+  const std::optional<Duration> limit =
+      watched ? std::nullopt : std::optional<Duration>(kStaticPodRetryDelay);
+  for (;;) {
+    co_await read_manifests();
+    pods_changed_.fire();
+    co_await watcher.changed(limit);
+    co_await env_.clock->sleep_for(kDebounceDelay);
+  }
+}
+
+Task<void> StaticPods::run_pods() {
+  for (;;) {
+    co_await pods_changed_.wait();
+    sync_pods();
+    mirrors_changed_.fire();
+  }
+}
+
+void StaticPods::replace(Entry& entry, api::Document<corev1::Pod> pod) {
+  const PodPtr old = std::exchange(entry.pod, make_pod(std::move(pod)));
+  handler_(old, entry.pod);
+}
+
+void StaticPods::sync_pods() {
+  for (auto& [key, entry] : entries_) {
+    const auto manifest = manifests_.find(key);
+    const bool desired = manifest != manifests_.end() && !entry.restart &&
+                         manifest->second->uid() == entry.pod->uid();
+    api::Document<corev1::Pod> pod(*entry.pod);
+    if (entry.status) merge_status(pod.edit().status(), *entry.status);
+    if (!desired && !entry.pod->deleting()) {
+      pod.edit().metadata().set_deletion_timestamp(format_time(env_.clock->wall()));
+    }
+    if (*pod != *entry.pod) replace(entry, std::move(pod));
+  }
+  for (const auto& [key, manifest] : manifests_) {
+    if (!entries_.contains(key)) replace(entries_[key], manifest);
+  }
+}
+
+void StaticPods::on_mirror(const PodPtr& old, const PodPtr& now) {
+  if (!is_mirror_pod(now ? *now : *old)) return;
+  mirrors_changed_.fire();
+  const auto it = now ? entries_.end() : entries_.find(old->key());
+  if (it == entries_.end() || !is_mirror_of(*old, *it->second.pod)) return;
+  it->second.restart = api::is_pod_terminal(*it->second.pod);
+  pods_changed_.fire();
+}
+
+bool StaticPods::is_test_mirror(corev1::Pod pod) const {
+  return options_.is_test_pod && options_.is_test_pod(pod.annotations()[kHash]);
+}
+
+Task<Result<void>> StaticPods::delete_stale_mirrors() {
+  std::vector<PodPtr> stale;
+  for (const PodPtr& mirror : pods_.all()) {
+    if (!is_mirror_pod(*mirror) || is_test_mirror(*mirror)) continue;
+    const PodPtr pod = find(mirror->key());
+    if (!pod || !is_mirror_of(*mirror, *pod) || mirror->deleting()) stale.push_back(mirror);
+  }
+  for (const PodPtr& mirror : stale) {
+    SKIFF_CO_CHECK(co_await statuses_.finish(mirror, std::nullopt));
+    statuses_.forget(mirror->uid());
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
+  const auto it = entries_.find(key);
+  if (it == entries_.end()) co_return Result<void>();
+  const PodPtr pod = it->second.pod;
+  if (const PodPtr mirror = pods_.get(key)) {
+    const bool current = is_mirror_of(*mirror, *pod) && !mirror->deleting();
+    if (current && it->second.status) statuses_.set(mirror, *it->second.status);
+    co_return Result<void>();
+  }
+  if (pod->deleting() || it->second.restart) co_return Result<void>();
+  const client::Ref node_ref = kNodes.at("", options_.node_name);
+  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(node_ref));
+  api::Document<corev1::Pod> mirror(*pod);
+  mirror.edit().clear_status();
+  const auto metadata = mirror.edit().metadata();
+  metadata.clear_uid();
+  metadata.annotations().set(kMirror, pod->uid());
+  metadata.owner_references().reset();
+  metadata.owner_references()
+      .add()
+      .set_api_version("v1")
+      .set_kind("Node")
+      .set_controller(true)
+      .set_name(options_.node_name)
+      .set_uid(node->uid());
+  const client::Ref ref = kPods.in(key.ns);
+  const auto created = co_await client_.create(ref, std::move(mirror).release());
+  if (created || created.error().code == Code::already_exists) co_return Result<void>();
+  co_return annotate(created.error(), key.to_string());
+}
+
+Task<void> StaticPods::run_mirrors() {
+  co_await pods_.wait_synced();
+  for (std::string last_failure;;) {
+    // If a test pod fails to delete its mirror, that becomes stale without an event.
+    bool polls = false;
+    for (const PodPtr& pod : pods_.all()) polls = polls || is_test_mirror(*pod);
+    Result<void> outcome = co_await delete_stale_mirrors();
+    const std::vector<PodPtr> pods = all();
+    for (const PodPtr& pod : pods) {
+      const Result<void> synced = co_await sync_mirror(pod->key());
+      if (!synced) outcome = synced;
+    }
+    if (outcome) last_failure.clear();
+    if (outcome && !polls) {
+      co_await mirrors_changed_.wait();
+      continue;
+    }
+    if (!outcome && last_failure != outcome.error().message) {
+      last_failure = outcome.error().message;
+      log::warn("kubelet", "failed to update a mirror pod; retrying", {{"error", outcome.error()}});
+    }
+    co_await race(mirrors_changed_.wait(), env_.clock->sleep_for(kStaticPodRetryDelay));
+  }
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,63 @@
+#include "pod/terminal_state.hpp"
+
+#include <filesystem>
+
+#include "skiff/lib/base/files.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+// The members of a checkpoint, which is not an API object.
+constexpr const char* kReasonKey = "reason";
+constexpr const char* kMessageKey = "message";
+constexpr const char* kDisruptedKey = "disrupted";
+constexpr const char* kStatusKey = "status";
+
+std::string terminal_state_directory(const std::string& root) { return root + "/terminated/"; }
+
+}  // namespace
+
+Result<void> write_terminal_state(const std::string& root, const std::string& uid,
+                                  const TerminalState& state) {
+  const PodFailure failure = state.failure.value_or(PodFailure());
+  Value out = Value::object({{kReasonKey, failure.reason}, {kMessageKey, failure.message}});
+  out.set(kDisruptedKey, failure.disrupted);
+  out.set(kStatusKey, state.status ? state.status->json() : Value());
+  return files::write_private(terminal_state_directory(root) + uid, api::to_json(out));
+}
+
+Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid) {
+  SKIFF_TRY(const std::string json, files::read(terminal_state_directory(root) + uid));
+  SKIFF_TRY(const Value in, api::parse_json(json));
+  TerminalState state;
+  if (const std::string& reason = in[kReasonKey].as_string(); !reason.empty()) {
+    state.failure = PodFailure{reason, in[kMessageKey].as_string(), in[kDisruptedKey].as_bool()};
+  }
+  if (!in[kStatusKey].is_null()) state.status.emplace(in[kStatusKey]);
+  return state;
+}
+
+Result<void> remove_terminal_state(const std::string& root, const std::string& uid) {
+  std::error_code ec;
+  std::filesystem::remove(terminal_state_directory(root) + uid, ec);
+  if (ec) return errno_error(ec.value(), "failed to remove the terminal state");
+  return {};
+}
+
+std::set<std::string> pods_with_terminal_state(const std::string& root) {
+  std::set<std::string> uids;
+  std::error_code ec;
+  for (const auto& entry :
+       std::filesystem::directory_iterator(terminal_state_directory(root), ec)) {
+    uids.insert(entry.path().filename());
+  }
+  return uids;
+}
+
+void prune_terminal_states(const std::string& root, const std::set<std::string>& keep) {
+  for (const std::string& uid : pods_with_terminal_state(root)) {
+    if (!keep.contains(uid)) (void)remove_terminal_state(root, uid);  // else at the next start
+  }
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,404 @@
+#include "pod/worker.hpp"
+
+#include "common/node_policy.hpp"
+#include "common/operation_metrics.hpp"
+#include "skiff/api/client/resource.hpp"
+#include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "spec/admission.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+// After a reboot, the Node has taints and lacks devices for a while. That must not fail its pods.
+bool is_first_admission(corev1::Pod pod) {
+  return !is_static_uid(pod.uid()) && pod.status().start_time().empty();
+}
+
+// Runs all admission checks, and reserves the pod's host ports. `node` may be null.
+std::optional<Rejection> admit_new_pod(const Context& ctx, corev1::Pod pod,
+                                       const api::Ptr<corev1::Node>& node) {
+  const bool ports_free = ctx.allocations.reserve_ports(pod.uid(), pod);
+  if (auto rejection = check_admission(pod)) return rejection;
+  if (node) {
+    if (auto rejection = check_node_affinity(pod, *node)) return rejection;
+  }
+  const auto fit = ctx.allocations.check_fit(pod.uid(), requests_of(pod));
+  if (fit.kind != AllocationManager::Fit::Kind::fits)
+    return Rejection{"OutOf" + fit.resource, fit.message};
+  if (!ports_free) return Rejection{"NodePorts", "Predicate NodePorts failed"};
+  if (!is_static_uid(pod.uid())) {
+    if (auto rejection = check_under_pressure(pod, ctx.pressures)) return rejection;
+  }
+  if (ctx.devices != nullptr) {
+    if (auto rejection = ctx.devices->check_admission(pod)) return rejection;
+  }
+  if (!node || !is_first_admission(pod)) return std::nullopt;
+  const auto others = ctx.allocations.check_others(pod.uid(), requests_of(pod), *node);
+  if (others.kind != AllocationManager::Fit::Kind::fits)
+    return Rejection{"OutOf" + others.resource, others.message};
+  return check_taints(pod, *node);
+}
+
+void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input) {
+  for (const auto container : pod->spec().containers()) {
+    Value all = Value::array();
+    if (ctx.claims != nullptr) all = ctx.claims->health(*pod, container);
+    if (ctx.devices != nullptr) {
+      const Value plugin_health = ctx.devices->health(pod->uid(), container.name());
+      for (const Value& resource : plugin_health.items()) all.push_back(resource);
+    }
+    if (!all.empty()) input.device_health.emplace(container.name(), std::move(all));
+  }
+}
+
+// The pod's status of this instance; not set if it has none.
+corev1::ContainerStatus reported_status(corev1::Pod pod, const std::string& id) {
+  for (const auto list :
+       {pod.status().container_statuses(), pod.status().init_container_statuses()}) {
+    for (const auto status : list) {
+      if (runtime_container_id(status.container_id()) == id) return status;
+    }
+  }
+  return api::absent<corev1::ContainerStatus>();
+}
+
+}  // namespace
+
+PodWorker::PodWorker(const Context& context, PodPtr pod)
+    : ctx_(context),
+      pod_(context, std::move(pod), [this] { publish_status(); }),
+      prober_(ctx_.env, ctx_.runtime, ctx_.probes, ctx_.events, [this] { request_sync(); }) {}
+
+PodWorker::~PodWorker() = default;
+
+void PodWorker::adopt(const runtime::SandboxStatus& sandbox,
+                      const std::vector<runtime::ContainerStatus>& containers) {
+  sandbox_.adopt(sandbox);
+  if (sandbox.state == runtime::SandboxState::ready) {
+    // A new pod's worker can run before this one.
+    resize_.update(pod_.ptr());
+    ctx_.allocations.reserve_resources(pod_->uid(), requests_of(*pod_));
+    ctx_.allocations.reserve_ports(pod_->uid(), *pod_);
+    ctx_.volumes.adopt(*pod_);
+  }
+  for (const auto& c : containers)
+    containers_.add(c.config.name, c.id, static_cast<int>(c.config.attempt));
+}
+
+void PodWorker::update(PodPtr pod) {
+  if (pod) {
+    resize_.update(std::move(pod));
+  } else {
+    pod_.set_removed();
+    ctx_.allocations.release(pod_->uid());
+  }
+  request_sync();
+}
+
+void PodWorker::try_resize() {
+  if (resize_.status().pending_reason.empty() || pod_.stopping()) return;
+  resize_.allocate();
+  request_sync();
+}
+
+void PodWorker::evict(std::string message, Duration grace) {
+  terminate("Evicted", std::move(message), grace);
+}
+
+void PodWorker::terminate(std::string reason, std::string message, Duration grace) {
+  fail({std::move(reason), std::move(message), true}, grace);
+}
+
+void PodWorker::evict_for_limit(std::string message) {
+  fail({"Evicted", std::move(message), false}, Duration(0));
+}
+
+void PodWorker::fail(PodFailure failure, Duration grace) {
+  if (pod_.ending()) return;
+  pod_.event("Warning", failure.reason, failure.message);
+  pod_.fail(std::move(failure), grace);
+  request_sync();
+}
+
+void PodWorker::suspend(Duration grace) {
+  pod_.suspend(grace);
+  request_sync();
+}
+
+std::optional<runtime::ContainerStatus> PodWorker::instance(const std::string& container,
+                                                            bool previous) const {
+  return previous ? containers_.previous(container) : containers_.newest(container);
+}
+
+std::optional<runtime::ContainerStatus> PodWorker::logged_instance(const std::string& container,
+                                                                   bool previous) const {
+  auto newest = containers_.newest(container);
+  if (!previous || !newest) return newest;
+  // While a container waits for its restart, lastState describes the newest instance.
+  const StatusPatch current = status(pod_.lifecycle().terminal());
+  for (const auto list : container_status_lists(*current)) {
+    const bool waiting = find_named(list, container).state().waiting().is_set();
+    if (waiting && newest->state == runtime::ContainerState::exited) return newest;
+  }
+  return containers_.previous(container);
+}
+
+Task<void> PodWorker::run() {
+  std::exception_ptr canceled;
+  try {
+    co_await manage();
+  } catch (...) {
+    canceled = std::current_exception();
+  }
+  // Disable cancellation: the tasks must be joined before their state is destroyed.
+  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  pod_.tasks().cancel();
+  co_await pod_.tasks().join();
+  if (canceled) std::rethrow_exception(canceled);
+}
+
+Task<void> PodWorker::manage() {
+  const Env& env = ctx_.env;
+  const api::NamespacedName key = pod_->key();
+  const std::string uid = pod_->uid();
+  SyncTrigger& trigger = pod_.sync_trigger();
+  if (!sandbox_.exists()) first_seen_ = env.clock->now();
+  co_await pod_.retry([this] { return load_checkpoints(); });
+  for (int failures = 0; !pod_.stopping();) {
+    TimePoint next = TimePoint::max();
+    try {
+      const Activity activity("sync", key.ns, key.name, "v1/pods", uid);
+      if (const char* cause = trigger.take_limit_cause()) {
+        report_rate_limited(env, "kubelet", activity, cause);
+      }
+      const TimePoint start_time = env.clock->now();
+      const bool creates = !sandbox_.exists();
+      if (!activity.quarantined()) next = co_await sync();
+      record_pod_sync(env, start_time, creates);
+      failures = 0;
+    } catch (...) {
+      const Error error = contain_exception(env, "kubelet", key.to_string());
+      pod_.event("Warning", "FailedSync", error.message);
+      next = env.clock->now() + set_up_retry_delay(failures++);
+    }
+    co_await trigger.wait(next);
+  }
+  if (pod_.suspended()) {
+    co_await stopper_.stop_all();
+    for (;;) co_await pod_.wait_changed();  // until the kubelet stops
+  }
+  const Activity activity("termination", key.ns, key.name, "v1/pods", uid);
+  // After a forced deletion it cannot crash repeatedly: the next process finds only an orphan.
+  while (activity.quarantined() && !pod_.removed()) co_await trigger.wait(TimePoint::max());
+  co_await pod_.retry([this] { return remove_from_node(); });
+}
+
+Task<TimePoint> PodWorker::sync() {
+  // A pod that is terminal in the API must not run again, regardless of the local state.
+  if (api::is_pod_terminal(*pod_)) {
+    ctx_.allocations.release(pod_->uid());
+    if (!cleaned_up_) co_await stopper_.stop_all();
+    co_return co_await sync_clean_up();
+  }
+  PodLifecycle& lifecycle = pod_.lifecycle();
+  if (lifecycle.state() == State::awaiting_admission) {
+    if (const Result<void> decided = co_await admit(); !decided) {
+      pod_.log_warning("failed to read the Node to admit a pod", decided.error());
+      co_return ctx_.env.clock->now() + 5s;
+    }
+  }
+  if (lifecycle.state() == State::running && active_deadline() <= ctx_.env.clock->now()) {
+    const char* message = "Pod was active on the node longer than the specified deadline";
+    lifecycle.fail({"DeadlineExceeded", message});
+    pod_.event("Normal", "DeadlineExceeded", message);
+  }
+  const bool adopted = co_await sandbox_.restore();
+  if (adopted) co_await volumes_.restore();
+  co_await containers_.read_termination_messages();
+  // A pod that has ended saves its final status next, which includes that of its containers.
+  if (!lifecycle.terminal() && (has_running_containers() || !plan(*pod_, observe()).finished)) {
+    co_await containers_.save();
+  }
+  update_probes();
+  Actions actions = plan(*pod_, observe());
+  if (actions.finished || !lifecycle.active()) co_return co_await sync_terminating();
+  co_return co_await act(std::move(actions));
+}
+
+Task<Result<void>> PodWorker::admit() {
+  api::Ptr<corev1::Node> node;
+  const bool needs_labels = has_node_constraints(*pod_);
+  if (!sandbox_.exists() && (needs_labels || is_first_admission(*pod_))) {
+    // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
+    const client::Resource<corev1::Node> nodes(ctx_.client);
+    const auto current = co_await nodes.get(api::NamespacedName{"", ctx_.options.node_name});
+    // A Node that is not registered has no taints.
+    const bool known = current || (current.error().code == Code::not_found && !needs_labels);
+    if (!known && !is_static_uid(pod_->uid())) co_return current.error();
+    if (current) node = *current;
+    if (!pod_.lifecycle().active()) co_return Result<void>();
+  }
+  std::optional<Rejection> rejection;
+  if (const Result<void> allowed = check_node_policy(ctx_.options.pod_security, *pod_); !allowed) {
+    rejection = Rejection{"PodSecurity", allowed.error().message};
+  } else if (sandbox_.exists()) {
+    // A pod admitted by a previous kubelet stays admitted, even if allocatable has shrunk.
+    ctx_.allocations.reserve_ports(pod_->uid(), *pod_);
+  } else {
+    rejection = admit_new_pod(ctx_, *pod_, node);
+  }
+  if (rejection) {
+    pod_.event("Warning", rejection->reason, rejection->message);
+    pod_.lifecycle().fail({rejection->reason, "Pod was rejected: " + rejection->message});
+    co_return Result<void>();
+  }
+  pod_.lifecycle().admit();
+  resize_.admit();
+  co_return Result<void>();
+}
+
+TimePoint PodWorker::active_deadline() const {
+  const auto started = parse_clamped_time(pod_->status().start_time());
+  if (!pod_->spec().has_active_deadline_seconds() || !started) return TimePoint::max();
+  const std::chrono::seconds limit(pod_->spec().active_deadline_seconds());
+  return ctx_.env.clock->now() + (*started + limit - ctx_.env.clock->wall());
+}
+
+Observed PodWorker::observe() const {
+  Observed out;
+  out.sandbox_existed = sandbox_.exists();
+  out.sandbox_ready = sandbox_.ready();
+  containers_.observe(sandbox_.id(), out);
+  for (const auto& [name, status] : out.containers) {
+    if (status.state == runtime::ContainerState::running) out.health[name] = prober_.health(name);
+  }
+  return out;
+}
+
+Task<TimePoint> PodWorker::act(Actions actions) {
+  TimePoint next = active_deadline();
+  if (actions.restart_all) {
+    co_await restart_all();
+    pod_.sync_trigger().request();
+  } else if (!actions.kill.empty()) {
+    co_await stopper_.kill(actions.kill);
+    pod_.sync_trigger().request();
+    // A container with a new image starts in the next sync. The pod is not reported as unready in
+    // between, unless the image has to be pulled.
+    if (std::ranges::all_of(actions.kill, &Kill::replaces)) co_return TimePoint::min();
+  } else if (actions.create_sandbox && ctx_.env.clock->now() < sandbox_not_before_) {
+    next = std::min(next, sandbox_not_before_);
+  } else if (actions.create_sandbox) {
+    const Result<void> created = co_await create_sandbox();
+    if (created) {
+      sandbox_failures_ = 0;
+      pod_.sync_trigger().request();
+      co_return TimePoint::min();  // nothing to report until the next sync has started containers
+    }
+    next = std::min(next, ctx_.env.clock->now() + set_up_retry_delay(sandbox_failures_++));
+  } else {
+    next = std::min(next, co_await resize_.actuate());
+    next = std::min(next, co_await starter_.start_all(actions.start));
+  }
+  if (!pod_.ending()) {
+    update_probes();
+    publish_status();
+  }
+  co_return next;
+}
+
+// Creates a sandbox, after the volumes and devices that it needs. One that has died or has no
+// network is retired first.
+Task<Result<void>> PodWorker::create_sandbox() {
+  if (sandbox_.exists()) {
+    // A container that is interrupted here has not completed, even if it exits with 0.
+    for (const auto& [name, status] : containers_.running()) {
+      if (runs_in_new_sandbox(*pod_, name, status))
+        containers_.mark(name, ContainerRecords::Restart::replaced);
+    }
+    co_await containers_.save();
+    co_await stopper_.stop_all();
+    if (const Result<void> retired = co_await sandbox_.retire(&containers_); !retired) {
+      pod_.event("Warning", "FailedKillPod",
+                 "Failed to stop pod sandbox: " + retired.error().message);
+      co_return retired;
+    }
+  }
+  // Attaching a volume, and a driver that starts together with the pod, take a few attempts.
+  SKIFF_CO_CHECK(co_await volumes_.mount(sandbox_failures_ >= 3));
+  if (ctx_.claims != nullptr) {
+    const PodPtr current = pod();
+    if (const Result<void> prepared = co_await ctx_.claims->prepare(current); !prepared) {
+      pod_.event("Warning", "FailedPrepareDynamicResources",
+                 "Failed to prepare dynamic resources: prepare dynamic resources: " +
+                     prepared.error().message);
+      co_return prepared;
+    }
+  }
+  const Result<void> created = co_await sandbox_.create();
+  if (!created) {
+    // The removal of a failed sandbox requests a sync, which must not try again at once. The limit
+    // lets pods start soon after a network plugin is installed.
+    sandbox_not_before_ =
+        ctx_.env.clock->now() + std::min<Duration>(set_up_retry_delay(sandbox_failures_), 8s);
+  }
+  co_return created;
+}
+
+// Restarts all containers for a restart rule (KEP-5532): the pod keeps its sandbox and its volumes.
+Task<void> PodWorker::restart_all() {
+  co_await stopper_.stop_all();
+  co_await containers_.read_termination_messages();
+  for (const std::string& name : containers_.names()) {
+    if (!is_ephemeral(*pod_, name)) containers_.mark(name, ContainerRecords::Restart::replaced);
+  }
+}
+
+void PodWorker::update_probes() {
+  for (const std::string& name : containers_.names()) {
+    const auto newest = containers_.newest(name);
+    const corev1::Container container = find_container(*pod_, name);
+    if (!newest || newest->state != runtime::ContainerState::running || !container.is_set()) {
+      prober_.forget(name);
+      continue;
+    }
+    prober_.watch(pod_.tasks(),
+                  {pod_.ptr(), container, reported_status(*pod_, newest->id), newest->id,
+                   container_field(*pod_, name), sandbox_.probe_address(), newest->started_at});
+  }
+}
+
+StatusPatch PodWorker::status(bool ended) const {
+  StatusInput in;
+  in.ended = ended;
+  in.observed = observe();
+  containers_.add_history(in);
+  add_device_health(ctx_, pod_.ptr(), in);
+  in.waiting = starter_.waiting();
+  in.actuated = resize_.actuated();
+  in.resize = resize_.status();
+  in.host_ip = ctx_.options.node_ip;
+  in.second_host_ip = ctx_.options.second_node_ip;
+  in.pod_ip = sandbox_.ip();
+  in.second_pod_ip = sandbox_.second_ip();
+  in.now = ctx_.env.clock->wall();
+  in.failure = pod_.lifecycle().failure();
+  return make_status(*pod_, in);
+}
+
+void PodWorker::publish_status() {
+  if (pod_.removed() || pod_.suspended()) return;
+  StatusPatch current = status(false);
+  // A terminal status is never updated, so it waits for the sync that reads the messages.
+  if (api::is_terminal_phase(current->phase()) && containers_.has_unread_termination_messages()) {
+    pod_.sync_trigger().request();
+    return;
+  }
+  if (first_seen_ && current->phase() == "Running") {
+    record_pod_start(ctx_.env, *std::exchange(first_seen_, std::nullopt));
+  }
+  ctx_.statuses.set(pod_.ptr(), std::move(current));
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,184 @@
+#include "prober/actions.hpp"
+
+#include <fmt/format.h>
+
+#include <boost/asio/ip/tcp.hpp>
+
+#include "skiff/api/version.hpp"
+#include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/grpc/grpc.hpp"
+#include "skiff/lib/grpc/message.hpp"
+#include "skiff/lib/http/addresses.hpp"
+#include "skiff/lib/http/redirect.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using Socket = asio::ip::tcp::socket;
+
+constexpr const char* kHostHeader = "Host";
+
+std::string lower_first(std::string text) {
+  if (!text.empty()) text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));
+  return text;
+}
+
+Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port) {
+  boost::system::error_code ec;
+  SKIFF_CO_TRY(const CString ip, CString::from(host, "the host"));
+  const auto address = asio::ip::make_address(ip.c_str(), ec);
+  if (ec) co_return unavailable("invalid IP address: " + host);
+  const asio::ip::tcp::endpoint target(address, port);
+  co_await socket->async_connect(target, asio::redirect_error(asio::use_awaitable, ec));
+  if (!ec) co_return Result<void>();
+  co_return unavailable("dial tcp " + join_host_port(host, port) +
+                        ": connect: " + lower_first(ec.message()));
+}
+
+// `response` is a grpc.health.v1.HealthCheckResponse.
+Result<void> check_serving(std::string_view response) {
+  constexpr const char* kNames[] = {"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"};
+  const auto fields = grpc::Fields::read(response);
+  if (!fields) return unavailable("health rpc probe failed: " + fields.error().message);
+  const std::uint64_t status = fields->number(1);
+  if (status == 1) return {};
+  const std::string name = status < std::size(kNames) ? kNames[status] : "an unknown status";
+  return unavailable("service unhealthy (responded with \"" + name + "\")");
+}
+
+// `port` is a number, or the name of one of the container's ports.
+Result<std::int64_t> port_of(const api::Value& port, api::corev1::Container container) {
+  if (port.is_int()) return port.as_int();
+  const std::string& text = port.as_string();
+  for (const auto p : container.ports()) {
+    if (p.name() == text) return p.container_port();
+  }
+  if (const auto number = parse_integer(text)) return *number;
+  return inconclusive("couldn't find port: " + text);
+}
+
+Task<Result<void>> connect_and_close(IsolatedCalls* lookups, std::string host, std::uint16_t port) {
+  std::vector<std::string> addresses(1, host);
+  boost::system::error_code is_name;
+  asio::ip::make_address(host, is_name);
+  if (is_name) {
+    SKIFF_CO_TRY(addresses, co_await lookups->run(host, IsolatedCalls::kNoLimit, [host] {
+      return http::resolve_addresses(host);
+    }));
+  }
+  Result<void> connected = unavailable(host + " has no address");
+  for (const std::string& address : addresses) {
+    Socket socket(co_await asio::this_coro::executor);
+    connected = co_await connect(&socket, address, port);
+    if (connected) break;
+  }
+  co_return connected;
+}
+
+// Escapes what a URL cannot contain, such as spaces, and keeps existing escapes.
+std::string escape_url(std::string_view text) {
+  return http::percent_encode(text, "%:/?#[]@!$&'()*+,;=");
+}
+
+// The rest of a URL reference after its scheme and host, which are both optional.
+std::string_view without_origin(std::string_view reference) {
+  const std::size_t at = reference.find_first_of("/?#");
+  if (at == std::string_view::npos || reference.substr(at, 2) != "//" ||
+      (at > 0 && reference[at - 1] != ':'))
+    return reference;
+  return reference.substr(std::min(reference.find_first_of("/?#", at + 2), reference.size()));
+}
+
+// Changes `request` to follow the response, if that redirects to the same host.
+bool follow_redirect(const http::ResponseStream& response, http::ClientRequest& request) {
+  constexpr int kRedirects[] = {301, 302, 303, 307, 308};
+  const std::string location = escape_url(response.headers().get("Location"));
+  const auto from = http::Url::parse(request.url);
+  if (std::ranges::count(kRedirects, response.status()) == 0 || location.empty() || !from)
+    return false;
+  std::string next = http::resolve_location(*from, location);
+  const auto to = http::Url::parse(next);
+  if (!to || to->host != from->host) return false;
+  if (without_origin(location) != location) request.headers.erase(kHostHeader);
+  request.url = std::move(next);
+  return true;
+}
+
+}  // namespace
+
+Error inconclusive(std::string message) {
+  return {Code::unavailable, std::move(message), nullptr, kInconclusive};
+}
+
+std::string join_host_port(const std::string& host, std::int64_t port) {
+  const bool v6 = host.find(':') != std::string::npos;
+  return (v6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
+}
+
+Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
+                                         api::corev1::Container container,
+                                         const std::string& address, std::string_view agent) {
+  SKIFF_TRY(const std::int64_t port, port_of(action.port(), container));
+  const std::string& host = action.host().empty() ? address : action.host();
+  const std::string path = escape_url(without_origin(action.path()));
+  http::ClientRequest request;
+  request.url = (action.scheme() == api::corev1::URIScheme::kHTTPS ? "https://" : "http://") +
+                join_host_port(host, port) + (path.starts_with('/') ? "" : "/") + path;
+  request.timeout = Duration(0);
+  http::Headers& headers = request.headers;
+  for (const auto header : action.http_headers()) headers.add(header.name(), header.value());
+  if (!headers.has("User-Agent"))
+    headers.add("User-Agent", fmt::format("{}/{}", agent, api::release().text()));
+  if (!headers.has("Accept")) headers.add("Accept", "*/*");
+  for (const char* name : {"User-Agent", "Accept", kHostHeader}) {
+    if (headers.get(name).empty()) headers.erase(name);
+  }
+  return request;
+}
+
+Task<Result<std::unique_ptr<http::ResponseStream>>> http_get(http::Client* client,
+                                                             http::ClientRequest request) {
+  constexpr int kMaxRedirects = 10;
+  for (int i = 0; i < kMaxRedirects; ++i) {
+    auto response = co_await client->stream(request);
+    if (!response || !follow_redirect(**response, request)) co_return std::move(response);
+  }
+  co_return unavailable(fmt::format("stopped after {} redirects", kMaxRedirects));
+}
+
+Task<Result<std::string>> read_body_start(http::ResponseStream* response) {
+  std::string body;
+  while (body.size() < kMaxProbeOutput) {
+    SKIFF_CO_TRY(const std::string part, co_await response->read());
+    if (part.empty()) break;
+    body.append(part, 0, kMaxProbeOutput - body.size());
+  }
+  co_return body;
+}
+
+Task<Result<void>> check_tcp(Clock* clock, IsolatedCalls* lookups,
+                             api::corev1::TCPSocketAction action, api::corev1::Container container,
+                             std::string address, Duration timeout) {
+  SKIFF_CO_TRY(const std::int64_t port, port_of(action.port(), container));
+  const std::string host = action.host().empty() ? address : action.host();
+  std::string what = "dial tcp " + join_host_port(host, port);
+  co_return co_await with_timeout<void>(
+      *clock, timeout, std::move(what),
+      connect_and_close(lookups, host, static_cast<std::uint16_t>(port)));
+}
+
+Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::string service) {
+  Socket socket(co_await asio::this_coro::executor);
+  SKIFF_CO_CHECK(co_await connect(&socket, host, port));
+  grpc::CallHeaders headers;
+  headers.authority = join_host_port(host, port);
+  headers.user_agent = "kube-probe/" + api::release().text();
+  const auto response = co_await grpc::call_over_tcp(std::move(socket), std::move(headers),
+                                                     "/grpc.health.v1.Health/Check",
+                                                     grpc::Message().text(1, service).take());
+  if (!response) co_return unavailable("health rpc probe failed: " + response.error().message);
+  co_return check_serving(*response);
+}
+
+}  // namespace skiff::kubelet

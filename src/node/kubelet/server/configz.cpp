@@ -1,0 +1,72 @@
+#include "server/configz.hpp"
+
+#include <fmt/format.h>
+
+#include "node/node.hpp"
+#include "skiff/api/editors/kubeletconfig.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using api::Value;
+
+// Formats a duration as Go does: "1m30s".
+std::string go_duration(Duration d) {
+  const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(d).count();
+  const auto hours = seconds / 3600, minutes = seconds % 3600 / 60;
+  std::string out;
+  if (hours > 0) out += fmt::format("{}h", hours);
+  if (hours > 0 || minutes > 0) out += fmt::format("{}m", minutes);
+  return out + fmt::format("{}s", seconds % 60);
+}
+
+// "memory.available<100Mi,..." -> {"memory.available": "100Mi", ...}
+Document<api::MapView<std::string>> thresholds(std::string_view text) {
+  Value out = Value::object();
+  while (!text.empty()) {
+    const std::string_view one = text.substr(0, text.find(','));
+    text.remove_prefix(std::min(one.size() + 1, text.size()));
+    const std::size_t sign = one.find('<');
+    if (sign != std::string_view::npos) out.set(one.substr(0, sign), one.substr(sign + 1));
+  }
+  return Document<api::MapView<std::string>>(std::move(out));
+}
+
+}  // namespace
+
+Value configz(const Options& o) {
+  Value out;
+  const auto config = api::edit<api::kubeletconfigv1::KubeletConfiguration>(out);
+  config.set_address(o.bind_address)
+      .set_port(o.port)
+      .set_cluster_domain(o.cluster_domain)
+      .set_max_pods(o.max_pods)
+      .set_pod_pids_limit(o.pod_pids_limit)
+      .set_container_log_max_size(std::to_string(o.log_max_bytes))
+      .set_container_log_max_files(o.log_max_files)
+      .set_image_gc_high_threshold_percent(o.image_gc_high)
+      .set_image_gc_low_threshold_percent(o.image_gc_low);
+  for (const std::string& address : split_nonempty<std::string>(o.cluster_dns, ","))
+    config.cluster_dns().add(address);
+  config.set_eviction_hard(thresholds(o.eviction_hard));
+  if (!o.eviction_soft.empty()) {
+    config.set_eviction_soft(thresholds(o.eviction_soft));
+    for (const auto& [signal, length] : o.eviction_soft_grace)
+      config.eviction_soft_grace_period().set(signal, go_duration(length));
+    config.set_eviction_max_pod_grace_period(
+        std::chrono::duration_cast<std::chrono::seconds>(o.eviction_max_grace).count());
+  }
+  for (const auto& [name, amount] : o.reserved) config.system_reserved().set(name, amount);
+  config.set_shutdown_grace_period(go_duration(o.shutdown_grace))
+      .set_shutdown_grace_period_critical_pods(go_duration(o.shutdown_grace_critical))
+      .set_pod_logs_dir(o.log_dir)
+      .set_enable_system_log_handler(!o.node_log_dir.empty())
+      .set_enable_system_log_query(o.node_log_query)
+      .set_static_pod_path(api::omit_empty(o.static_pods));
+  for (const std::string& text : o.node_taints)
+    config.register_with_taints().add(parse_taint(text));
+  return Value::object({{"kubeletconfig", std::move(out)}});
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,184 @@
+#include "server/port_forward.hpp"
+
+#include "server/descriptor.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::kubelet {
+
+using http::Channels;
+
+namespace {
+
+constexpr std::size_t kMaxRequestIdBytes = 256;
+constexpr std::size_t kMaxPorts = 128;  // each has two channels, whose numbers are one byte
+
+Result<std::uint16_t> parse_port(std::string_view text) {
+  const std::uint16_t port = parse_integer<std::uint16_t>(text).value_or(0);
+  if (port == 0) {
+    return Error{Code::bad_request, "unable to parse \"" + std::string(text) + "\" as a port"};
+  }
+  return port;
+}
+
+// Copies client input to the pod until EOF.
+Task<void> forward_input(Channel<std::string>* from, Descriptor* to) {
+  while (auto bytes = co_await from->pop()) {
+    const bool written = co_await to->write(std::move(*bytes));
+    if (!written) break;
+  }
+  from->close();  // discard further input
+  to->shutdown_write();
+}
+
+}  // namespace
+
+Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query) {
+  std::vector<std::uint16_t> ports;
+  for (std::string_view list : query.all("port")) {
+    while (!list.empty()) {
+      const std::size_t comma = std::min(list.find(','), list.size());
+      SKIFF_TRY(const std::uint16_t port, parse_port(list.substr(0, comma)));
+      if (ports.size() == kMaxPorts) {
+        return bad_request("at most " + std::to_string(kMaxPorts) + " ports can be forwarded");
+      }
+      ports.push_back(port);
+      list.remove_prefix(std::min(comma + 1, list.size()));
+    }
+  }
+  return ports;
+}
+
+PortForward::PortForward(Env env, runtime::Runtime& runtime, StreamQuota& quota,
+                         std::string sandbox_id, std::unique_ptr<http::Channels> link)
+    : env_(env),
+      runtime_(runtime),
+      quota_(quota),
+      sandbox_id_(std::move(sandbox_id)),
+      link_(std::move(link)),
+      tasks_(env.executor) {}
+
+Result<PortForward::ConnectionPtr> PortForward::new_connection() {
+  SKIFF_TRY(Shares::Lease lease, quota_.reserve(kForwardedConnectionBytes));
+  return std::make_shared<Connection>(env_.executor, std::move(lease));
+}
+
+Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
+  co_await race(serve(std::move(ports)), quota_.revoked());
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+Task<void> PortForward::serve(std::vector<std::uint16_t> ports) {
+  fixed_ports_ = !ports.empty();
+  std::uint32_t channel = 0;
+  for (const std::uint16_t port : ports) {
+    const std::uint32_t data = channel++, errors = channel++;
+    const std::string number{static_cast<char>(port & 0xffU), static_cast<char>(port >> 8U)};
+    if (!co_await link_->write(data, number)) co_return;
+    if (!co_await link_->write(errors, number)) co_return;
+    const Result<ConnectionPtr> connection = new_connection();
+    if (!connection) co_return co_await refuse(errors, connection.error().message);
+    (*connection)->port = port;
+    (*connection)->data = data;
+    (*connection)->errors = errors;
+    begin(*connection);
+  }
+  for (;;) {
+    auto event = co_await link_->next();
+    if (!event) break;
+    if (event->type == Channels::Event::Type::opened) {
+      co_await open(&*event);
+      continue;
+    }
+    const auto it = connected_.find(event->channel);
+    if (it == connected_.end()) continue;
+    const ConnectionPtr connection = it->second;
+    if (event->type == Channels::Event::Type::ended) {
+      connection->from_client.close();
+    } else {
+      // The client waits while the pod does not read.
+      co_await connection->from_client.push(std::move(event->bytes));
+    }
+  }
+}
+
+Task<void> PortForward::refuse(std::uint32_t channel, std::string reason) {
+  // A broken link ends serve(), and leaves no client to tell.
+  (void)co_await link_->write(channel, std::move(reason));
+  (void)co_await link_->finish(channel);
+}
+
+// Accepts one of the two streams of a connection, and starts forwarding once both are open.
+Task<void> PortForward::open(const Channels::Event* event) {
+  const http::Headers& headers = event->headers;
+  const std::string type(headers.get("streamType"));
+  const Result<std::uint16_t> port = parse_port(headers.get("port"));
+  if (!port) co_return co_await refuse(event->channel, port.error().message);
+  if (type != "data" && type != "error") {
+    co_return co_await refuse(event->channel, "invalid stream type \"" + type + "\"");
+  }
+  std::string request(headers.get("requestID"));
+  // Old clients send no request ID and open the error stream first.
+  if (request.empty()) {
+    request = "#" + std::to_string(type == "error" ? event->channel : event->channel - 2);
+  }
+  if (request.size() > kMaxRequestIdBytes) {
+    co_return co_await refuse(event->channel, "the request ID is too long");
+  }
+  const auto first = incomplete_.find(request);
+  const Result<ConnectionPtr> found =
+      first == incomplete_.end() ? new_connection() : Result<ConnectionPtr>(first->second);
+  if (!found) co_return co_await refuse(event->channel, found.error().message);
+  const ConnectionPtr& connection = *found;
+  connection->port = *port;
+  (type == "data" ? connection->data : connection->errors) = event->channel;
+  if (connection->data && connection->errors) {
+    begin(connection);
+    incomplete_.erase(request);
+  } else {
+    incomplete_[request] = connection;
+  }
+}
+
+void PortForward::begin(const ConnectionPtr& connection) {
+  connected_[*connection->data] = connection;
+  tasks_.spawn("port forward", forward(connection));
+}
+
+Task<void> PortForward::forward(ConnectionPtr connection) {
+  const std::uint32_t data = *connection->data;
+  const std::uint32_t errors = *connection->errors;
+  const auto dialed = co_await runtime_.dial(sandbox_id_, connection->port);
+  if (dialed) {
+    Descriptor socket(env_.executor, *dialed);
+    auto copy_output = [](Descriptor* from, Channels* link, std::uint32_t channel) -> Task<void> {
+      for (;;) {
+        std::string bytes = co_await from->read();
+        if (bytes.empty()) co_return;
+        const Result<void> sent = co_await link->write(channel, std::move(bytes));
+        if (!sent) co_return;
+      }
+    };
+    auto copy_input = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
+      co_await forward_input(from, to);
+      co_await never->wait();  // a half-closed client still gets the response
+    };
+    Signal never(env_.executor);
+    auto responding = copy_output(&socket, link_.get(), data);
+    auto requesting = copy_input(&connection->from_client, &socket, &never);
+    co_await race(std::move(responding), std::move(requesting));
+  } else {
+    // A broken link ends serve(), and leaves no client to tell.
+    (void)co_await link_->write(errors, "error forwarding port " +
+                                            std::to_string(connection->port) +
+                                            " to pod: " + dialed.error().message);
+  }
+  connection->from_client.close();
+  connected_.erase(data);
+  // The client may have closed these channels already.
+  (void)co_await link_->finish(data);
+  (void)co_await link_->finish(errors);
+  if (fixed_ports_ && connected_.empty()) co_await link_->close();
+}
+
+}  // namespace skiff::kubelet

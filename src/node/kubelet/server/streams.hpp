@@ -1,0 +1,42 @@
+// The kubelet's streaming endpoints: exec, attach and port-forward over WebSocket or SPDY/3.1.
+//
+//   /exec/NAMESPACE/POD/CONTAINER?command=C&command=ARG&input=1&output=1&error=1&tty=1
+//   /attach/NAMESPACE/POD/CONTAINER?input=1&output=1&error=1&tty=1
+//   /portForward/NAMESPACE/POD          with bare WebSocket also ?port=80,443
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "pod/worker.hpp"
+#include "server/remote_command.hpp"
+#include "server/stream_quota.hpp"
+#include "skiff/lib/http/server.hpp"
+
+namespace skiff::kubelet {
+
+bool is_stream_path(std::string_view path);
+
+class NodeStreams {
+ public:
+  using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
+  // Ignores SIGPIPE process-wide.
+  NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find);
+
+  // Answers a request for one of these paths, whose parts are `path`.
+  Task<void> handle(http::Request request, http::Exchange* exchange, std::vector<std::string> path);
+
+ private:
+  Task<Result<void>> command(http::Request request, http::Exchange* exchange, StreamQuota* quota,
+                             std::string id, bool exec);
+  Task<Result<void>> forward(http::Request request, http::Exchange* exchange, StreamQuota* quota,
+                             std::string uid);
+
+  Env env_;
+  runtime::Runtime& runtime_;
+  FindWorker find_;
+  Shares memory_{0, Shares::WhenLargest::refuse};  // StreamQuota sets its capacity
+};
+
+}  // namespace skiff::kubelet

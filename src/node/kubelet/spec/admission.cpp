@@ -1,0 +1,129 @@
+#include "spec/admission.hpp"
+
+#include <algorithm>
+
+#include "skiff/api/helpers/scheduling.hpp"
+#include "skiff/api/pod_security.hpp"
+#include "skiff/lib/linux/security.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+std::optional<Rejection> check_sysctl(corev1::Pod pod, const std::string& given) {
+  const std::string name = sysctl_name(given);
+  const auto forbidden = [&](const std::string& reason) {
+    return Rejection{"SysctlForbidden", "forbidden sysctl: \"" + name + "\" " + reason};
+  };
+  if (!api::pod_security::is_safe_sysctl(name)) return forbidden("not allowlisted");
+  const bool network = name.starts_with("net.");
+  if (network && pod.spec().host_network()) return forbidden("not allowed with host net enabled");
+  if (!network && pod.spec().host_ipc()) {
+    return forbidden("not allowed with host ipc enabled");
+  }
+  return std::nullopt;
+}
+
+// Reject the pod instead of silently running it without the requested profile.
+std::optional<Rejection> check_apparmor(corev1::Pod pod) {
+  const auto spec = pod.spec();
+  const auto pod_profile = spec.security_context().app_armor_profile().type();
+  bool required = !pod_profile.empty() && pod_profile != corev1::AppArmorProfileType::kUnconfined;
+  for (const auto list : api::container_lists(spec)) {
+    for (const auto c : list) {
+      const std::string profile = apparmor_of(pod, c);
+      required = required || (!profile.empty() && profile != "unconfined");
+    }
+  }
+  if (!required || sys::has_apparmor()) return std::nullopt;
+  return Rejection{"AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host"};
+}
+
+}  // namespace
+
+std::optional<Rejection> check_under_pressure(corev1::Pod pod,
+                                              const std::set<std::string>& pressures) {
+  if (pressures.empty() || pod.spec().priority() >= kSystemCriticalPriority) return std::nullopt;
+  const bool only_memory = pressures.size() == 1 && pressures.contains("MemoryPressure");
+  if (only_memory &&
+      (api::qos_class(pod) != "BestEffort" ||
+       api::any_tolerates(pod.spec().tolerations().json(),
+                          {"node.kubernetes.io/memory-pressure", "", "NoSchedule"}))) {
+    return std::nullopt;
+  }
+  std::string names;
+  for (const std::string& p : pressures) names += (names.empty() ? "" : " ") + p;
+  return Rejection{"Evicted", "The node had condition: [" + names + "]. "};
+}
+
+std::string sysctl_name(std::string name) {
+  const std::size_t first = name.find_first_of("./");
+  if (first == std::string::npos || name[first] == '.') return name;
+  for (char& c : name) {
+    if (c == '.' || c == '/') c = c == '.' ? '/' : '.';
+  }
+  return name;
+}
+
+std::optional<Rejection> check_admission(corev1::Pod pod) {
+  const auto spec = pod.spec();
+  constexpr std::string_view kOsLabel = "kubernetes.io/os";
+  if (spec.node_selector().contains(kOsLabel) && spec.node_selector()[kOsLabel] != "linux") {
+    return Rejection{
+        "PodOSSelectorNodeLabelDoesNotMatch",
+        "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"};
+  }
+  if (spec.os().name().is_set() && spec.os().name() != corev1::OSName::kLinux) {
+    return Rejection{"PodOSNotSupported",
+                     "Failed to admit pod as the OS field doesn't match node OS"};
+  }
+  for (const auto s : spec.security_context().sysctls()) {
+    if (auto rejection = check_sysctl(pod, s.name())) return rejection;
+  }
+  return check_apparmor(pod);
+}
+
+std::string apparmor_of(corev1::Pod pod, corev1::Container container) {
+  const auto name_of = [](corev1::AppArmorProfile profile) -> std::string {
+    const auto type = profile.type();
+    if (type == corev1::AppArmorProfileType::kRuntimeDefault) return "runtime/default";
+    if (type == corev1::AppArmorProfileType::kLocalhost)
+      return "localhost/" + profile.localhost_profile();
+    return "unconfined";
+  };
+  const auto container_profile = container.security_context().app_armor_profile();
+  if (container_profile.is_set()) return name_of(container_profile);
+  // Only static pods can have the annotation alone: the API server copies it to the field.
+  const std::string key = "container.apparmor.security.beta.kubernetes.io/" + container.name();
+  const std::string& annotated = pod.annotations()[key];
+  if (!annotated.empty()) return annotated;
+  const auto pod_profile = pod.spec().security_context().app_armor_profile();
+  return pod_profile.is_set() ? name_of(pod_profile) : "";
+}
+
+bool has_node_constraints(corev1::Pod pod) {
+  const auto affinity = api::PodNodeAffinity::parse(pod.spec().json());
+  return !affinity.node_selector.empty() || affinity.terms.required.has_value();
+}
+
+std::optional<Rejection> check_node_affinity(corev1::Pod pod, corev1::Node node) {
+  if (api::PodNodeAffinity::parse(pod.spec().json()).allows(node.labels().json(), node.name())) {
+    return std::nullopt;
+  }
+  return Rejection{
+      "NodeAffinity",
+      "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"};
+}
+
+std::optional<Rejection> check_taints(corev1::Pod pod, corev1::Node node) {
+  for (const corev1::Taint taint : node.spec().taints()) {
+    if (taint.effect() != corev1::TaintEffect::kNoExecute) continue;
+    if (api::any_tolerates(pod.spec().tolerations().json(), api::Taint::parse(taint.json())))
+      continue;
+    return Rejection{
+        "TaintToleration",
+        "Predicate TaintToleration failed: node(s) had taints that the pod didn't tolerate"};
+  }
+  return std::nullopt;
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,105 @@
+#include "spec/dns.hpp"
+
+#include <algorithm>
+
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+// Resolvers read no more than three servers (resolv.conf(5)); the limits of search domains are
+// those Kubernetes documents.
+constexpr std::size_t kMaxServers = 3, kMaxSearches = 32, kMaxSearchBytes = 2048;
+constexpr std::size_t kMaxDomainBytes = 253;  // some versions of glibc abort on a longer one
+
+void add_once(std::vector<std::string>& list, const std::string& item) {
+  if (std::find(list.begin(), list.end(), item) == list.end()) list.push_back(item);
+}
+
+std::string_view name_of_option(std::string_view option) {
+  return option.substr(0, option.find(':'));
+}
+
+// The later setting of an option wins.
+void drop_overridden(std::vector<std::string>& options) {
+  std::set<std::string_view> seen;
+  std::vector<std::string> kept;
+  for (auto it = options.rbegin(); it != options.rend(); ++it) {
+    if (seen.insert(name_of_option(*it)).second) kept.push_back(*it);
+  }
+  options.assign(kept.rbegin(), kept.rend());
+}
+
+bool uses_cluster_dns(corev1::Pod pod, const Options& options) {
+  if (options.cluster_dns.empty()) return false;
+  const auto policy = pod.spec().dns_policy();
+  if (policy == corev1::DNSPolicy::kClusterFirstWithHostNet) return true;
+  return (policy.empty() || policy == corev1::DNSPolicy::kClusterFirst) &&
+         !pod.spec().host_network();
+}
+
+// Loopback and link-local addresses mean something else in a pod's network namespace.
+bool is_host_only(const std::string& server) {
+  return server.starts_with("127.") || server == "::1" || server.find('%') != std::string::npos;
+}
+
+// Returns a message about what was omitted, or "".
+std::string truncate_to_limits(runtime::DnsConfig& dns) {
+  std::string omitted;
+  if (dns.servers.size() > kMaxServers) {
+    dns.servers.resize(kMaxServers);
+    omitted = "some nameservers were omitted: the limit is 3";
+  }
+  if (std::erase_if(dns.searches, [](const auto& s) {
+        return s.size() - (s.ends_with('.') ? 1 : 0) > kMaxDomainBytes;
+      }) > 0) {
+    omitted += omitted.empty() ? "" : "; ";
+    omitted += "search domains longer than 253 characters have been omitted";
+  }
+  std::size_t bytes = 0, kept = 0;
+  for (; kept < std::min(dns.searches.size(), kMaxSearches); ++kept) {
+    bytes += dns.searches[kept].size() + (kept == 0 ? 0 : 1);
+    if (bytes > kMaxSearchBytes) break;
+  }
+  if (kept < dns.searches.size()) {
+    dns.searches.resize(kept);
+    omitted += omitted.empty() ? "" : "; ";
+    omitted += "some search domains were omitted: the limit is 32 domains and 2048 characters";
+  }
+  return omitted;
+}
+
+}  // namespace
+
+PodDns pod_dns(corev1::Pod pod, const Options& options, const sys::ResolvConf& host) {
+  PodDns out;
+  runtime::DnsConfig& dns = out.config;
+  if (uses_cluster_dns(pod, options)) {
+    const std::string& domain = options.cluster_domain;
+    dns.servers = split_nonempty<std::string>(options.cluster_dns, ",");
+    dns.searches = {pod.ns() + ".svc." + domain, "svc." + domain, domain};
+    for (const std::string& search : host.searches) add_once(dns.searches, search);
+    dns.options = {"ndots:5"};
+  } else if (pod.spec().dns_policy() != corev1::DNSPolicy::kNone) {
+    for (const std::string& server : host.servers) {
+      if (pod.spec().host_network() || !is_host_only(server)) add_once(dns.servers, server);
+    }
+    // Cluster DNS runs on the host, and forwards to those that the pod cannot reach.
+    if (dns.servers.empty() && !host.servers.empty()) {
+      dns.servers = split_nonempty<std::string>(options.cluster_dns, ",");
+    }
+    for (const std::string& search : host.searches) add_once(dns.searches, search);
+    dns.options = host.options;
+  }
+  const auto extra = pod.spec().dns_config();
+  for (const std::string& server : extra.nameservers()) add_once(dns.servers, server);
+  for (const std::string& search : extra.searches()) add_once(dns.searches, search);
+  for (const auto option : extra.options()) {
+    dns.options.push_back(option.name() + (option.value().empty() ? "" : ":" + option.value()));
+  }
+  drop_overridden(dns.options);
+  out.omitted = truncate_to_limits(dns);
+  return out;
+}
+
+}  // namespace skiff::kubelet

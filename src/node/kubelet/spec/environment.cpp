@@ -1,0 +1,356 @@
+#include "spec/environment.hpp"
+
+#include <algorithm>
+#include <cctype>
+#include <climits>
+
+#include "skiff/api/client/resource.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+std::string upper_name(const std::string& service) {
+  std::string out = upper(service);
+  std::replace(out.begin(), out.end(), '-', '_');
+  return out;
+}
+
+// {SVC}_SERVICE_HOST and the variables of Docker's old links, as every kubelet still sets them.
+void add_service(Environment& env, corev1::Service service) {
+  const std::string& ip = service.spec().cluster_ip();
+  if (ip.empty() || ip == "None") return;
+  const std::string prefix = upper_name(service.name());
+  const auto ports = service.spec().ports();
+  env.put(prefix + "_SERVICE_HOST", ip);
+  if (ports.empty()) return;
+  env.put(prefix + "_SERVICE_PORT", std::to_string(ports[0].port()));
+  for (const auto p : ports) {
+    if (p.name().empty()) continue;
+    env.put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), std::to_string(p.port()));
+  }
+  const std::string host = ip.find(':') == std::string::npos ? ip : "[" + ip + "]";
+  for (std::size_t i = 0; i < ports.size(); ++i) {
+    const std::string protocol = ports[i].protocol().empty() ? "TCP" : ports[i].protocol().str();
+    const std::string scheme = lower(protocol);
+    const std::string number = std::to_string(ports[i].port());
+    const std::string url = scheme + "://" + host + ":" + number;
+    const std::string port_prefix = prefix + "_PORT_" + number + "_" + protocol;
+    if (i == 0) env.put(prefix + "_PORT", url);
+    env.put(port_prefix, url);
+    env.put(port_prefix + "_PROTO", scheme);
+    env.put(port_prefix + "_PORT", number);
+    env.put(port_prefix + "_ADDR", ip);
+  }
+}
+
+void add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& sources) {
+  const bool links = !pod.spec().has_enable_service_links() || pod.spec().enable_service_links();
+  const std::string& ns = pod.ns();
+  for (const Ptr<corev1::Service>& service : sources.services) {
+    const bool is_api = service->ns() == "default" && service->name() == "kubernetes";
+    if (is_api || (links && service->ns() == ns)) add_service(env, *service);
+  }
+}
+
+// The text of a value in the `data` of a ConfigMap or a Secret.
+Result<std::string> entry_text(corev1::ConfigMap, const std::string& value) { return value; }
+Result<std::string> entry_text(corev1::Secret, const std::string& value) {
+  return base64_decode(value);
+}
+
+bool is_env_name(std::string_view name) {
+  return !name.empty() && name.find('=') == std::string_view::npos;
+}
+
+// Reads each ConfigMap and Secret once for a run of references to it.
+struct SourceReader {
+  ObjectCache* cache;
+  std::string ns;  // the pod's
+  std::string resource, name;
+  Result<ObjectPtr> object = Error{};
+
+  Task<Result<ObjectPtr>> get(client::Ref ref) {
+    if (ref.resource != resource || ref.name != name) {
+      object = co_await cache->get(ref);
+      resource = ref.resource;
+      name = ref.name;
+    }
+    co_return object;
+  }
+};
+
+// envFrom. `Kind` is ConfigMap or Secret, and `ref` the reference to one, which may be absent.
+template <class Kind, class Reference>
+Task<Result<void>> add_all_keys(Environment* env, Reference ref, const std::string* prefix,
+                                SourceReader* objects) {
+  if (!ref.is_set()) co_return Result<void>();
+  const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
+  const Result<ObjectPtr> object = co_await objects->get(target);
+  if (!object) {
+    if (ref.optional() && object.error().code == Code::not_found) co_return Result<void>();
+    co_return invalid(object.error().message);
+  }
+  const Kind source((*object)->root());
+  for (const auto [key, value] : source.data()) {
+    const std::string name = *prefix + std::string(key);
+    if (!is_env_name(name)) continue;
+    SKIFF_CO_TRY(std::string text, entry_text(source, value));
+    env->put(name, std::move(text));
+    SKIFF_CO_CHECK(env->check_size());
+  }
+  co_return Result<void>();
+}
+
+// configMapKeyRef and secretKeyRef; an absent optional one leaves the variable undefined.
+template <class Kind, class Selector>
+Task<Result<std::optional<std::string>>> key_value(Selector ref, SourceReader* objects) {
+  const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
+  const Result<ObjectPtr> object = co_await objects->get(target);
+  if (!object) {
+    if (ref.optional() && object.error().code == Code::not_found)
+      co_return std::optional<std::string>();
+    co_return invalid(object.error().message);
+  }
+  if (const Kind source((*object)->root()); source.data().contains(ref.key())) {
+    SKIFF_CO_TRY(std::string text, entry_text(source, source.data()[ref.key()]));
+    co_return std::optional<std::string>(std::move(text));
+  }
+  if (ref.optional()) co_return std::optional<std::string>();
+  co_return invalid(fmt::format("couldn't find key {} in {} {}/{}", ref.key(), Kind::kResource.kind,
+                                objects->ns, ref.name()));
+}
+
+// fileKeyRef: what an earlier container wrote into a volume.
+Task<Result<std::optional<std::string>>> file_value(PodPtr pod, corev1::FileKeySelector ref,
+                                                    const EnvironmentSources* sources) {
+  const std::string& path = ref.path();
+  Result<std::string> text = Error{Code::invalid, "this node does not support fileKeyRef"};
+  if (sources->read_file) {
+    text = co_await sources->read_file(pod, ref.volume_name(), path);
+  }
+  if (!text) {
+    if (ref.optional() && text.error().code == Code::not_found)
+      co_return std::optional<std::string>();
+    co_return invalid("couldn't read env file " + path + ": " + text.error().message);
+  }
+  SKIFF_CO_TRY(auto value, env_file_value(*text, ref.key()));
+  if (value || ref.optional()) co_return value;
+  co_return invalid("environment variable key \"" + ref.key() + "\" not found in file \"" + path +
+                    "\"");
+}
+
+// metadata.labels['key'] -> key; empty when `path` has no subscript.
+std::string subscript(const std::string& path, std::string_view prefix) {
+  if (path.size() < prefix.size() + 4 || path.compare(0, prefix.size(), prefix) != 0) return "";
+  return path.substr(prefix.size() + 2, path.size() - prefix.size() - 4);
+}
+
+std::string map_text(api::MapView<std::string> map) {
+  std::vector<std::string> lines;
+  for (const auto& [k, v] : map.members()) {
+    lines.push_back(std::string(k) + "=" + api::to_json(v));
+  }
+  std::sort(lines.begin(), lines.end());
+  std::string out;
+  for (const std::string& line : lines) out += (out.empty() ? "" : "\n") + line;
+  return out;
+}
+
+}  // namespace
+
+Environment::Environment(std::initializer_list<Variable> variables) {
+  for (const auto& [name, value] : variables) put(name, value);
+}
+
+void Environment::put(const std::string& name, std::string value) {
+  constexpr std::size_t kOverhead = 32;
+  bytes_.spend(name.size() + value.size() + kOverhead);
+  const auto [it, added] = positions_.try_emplace(name, variables_.size());
+  if (added) variables_.emplace_back(name, "");
+  variables_[it->second].second = std::move(value);
+}
+
+const std::string* Environment::find(std::string_view name) const {
+  const auto it = positions_.find(name);
+  return it == positions_.end() ? nullptr : &variables_[it->second].second;
+}
+
+Result<void> Environment::check_size() const {
+  if (!bytes_.exceeded()) return {};
+  const bool reduced = max_bytes_ < kMaxExpandedBytes;
+  return invalid(fmt::format(
+      "failed to build the environment: it exceeds {}; use a volume for large data",
+      reduced ? fmt::format("the {} KiB left for this pod", max_bytes_ >> 10U) : "8 MiB"));
+}
+
+std::size_t EnvironmentBudget::reserve(const std::string& container) {
+  constexpr std::size_t kMinBytes = 128 * 1024;
+  set_used(container, 0);
+  const std::size_t pod_limit = std::min(2 * kMaxExpandedBytes, MemoryMonitor::available() / 64);
+  const std::size_t bytes =
+      std::clamp(pod_limit - std::min(pod_limit, total_), kMinBytes, kMaxExpandedBytes);
+  set_used(container, bytes);
+  return bytes;
+}
+
+void EnvironmentBudget::set_used(const std::string& container, std::size_t bytes) {
+  total_ += bytes - std::exchange(used_[container], bytes);
+}
+
+Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
+                                   const EnvironmentSources& sources) {
+  if (path == "metadata.name") return pod.name();
+  if (path == "metadata.namespace") return pod.ns();
+  if (path == "metadata.uid") return pod.uid();
+  if (path == "metadata.labels") return map_text(pod.labels());
+  if (path == "metadata.annotations") return map_text(pod.annotations());
+  if (path == "spec.nodeName") return pod.spec().node_name();
+  if (path == "spec.serviceAccountName") return pod.spec().service_account_name();
+  const auto join_ips = [](const std::string& first, const std::string& second) {
+    return first + (second.empty() ? "" : "," + second);
+  };
+  const std::string host_ips = join_ips(sources.host_ip, sources.second_host_ip);
+  const bool host = pod.spec().host_network();
+  if (path == "status.podIP") return host ? sources.host_ip : sources.pod_ip;
+  if (path == "status.podIPs") {
+    return host ? host_ips : join_ips(sources.pod_ip, sources.second_pod_ip);
+  }
+  if (path == "status.hostIP") return sources.host_ip;
+  if (path == "status.hostIPs") return host_ips;
+  if (const std::string key = subscript(path, "metadata.labels"); !key.empty()) {
+    return pod.labels()[key];
+  }
+  if (const std::string key = subscript(path, "metadata.annotations"); !key.empty()) {
+    return pod.annotations()[key];
+  }
+  return invalid("unsupported fieldPath: " + path);
+}
+
+Result<std::string> downward_resource(corev1::Pod pod, const std::string& container,
+                                      corev1::ResourceFieldSelector reference,
+                                      const EnvironmentSources& sources) {
+  const std::string& resource = reference.resource();
+  const std::string& name = reference.container_name();
+  const auto c = find_container(pod, name.empty() ? container : name);
+  if (!c.is_set()) return invalid("container " + name + " not found");
+  const std::size_t dot = resource.find('.');
+  const std::string kind = resource.substr(0, dot);
+  const std::string resource_name = dot == std::string::npos ? "" : resource.substr(dot + 1);
+  if ((kind != "limits" && kind != "requests") || resource_name.empty()) {
+    return invalid("unsupported container resource : " + resource);
+  }
+  std::string text =
+      (kind == "limits" ? c.resources().limits() : c.resources().requests())[resource_name]
+          .as_string();
+  if (text.empty() && kind == "limits")
+    text = pod.spec().resources().limits()[resource_name].as_string();
+  if (text.empty() && kind == "limits") {
+    const auto it = sources.node_allocatable.find(resource_name);
+    if (it != sources.node_allocatable.end()) text = it->second;
+  }
+  SKIFF_TRY(const auto quantity, api::Quantity::parse(text.empty() ? "0" : text));
+  const std::string& given = reference.divisor().as_string();
+  SKIFF_TRY(const auto divisor, api::Quantity::parse(given.empty() || given == "0" ? "1" : given));
+  const std::int64_t milli_divisor = std::max<std::int64_t>(1, divisor.milli_value());
+  if (resource_name == "cpu") {
+    return std::to_string((quantity.milli_value() + milli_divisor - 1) / milli_divisor);
+  }
+  const std::int64_t unit = std::max<std::int64_t>(1, divisor.value());
+  return std::to_string((quantity.value() + unit - 1) / unit);
+}
+
+namespace {
+
+// Collects the names that have no value in `missing`.
+Result<std::string> expand_into(std::string_view text, const Environment& environment,
+                                Budget& bytes, std::vector<std::string>& missing) {
+  const std::string_view closed = text.substr(0, text.rfind(')') + 1);  // keeps the search linear
+  std::string out;
+  for (std::size_t i = 0; i < text.size(); ++i) {
+    if (text[i] != '$' || i + 1 >= text.size()) {
+      out += text[i];
+      continue;
+    }
+    if (text[i + 1] == '$') {
+      out += '$';
+      ++i;
+      continue;
+    }
+    const std::size_t end = text[i + 1] == '(' ? closed.find(')', i) : std::string_view::npos;
+    if (end == std::string_view::npos) {
+      out += '$';
+      continue;
+    }
+    const std::string_view name = text.substr(i + 2, end - i - 2);
+    const std::string* value = environment.find(name);
+    if (!value || value->empty()) missing.emplace_back(name);
+    if (value && !bytes.spend(value->size())) {
+      return invalid("failed to expand $(" + std::string(name) + "): the result is too large");
+    }
+    out += value ? std::string_view(*value) : text.substr(i, end - i + 1);
+    i = end;
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<std::string> expand(std::string_view text, const Environment& environment, Budget& bytes) {
+  std::vector<std::string> missing;
+  return expand_into(text, environment, bytes, missing);
+}
+
+Result<std::string> expand_path(std::string_view text, const Environment& environment) {
+  std::vector<std::string> missing;
+  Budget bytes(PATH_MAX);
+  SKIFF_TRY(std::string out, expand_into(text, environment, bytes, missing));
+  if (missing.empty()) return out;
+  std::string names;
+  for (const std::string& name : missing) names += (names.empty() ? "" : ", ") + name;
+  return invalid("missing value for " + names);
+}
+
+Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
+                                           EnvironmentSources sources, ObjectCache* cache) {
+  SourceReader reader{cache, pod->ns()};
+  const corev1::Container spec = find_container(*pod, container);
+  if (!spec.is_set()) co_return invalid("container " + container + " not found");
+  Environment env(sources.max_bytes);
+  Budget expanded(sources.max_bytes);
+  // Service variables can be referenced as $(NAME) and overridden by the container.
+  add_services(env, *pod, sources);
+  for (const auto source : spec.env_from()) {
+    const std::string* prefix = &source.prefix();
+    SKIFF_CO_CHECK(
+        co_await add_all_keys<corev1::ConfigMap>(&env, source.config_map_ref(), prefix, &reader));
+    SKIFF_CO_CHECK(
+        co_await add_all_keys<corev1::Secret>(&env, source.secret_ref(), prefix, &reader));
+  }
+  for (const auto variable : spec.env()) {
+    const auto from = variable.value_from();
+    std::optional<std::string> text;
+    if (!from.is_set()) {
+      SKIFF_CO_TRY(text, expand(variable.value(), env, expanded));
+    } else if (from.field_ref().is_set()) {
+      SKIFF_CO_TRY(text, downward_field(*pod, from.field_ref().field_path(), sources));
+    } else if (from.resource_field_ref().is_set()) {
+      SKIFF_CO_TRY(text, downward_resource(*pod, container, from.resource_field_ref(), sources));
+    } else if (from.file_key_ref().is_set()) {
+      SKIFF_CO_TRY(text, co_await file_value(pod, from.file_key_ref(), &sources));
+    } else if (from.secret_key_ref().is_set()) {
+      SKIFF_CO_TRY(text, co_await key_value<corev1::Secret>(from.secret_key_ref(), &reader));
+    } else if (from.config_map_key_ref().is_set()) {
+      SKIFF_CO_TRY(text, co_await key_value<corev1::ConfigMap>(from.config_map_key_ref(), &reader));
+    } else {
+      co_return invalid("unsupported source of environment variable " + variable.name());
+    }
+    if (text) env.put(variable.name(), std::move(*text));
+    SKIFF_CO_CHECK(env.check_size());
+  }
+  co_return env;
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,73 @@
+#include "stats/process_usage.hpp"
+
+#include <unistd.h>
+
+#include <filesystem>
+
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/system.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+// Empty if the process has exited.
+std::string process_file(const std::string& directory, const char* name) {
+  std::string text;
+  const std::string path = directory + "/" + name;
+  return sys::real_system().read_file(path.c_str(), text, 64 << 10) < 0 ? "" : text;
+}
+
+// The sum of utime, stime, cutime and cstime. The command's name may contain any character.
+std::uint64_t cpu_ticks(std::string_view stat) {
+  const auto fields = split_nonempty(stat.substr(stat.rfind(')') + 1), " ");
+  std::uint64_t ticks = 0;
+  for (std::size_t i = 11; i < 15 && i < fields.size(); ++i) {
+    ticks += parse_integer<std::uint64_t>(fields[i]).value_or(0);
+  }
+  return ticks;
+}
+
+// Reads a line such as "Pss:   812 kB", in bytes.
+std::uint64_t memory_field(std::string_view text, std::string_view name) {
+  for (const std::string_view line : split_nonempty(text, "\n")) {
+    const auto fields = split_nonempty(line, " \t");
+    if (fields.size() != 3 || fields[0] != name) continue;
+    return parse_integer<std::uint64_t>(fields[1]).value_or(0) * 1024;
+  }
+  return 0;
+}
+
+void add_process_memory(const std::string& directory, ProcessUsage& usage) {
+  // Unlike the resident set size, this counts shared pages once, but it needs ptrace access.
+  const std::string proportional = process_file(directory, "smaps_rollup");
+  if (!proportional.empty()) {
+    usage.memory += memory_field(proportional, "Pss:");
+    usage.anonymous_memory += memory_field(proportional, "Pss_Anon:");
+    return;
+  }
+  const std::string status = process_file(directory, "status");
+  usage.memory += memory_field(status, "VmRSS:");
+  usage.anonymous_memory += memory_field(status, "RssAnon:");
+}
+
+}  // namespace
+
+std::optional<ProcessUsage> read_process_usage() {
+  const auto tick = 1'000'000'000 / static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
+  const std::string own_cgroup = process_file("/proc/self", "cgroup");
+  ProcessUsage usage;
+  std::error_code ec;
+  for (std::filesystem::directory_iterator it("/proc", ec), end; !ec && it != end;
+       it.increment(ec)) {
+    if (!parse_integer<pid_t>(it->path().filename().string())) continue;
+    const std::string directory = it->path();
+    usage.cpu_nanoseconds += cpu_ticks(process_file(directory, "stat")) * tick;
+    const std::string cgroup = process_file(directory, "cgroup");
+    const bool in_pod = cgroup != own_cgroup && cgroup.find("/kubepods/") != std::string::npos;
+    if (!in_pod) add_process_memory(directory, usage);
+  }
+  if (ec || usage.memory == 0) return std::nullopt;
+  return usage;
+}
+
+}  // namespace skiff::kubelet

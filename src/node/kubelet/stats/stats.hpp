@@ -1,0 +1,70 @@
+// The Summary API (k8s.io/kubelet/pkg/apis/stats/v1alpha1) and the metrics endpoints, used by
+// monitoring, `kubectl top` and autoscalers.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "common/api_types.hpp"
+#include "common/node_usage.hpp"
+#include "common/pod.hpp"
+#include "skiff/api/editors/kubeletstats.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
+#include "volumes/volumes.hpp"
+
+namespace skiff::kubelet {
+
+namespace statsapi = api::kubeletstatsv1alpha1;
+
+class StatsProvider {
+ public:
+  using ListPods = std::function<std::vector<PodPtr>()>;
+  // All references outlive this.
+  StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
+                runtime::ImageService& images, VolumeManager& volumes, ListPods pods);
+
+  // `only_cpu_and_memory`: without file systems, which take longer to measure.
+  Task<Value> summary(bool only_cpu_and_memory);
+  // /metrics/resource, in the Prometheus text format.
+  Task<std::string> resource_metrics();
+  // /metrics/cadvisor: the series that dashboards and the Prometheus operator's rules read.
+  Task<std::string> cadvisor_metrics();
+  // The kubelet's gauges: running pods, volume usage, certificate expiry.
+  Task<std::string> kubelet_metrics();
+
+ private:
+  struct Sample {
+    WallTime at{};
+    std::uint64_t cpu_nanoseconds = 0;
+    std::uint64_t rate = 0;  // nanoseconds a second, as last measured
+  };
+  // Returns the CPU usage rate since the previous sample of `key`.
+  std::uint64_t update_cpu_rate(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
+  void set_cpu_stats(api::Editor<statsapi::CPUStats> out, const std::string& key, WallTime at,
+                     std::uint64_t cpu_nanoseconds);
+  // The node's CPU and memory usage. It is that of `host`, except on a node of a local cluster.
+  // Empty if unknown.
+  Task<std::optional<runtime::Usage>> measure_node(NodeUsage host);
+  void set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,
+                      const std::optional<runtime::Usage>& node_usage, WallTime at);
+  void set_container_stats(api::Editor<statsapi::ContainerStats> out,
+                           const runtime::ContainerUsage& usage);
+  // Returns a process in the network namespace of each sandbox that has a running container.
+  std::map<std::string, int> network_processes() const;
+  Task<std::vector<InterfaceUsage>> network_usage(int pid);
+
+  Env env_;
+  const Options& options_;
+  runtime::Runtime& runtime_;
+  runtime::ImageService& images_;
+  VolumeManager& volumes_;
+  ListPods pods_;
+  WallTime started_at_;
+  std::uint64_t process_cpu_ = 0;          // nanoseconds, as last read from the node's processes
+  std::uint64_t node_cpu_ = 0;             // the sum of its increases
+  std::map<std::string, Sample> samples_;  // by container, sandbox, "": the node
+};
+
+}  // namespace skiff::kubelet

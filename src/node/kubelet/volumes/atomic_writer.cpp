@@ -1,0 +1,264 @@
+// Atomically updates the files of a volume (upstream: AtomicWriter).
+#include <dirent.h>
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+#include <set>
+
+#include "common/pod_files.hpp"
+#include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/lib/linux/users.hpp"
+#include "skiff/node/runtime/mount_targets.hpp"
+#include "skiff/node/runtime/state_space.hpp"
+#include "volumes/mount_points.hpp"
+#include "volumes/volumes.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Marks an empty file that is only a mount point. The API allows no mode above 0777.
+constexpr int kMountPointMode = S_ISVTX | 0644;
+
+Result<std::string> read_key(const fs::path& path) {
+  std::error_code ec;
+  const fs::path real = fs::weakly_canonical(path, ec);  // the links are the kubelet's own
+  return read_pod_file(real.parent_path(), real.filename(), SIZE_MAX);
+}
+
+bool is_up_to_date(const fs::path& data, const VolumeFiles& files) {
+  std::error_code ec;
+  std::size_t found = 0;
+  for (fs::recursive_directory_iterator it(data, ec), end; !ec && it != end; it.increment(ec)) {
+    if (!it->is_regular_file(ec)) continue;
+    if (it->status(ec).permissions() == fs::perms(kMountPointMode)) continue;
+    const auto file = files.find(it->path().lexically_relative(data).string());
+    if (file == files.end() || it->file_size(ec) != file->second.content.size()) return false;
+    const auto content = read_pod_file(data, file->first, SIZE_MAX);
+    if (!content || *content != file->second.content) return false;
+    ++found;
+  }
+  return !ec && found == files.size();
+}
+
+// Gives the mount point `target` the content of the key that it hides, for containers that mount
+// nothing there. It is written in place: replacing it would detach the mount.
+Result<void> copy_key(const fs::path& key, const fs::path& target) {
+  VolumeFile file{"", kMountPointMode};
+  struct stat st {};
+  const bool exists = ::stat(key.c_str(), &st) == 0 && S_ISREG(st.st_mode);
+  if (exists) {
+    SKIFF_TRY(file.content, read_key(key));
+    file.mode = static_cast<int>(st.st_mode & 0777U);
+  }
+  if (const auto current = read_key(target); current && *current == file.content) return {};
+  SKIFF_CHECK(write_in_place(target, file, -1));
+  if (exists && ::chown(target.c_str(), st.st_uid, st.st_gid) != 0) {
+    return errno_error(errno, "chown " + target.string());
+  }
+  return {};
+}
+
+// Makes `directory` show the entries of `data`, a path relative to it, as symbolic links. Entries
+// that are not links are mount points or their parents, and stay.
+Result<void> link_names(const fs::path& directory, const fs::path& data) {
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    if (data == "..data" && name.starts_with("..")) continue;
+    if (entry.is_symlink(ec)) {
+      if (!fs::exists(entry.path(), ec)) fs::remove(entry.path(), ec);
+    } else if (is_mounted(entry.path())) {
+      continue;  // another volume, through mount propagation
+    } else if (entry.is_directory(ec)) {
+      SKIFF_CHECK(link_names(entry.path(), ".." / data / name));
+    } else {
+      SKIFF_CHECK(copy_key(directory / data / name, entry.path()));
+    }
+  }
+  for (const auto& entry : fs::directory_iterator(directory / data, ec)) {
+    const fs::path link = directory / entry.path().filename();
+    fs::create_symlink(data / link.filename(), link, ec);
+    if (ec && ec != std::errc::file_exists) return errno_error(ec.value(), "link " + link.string());
+  }
+  return {};
+}
+
+// Makes `path` a real directory or file. A link into ..data cannot hold a mount, because the next
+// update removes its target. `data` is that target, relative to the parent of `path`.
+Result<void> make_real_entry(const fs::path& path, const fs::path& data, bool directory) {
+  std::error_code ec;
+  const fs::file_status status = fs::symlink_status(path, ec);
+  const bool replace = fs::is_symlink(status);
+  if (fs::exists(status) && !replace) return {};
+  const fs::path created = replace ? path.parent_path() / "..mount_tmp" : path;
+  fs::remove_all(created, ec);
+  if (!directory) {
+    SKIFF_CHECK(copy_key(path, created));
+  } else if (::mkdir(created.c_str(), 0755) != 0 || ::chmod(created.c_str(), 0755) != 0) {
+    return errno_error(errno, "mkdir " + created.string());
+  }
+  if (!replace) return {};
+  if (directory) SKIFF_CHECK(link_names(created, ".." / data));
+  // Other containers may be reading through the link.
+  if (::renameat2(AT_FDCWD, created.c_str(), AT_FDCWD, path.c_str(), RENAME_EXCHANGE) != 0) {
+    return errno_error(errno, "rename " + path.string());
+  }
+  fs::remove(created, ec);
+  return {};
+}
+
+// `relative` is normalized and has no "..". Containers cannot write to the volume, so all links in
+// it are the kubelet's own.
+Result<void> make_mount_point(const fs::path& volume, const fs::path& relative, bool directory) {
+  fs::path path = volume;
+  fs::path data = "..data";
+  for (const fs::path& name : relative) {
+    path /= name;
+    if (path == volume / "..data") continue;
+    SKIFF_CHECK(make_real_entry(path, data / name, directory || path != volume / relative));
+    data = ".." / data / name;
+  }
+  return {};
+}
+
+// The runtime creates a missing source as a directory, and refuses one outside its volume.
+bool source_is_directory(const runtime::Mount& mount) {
+  auto& system = sys::real_system();
+  int fd = system.open_at(AT_FDCWD, mount.host_path.c_str(), O_PATH, 0, 0);
+  if (fd >= 0 && !mount.sub_path.empty()) {
+    const int volume = fd;
+    fd = system.open_at(volume, mount.sub_path.c_str(), O_PATH, 0, RESOLVE_BENEATH);
+    system.close(volume);
+  }
+  if (fd < 0) return true;
+  const bool directory = system.is_directory(fd) != 0;
+  system.close(fd);
+  return directory;
+}
+
+}  // namespace
+
+Result<void> write_in_place(const std::string& path, const VolumeFile& file, std::int64_t group) {
+  const std::string& content = file.content;
+  SKIFF_TRY(const CString name, CString::from(path, "the path"));
+  const int fd = ::open(name.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NONBLOCK | O_CLOEXEC, 0600);
+  if (fd < 0) return errno_error(errno, "open " + path);
+  std::size_t done = 0;
+  int error = 0;
+  while (done < content.size() && error == 0) {
+    const ssize_t n = ::write(fd, content.data() + done, content.size() - done);
+    if (n < 0 && errno != EINTR) error = errno;
+    if (n > 0) done += static_cast<std::size_t>(n);
+  }
+  if (error == 0 && ::fchown(fd, static_cast<uid_t>(file.owner), static_cast<gid_t>(group)) != 0) {
+    error = errno;
+  }
+  // The group gets read access only, because databases reject a group-writable key.
+  const int mode = group >= 0 ? file.mode | 0440 : file.mode;
+  if (error == 0 && ::fchmod(fd, static_cast<mode_t>(mode)) != 0) error = errno;
+  ::close(fd);
+  if (error == EINVAL && !sys::user_range().maps_all_uids) {
+    return invalid(
+        "the pod's runAsUser or fsGroup is outside the ID range of this rootless node; install "
+        "uidmap and give the node's user a large enough range in /etc/subuid and /etc/subgid");
+  }
+  if (error != 0) return errno_error(error, "write " + path);
+  return {};
+}
+
+std::uint64_t tmpfs_bytes(const VolumeFiles& files) {
+  const auto page = static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE));
+  std::uint64_t pages = 0;
+  for (const auto& [path, file] : files) pages += file.content.size() / page + 1;
+  return pages * page;
+}
+
+Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
+                                   runtime::ContainerConfig& container) {
+  if (volumes.empty()) return {};
+  for (runtime::Mount& mount : container.mounts) {
+    if (mount.sub_path.empty() || !volumes.contains(mount.host_path)) continue;
+    if (fs::path(mount.sub_path).lexically_normal() == ".") continue;
+    // The visible entry may be a mount point, or a directory of links that lead out of it.
+    const std::string in_data = "..data/" + mount.sub_path;
+    std::error_code ec;
+    if (fs::exists(fs::path(mount.host_path) / in_data, ec)) mount.sub_path = in_data;
+  }
+  // The runtime adds these file mounts itself.
+  std::vector<runtime::Mount> mounts;
+  for (const char* file : {"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"}) {
+    mounts.emplace_back().container_path = file;
+  }
+  for (runtime::Mount mount : container.mounts) {
+    mount.container_path = fs::path("/./" + mount.container_path).lexically_normal();
+    mounts.push_back(std::move(mount));
+  }
+  SKIFF_TRY(const auto targets, runtime::mount_targets(container.rootfs.lower_dirs, mounts));
+  std::map<std::string, const runtime::Mount*> by_path;  // with a trailing slash
+  for (std::size_t i = 0; i < mounts.size(); ++i) {
+    by_path[targets[i] + "/"] = mounts[i].host_path.empty() ? nullptr : &mounts[i];
+  }
+  std::vector<std::string> parents;  // the mounts around the current one, outermost first
+  for (const auto& [path, mount] : by_path) {
+    while (!parents.empty() && !path.starts_with(parents.back())) parents.pop_back();
+    const runtime::Mount* outer = parents.empty() ? nullptr : by_path.at(parents.back());
+    if (outer != nullptr && volumes.contains(outer->host_path)) {
+      const fs::path inside = fs::path(outer->sub_path) / path.substr(parents.back().size());
+      const Result<void> created =
+          make_mount_point(outer->host_path, inside.lexically_normal().parent_path(),
+                           mount != nullptr && source_is_directory(*mount));
+      if (!created) {
+        return annotate(created.error(), "failed to create the mount point " +
+                                             fs::path(path).parent_path().string());
+      }
+    }
+    parents.push_back(path);
+  }
+  return {};
+}
+
+Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
+                              std::int64_t fs_group, std::optional<runtime::StateUsage> usage) {
+  for (const auto& file : files) SKIFF_CHECK(CString::from(file.first, "the path of an item"));
+  const fs::path root(directory);
+  const fs::path data = root / "..data";
+  std::error_code ec;
+  fs::create_directories(root, ec);
+  if (ec) return errno_error(ec.value(), "mkdir " + directory);
+  if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
+  if (usage) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *usage));
+
+  std::string new_data_dir = (root / "..XXXXXX").string();
+  if (::mkdtemp(new_data_dir.data()) == nullptr) return errno_error(errno, "mkdir " + new_data_dir);
+  fs::permissions(new_data_dir, fs::perms(0755), ec);
+  for (const auto& [path, file] : files) {
+    const fs::path target = fs::path(new_data_dir) / path;
+    fs::create_directories(target.parent_path(), ec);
+    if (Result<void> written = write_in_place(target, file, fs_group); !written) {
+      fs::remove_all(new_data_dir, ec);  // or every retry would leave a directory behind
+      return written;
+    }
+  }
+  const fs::path old =
+      fs::is_symlink(fs::symlink_status(data, ec)) ? fs::read_symlink(data, ec) : fs::path();
+  const fs::path temporary = root / "..data_tmp";
+  fs::remove(temporary, ec);
+  fs::create_symlink(fs::path(new_data_dir).filename(), temporary, ec);
+  if (ec) return errno_error(ec.value(), "link " + temporary.string());
+  fs::rename(temporary, data, ec);
+  if (ec) return errno_error(ec.value(), "rename " + data.string());
+  // A mount point cannot be removed now; it is removed with the pod's directory.
+  if (!old.empty()) (void)sys::remove_tree(root / old);
+  return link_names(root, "..data");
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,166 @@
+#include "volumes/csi_checkpoint.hpp"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <filesystem>
+
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "volumes/mount_points.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+constexpr const char* kFile = "/vol_data.json";
+
+std::string csi_directory_of_pod(const std::string& root, const std::string& uid) {
+  return root + "/pods/" + uid + "/volumes/kubernetes.io~csi";
+}
+
+std::string directory_of(const std::string& root, const CsiCheckpoint& r) {
+  return csi_directory_of_pod(root, r.uid) + "/" + r.name;
+}
+
+Result<void> make_directories(const std::string& path) {
+  std::error_code ec;
+  fs::create_directories(path, ec);
+  return ec ? Result<void>(errno_error(ec.value(), "mkdir " + path)) : Result<void>();
+}
+
+std::optional<CsiCheckpoint> read_checkpoint(const fs::path& directory, const std::string& uid) {
+  const auto text = files::read(directory.string() + kFile);
+  const auto document = text ? api::parse_json(*text) : text.error();
+  if (!document) return std::nullopt;
+  CsiCheckpoint r;
+  r.uid = uid;
+  r.name = directory.filename();
+  r.driver = (*document)["driverName"].as_string();
+  r.handle = (*document)["volumeHandle"].as_string();
+  r.attachment = (*document)["attachmentID"].as_string();
+  r.target = (*document)["targetPath"].as_string();
+  r.staging = (*document)["stagingPath"].as_string();
+  r.block = (*document)["volumeMode"].as_string() == "Block";
+  r.ephemeral = (*document)["volumeLifecycleMode"].as_string() == "Ephemeral";
+  if (r.driver.empty() || r.handle.empty() || (r.target.empty() && r.staging.empty()))
+    return std::nullopt;
+  return r;
+}
+
+// Sets the group of `name` and everything below it, and grants it read and write access, and search
+// access for directories. Another pod may be swapping entries for symlinks, so each is opened once
+// and changed through its descriptor. `path` is for error messages.
+Result<void> chown_tree(int parent, const std::string& name, const std::string& path, gid_t group,
+                        int depth) {
+  constexpr int kMaxDepth = 512;  // each level holds a descriptor
+  if (depth > kMaxDepth) return errno_error(ENAMETOOLONG, "chown " + path);
+  const UniqueFd fd(
+      ::openat(parent, name.c_str(), O_PATH | O_CLOEXEC | (depth > 0 ? O_NOFOLLOW : 0)));
+  if (!fd && errno == ENOENT) return {};
+  struct stat status {};
+  if (!fd || ::fstat(fd.get(), &status) != 0) return errno_error(errno, "stat " + path);
+  const std::string opened = "/proc/self/fd/" + std::to_string(fd.get());
+  const bool directory = S_ISDIR(status.st_mode);
+  std::vector<std::string> names;
+  if (const int r = directory ? sys::real_system().list_directory(opened.c_str(), names) : 0;
+      r < 0) {
+    return errno_error(-r, "read " + path);
+  }
+  // The entries come first, because the top directory marks completion.
+  for (const std::string& child : names) {
+    SKIFF_CHECK(chown_tree(fd.get(), child, path + "/" + child, group, depth + 1));
+  }
+  if (::fchownat(fd.get(), "", static_cast<uid_t>(-1), group, AT_EMPTY_PATH) != 0) {
+    return errno_error(errno, "chown " + path);
+  }
+  if (S_ISLNK(status.st_mode)) return {};
+  const mode_t mode = (status.st_mode & 07777U) | (directory ? S_ISGID | 0070U : 0060U);
+  if (::chmod(opened.c_str(), mode) != 0) return errno_error(errno, "chmod " + path);
+  return {};
+}
+
+}  // namespace
+
+Result<void> write_csi_checkpoint(const std::string& root, const CsiCheckpoint& r) {
+  const std::string directory = directory_of(root, r);
+  SKIFF_CHECK(make_directories(directory));
+  if (!r.target.empty()) SKIFF_CHECK(make_directories(fs::path(r.target).parent_path()));
+  if (!r.staging.empty()) {
+    // Unlike make_directories(), mkdir does not look into a volume that is staged already, and may
+    // be hung.
+    SKIFF_CHECK(make_directories(fs::path(r.staging).parent_path()));
+    if (::mkdir(r.staging.c_str(), 0777) != 0 && errno != EEXIST) {
+      return errno_error(errno, "mkdir " + r.staging);
+    }
+  }
+  Value out = Value::object({{"driverName", r.driver},
+                             {"volumeHandle", r.handle},
+                             {"specVolID", r.name},
+                             {"attachmentID", r.attachment},
+                             {"targetPath", r.target},
+                             {"stagingPath", r.staging}});
+  out.set("volumeMode", r.block ? "Block" : "Filesystem");
+  out.set("volumeLifecycleMode", r.ephemeral ? "Ephemeral" : "Persistent");
+  return files::write_private(directory + kFile, api::to_json(out));
+}
+
+std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const std::string& uid) {
+  std::vector<CsiCheckpoint> out;
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(csi_directory_of_pod(root, uid), ec)) {
+    if (auto checkpoint = read_checkpoint(entry.path(), uid)) out.push_back(std::move(*checkpoint));
+  }
+  return out;
+}
+
+std::vector<CsiCheckpoint> read_all_csi_checkpoints(const std::string& root) {
+  std::vector<CsiCheckpoint> out;
+  std::error_code ec;
+  for (const auto& pod : fs::directory_iterator(root + "/pods", ec)) {
+    for (CsiCheckpoint& r : read_csi_checkpoints(root, pod.path().filename()))
+      out.push_back(std::move(r));
+  }
+  return out;
+}
+
+bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& checkpoint) {
+  const std::vector<CsiCheckpoint> all = read_all_csi_checkpoints(root);
+  return std::any_of(all.begin(), all.end(), [&](const CsiCheckpoint& r) {
+    return r.driver == checkpoint.driver && r.handle == checkpoint.handle &&
+           r.uid != checkpoint.uid;
+  });
+}
+
+Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& checkpoint,
+                                   bool unstaged) {
+  const std::string directory = directory_of(root, checkpoint);
+  // Drivers may leave the mount point itself, which is empty then.
+  ::rmdir(checkpoint.target.c_str());
+  if (checkpoint.block) ::unlink(checkpoint.target.c_str());
+  if (unstaged && !checkpoint.staging.empty()) {
+    ::rmdir(checkpoint.staging.c_str());
+    ::rmdir(fs::path(checkpoint.staging).parent_path().c_str());
+  }
+  if (checkpoint.block) ::rmdir(fs::path(checkpoint.target).parent_path().c_str());
+  SKIFF_CHECK(check_nothing_mounted(directory));
+  // A checkpoint without a target belongs to no pod, so nothing else removes its parent.
+  return sys::remove_tree(checkpoint.target.empty() ? root + "/pods/" + checkpoint.uid : directory);
+}
+
+Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool always) {
+  struct stat top {};
+  if (::stat(path.c_str(), &top) != 0) return errno_error(errno, "stat " + path);
+  const bool matches = static_cast<std::int64_t>(top.st_gid) == group &&
+                       (top.st_mode & (S_ISGID | 0070U)) == (S_ISGID | 0070U);
+  if (matches && !always) return {};
+  return chown_tree(AT_FDCWD, path, path, static_cast<gid_t>(group), 0);
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,96 @@
+#include "volumes/nfs_volume.hpp"
+
+#include <arpa/inet.h>
+#include <netdb.h>
+#include <sys/mount.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/program.hpp"
+#include "volumes/mount_points.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr Duration kNfsMountTimeout = 3min;  // mount.nfs itself gives up after two
+
+bool is_version_option(const std::string& option) {
+  return option.starts_with("vers=") || option.starts_with("nfsvers=");
+}
+
+Result<std::string> address_of(const std::string& host) {
+  addrinfo hints{};
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  const int error = ::getaddrinfo(host.c_str(), nullptr, &hints, &found);
+  if (error != 0) return Error{Code::unavailable, host + ": " + ::gai_strerror(error)};
+  char text[INET6_ADDRSTRLEN] = "";
+  ::getnameinfo(found->ai_addr, found->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST);
+  ::freeaddrinfo(found);
+  return std::string(text);
+}
+
+// Without mount.nfs, the server address must be passed as an option (nfs(5)).
+Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
+                             const std::string& mount_point) {
+  SKIFF_TRY(const std::string address, address_of(share.server));
+  const bool ipv6 = address.find(':') != std::string::npos;
+  std::vector<std::string> options = share.options;
+  unsigned long flags = 0;
+  if (std::erase(options, "ro") > 0) flags |= MS_RDONLY;
+  std::erase(options, "rw");
+  options.push_back("addr=" + address);
+  options.push_back(std::string("clientaddr=") + (ipv6 ? "::" : "0.0.0.0"));  // no callbacks
+  std::vector<std::string> versions = {"vers=4.2", "vers=4.1", "vers=4.0"};
+  if (std::any_of(options.begin(), options.end(), is_version_option)) versions = {""};
+  int error = 0;
+  for (const std::string& version : versions) {
+    const std::string data = join(options, ",") + (version.empty() ? "" : "," + version);
+    if (::mount(source.c_str(), mount_point.c_str(), "nfs", flags, data.c_str()) == 0) return {};
+    error = errno;
+    if (error != EPROTONOSUPPORT && error != EINVAL) break;
+  }
+  if (error == ENODEV) {
+    return Error{Code::unavailable,
+                 "no NFS client: the kernel lacks NFS support and mount.nfs was not found; install "
+                 "nfs-common (Debian)"};
+  }
+  return errno_error(error, "mount " + source);
+}
+
+}  // namespace
+
+NfsShare nfs_share(corev1::NFSVolumeSource source, api::ListView<std::string> mount_options) {
+  NfsShare share{source.server(), source.path(), {}};
+  if (source.read_only()) share.options.emplace_back("ro");
+  for (const std::string& option : mount_options) share.options.push_back(option);
+  return share;
+}
+
+Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point) {
+  if (is_mounted(mount_point)) return {};
+  std::error_code ec;
+  std::filesystem::create_directories(mount_point, ec);
+  if (ec) return errno_error(ec.value(), "mkdir " + mount_point);
+  const bool ipv6 = share.server.find(':') != std::string::npos && !share.server.starts_with('[');
+  const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
+  if (source.starts_with('-')) return invalid("the NFS server's name starts with a hyphen");
+  // run_program() also refuses NUL characters if there is no helper.
+  sys::Program helper{.argv = {"mount.nfs", source, mount_point}, .timeout = kNfsMountTimeout};
+  if (!share.options.empty())
+    helper.argv.insert(helper.argv.end(), {"-o", join(share.options, ",")});
+  const auto result = sys::run_program(helper);
+  if (!result && result.error().code == Code::not_found)
+    return mount_by_kernel(share, source, mount_point);
+  if (!result) return result.error();
+  if (result->status == 0) return {};
+  return Error{Code::unavailable,
+               "mount " + source + ": " +
+                   (result->errors.empty() ? "exit status " + std::to_string(result->status)
+                                           : result->errors)};
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,141 @@
+#include "cni_documents.hpp"
+
+#include <fmt/format.h>
+
+#include "skiff/api/views/core.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::network::cni {
+namespace {
+
+constexpr std::string_view kVersions[] = {"0.1.0", "0.2.0", "0.3.0", "0.3.1",
+                                          "0.4.0", "1.0.0", "1.1.0"};
+
+// Returns the newest version that both the file and skiff support. The oldest files name none.
+std::string version_of(const Value& file) {
+  std::string newest;
+  for (const std::string_view known : kVersions) {
+    const bool listed = std::ranges::count(file["cniVersions"].items(), Value(known)) > 0;
+    if (listed || file["cniVersion"].as_string_or("0.1.0") == known) newest = known;
+  }
+  return newest;
+}
+
+Value port_mappings(api::corev1::Pod pod) {
+  Value out;
+  for (const auto containers : {pod.spec().init_containers(), pod.spec().containers()}) {
+    for (const auto container : containers) {
+      for (const auto port : container.ports()) {
+        if (port.host_port() == 0) continue;
+        out.push_back(Value::object({{"hostPort", port.host_port()},
+                                     {"containerPort", port.container_port()},
+                                     {"protocol", lower(port.protocol().str())},
+                                     {"hostIP", port.host_ip()}}));
+      }
+    }
+  }
+  return out;
+}
+
+Value bandwidth_capability(const Bandwidth& bandwidth) {
+  Value out;
+  for (const auto& [direction, rate] :
+       {std::pair("ingress", bandwidth.ingress), std::pair("egress", bandwidth.egress)}) {
+    if (rate == 0) continue;
+    // In bits: a tenth of a second's worth, and no less than the largest packet of a veth.
+    constexpr std::uint64_t kMinBurst = 1U << 20U, kMaxBurst = INT32_MAX;
+    out.set(std::string(direction) + "Rate", rate);
+    out.set(std::string(direction) + "Burst", std::clamp(rate / 10, kMinBurst, kMaxBurst));
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<Value> parse_config(std::string_view text) {
+  SKIFF_TRY(const Value file, api::parse_json(text));
+  if (file["name"].as_string().empty()) return Error{Code::invalid, "the network has no name"};
+  const std::string version = version_of(file);
+  if (version.empty()) return Error{Code::invalid, "cniVersion must be between 0.1.0 and 1.1.0"};
+  Value plugins = file["plugins"];
+  if (plugins.is_null()) plugins.push_back(file);
+  if (plugins.items().empty()) return Error{Code::invalid, "it lists no plugin"};
+  for (const Value& plugin : plugins.items()) {
+    const std::string& type = plugin["type"].as_string();
+    if (type.empty() || type.find('/') != std::string::npos) {
+      return Error{Code::invalid, "each plugin needs a type: the name of its program, not a path"};
+    }
+  }
+  return Value::object(
+      {{"cniVersion", version}, {"name", file["name"]}, {"plugins", std::move(plugins)}});
+}
+
+bool uses_builtin_plugin(const Value& config) {
+  return std::ranges::any_of(config["plugins"].items(), [](const Value& plugin) {
+    const std::string& type = plugin["type"].as_string();
+    return type == kBuiltinType || type == "multus" || type == "multus-shim";
+  });
+}
+
+std::string arguments(const Sandbox& sandbox) {
+  return fmt::format(
+      "IgnoreUnknown=1;K8S_POD_NAMESPACE={};K8S_POD_NAME={};K8S_POD_INFRA_CONTAINER_ID={};"
+      "K8S_POD_UID={}",
+      sandbox.pod->ns(), sandbox.pod->name(), sandbox.id, sandbox.pod->uid());
+}
+
+Value capabilities(const Sandbox& sandbox, bool host_ports) {
+  return Value::object(
+      {{"bandwidth", bandwidth_capability(sandbox.bandwidth)},
+       {"portMappings",
+        host_ports ? port_mappings(api::corev1::Pod(sandbox.pod->root())) : Value()},
+       {"io.kubernetes.cri.pod-annotations", sandbox.pod->annotations()}});
+}
+
+Value request(const Value& config, const Value& plugin, const Value& capabilities,
+              const Value& previous) {
+  Value out = plugin;
+  out.set("cniVersion", config["cniVersion"]);
+  out.set("name", config["name"]);
+  if (!previous.is_null()) out.set("prevResult", previous);
+  Value runtime_config;
+  for (const auto& [name, wanted] : plugin["capabilities"].members()) {
+    if (wanted.as_bool() && !capabilities[name].is_null())
+      runtime_config.set(name, capabilities[name]);
+  }
+  if (!runtime_config.is_null()) out.set("runtimeConfig", std::move(runtime_config));
+  return out;
+}
+
+Result<PodAddress> address_of(const Value& result, bool v6_first) {
+  std::optional<IpAddress> first, second;
+  const auto take = [&](const Value& text) {
+    const auto prefix = netlink::Prefix::parse(text.as_string());
+    if (!prefix) return;
+    auto& slot = prefix->address.v6 == v6_first ? first : second;
+    if (!slot) slot = prefix->address;
+  };
+  for (const Value& ip : result["ips"].items()) {
+    const Value& link = result["interfaces"][static_cast<std::size_t>(ip["interface"].as_int(-1))];
+    if (link.is_null() || link["name"].as_string() == "eth0") take(ip["address"]);
+  }
+  take(result["ip4"]["ip"]);  // before version 0.3.0
+  take(result["ip6"]["ip"]);
+  if (!first) std::swap(first, second);
+  if (!first) return Error{Code::invalid, "the CNI plugins assigned no address to eth0"};
+  return PodAddress{*first, second, ""};
+}
+
+std::string error_message(std::string_view output, std::string_view errors) {
+  constexpr std::size_t kMaxBytes = 800;  // it has to fit into an event
+  std::string out(trim(errors.empty() ? output : errors));
+  if (const auto reported = api::parse_json(output); reported && reported->has("msg")) {
+    const std::string& details = (*reported)["details"].as_string();
+    out = (*reported)["msg"].as_string() + (details.empty() ? "" : "; " + details);
+  }
+  out.resize(std::min(out.size(), kMaxBytes));
+  while (!api::is_utf8(out)) out.pop_back();
+  return out.empty() ? "no error message" : out;
+}
+
+}  // namespace skiff::network::cni

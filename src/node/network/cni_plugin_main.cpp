@@ -1,0 +1,79 @@
+// The CNI plugin's process. It sends one JSON request to the node and prints the reply.
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/local/stream_protocol.hpp>
+#include <boost/asio/read.hpp>
+#include <boost/asio/write.hpp>
+#include <cstdio>
+#include <cstdlib>
+
+#include "cni_plugin_protocol.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/node/network/cni_plugin.hpp"
+
+namespace skiff::network {
+namespace {
+
+std::string cni_variable(const char* name) {
+  const char* value = std::getenv(name);
+  return value != nullptr ? value : "";
+}
+
+Result<api::Value> send_to_node(const std::string& path, const api::Value& request) {
+  if (path.empty() || path.size() >= sizeof(sockaddr_un::sun_path)) {
+    return Error{Code::invalid, "the configuration needs the path of skiff's socket"};
+  }
+  asio::io_context io;
+  asio::local::stream_protocol::socket socket(io);
+  boost::system::error_code ec;
+  const std::string text = api::to_json(request);
+  std::string reply;
+  socket.connect(asio::local::stream_protocol::endpoint(path), ec);
+  // While skiff is stopped, deleting the namespace removes the interface and frees the address.
+  const bool stopped = ec == asio::error::connection_refused || ec.value() == ENOENT;
+  if (stopped && request["command"].as_string() == "DEL") return api::Value();
+  if (!ec) asio::write(socket, asio::buffer(text), ec);
+  if (!ec) socket.shutdown(asio::socket_base::shutdown_send, ec);
+  if (!ec) asio::read(socket, asio::dynamic_buffer(reply, cni::kMaxMessageBytes), ec);
+  if (ec == asio::error::eof && !reply.empty()) return api::parse_json(reply);
+  return Error{Code::unavailable, "failed to reach skiff at " + path + ": " + ec.message()};
+}
+
+// Returns a result, an error, or null for a success without output.
+api::Value run_plugin(const api::Value& config) {
+  using api::Value;
+  const std::string command = cni_variable("CNI_COMMAND");
+  Value versions = Value::array();
+  for (const char* version : {"0.3.0", "0.3.1", "0.4.0", "1.0.0"}) versions.push_back(version);
+  if (command == "VERSION") return Value::object({{"supportedVersions", std::move(versions)}});
+  if (std::ranges::count(versions.items(), config["cniVersion"]) == 0) {
+    return cni::error_reply(cni::ErrorCode::incompatible_version,
+                            "cniVersion must be between 0.3.0 and 1.0.0");
+  }
+  const Value request = Value::object({{"command", command},
+                                       {"containerID", cni_variable("CNI_CONTAINERID")},
+                                       {"netns", cni_variable("CNI_NETNS")},
+                                       {"ifname", cni_variable("CNI_IFNAME")},
+                                       {"cniVersion", config["cniVersion"]},
+                                       {"bandwidth", config["runtimeConfig"]["bandwidth"]}});
+  Result<Value> reply = send_to_node(config["socket"].as_string(), request);
+  if (reply) return std::move(*reply);
+  const bool invalid = reply.error().code == Code::invalid;
+  return cni::error_reply(invalid ? cni::ErrorCode::invalid_config : cni::ErrorCode::try_again,
+                          reply.error().message);
+}
+
+}  // namespace
+
+int cni_plugin_main() {
+  std::string input(cni::kMaxMessageBytes, '\0');
+  input.resize(std::fread(input.data(), 1, input.size(), stdin));
+  const Result<api::Value> parsed = api::parse_json(input);
+  const api::Value config = parsed ? *parsed : api::Value();
+  api::Value reply = run_plugin(config);
+  if (reply.is_null()) return 0;
+  reply.set("cniVersion", config["cniVersion"].as_string_or("1.0.0"));
+  std::puts(api::to_json(reply).c_str());
+  return reply.has("code") ? 1 : 0;
+}
+
+}  // namespace skiff::network

@@ -1,0 +1,442 @@
+// Enforces NetworkPolicies with nftables.
+#include "skiff/node/network/policies.hpp"
+
+#include <netinet/in.h>
+
+#include "policy_table.hpp"
+#include "skiff/api/client/typed_informer.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/linux/nft_drift.hpp"
+#include "skiff/node/network/policy_metrics.hpp"
+
+namespace skiff::network {
+
+using api::NamespacedName;
+using api::Ptr;
+using api::corev1::Namespace;
+using api::corev1::Node;
+using api::corev1::Pod;
+using api::networkingv1::NetworkPolicy;
+using client::TypedInformer;
+
+namespace {
+
+constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min, kPolicySyncTimeout = 10s;
+
+client::ListOptions on_node(const std::string& name) {
+  client::ListOptions options;
+  options.field_selector = "spec.nodeName=" + name;
+  return options;
+}
+
+// Includes the UID, because a deleted pod can still run beside its successor. A mirror pod has the
+// key of its static pod.
+NamespacedName local_key(Pod pod) {
+  const std::string& mirrored = pod.annotations()["kubernetes.io/config.mirror"];
+  return {pod.ns(), pod.name() + "/local/" + (mirrored.empty() ? pod.uid() : mirrored)};
+}
+
+// The source addresses of a node's host traffic: its node IPs and the first address of each pod
+// CIDR.
+std::vector<IpAddress> node_source_addresses(Node node) {
+  std::vector<IpAddress> out;
+  for (const auto entry : node.status().addresses()) {
+    if (const auto address = IpAddress::parse(entry.address())) out.push_back(*address);
+  }
+  for (const std::string& cidr : node.spec().pod_cidrs()) {
+    const auto range = Prefix::parse(cidr);
+    if (range) out.push_back(netlink::nth_address(*range, 1));
+  }
+  return out;
+}
+
+std::vector<PolicyTable> tables_for(const netlink::Ranges& cluster) {
+  std::vector<PolicyTable> tables;
+  if (cluster.empty() || cluster.of(false) != nullptr) tables.emplace_back(false);
+  if (cluster.of(true) != nullptr) tables.emplace_back(true);
+  return tables;
+}
+
+// The netlink socket, opened when first needed; used by one blocking call at a time.
+struct NftConnection {
+  std::unique_ptr<netlink::Socket> socket;
+  nft::ExpectedTables expected;
+
+  Result<std::string> compare(nft::Check check) {
+    if (!socket) {
+      SKIFF_TRY(socket, netlink::open_socket(netlink::Protocol::netfilter));
+    }
+    return expected.compare(*socket, check);
+  }
+
+  Result<void> apply(nft::Batch batch) {
+    if (!socket) {
+      SKIFF_TRY(socket, netlink::open_socket(netlink::Protocol::netfilter));
+    }
+    expected.record(batch);
+    auto result = nft::commit(*socket, std::move(batch));
+    if (!result) socket.reset();
+    return result;
+  }
+};
+
+}  // namespace
+
+struct PolicyController::State {
+  State(Env e, client::InformerFactory& f, PolicyOptions o)
+      : env(e),
+        factory(f),
+        options(std::move(o)),
+        policies(f),
+        local_pods(f, on_node(options.node_name)),
+        tables(tables_for(options.cluster_cidr)),
+        watcher(e),
+        changed(e.executor),
+        applied(e.executor) {}
+
+  Env env;
+  client::InformerFactory& factory;
+  PolicyOptions options;
+  TypedInformer<NetworkPolicy> policies;
+  TypedInformer<Pod> local_pods;
+  TaskGroup* group = nullptr;
+  std::vector<PolicyTable> tables;  // one per IP family
+  std::shared_ptr<NftConnection> kernel = std::make_shared<NftConnection>();
+  nft::RulesetWatcher watcher;
+  std::optional<nft::Check> due_check;
+  // Addresses of local pods, by local_key(). These are always current, unlike the pod status.
+  std::map<NamespacedName, std::vector<IpAddress>> addresses;
+  bool active = false;                            // a policy has existed, so the table is needed
+  std::vector<client::Informer*> late_informers;  // namespaces and nodes
+  bool watching_pods = false;                     // watch_pods() runs
+  bool pods_current = false;  // all pods were listed since the last time without policies
+  bool dirty = true, rebuild = true;
+  std::uint64_t generation = 1, applied_generation = 0;  // of all changes, and those in the kernel
+  Signal changed, applied;
+  std::string failure;
+
+  bool has_policies() const { return tables.front().policies() > 0; }
+
+  void mark_dirty() {
+    dirty = true;
+    ++generation;
+    changed.notify_all();
+  }
+
+  // A pod's status may still show an address that was reassigned to another pod.
+  bool is_used_by_another_pod(const NamespacedName& key, const IpAddress& address) const {
+    return std::ranges::any_of(addresses, [&](const auto& a) {
+      return a.first != key && std::ranges::find(a.second, address) != a.second.end();
+    });
+  }
+
+  void update_local(const NamespacedName& key, const Ptr<Pod>& pod) {
+    const auto given = addresses.find(key);
+    for (PolicyTable& table : tables) {
+      std::optional<PolicyPod> entry;
+      if (pod && given != addresses.end()) {
+        entry = policy_pod(*pod, table.ip().v6, given->second);
+      } else if (pod) {
+        entry = policy_pod(*pod, table.ip().v6);
+        if (entry && is_used_by_another_pod(key, entry->address)) entry.reset();
+      }
+      table.set_pod(key, std::move(entry), true);
+    }
+    mark_dirty();
+  }
+
+  // Either pod watch can lag behind the other, so they must not share keys in the tables.
+  void update_remote(const Ptr<Pod>& before, const Ptr<Pod>& now) {
+    const auto is_remote = [this](const Ptr<Pod>& pod) {
+      return pod && pod->spec().node_name() != options.node_name;
+    };
+    if (!is_remote(before) && !is_remote(now)) return;
+    NamespacedName key = (now ? now : before)->key();
+    key.name += "/remote";
+    for (PolicyTable& table : tables) {
+      table.set_pod(key, is_remote(now) ? policy_pod(*now, table.ip().v6) : std::nullopt, false);
+    }
+    mark_dirty();
+  }
+
+  void set_virtual_pod(const NamespacedName& key, const IpAddress& address, PolicyPod pod) {
+    for (PolicyTable& table : tables) {
+      if (table.ip().v6 == address.v6) return table.set_pod(key, std::move(pod), false);
+    }
+  }
+
+  void add_handlers() {
+    policies.add_handler([this](const Ptr<NetworkPolicy>& before, const Ptr<NetworkPolicy>& now) {
+      for (PolicyTable& table : tables) {
+        table.set_policy((now ? now : before)->key(), *now);
+      }
+      mark_dirty();
+    });
+    local_pods.add_handler([this](const Ptr<Pod>& before, const Ptr<Pod>& now) {
+      // A pod outlives its object after a forced deletion, and a static pod its mirror pod.
+      const bool gone = before && (!now || local_key(*before) != local_key(*now));
+      if (gone && !addresses.contains(local_key(*before)))
+        update_local(local_key(*before), nullptr);
+      if (now) update_local(local_key(*now), now);
+    });
+    for (const IpAddress& address : options.cluster_dns) {
+      set_virtual_pod({"kube-system", "the node's DNS server"}, address, dns_server(address));
+    }
+  }
+
+  // Treats a node's addresses as pods with the Ingress proxy's labels, so policies can select it.
+  void update_ingress_proxy_peers(const Ptr<Node>& before, const Ptr<Node>& now) {
+    const auto previous = node_source_addresses(*before);
+    const auto current = node_source_addresses(*now);
+    if (previous == current) return;
+    const std::string& name = (now ? now : before)->name();
+    for (std::size_t i = 0; i < std::max(previous.size(), current.size()); ++i) {
+      const NamespacedName key{"kube-system", "the proxy of " + name + " " + std::to_string(i)};
+      for (PolicyTable& table : tables) table.set_pod(key, std::nullopt, false);
+      if (i < current.size())
+        set_virtual_pod(key, current[i], PolicyPod{current[i], wellknown::ingress_labels(), {}});
+    }
+    mark_dirty();
+  }
+
+  // Starts to watch namespaces and nodes, once a policy exists.
+  Task<void> activate() {
+    const TypedInformer<Namespace> namespaces(factory);
+    const TypedInformer<Pod> pods(factory);
+    namespaces.add_handler([this](const Ptr<Namespace>& before, const Ptr<Namespace>& now) {
+      for (PolicyTable& table : tables) {
+        table.set_namespace((now ? now : before)->name(), now ? &now->labels().json() : nullptr);
+      }
+      mark_dirty();
+    });
+    pods.add_handler(
+        [this](const Ptr<Pod>& before, const Ptr<Pod>& now) { update_remote(before, now); });
+    // The first progress of a started informer is the end of its list.
+    pods.untyped().on_progress([this] {
+      if (watching_pods && !std::exchange(pods_current, true)) mark_dirty();
+    });
+    const TypedInformer<Node> nodes(factory);
+    nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
+      update_ingress_proxy_peers(before, now);
+    });
+    late_informers = {&namespaces.untyped(), &nodes.untyped()};
+    for (client::Informer* informer : late_informers) informer->start(*group);
+    co_await nodes.wait_synced();
+    co_await namespaces.wait_synced();
+    active = rebuild = true;
+    group->spawn("network policy ruleset watcher", watch_ruleset());
+  }
+
+  // Ends with the last policy, as does the node's permission to read the pods of other nodes.
+  Task<void> watch_pods() {
+    const TypedInformer<Pod> pods(factory);
+    TaskGroup watch(group->executor());
+    if (has_policies()) pods.untyped().start(watch);
+    // It runs already, and will not list again, if the whole factory was restarted.
+    if (watch.size() == 0) pods_current = pods.synced();
+    mark_dirty();
+    std::exception_ptr canceled;
+    try {
+      while (has_policies()) co_await changed.wait();
+    } catch (...) {
+      canceled = std::current_exception();
+    }
+    co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+    watch.cancel();
+    co_await watch.join();
+    if (canceled) std::rethrow_exception(canceled);
+    watching_pods = pods_current = false;
+    mark_dirty();
+  }
+
+  // Without nftables, a pod that a policy isolates must not start.
+  Task<Result<void>> require_no_policy(Ptr<Pod> pod) {
+    co_await policies.wait_synced();
+    if (!tables.front().selects(pod->ns(), pod->labels().json())) co_return Result<void>();
+    co_return Error{Code::unavailable,
+                    "a NetworkPolicy selects this pod, and this machine has no nftables to enforce "
+                    "it; load nf_tables, or run the pod on another node"};
+  }
+
+  Task<Result<void>> wait_applied(std::uint64_t target) {
+    while (applied_generation < target) co_await applied.wait();
+    co_return Result<void>();
+  }
+
+  // Returns the changes to one IP family's table. `full_sync` rebuilds the table.
+  nft::Batch batch_for(PolicyTable& table, bool full_sync) const {
+    nft::Batch batch(table.ip().family, options.table);
+    if (active) {
+      if (full_sync) write_base_rules(batch, table.ip());
+      const nft::Changes changes = full_sync ? table.take_everything() : table.take_changes();
+      changes.write(batch);
+    } else if (full_sync) {  // clean up after a previous run
+      batch.delete_table();
+    }
+    return batch;
+  }
+
+  Task<void> run();
+  Task<void> watch_ruleset();
+  Task<void> verify();
+  Task<bool> sync();
+  Task<bool> apply(nft::Batch batch);
+};
+
+Task<bool> PolicyController::State::apply(nft::Batch batch) {
+  const Result<void> ok =
+      co_await env.blocking->run([kernel = kernel, batch = std::move(batch)]() mutable {
+        return kernel->apply(std::move(batch));
+      });
+  if (ok) co_return true;
+  if (failure != ok.error().message) {
+    log::error("network", "failed to enforce network policies", {{"error", ok.error()}});
+  }
+  failure = ok.error().message;
+  rebuild = dirty = true;
+  co_return false;
+}
+
+Task<void> PolicyController::State::watch_ruleset() {
+  // Pods are unprotected from a flush until the next poll, so poll often while there are policies.
+  for (;;) {
+    const Duration period = has_policies() ? 250ms : 1000ms;
+    const nft::Check check = co_await watcher.next(period);
+    due_check = std::max(check, due_check.value_or(check));
+    changed.notify_all();
+  }
+}
+
+// Runs in the same task as sync(), so that no transaction is in progress.
+Task<void> PolicyController::State::verify() {
+  const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
+  if (!check || rebuild) co_return;
+  const Result<std::string> difference =
+      co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
+  if (!difference) {
+    log::debug("network", "failed to verify NetworkPolicy rules", {{"error", difference.error()}});
+    watcher.postpone();
+    co_return;
+  }
+  if (check == nft::Check::contents) watcher.checked(kernel->expected.size(), *difference);
+  if (difference->empty()) co_return;
+  log::warn("network", "restoring NetworkPolicy rules that were changed externally",
+            {{"change", *difference}});
+  rebuild = true;
+}
+
+Task<bool> PolicyController::State::sync() {
+  const std::uint64_t up_to = generation;
+  dirty = false;
+  if (!active && has_policies()) co_await activate();
+  if (has_policies() && !std::exchange(watching_pods, true))
+    group->spawn("network policy pod watcher", watch_pods());
+  for (PolicyTable& table : tables) {
+    // The number of rounds is bounded, because other changes may keep adding pods.
+    for (std::size_t rounds = active ? table.recompute_some() : 0; rounds > 0; --rounds) {
+      co_await yield();
+      if (table.recompute_some() == 0) break;
+    }
+  }
+  if (has_policies() && !pods_current) co_return true;  // runs again when either changes
+  const bool full_sync = std::exchange(rebuild, false);
+  std::vector<nft::Batch> batches;
+  for (PolicyTable& table : tables) batches.push_back(batch_for(table, full_sync));
+  bool written = false;
+  for (std::size_t i = 0; i < batches.size(); ++i) {
+    if (batches[i].empty()) continue;
+    bool ok = co_await apply(std::move(batches[i]));
+    // In a user namespace, for example, a batch cannot exceed net.core.wmem_max.
+    while (!ok && full_sync && tables[i].disable_largest()) {
+      nft::Batch smaller = batch_for(tables[i], true);
+      ok = co_await apply(std::move(smaller));
+    }
+    if (!ok) co_return false;
+    written = true;
+  }
+  if (written && !failure.empty()) {
+    log::info("network", "network policy enforcement recovered");
+    failure.clear();
+  }
+  applied_generation = up_to;
+  applied.notify_all();
+  co_return true;
+}
+
+Task<void> PolicyController::State::run() {
+  co_await policies.wait_synced();
+  co_await local_pods.wait_synced();
+  if (!options.nftables) co_return;
+  Backoff backoff(kInitialRetry, kMaxRetry);
+  bool first_failure = true;
+  for (;;) {
+    if (!dirty && !due_check) co_await changed.wait();
+    co_await yield();  // so that pending events join the same transaction
+    co_await verify();
+    const bool synced = co_await sync();
+    if (env.metrics != nullptr) policy_sync_failing(*env.metrics).set(synced ? 0 : 1);
+    if (synced) {
+      backoff.reset();
+      first_failure = true;
+      continue;
+    }
+    // Rebuild at once, and back off only if that fails too.
+    if (std::exchange(first_failure, false)) continue;
+    co_await env.clock->sleep_for(backoff.next());
+  }
+}
+
+PolicyController::PolicyController(Env env, client::InformerFactory& informers,
+                                   PolicyOptions options)
+    : state_(std::make_unique<State>(env, informers, std::move(options))) {
+  state_->add_handlers();
+}
+PolicyController::~PolicyController() = default;
+
+void PolicyController::start(TaskGroup& group) {
+  // After a restart, the table may lack a change, and informers of the previous group have stopped.
+  state_->rebuild = state_->dirty = true;
+  state_->group = &group;
+  for (client::Informer* informer : state_->late_informers) informer->start(group);
+  if (state_->watching_pods) group.spawn("network policy pod watcher", state_->watch_pods());
+  if (state_->active) group.spawn("network policy ruleset watcher", state_->watch_ruleset());
+  group.spawn("network policies", state_->run());
+}
+
+Task<Result<void>> PolicyController::protect(api::ObjectPtr object,
+                                             std::vector<IpAddress> addresses) {
+  State& s = *state_;
+  const Ptr<Pod> pod(std::move(object));
+  if (!s.options.nftables) co_return co_await s.require_no_policy(pod);
+  const NamespacedName key = local_key(*pod);
+  for (auto it = s.addresses.begin(); it != s.addresses.end();) {
+    const bool reassigned =
+        it->first != key && std::ranges::find_first_of(it->second, addresses) != it->second.end();
+    if (reassigned) {
+      for (PolicyTable& table : s.tables) table.set_pod(it->first, std::nullopt, true);
+    }
+    it = reassigned ? s.addresses.erase(it) : std::next(it);
+  }
+  s.addresses[key] = addresses;
+  s.update_local(key, pod);
+  // A CNI plugin, or a node without its server, can assign an address that a status still shows.
+  for (const Ptr<Pod>& other : s.local_pods.all()) {
+    const std::vector<IpAddress> claimed = claimed_addresses(*other);
+    if (std::ranges::find_first_of(claimed, addresses) != claimed.end())
+      s.update_local(local_key(*other), other);
+  }
+  const std::uint64_t target = s.generation;
+  const Result<void> ok = co_await with_timeout(*s.env.clock, kPolicySyncTimeout,
+                                                "network policies", s.wait_applied(target));
+  if (ok) co_return ok;
+  co_return Error{Code::unavailable, "failed to enforce network policies" +
+                                         (s.failure.empty() ? "" : ": " + s.failure)};
+}
+
+void PolicyController::release(const api::ObjectPtr& pod) {
+  const NamespacedName key = local_key(Pod(pod->root()));
+  if (state_->addresses.erase(key) > 0) state_->update_local(key, nullptr);
+}
+
+}  // namespace skiff::network

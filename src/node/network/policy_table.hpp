@@ -1,0 +1,110 @@
+// Compiles NetworkPolicies into incremental nftables changes. Loop thread only.
+//
+// Two maps lead from the address of a pod of this node to a chain: `egress` for what it sends,
+// `ingress` for what it is sent. A pod that no policy selects is in neither. Pods that the same
+// policies select share a chain: a jump to the chain of each policy, which accepts what the policy
+// allows, and a drop at the end.
+//
+// The selectors of one rule form a group: the set `peers` holds (group, address) for every pod of
+// the cluster that one of them matches, so pod changes only change elements. `named` likewise holds
+// (group, address, protocol, port) for a rule's named ports. Lists of ipBlocks and of port numbers
+// are interval sets. A rule therefore needs a bounded number of nftables rules of bounded size.
+//
+// A policy that is too large, fails to compile or is quarantined fails closed: it isolates its pods
+// and allows nothing. Likewise, all traffic of a pod whose rules cannot be computed is dropped.
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "policy_model.hpp"
+#include "skiff/lib/linux/ip_header.hpp"
+#include "skiff/lib/linux/nft_state.hpp"
+
+namespace skiff::network {
+
+// Replaces a family's table with one that has no policies.
+void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip);
+
+// Covers one IP family. Pod addresses and IP blocks of the other family are ignored.
+class PolicyTable {
+ public:
+  explicit PolicyTable(bool v6 = false) : ip_(nft::ip_header(v6)) {}
+
+  const nft::IpHeader& ip() const noexcept { return ip_; }
+  // A document that is not set, or null labels, mean that the object was deleted.
+  void set_policy(const api::NamespacedName& key, api::networkingv1::NetworkPolicy document);
+  void set_namespace(const std::string& name, const api::Value* labels);
+  // `local`: it runs on this node. A "/SUFFIX" in the key separates pods that have one name.
+  void set_pod(const api::NamespacedName& key, std::optional<PolicyPod> pod, bool local);
+
+  // Recomputes the rules of changed pods for a few milliseconds, and returns how many pods are
+  // left. The next two functions recompute those at once.
+  std::size_t recompute_some();
+  nft::Changes take_changes();
+  nft::Changes take_everything();
+  // Call when the kernel has refused the whole table. Disables the allow rules of the largest
+  // policies until one of them changes. If no large policy is left, size was not the cause: enables
+  // all of them again and returns false.
+  bool disable_largest();
+  std::size_t policies() const noexcept { return policies_.size(); }
+  // Whether any policy selects pods with these labels.
+  bool selects(const std::string& ns, const api::Value& labels) const;
+
+ private:
+  struct Entry {
+    PolicyPod pod;
+    bool local = false;
+  };
+  template <class T>
+  struct Referenced {
+    T value;
+    std::uint32_t id = 0;
+    std::map<std::string, std::size_t> references;  // by namespace
+  };
+  enum class Direction : std::uint8_t { in, out };
+
+  struct CompiledPolicy {
+    Policy policy;
+    nft::Items in, out;     // one chain and its sets; empty if nothing is allowed
+    std::size_t bytes = 0;  // approximate size in a batch
+    bool disabled = false;
+  };
+
+  void count_references(const Policy& policy, bool add);
+  void count_group_reference(const std::vector<PolicyPods>& selectors, const std::string& ns,
+                             bool add);
+  void count_named_ports_reference(std::set<std::string> names, const std::string& ns, bool add);
+  void enable_all();
+  void mark_pods_dirty(const std::string& ns);  // "": of all namespaces
+  void recompute_all();
+  void update_pod(const api::NamespacedName& key);
+  void add_memberships(const api::NamespacedName& key, const PolicyPod& pod, nft::Items& items);
+  void isolate_pod(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
+                   nft::Items& items);
+  // False if the policy exceeds a limit.
+  bool compile(const api::NamespacedName& key, Direction direction, CompiledPolicy& compiled) const;
+  std::vector<nft::Rule> match_peers(const PolicyRule& rule, Direction direction,
+                                     const std::string& ns, nft::IntervalSets& sets) const;
+  std::vector<nft::Rule> match_ports(const PolicyRule& rule, const nft::Rule& peer,
+                                     const std::string& ns, nft::IntervalSets& sets) const;
+  bool in_group(const PolicyPods& group, const std::string& ns, const PolicyPod& pod) const;
+
+  nft::IpHeader ip_;
+  std::map<api::NamespacedName, CompiledPolicy> policies_;
+  std::map<std::string, api::Value> namespaces_;  // labels
+  std::map<api::NamespacedName, Entry> pods_;
+  std::map<std::string, Referenced<std::vector<PolicyPods>>> groups_;        // by group_key()
+  std::map<std::set<std::string>, Referenced<std::monostate>> named_ports_;  // by named_ports()
+  std::map<std::string, nft::RulesPtr> chains_;  // cached until a policy changes
+  std::set<api::NamespacedName> dirty_;
+  std::set<std::string> dirty_namespaces_;  // whose pods are dirty too; "" for all
+  std::set<std::string> overflowing_;       // namespaces logged since the last change of a policy
+  std::uint32_t next_id_ = 1;
+  nft::RulesetState ruleset_;
+};
+
+}  // namespace skiff::network

@@ -1,0 +1,239 @@
+#include "model/services.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::proxy {
+
+std::optional<Protocol> protocol_of(corev1::Protocol protocol) {
+  if (protocol.empty() || protocol == corev1::Protocol::kTCP) return Protocol::tcp;
+  if (protocol == corev1::Protocol::kUDP) return Protocol::udp;
+  if (protocol == corev1::Protocol::kSCTP) return Protocol::sctp;
+  return std::nullopt;
+}
+
+std::string_view name_of(Protocol p) {
+  switch (p) {
+    case Protocol::tcp:
+      return "tcp";
+    case Protocol::udp:
+      return "udp";
+    case Protocol::sctp:
+      return "sctp";
+  }
+  return "tcp";
+}
+
+std::string ServicePort::id() const {
+  return fmt::format("{}/{}/{}/{}", ns, service, name_of(protocol), port);
+}
+
+namespace {
+
+std::optional<IpAddress> address_of(std::string_view text, bool v6) {
+  const auto a = IpAddress::parse(text);
+  if (!a || a->v6 != v6 || a->unspecified()) return std::nullopt;
+  return *a;
+}
+
+std::optional<IpAddress> cluster_ip(corev1::ServiceSpec spec, bool v6) {
+  for (const std::string& ip : spec.cluster_ips()) {
+    if (const auto a = address_of(ip, v6)) return a;
+  }
+  return address_of(spec.cluster_ip(), v6);
+}
+
+std::vector<IpAddress> load_balancer_ips(corev1::Service service, bool v6) {
+  std::vector<IpAddress> ips;
+  if (service.spec().type() != corev1::ServiceType::kLoadBalancer) return ips;
+  for (const auto ingress : service.status().load_balancer().ingress()) {
+    // With ipMode Proxy, traffic must go through the load balancer (KEP-1860).
+    const auto mode = ingress.ip_mode();
+    if (!mode.empty() && mode != corev1::LoadBalancerIPMode::kVIP) continue;
+    if (const auto a = address_of(ingress.ip(), v6)) ips.push_back(*a);
+  }
+  return ips;
+}
+
+// The fields that all ports of the Service share.
+ServicePort base_port(corev1::Service service, const IpAddress& ip) {
+  const auto spec = service.spec();
+  ServicePort p;
+  p.ns = service.ns();
+  p.service = service.name();
+  p.cluster_ip = ip;
+  p.internal_local = spec.internal_traffic_policy() == corev1::ServiceInternalTrafficPolicy::kLocal;
+  p.external_local = spec.external_traffic_policy() == corev1::ServiceExternalTrafficPolicy::kLocal;
+  if (p.external_local && spec.type() == corev1::ServiceType::kLoadBalancer &&
+      is_valid_port(spec.health_check_node_port())) {
+    p.health_port = static_cast<std::uint16_t>(spec.health_check_node_port());
+  }
+  if (spec.session_affinity() == corev1::ServiceAffinity::kClientIP) {
+    const auto config = spec.session_affinity_config().client_ip();
+    const std::int64_t seconds = config.has_timeout_seconds() ? config.timeout_seconds() : 10'800;
+    p.affinity_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(seconds, 1, 86'400));
+  }
+  for (const std::string& external : spec.external_ips()) {
+    if (const auto a = address_of(external, ip.v6)) p.external_ips.push_back(*a);
+  }
+  p.load_balancer_ips = load_balancer_ips(service, ip.v6);
+  for (const std::string& range : spec.load_balancer_source_ranges()) {
+    const auto prefix = Prefix::parse(trim(range));
+    // Invalid ranges and those of the other IP family match no client, but still restrict access.
+    p.limits_sources = true;
+    if (prefix && prefix->address.v6 == ip.v6) p.source_ranges.push_back(*prefix);
+  }
+  return p;
+}
+
+}  // namespace
+
+std::vector<ServicePort> service_ports(corev1::Service service, bool v6) {
+  if (service.spec().type() == corev1::ServiceType::kExternalName) return {};
+  if (service.labels().contains("service.kubernetes.io/service-proxy-name")) return {};
+  const auto ip = cluster_ip(service.spec(), v6);
+  if (!ip) return {};
+  const ServicePort base = base_port(service, *ip);
+  std::vector<ServicePort> ports;
+  for (const auto port : service.spec().ports()) {
+    const auto protocol = protocol_of(port.protocol());
+    if (!protocol || !is_valid_port(port.port())) continue;
+    ServicePort p = base;
+    p.port_name = port.name();
+    p.protocol = *protocol;
+    p.port = static_cast<std::uint16_t>(port.port());
+    if (is_valid_port(port.node_port())) p.node_port = static_cast<std::uint16_t>(port.node_port());
+    ports.push_back(std::move(p));
+  }
+  return ports;
+}
+
+namespace {
+
+std::optional<Endpoint> endpoint_of(discoveryv1::Endpoint endpoint, const ServicePort& service,
+                                    std::uint16_t port, const NodeTopology& topology) {
+  const auto address = address_of(endpoint.addresses()[0], service.cluster_ip.v6);
+  if (!address) return std::nullopt;
+  const auto conditions = endpoint.conditions();
+  Endpoint e;
+  e.target = {*address, port};
+  // Absent means ready; absent serving follows ready (discovery.k8s.io/v1 EndpointConditions).
+  e.ready = !conditions.has_ready() || conditions.ready();
+  e.serving = conditions.has_serving() ? conditions.serving() : e.ready;
+  e.terminating = conditions.terminating();
+  e.local = !topology.node.empty() && endpoint.node_name() == topology.node;
+  for (const auto zone : endpoint.hints().for_zones()) e.zone_hints.push_back(zone.name());
+  for (const auto node : endpoint.hints().for_nodes()) e.node_hints.push_back(node.name());
+  return e;
+}
+
+}  // namespace
+
+SlicePorts index_ports(const std::vector<discoveryv1::EndpointSlice>& slices) {
+  SlicePorts ports;
+  for (const auto slice : slices) {
+    if (slice.labels().contains("service.kubernetes.io/headless")) continue;
+    for (const auto port : slice.ports()) ports.emplace(port.name(), SlicePort{slice, port});
+  }
+  return ports;
+}
+
+std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
+                                   const NodeTopology& topology) {
+  using discoveryv1::AddressType;
+  std::map<Target, Endpoint> found;
+  const auto type = port.cluster_ip.v6 ? AddressType::kIPv6 : AddressType::kIPv4;
+  for (auto [named, end] = slices.equal_range(port.port_name); named != end; ++named) {
+    const auto [slice, slice_port] = named->second;
+    const std::int64_t number = slice_port.port();
+    if (slice.address_type() != type || !is_valid_port(number) ||
+        protocol_of(slice_port.protocol()) != port.protocol) {
+      continue;
+    }
+    for (const auto endpoint : slice.endpoints()) {
+      auto e = endpoint_of(endpoint, port, static_cast<std::uint16_t>(number), topology);
+      if (!e) continue;
+      // Every skiff node holds the address of cluster DNS. That endpoint is marked as not ready
+      // only so that other service proxies use the remaining ones.
+      if (!e->ready && e->target.address == port.cluster_ip && port.ns == "kube-system") {
+        e->ready = true;
+        return {std::move(*e)};
+      }
+      // While an endpoint moves between slices it is in both; prefer the ready entry.
+      const auto [it, inserted] = found.try_emplace(e->target, *e);
+      if (!inserted && e->ready && !it->second.ready) it->second = std::move(*e);
+    }
+  }
+  std::vector<Endpoint> endpoints;
+  for (auto& [target, e] : found) endpoints.push_back(std::move(e));
+  return endpoints;
+}
+
+namespace {
+
+bool contains(const std::vector<std::string>& names, const std::string& name) {
+  return !name.empty() && std::find(names.begin(), names.end(), name) != names.end();
+}
+
+// Hints apply only if every ready endpoint has them and one is for this node or zone. Otherwise
+// they are probably being updated.
+bool hints_apply(const std::vector<const Endpoint*>& ready,
+                 std::vector<std::string> Endpoint::*hints, const std::string& name) {
+  bool matched = false;
+  for (const auto* e : ready) {
+    if ((e->*hints).empty()) return false;
+    matched = matched || contains(e->*hints, name);
+  }
+  return matched;
+}
+
+std::vector<const Endpoint*> filter_by_hints(const std::vector<const Endpoint*>& ready,
+                                             const NodeTopology& topology) {
+  const auto keep = [&](std::vector<std::string> Endpoint::*hints, const std::string& name) {
+    std::vector<const Endpoint*> kept;
+    for (const auto* e : ready) {
+      if (contains(e->*hints, name)) kept.push_back(e);
+    }
+    return kept;
+  };
+  if (hints_apply(ready, &Endpoint::node_hints, topology.node)) {
+    return keep(&Endpoint::node_hints, topology.node);
+  }
+  if (hints_apply(ready, &Endpoint::zone_hints, topology.zone)) {
+    return keep(&Endpoint::zone_hints, topology.zone);
+  }
+  return ready;
+}
+
+std::vector<Target> targets(const std::vector<const Endpoint*>& endpoints) {
+  std::vector<Target> t;
+  for (const auto* e : endpoints) t.push_back(e->target);
+  return t;
+}
+
+}  // namespace
+
+Backends categorize_endpoints(const std::vector<Endpoint>& endpoints,
+                              const NodeTopology& topology) {
+  std::vector<const Endpoint*> ready, terminating, local_ready, local_terminating;
+  for (const auto& e : endpoints) {
+    if (e.ready) {
+      ready.push_back(&e);
+      if (e.local) local_ready.push_back(&e);
+    } else if (e.serving && e.terminating) {
+      terminating.push_back(&e);
+      if (e.local) local_terminating.push_back(&e);
+    }
+  }
+  Backends b;
+  b.has_endpoints = !ready.empty() || !terminating.empty();
+  b.cluster = targets(ready.empty() ? terminating : filter_by_hints(ready, topology));
+  b.local = targets(local_ready.empty() ? local_terminating : local_ready);
+  return b;
+}
+
+}  // namespace skiff::proxy

@@ -1,0 +1,118 @@
+// The service proxy's compact model of Services and EndpointSlices, and endpoint selection for a
+// Service port. Pure functions.
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+
+namespace skiff::proxy {
+
+namespace corev1 = api::corev1;
+namespace discoveryv1 = api::discoveryv1;
+using netlink::IpAddress;
+using netlink::Prefix;
+
+enum class Protocol : std::uint8_t { tcp = 6, udp = 17, sctp = 132 };
+std::optional<Protocol> protocol_of(corev1::Protocol protocol);  // unset is TCP
+std::string_view name_of(Protocol p);
+
+inline bool is_valid_port(std::int64_t port) { return port > 0 && port < 65'536; }
+
+// One port of a service that has a cluster IP.
+struct ServicePort {
+  std::string ns, service;
+  std::string port_name;
+  Protocol protocol = Protocol::tcp;
+  std::uint16_t port = 0;
+  std::uint16_t node_port = 0;                          // 0: none
+  std::optional<std::vector<IpAddress>> node_port_ips;  // unset: every address of the host
+  IpAddress cluster_ip;
+  std::vector<IpAddress> external_ips;
+  std::vector<IpAddress> load_balancer_ips;
+  bool limits_sources = false;  // load balancer addresses are restricted to `source_ranges`
+  std::vector<Prefix> source_ranges;
+  bool internal_local = false;
+  bool external_local = false;
+  std::uint32_t affinity_seconds = 0;  // 0: no affinity
+  std::uint16_t health_port = 0;       // healthCheckNodePort; 0: none
+
+  bool externally_accessible() const {
+    return node_port != 0 || !external_ips.empty() || !load_balancer_ips.empty();
+  }
+  bool is_apiserver() const {
+    return ns == "default" && service == "kubernetes" && protocol == Protocol::tcp && port == 443;
+  }
+  bool uses_cluster() const { return !internal_local || externally_accessible(); }
+  bool uses_local() const { return internal_local || (external_local && externally_accessible()); }
+  // "web/frontend/tcp/80": unique in the cluster, and a valid nftables name.
+  std::string id() const;
+};
+
+struct Target {
+  IpAddress address;
+  std::uint16_t port = 0;
+  auto operator<=>(const Target&) const = default;
+};
+
+// The endpoints over which traffic is balanced.
+struct Pool {
+  std::uint32_t id = 0;  // unique in its IP family
+  std::vector<Target> targets;
+  bool operator==(const Pool&) const = default;
+};
+
+struct Endpoint {
+  Target target;
+  bool ready = false;
+  bool serving = false;
+  bool terminating = false;
+  bool local = false;  // on this node
+  std::vector<std::string> zone_hints, node_hints;
+};
+
+// The ports of a Service in one family; empty for headless services, ExternalName, and services
+// that name another proxy (label service.kubernetes.io/service-proxy-name).
+std::vector<ServicePort> service_ports(corev1::Service service, bool v6 = false);
+
+// The name and zone of this node.
+struct NodeTopology {
+  std::string node, zone;
+};
+
+struct SlicePort {
+  discoveryv1::EndpointSlice slice;
+  discoveryv1::EndpointPort port;
+};
+// The ports of a Service's EndpointSlices by name. The slices must outlive it.
+using SlicePorts = std::multimap<std::string_view, SlicePort>;
+SlicePorts index_ports(const std::vector<discoveryv1::EndpointSlice>& slices);
+
+// The endpoints of one service port in these slices, without duplicates, in order of address.
+std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
+                                   const NodeTopology& topology);
+
+// The endpoints of a Service port under its traffic policies.
+struct Backends {
+  std::vector<Target> cluster;  // policy Cluster
+  std::vector<Target> local;    // policy Local
+  bool has_endpoints = false;   // on any node
+
+  const std::vector<Target>& internal(const ServicePort& p) const {
+    return p.internal_local ? local : cluster;
+  }
+  const std::vector<Target>& external(const ServicePort& p) const {
+    return p.external_local ? local : cluster;
+  }
+};
+// Ready endpoints; where there is none, those that serve while terminating (KEP-1669); narrowed by
+// hints when every ready endpoint has them (KEP-2433, KEP-3015).
+Backends categorize_endpoints(const std::vector<Endpoint>& endpoints, const NodeTopology& topology);
+
+}  // namespace skiff::proxy

@@ -1,0 +1,30 @@
+// Deletes stale UDP conntrack entries. Otherwise a client that keeps sending would stay pinned to a
+// removed endpoint. After the deletion, its next datagram starts a new flow.
+#pragma once
+
+#include <set>
+#include <vector>
+
+#include "model/services.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+
+namespace skiff::proxy {
+
+// The frontends of one UDP service port and its current endpoints.
+struct UdpFrontends {
+  std::set<Target> frontends;  // cluster IP, external addresses
+  std::uint16_t node_port = 0;
+  std::set<Target> live;
+  bool operator==(const UdpFrontends&) const = default;
+};
+
+// Returns true if the flow entered through one of the frontends and leads to none of the endpoints.
+// `local_addresses` lists this host's addresses. Pure.
+bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
+              const std::set<IpAddress>& local_addresses = {});
+
+// Deletes the stale flows of an IP family and returns their number. Blocking.
+Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
+                                 const std::vector<UdpFrontends>& changed);
+
+}  // namespace skiff::proxy

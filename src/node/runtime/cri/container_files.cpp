@@ -1,0 +1,298 @@
+// The on-disk state of a container.
+#include <fcntl.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "cri/codec.hpp"
+#include "cri/files.hpp"
+#include "image/layer_stack.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/linux/security.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/lib/linux/users.hpp"
+#include "skiff/node/runtime/state_space.hpp"
+#include "spec/mount_order.hpp"
+#include "spec/oci_config.hpp"
+#include "spec/seccomp_json.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+using api::Value;
+
+std::vector<sys::DeviceRule> device_rules(const Value& config) {
+  std::vector<sys::DeviceRule> rules;
+  for (const auto& item : config["linux"]["resources"]["devices"].items()) {
+    sys::DeviceRule rule;
+    rule.allow = item["allow"].as_bool();
+    rule.type = item["type"].as_string_or("a").front();
+    rule.major = item["major"].as_int(-1);
+    rule.minor = item["minor"].as_int(-1);
+    rule.access = item["access"].as_string_or("rwm");
+    rules.push_back(std::move(rule));
+  }
+  return rules;
+}
+
+Result<Value> seccomp_section(const ContainerContext& s) {
+  const SecurityContext& security = s.config.security;
+  if (security.privileged || security.seccomp.type == SeccompType::unconfined) return Value();
+  sys::CapabilitySet capabilities = 0;
+  SKIFF_TRY(capabilities,
+            sys::adjust_capabilities(sys::default_capabilities(), security.add_capabilities,
+                                     security.drop_capabilities));
+  if (security.seccomp.type == SeccompType::runtime_default) {
+    return seccomp_to_json(sys::default_seccomp_profile(capabilities));
+  }
+  std::string path = security.seccomp.localhost_path;
+  if (!path.starts_with('/')) path = s.seccomp_root + "/" + path;
+  auto text = files::read(path);
+  if (!text) return annotate(text.error(), "cannot load seccomp profile");
+  auto json = api::parse_json(*text);
+  if (!json) return annotate(json.error(), "cannot load seccomp profile " + path);
+  SKIFF_TRY(auto profile, seccomp_from_json(*json, capabilities));
+  return seccomp_to_json(profile);
+}
+
+// A link would move the kernel file system away from its masks (CVE-2023-27561).
+Result<void> check_kernel_directories(const std::vector<std::string>& layers) {
+  MergedView image(layers);
+  for (const char* path : kernel_directories) {
+    const MergedEntry& entry = image.entry(path);
+    if (entry.type == 0 || entry.type == S_IFDIR) continue;
+    return Error{Code::invalid, "failed to use the image: " + entry.path +
+                                    " is not a plain directory; remove it from the image"};
+  }
+  return {};
+}
+
+// Gives each VOLUME of the image a writable copy of its content, which lives as long as the
+// container. No copy is needed where another mount already provides the path.
+Result<std::vector<Mount>> make_anonymous_volumes(const ContainerContext& s,
+                                                  const std::vector<Mount>& mounts) {
+  constexpr std::size_t max_volumes = 256;
+  if (s.config.image_config.volumes.size() > max_volumes) {
+    return Error{Code::invalid, "failed to use the image: it has more than " +
+                                    std::to_string(max_volumes) + " VOLUME paths"};
+  }
+  std::map<std::string, std::vector<std::string>> volumes;  // sorted, so parents come first
+  for (const auto& path : s.config.image_config.volumes) {
+    auto entry = resolve_in_layers(s.config.rootfs.lower_dirs, path);
+    if (!entry) return annotate(entry.error(), "failed to resolve the image's VOLUME " + path);
+    // The root and regular files cannot be covered by a directory; they stay as the image has them.
+    if (entry->path.empty() || (entry->type != 0 && entry->type != S_IFDIR)) continue;
+    volumes[entry->path] = std::move(entry->sources);
+  }
+  SKIFF_TRY(auto provided, mount_targets(s.config.rootfs.lower_dirs, mounts));
+  provided.insert(provided.end(), std::begin(kernel_directories), std::end(kernel_directories));
+  std::vector<Mount> out;
+  for (const auto& volume : volumes) {
+    const auto covers = [&](const std::string& path) { return is_within(volume.first, path); };
+    if (std::ranges::any_of(provided, covers)) continue;
+    provided.push_back(volume.first);
+    Mount& m = out.emplace_back();
+    m.container_path = volume.first;
+    m.host_path = s.layout.layer(s.id) + "/volumes/" + std::to_string(out.size());
+    SKIFF_CHECK(copy_layers(volume.second, m.host_path));
+  }
+  return out;
+}
+
+RootSource root_source(const ContainerContext& s) {
+  RootSource root;
+  std::string layer = s.layout.layer(s.id);
+  if (!s.overlay || s.config.rootfs.lower_dirs.empty()) {
+    root.path = layer + "/rootfs";
+    return root;
+  }
+  root.path = s.layout.container(s.sandbox_id, s.id) + "/rootfs";
+  root.lower_dirs = s.config.rootfs.lower_dirs;
+  root.upper_dir = layer + "/upper";
+  root.work_dir = layer + "/work";
+  return root;
+}
+
+LaunchContext launch_context(const ContainerContext& s) {
+  LaunchContext context;
+  context.container_id = s.id;
+  context.bundle = s.layout.container(s.sandbox_id, s.id);
+  context.root = root_source(s);
+  std::string group = container_cgroup(s.sandbox, s.id);
+  context.cgroup = s.cgroups->entry(group);
+  context.cgroup_directories = s.cgroups->directories(group);
+  for (const auto& hierarchy : s.cgroups->layout().hierarchies) {
+    context.cgroup_mounts.emplace_back(hierarchy.name, hierarchy.mount_point);
+  }
+  const sys::UserRange users = sys::user_range();
+  context.bind_mount_devices = !users.maps_all_uids;
+  context.single_uid = users.count == 1;
+  return context;
+}
+
+Result<void> make_root(const ContainerContext& s) {
+  RootSource root = root_source(s);
+  SKIFF_CHECK(make_directories(root.path));
+  if (root.lower_dirs.empty()) return copy_layers(s.config.rootfs.lower_dirs, root.path);
+  SKIFF_CHECK(make_directories(root.upper_dir));
+  SKIFF_CHECK(make_directories(root.work_dir));
+  // The overlay's top directory has the upper one's owner and mode: make it the image's.
+  struct stat st;
+  const std::string& top = root.lower_dirs.back();
+  if (::stat(top.c_str(), &st) != 0) return errno_error(errno, "image layer " + top);
+  if (::chown(root.upper_dir.c_str(), st.st_uid, st.st_gid) != 0 ||
+      ::chmod(root.upper_dir.c_str(), st.st_mode & 07777U) != 0) {
+    return errno_error(errno, "failed to prepare " + root.upper_dir);
+  }
+  return {};
+}
+
+// Relabels the host files that the container uses.
+Result<void> relabel_files(const ContainerContext& s, const RootSource& root,
+                           const std::string& layer_label) {
+  if (root.label.empty()) return {};
+  const std::string shared = find_shared_files(s.layout, s.sandbox_id);
+  for (const char* file : shared_file_names) SKIFF_CHECK(sys::relabel(shared + file, root.label));
+  SKIFF_CHECK(sys::relabel(s.layout.sandbox(s.sandbox_id) + "/shm", root.label));
+  for (const Mount& mount : s.config.mounts) {
+    if (mount.relabel) SKIFF_CHECK(sys::relabel(mount.host_path, root.label));
+  }
+  // The overlay has its own label, but mmap checks the label of the underlying file.
+  for (const std::string& layer : root.lower_dirs) SKIFF_CHECK(sys::relabel(layer, layer_label));
+  return sys::relabel(s.layout.layer(s.id), root.label);
+}
+
+Result<void> make_cgroup(const ContainerContext& s, const Value& config) {
+  std::string group = container_cgroup(s.sandbox, s.id);
+  SKIFF_CHECK(s.cgroups->create(group));
+  SKIFF_CHECK(s.cgroups->set_limits(group, container_limits(s.config.resources)));
+  return s.cgroups->set_devices(group, device_rules(config));
+}
+
+Result<PreparedContainer> set_up_container(const ContainerContext& s, const HostPaths& paths,
+                                           const std::string& dir) {
+  OciInputs in;
+  in.sandbox = &s.sandbox;
+  in.container = &s.config;
+  in.container_id = s.id;
+  in.sandbox_dir = s.layout.sandbox(s.sandbox_id);
+  in.shared_files_dir = find_shared_files(s.layout, s.sandbox_id);
+  in.netns_path = s.layout.netns(s.sandbox_id);
+  // Other programs remove pins, as k3s' uninstall script does. The shim is in the same namespace.
+  if (!sys::is_namespace(in.netns_path)) {
+    in.netns_path = "/proc/" + std::to_string(s.shim_pid) + "/ns/net";
+  }
+  if (s.sandbox.user_namespace) in.userns_path = s.layout.userns_path(s.sandbox_id);
+  in.shim_pid = s.shim_pid;
+  in.pause_pid = s.pause_pid;
+  in.target_pid = s.target_pid;
+  in.hostname = pod_hostname(s.sandbox);
+  in.cgroups_path = "/" + container_cgroup(s.sandbox, s.id);
+  in.cgroups_v1 = !s.cgroups->layout().unified();
+  const auto& layers = s.config.rootfs.lower_dirs;
+  SKIFF_CHECK(check_kernel_directories(layers));
+  SKIFF_TRY(in.user, resolve_user(s.config.security, s.config.image_config.user,
+                                  read_image_file(layers, "/etc/passwd"),
+                                  read_image_file(layers, "/etc/group")));
+  LaunchContext context = launch_context(s);
+  context.canonical_sources = paths.canonical_sources;
+  in.mounts = paths.mounts;
+  SKIFF_TRY(in.anonymous_volumes, make_anonymous_volumes(s, in.mounts));
+  in.finalize_mounts = [&](std::vector<Mount>& all) { return resolve_targets(layers, all); };
+  in.devices = paths.devices;
+  SKIFF_TRY(in.seccomp, seccomp_section(s));
+  SKIFF_TRY(in.apparmor,
+            sys::apparmor_profile(s.config.security.apparmor, s.config.security.privileged));
+  SKIFF_TRY(in.selinux, sys::selinux_labels(s.config.security.selinux, s.sandbox.uid));
+  context.root.label = in.selinux.files;
+  SKIFF_TRY(Value config, make_oci_config(in));
+
+  SKIFF_CHECK(make_directories(dir, 0711));
+  if (!s.config.log_path.empty()) {
+    std::string log = s.sandbox.log_directory + "/" + s.config.log_path;
+    SKIFF_CHECK(make_directories(log.substr(0, log.rfind('/'))));
+  }
+  SKIFF_CHECK(make_root(s));
+  SKIFF_CHECK(relabel_files(s, context.root, in.selinux.layers));
+  const std::string json = api::to_json(config);
+  const std::size_t bytes = 2 * json.size();  // container.json is about as large
+  SKIFF_CHECK(check_state_space(dir, bytes, s.state_usage));
+  SKIFF_CHECK(write_text(dir + "/config.json", json));
+  SKIFF_CHECK(make_cgroup(s, config));
+  PreparedContainer out;
+  out.state_bytes = bytes;
+  SKIFF_TRY(out.plan, s.executor->launch(config, context));
+  out.user = in.user.uid;
+  out.group = in.user.gid;
+  out.groups = in.user.groups;
+
+  // Written last: a container without this file is incomplete, and recover() removes it.
+  Value record = Value::object();
+  record.set("id", s.id);
+  record.set("createdAt", format_micro_time(s.created_at));
+  record.set("user", out.user);
+  record.set("group", out.group);
+  Value& groups = record.set("groups", Value::array());
+  for (auto g : out.groups) groups.push_back(g);
+  Value& canonical = record.set("canonicalSources", Value::array());
+  for (const auto& source : context.canonical_sources) canonical.push_back(source);
+  record.set("overlay", s.overlay);
+  record.set("stateBytes", static_cast<std::int64_t>(bytes));
+  record.set("config", to_value(s.config));
+  SKIFF_CHECK(write_text(dir + "/container.json", api::to_json(record)));
+  return out;
+}
+
+Result<Value> load_json(const std::string& path) {
+  SKIFF_TRY(std::string text, files::read(path));
+  auto json = api::parse_json(text);
+  if (!json) return annotate(json.error(), path);
+  return std::move(*json);
+}
+
+}  // namespace
+
+Result<PreparedContainer> prepare_container(const ContainerContext& s, const HostPaths& paths) {
+  auto prepared = set_up_container(s, paths, s.layout.container(s.sandbox_id, s.id));
+  if (!prepared) {
+    (void)remove_container_files(s.layout, s.sandbox, s.sandbox_id, s.id, *s.cgroups);
+  }
+  return prepared;
+}
+
+Result<LaunchPlan> load_plan(const ContainerContext& s) {
+  std::string dir = s.layout.container(s.sandbox_id, s.id);
+  SKIFF_TRY(Value config, load_json(dir + "/config.json"));
+  SKIFF_TRY(Value record, load_json(dir + "/container.json"));
+  LaunchContext context = launch_context(s);
+  context.root.label = config["linux"]["mountLabel"].as_string();
+  for (const auto& source : record["canonicalSources"].items()) {
+    context.canonical_sources.push_back(source.as_string());
+  }
+  return s.executor->launch(config, context);
+}
+
+Result<LaunchPlan> exec_plan(const ContainerContext& s, const std::vector<std::string>& command,
+                             bool tty) {
+  SKIFF_TRY(Value config, load_json(s.layout.container(s.sandbox_id, s.id) + "/config.json"));
+  return s.executor->exec(config, make_exec_process(config, command, tty), launch_context(s));
+}
+
+Result<void> remove_container_files(const Layout& layout, const SandboxConfig& sandbox,
+                                    const std::string& sandbox_id, const std::string& id,
+                                    sys::Cgroups& cgroups) {
+  std::string dir = layout.container(sandbox_id, id);
+  // Delete the record first, so that recover() finishes an interrupted removal.
+  if (::unlink((dir + "/container.json").c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
+    return errno_error(errno, "failed to remove " + dir + "/container.json");
+  }
+  std::string group = container_cgroup(sandbox, id);
+  SKIFF_CHECK(cgroups.kill(group));
+  SKIFF_CHECK(cgroups.remove(group));
+  SKIFF_CHECK(remove_all(layout.layer(id)));
+  return remove_all(dir);
+}
+
+}  // namespace skiff::runtime

@@ -1,0 +1,404 @@
+// Container lifecycle operations.
+#include <algorithm>
+#include <cerrno>
+#include <csignal>
+
+#include "cri/codec.hpp"
+#include "cri/runtime_impl.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/linux/system.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+using protocol::Frame;
+using protocol::Message;
+using protocol::Tag;
+using protocol::Type;
+
+constexpr Duration kill_timeout = 10s;  // for a process to exit after SIGKILL
+constexpr Duration host_path_timeout = 10s;
+constexpr int start_error_code = 128;
+
+WallTime from_nanoseconds(std::int64_t ns) {
+  return WallTime{std::chrono::duration_cast<std::chrono::microseconds>(Duration{ns})};
+}
+
+std::string absolute_log_path(const SandboxConfig& sandbox, const ContainerConfig& c) {
+  return c.log_path.empty() ? "" : sandbox.log_directory + "/" + c.log_path;
+}
+
+int stop_signal(const ContainerConfig& c) {
+  for (const auto& name : {c.stop_signal, c.image_config.stop_signal}) {
+    if (int number = sys::parse_signal(name)) return number;
+  }
+  return SIGTERM;
+}
+
+ExitRecord to_record(const Message& m) {
+  ExitRecord r;
+  r.pid = static_cast<int>(m.number(Tag::pid));
+  r.started_at = static_cast<std::int64_t>(m.number(Tag::started_at));
+  r.finished_at = static_cast<std::int64_t>(m.number(Tag::finished_at));
+  r.exit_code = static_cast<int>(m.number(Tag::exit_code));
+  r.signal = static_cast<int>(m.number(Tag::signal));
+  r.oom = m.number(Tag::oom) != 0;
+  r.message = m.text(Tag::message);
+  return r;
+}
+
+std::string start_frame(std::uint64_t request, const ContainerContext& s, const LaunchPlan& plan) {
+  const ContainerConfig& c = s.config;
+  std::uint64_t flags = 0;
+  if (c.stdin_open) flags |= protocol::flag_stdin;
+  if (c.stdin_once) flags |= protocol::flag_stdin_once;
+  if (plan.tty) flags |= protocol::flag_tty;
+  Frame frame(Type::start, request);
+  frame.put(Tag::container, s.id);
+  frame.put(Tag::directory, s.layout.container(s.sandbox_id, s.id));
+  frame.put(Tag::log_path, absolute_log_path(s.sandbox, c));
+  frame.put(Tag::log_max_bytes, c.log_max_bytes);
+  frame.put(Tag::log_max_files, static_cast<std::uint64_t>(c.log_max_files));
+  frame.put(Tag::flags, flags);
+  frame.put(Tag::clone_flags, plan.clone_flags);
+  frame.put(Tag::cgroup_directory, plan.cgroup_directory);
+  frame.put(Tag::oom_file, s.cgroups->entry(container_cgroup(s.sandbox, s.id)).oom_file);
+  frame.put(Tag::pid_namespace, plan.pid_namespace);
+  frame.put(Tag::steps, plan.steps);
+  return frame.finish();
+}
+
+}  // namespace
+
+Result<ContainerPtr> RuntimeImpl::find_container(const std::string& id) const {
+  auto it = containers_.find(id);
+  if (it == containers_.end()) return Error{Code::not_found, "container \"" + id + "\" not found"};
+  return it->second;
+}
+
+Result<ContainerStatus> RuntimeImpl::container_status(const std::string& id) const {
+  SKIFF_TRY(ContainerPtr c, find_container(id));
+  return c->status;
+}
+
+std::vector<ContainerStatus> RuntimeImpl::list_containers() const {
+  std::vector<ContainerStatus> out;
+  for (const auto& [id, c] : containers_) out.push_back(c->status);
+  return out;
+}
+
+StateUsage RuntimeImpl::state_usage(const SandboxConfig& pod) const {
+  StateUsage usage;
+  for (const auto& [id, container] : containers_) {
+    const auto found_sandbox = sandboxes_.find(container->status.sandbox_id);
+    if (found_sandbox == sandboxes_.end()) continue;
+    const SandboxConfig& other = found_sandbox->second->status.config;
+    if (other.name_space == pod.name_space) usage.name_space += container->state_bytes;
+    if (other.uid == pod.uid) usage.pod += container->state_bytes;
+  }
+  return usage;
+}
+
+ContainerContext RuntimeImpl::container_context(const SandboxRecord& sandbox,
+                                                const ContainerRecord& c) const {
+  ContainerContext context;
+  context.layout = layout_;
+  context.sandbox = sandbox.status.config;
+  context.sandbox_id = sandbox.status.id;
+  context.shim_pid = sandbox.status.shim_pid;
+  context.pause_pid = sandbox.pause_pid;
+  context.config = c.status.config;
+  context.id = c.status.id;
+  context.created_at = c.status.created_at;
+  context.overlay = c.overlay;
+  context.seccomp_root = options_.seccomp_profile_root;
+  const auto target = containers_.find(c.status.config.target_container_id);
+  if (target != containers_.end()) context.target_pid = target->second->status.pid;
+  context.cgroups = cgroups_.get();
+  context.executor = executor_.get();
+  return context;
+}
+
+Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
+                                                        ContainerConfig config) {
+  // Outside of uninterrupted() and the sandbox's lock, so that a hung mount keeps neither the pod
+  // nor skiff from stopping.
+  auto resolve = [mounts = config.mounts, devices = config.devices,
+                  privileged = config.security.privileged] {
+    return resolve_host_paths(mounts, devices, privileged);
+  };
+  Result<HostPaths> paths = co_await isolated_.run("resolve " + sandbox_id + "/" + config.name,
+                                                   host_path_timeout, std::move(resolve));
+  if (!paths && paths.error().code == Code::timeout) {
+    co_return annotate(paths.error(), "failed to open the container's volumes");
+  }
+  if (!paths) co_return paths.error();
+  co_return co_await uninterrupted(
+      "create container",
+      do_create_container(std::move(sandbox_id), std::move(config), std::move(*paths)));
+}
+
+Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_id,
+                                                           ContainerConfig config,
+                                                           HostPaths paths) {
+  auto found = find_sandbox(sandbox_id);
+  if (!found) co_return found.error();
+  SandboxPtr sandbox = *found;
+  // Serialize with sandbox shutdown, which would otherwise leak this container.
+  const auto lock = co_await sandbox->mutex.lock();
+  if (sandbox->status.state != SandboxState::ready) {
+    co_return Error{Code::conflict, "sandbox \"" + sandbox_id + "\" is not ready"};
+  }
+  if (!config.cdi_devices.empty()) {
+    co_return invalid("the CDI device " + config.cdi_devices.front() +
+                      " has hooks, which the built-in runtime does not run; use a CRI runtime "
+                      "(--container-runtime-endpoint)");
+  }
+  if (const auto target = containers_.find(config.target_container_id);
+      !config.target_container_id.empty() &&
+      (target == containers_.end() || target->second->status.state != ContainerState::running)) {
+    co_return Error{Code::conflict, "the target container of the PID namespace is not running"};
+  }
+  auto c = std::make_shared<ContainerRecord>(env_.executor);
+  c->status.id = new_id();
+  c->status.sandbox_id = sandbox_id;
+  c->status.created_at = env_.clock->wall();
+  c->status.log_path = absolute_log_path(sandbox->status.config, config);
+  c->status.config = std::move(config);
+  c->overlay = overlay_;
+  ContainerContext context = container_context(*sandbox, *c);
+  context.state_usage = state_usage(sandbox->status.config);
+  auto work = [context = std::move(context), paths = std::move(paths)] {
+    return prepare_container(context, paths);
+  };
+  SKIFF_CO_TRY(
+      PreparedContainer prepared,
+      co_await isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work)));
+  c->plan = std::move(prepared.plan);
+  c->state_bytes = prepared.state_bytes;
+  c->status.user = prepared.user;
+  c->status.group = prepared.group;
+  c->status.groups = std::move(prepared.groups);
+  const std::string id = c->status.id;
+  containers_[id] = c;
+  emit_event(RuntimeEvent::Type::container_created, *sandbox, id);
+  co_return id;
+}
+
+Task<Result<void>> RuntimeImpl::start_container(std::string id) {
+  return uninterrupted("start container", do_start_container(std::move(id)));
+}
+
+Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
+  auto found = find_container(id);
+  if (!found) co_return found.error();
+  ContainerPtr c = *found;
+  const auto lock = co_await c->mutex.lock();
+  if (c->status.state != ContainerState::created) {
+    co_return Error{Code::conflict, "container \"" + id + "\" was already started"};
+  }
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
+  SandboxPtr sandbox = *found_sandbox;
+  auto shim = sandbox->shim;
+  if (!shim) co_return Error{Code::unavailable, "the pod's sandbox is not ready"};
+  ContainerContext context = container_context(*sandbox, *c);
+  if (!c->plan) {
+    SKIFF_CO_TRY(c->plan, co_await env_.blocking->run([context] { return load_plan(context); }));
+  }
+  auto request = shim->next_request();
+  std::string frame = start_frame(request, context, *c->plan);
+  c->plan.reset();
+  auto response = co_await shim->call(request, std::move(frame));
+  if (!response) {
+    if (c->status.state == ContainerState::created) {
+      ExitRecord record;
+      record.exit_code = start_error_code;
+      record.message = response.error().message;
+      set_exited(c, record);
+    }
+    co_return annotate(response.error(), "failed to start container");
+  }
+  // The exit event may have been processed before this coroutine resumed.
+  if (c->status.state != ContainerState::created) co_return Result<void>();
+  const Message& m = (*response)->message;
+  c->status.state = ContainerState::running;
+  c->status.pid = static_cast<int>(m.number(Tag::pid));
+  c->status.started_at = from_nanoseconds(static_cast<std::int64_t>(m.number(Tag::started_at)));
+  emit_event(RuntimeEvent::Type::container_started, *sandbox, id);
+  co_return Result<void>();
+}
+
+void RuntimeImpl::set_exited(const ContainerPtr& c, const ExitRecord& record) {
+  ContainerStatus& s = c->status;
+  s.state = ContainerState::exited;
+  s.pid = 0;
+  s.exit_code = record.exit_code;
+  s.signal = record.signal;
+  s.message = record.message;
+  // A container that never ran has no start; its message says why.
+  const bool failed_to_start = !record.message.empty() && record.exit_code == start_error_code;
+  s.started_at.reset();
+  if (!failed_to_start && record.started_at > 0) {
+    s.started_at = from_nanoseconds(record.started_at);
+  }
+  s.finished_at =
+      record.finished_at > 0 ? from_nanoseconds(record.finished_at) : env_.clock->wall();
+  if (failed_to_start) {
+    s.reason = "StartError";
+  } else if (record.oom) {
+    s.reason = "OOMKilled";
+  } else {
+    s.reason = record.exit_code == 0 ? "Completed" : "Error";
+  }
+  c->plan.reset();
+  c->changed.notify_all();
+}
+
+void RuntimeImpl::record_exit(const SandboxPtr& sandbox, const Message& m) {
+  auto it = containers_.find(std::string(m.text(Tag::container)));
+  if (it == containers_.end() || it->second->status.state == ContainerState::exited) return;
+  const SandboxConfig& pod = sandbox->status.config;
+  const Activity activity("container exit", pod.name_space, pod.name, "v1/pods", pod.uid);
+  if (activity.quarantined()) return;
+  set_exited(it->second, to_record(m));
+  finish_exit(sandbox, it->second);
+}
+
+void RuntimeImpl::finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container) {
+  const ContainerStatus& status = container->status;
+  emit_event(RuntimeEvent::Type::container_exited, *sandbox, status.id);
+  const SandboxConfig& config = sandbox->status.config;
+  if (config.host_pid || config.share_process_namespace ||
+      !status.config.target_container_id.empty()) {
+    // The container had no PID namespace of its own, so kill its remaining processes.
+    tasks_.spawn("kill leftovers", kill_remaining(sandbox, status.id));
+  }
+}
+
+Task<void> RuntimeImpl::kill_remaining(SandboxPtr sandbox, std::string container_id) {
+  auto killed = co_await clean_up("kill " + container_id,
+                                  [group = container_cgroup(sandbox->status.config, container_id),
+                                   cgroups = cgroups_] { return cgroups->kill(group); });
+  if (!killed) {
+    log::warn("runtime", "failed to kill remaining container processes",
+              {{"container", container_id}, {"error", killed.error()}});
+  }
+}
+
+Task<Result<void>> RuntimeImpl::wait_exited(ContainerPtr c) {
+  while (c->status.state == ContainerState::running) co_await c->changed.wait();
+  co_return Result<void>();
+}
+
+Task<Result<void>> RuntimeImpl::send_stop_signal(ContainerPtr c, Duration grace) {
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
+  if (!shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
+  auto request = shim->next_request();
+  auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(std::max(grace, Duration{0}));
+  Frame frame(Type::stop, request);
+  frame.put(Tag::container, c->status.id);
+  frame.put(Tag::signal, static_cast<std::uint64_t>(stop_signal(c->status.config)));
+  frame.put(Tag::grace_ms, static_cast<std::uint64_t>(ms.count()));
+  auto response = co_await shim->call(request, frame.finish());
+  if (!response) co_return response.error();
+  co_return Result<void>();
+}
+
+Task<Result<void>> RuntimeImpl::stop_container(std::string id, Duration grace) {
+  auto found = find_container(id);
+  if (!found) co_return Result<void>();
+  ContainerPtr c = *found;
+  {
+    // Wait for a start that is in progress.
+    const auto lock = co_await c->mutex.lock();
+  }
+  if (c->status.state != ContainerState::running) co_return Result<void>();
+  // The shim enforces the grace period, so that it also applies if skiff exits meanwhile.
+  auto requested = co_await send_stop_signal(c, grace);
+  if (!requested && c->status.state == ContainerState::running &&
+      requested.error().code != Code::unavailable) {
+    co_return requested.error();
+  }
+  co_return co_await with_timeout(*env_.clock, grace + kill_timeout,
+                                  "stopping container \"" + id + "\"", wait_exited(c));
+}
+
+Task<Result<void>> RuntimeImpl::remove_container(std::string id) {
+  return uninterrupted("remove container", do_remove_container(std::move(id)));
+}
+
+Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
+  auto found = find_container(id);
+  if (!found) co_return Result<void>();
+  SKIFF_CO_CHECK(co_await stop_container(id, Duration{0}));
+  ContainerPtr c = *found;
+  const auto lock = co_await c->mutex.lock();
+  if (containers_.count(id) == 0) co_return Result<void>();
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
+  SandboxPtr sandbox = *found_sandbox;
+  if (sandbox->shim) {
+    auto request = sandbox->shim->next_request();
+    sandbox->shim->post(Frame(Type::remove, request).put(Tag::container, id).finish());
+  }
+  auto work = [layout = layout_, config = sandbox->status.config, sandbox_id = sandbox->status.id,
+               id, cgroups = cgroups_] {
+    return remove_container_files(layout, config, sandbox_id, id, *cgroups);
+  };
+  SKIFF_CO_CHECK(co_await clean_up("remove " + id, std::move(work)));
+  containers_.erase(id);
+  c->status.state = ContainerState::exited;
+  c->changed.notify_all();
+  emit_event(RuntimeEvent::Type::container_removed, *sandbox, id);
+  co_return Result<void>();
+}
+
+Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resources resources) {
+  auto found = find_container(id);
+  if (!found) co_return found.error();
+  ContainerPtr c = *found;
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
+  const auto lock = co_await c->mutex.lock();
+  if (c->status.state == ContainerState::exited) {
+    co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
+  }
+  auto work = [group = container_cgroup((*found_sandbox)->status.config, id), resources,
+               cgroups = cgroups_.get()] {
+    return cgroups->set_limits(group, container_limits(resources));
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(work));
+  c->status.config.resources = resources;
+  const std::string path = layout_.container(c->status.sandbox_id, id) + "/container.json";
+  co_return co_await save_config(path, to_value(c->status.config));
+}
+
+// Replaces the configuration in a record, so that a resize is known after a restart.
+Task<Result<void>> RuntimeImpl::save_config(std::string path, api::Value config) {
+  auto work = [path, config]() -> Result<void> {
+    SKIFF_TRY(std::string text, files::read(path));
+    SKIFF_TRY(api::Value record, api::parse_json(text));
+    record.set("config", config);
+    return write_text(path, api::to_json(record));
+  };
+  co_return co_await env_.blocking->run(work);
+}
+
+Task<Result<void>> RuntimeImpl::reopen_log(std::string id) {
+  auto found = find_container(id);
+  if (!found) co_return found.error();
+  auto found_sandbox = find_sandbox((*found)->status.sandbox_id);
+  auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
+  if (!shim || (*found)->status.state != ContainerState::running) {
+    co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
+  }
+  auto request = shim->next_request();
+  std::string frame = Frame(Type::reopen, request).put(Tag::container, id).finish();
+  auto response = co_await shim->call(request, std::move(frame));
+  if (!response) co_return response.error();
+  co_return Result<void>();
+}
+
+}  // namespace skiff::runtime

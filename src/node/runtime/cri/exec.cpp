@@ -1,0 +1,343 @@
+// Exec, attach, and connections to a pod's ports.
+#include <fcntl.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <cerrno>
+#include <csignal>
+
+#include "cri/runtime_impl.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+using asio::posix::stream_descriptor;
+using protocol::Frame;
+using protocol::Tag;
+using protocol::Type;
+
+struct Pipe {
+  UniqueFd read;
+  UniqueFd write;
+};
+
+Result<Pipe> make_pipe() {
+  int fds[2];
+  if (::pipe2(fds, O_CLOEXEC) < 0) return errno_error(errno, "pipe");
+  Pipe pipe;
+  pipe.read = UniqueFd(fds[0]);
+  pipe.write = UniqueFd(fds[1]);
+  return pipe;
+}
+
+void set_nonblocking(const UniqueFd& fd) {
+  if (fd) ::fcntl(fd.get(), F_SETFL, ::fcntl(fd.get(), F_GETFL) | O_NONBLOCK);
+}
+
+// One output stream of exec_sync. It is read until EOF, but stored only up to a limit.
+struct CapturedOutput {
+  CapturedOutput(skiff::Executor executor, UniqueFd fd, std::size_t max_bytes)
+      : descriptor(executor, fd.release()), limit(max_bytes) {
+    descriptor.non_blocking(true);
+  }
+  // Returns false if no more data is available.
+  bool read_some() {
+    char buffer[16384];
+    ssize_t n = ::read(descriptor.native_handle(), buffer, sizeof buffer);
+    if (n < 0 && errno == EINTR) return true;
+    if (n <= 0) {
+      ended = n == 0 || errno != EAGAIN;
+      return false;
+    }
+    text.append(buffer, std::min(static_cast<std::size_t>(n), limit - text.size()));
+    return true;
+  }
+  stream_descriptor descriptor;
+  std::size_t limit;
+  std::string text;
+  bool ended = false;
+};
+
+Task<void> capture_output(std::shared_ptr<CapturedOutput> output) {
+  while (!output->ended) {
+    boost::system::error_code ec;
+    co_await output->descriptor.async_wait(stream_descriptor::wait_read,
+                                           asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) break;
+    while (output->read_some()) {
+    }
+  }
+}
+
+// Does nothing if the process has ended.
+void kill_exec(ShimClient& shim, const std::string& exec_id,
+               const ShimClient::ExecExit& exit_status) {
+  if (exit_status.ended || exit_status.lost) return;
+  Frame frame(Type::signal, shim.next_request());
+  frame.put(Tag::exec, exec_id).put(Tag::signal, std::uint64_t{SIGKILL});
+  shim.post(frame.finish());
+  shim.forget_exec(exec_id);
+}
+
+Task<Result<int>> wait_for_exec(std::shared_ptr<ShimClient::ExecExit> exit_status) {
+  while (!exit_status->ended && !exit_status->lost) co_await exit_status->changed.wait();
+  if (!exit_status->ended) co_return Error{Code::unavailable, "the pod's shim exited unexpectedly"};
+  co_return exit_status->exit_code;
+}
+
+// The shared part of the streams to exec'd processes and to containers.
+class StreamImpl : public Stream {
+ public:
+  int take_stdin() override { return in.release(); }
+  int take_stdout() override { return out.release(); }
+  int take_stderr() override { return err.release(); }
+  Result<void> resize(TerminalSize size) override {
+    if (!terminal) return Error{Code::invalid, "there is no terminal to resize"};
+    winsize w{};
+    w.ws_col = size.width;
+    w.ws_row = size.height;
+    if (::ioctl(terminal.get(), TIOCSWINSZ, &w) < 0) return errno_error(errno, "TIOCSWINSZ");
+    return {};
+  }
+  UniqueFd in, out, err, terminal;
+};
+
+class ExecStream final : public StreamImpl {
+ public:
+  ExecStream(std::shared_ptr<ShimClient> shim, std::string exec_id,
+             std::shared_ptr<ShimClient::ExecExit> exit_status)
+      : shim_(std::move(shim)),
+        exec_id_(std::move(exec_id)),
+        exit_status_(std::move(exit_status)) {}
+  Task<Result<int>> wait() override { return wait_for_exec(exit_status_); }
+  void kill() override { kill_exec(*shim_, exec_id_, *exit_status_); }
+
+ private:
+  std::shared_ptr<ShimClient> shim_;
+  std::string exec_id_;
+  std::shared_ptr<ShimClient::ExecExit> exit_status_;
+};
+
+Task<Result<int>> wait_container(ContainerPtr c) {
+  while (c->status.state == ContainerState::running) co_await c->changed.wait();
+  co_return c->status.exit_code;
+}
+
+class AttachStream final : public StreamImpl {
+ public:
+  explicit AttachStream(ContainerPtr c) : container_(std::move(c)) {}
+  Task<Result<int>> wait() override { return wait_container(container_); }
+  void kill() override {}
+
+ private:
+  ContainerPtr container_;
+};
+
+}  // namespace
+
+Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
+                                                               std::vector<std::string> command,
+                                                               std::uint64_t flags,
+                                                               std::vector<UniqueFd> stdio) {
+  if (command.empty()) co_return Error{Code::invalid, "exec: no command"};
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
+  SandboxPtr sandbox = *found_sandbox;
+  if (c->status.state != ContainerState::running || !sandbox->shim) {
+    co_return Error{Code::conflict, "container \"" + c->status.id + "\" is not running"};
+  }
+  const bool tty = (flags & protocol::flag_tty) != 0;
+  auto work = [context = container_context(*sandbox, *c), command, tty] {
+    return exec_plan(context, command, tty);
+  };
+  SKIFF_CO_TRY(LaunchPlan plan, co_await env_.blocking->run(work));
+  ExecProcess started;
+  started.shim = sandbox->shim;
+  if (!started.shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
+  auto request = started.shim->next_request();
+  started.exec_id = std::to_string(request);
+  started.exit_status = started.shim->expect_exec(started.exec_id);
+  ScopeExit kill_if_cancelled(
+      [&] { kill_exec(*started.shim, started.exec_id, *started.exit_status); });
+  Frame frame(Type::exec, request, static_cast<std::uint16_t>(stdio.size()));
+  frame.put(Tag::container, c->status.id).put(Tag::exec, started.exec_id);
+  frame.put(Tag::flags, flags);
+  frame.put(Tag::clone_flags, plan.clone_flags);
+  frame.put(Tag::cgroup_directory, plan.cgroup_directory);
+  frame.put(Tag::steps, plan.steps);
+  auto response = co_await started.shim->call(request, frame.finish(), std::move(stdio));
+  if (!response) {
+    started.exit_status->lost = true;
+    started.shim->forget_exec(started.exec_id);
+    co_return response.error();
+  }
+  if (!(*response)->descriptors.empty()) {
+    started.terminal = std::move((*response)->descriptors.front());
+  }
+  // From here on, the caller is responsible for killing it.
+  kill_if_cancelled.release();
+  co_return started;
+}
+
+Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std::string> command,
+                                                Duration timeout) {
+  auto found = find_container(id);
+  if (!found) co_return found.error();
+  SKIFF_CO_TRY(Pipe out, make_pipe());
+  SKIFF_CO_TRY(Pipe err, make_pipe());
+  UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
+  std::vector<UniqueFd> stdio;
+  stdio.push_back(std::move(null));
+  stdio.push_back(std::move(out.write));
+  stdio.push_back(std::move(err.write));
+  std::string program = command.front();
+  auto started = co_await start_exec(*found, std::move(command), protocol::flag_kill_descendants,
+                                     std::move(stdio));
+  if (!started) co_return annotate(started.error(), "failed to exec in container");
+  const ScopeExit kill_if_running(
+      [&] { kill_exec(*started->shim, started->exec_id, *started->exit_status); });
+  auto limit = options_.exec_output_limit;
+  auto captured_out = std::make_shared<CapturedOutput>(env_.executor, std::move(out.read), limit);
+  auto captured_err = std::make_shared<CapturedOutput>(env_.executor, std::move(err.read), limit);
+  // They end with the pipes, or when the descriptors are closed below.
+  const ScopeExit close_outputs([&] {
+    boost::system::error_code ignored;
+    captured_out->descriptor.close(ignored);
+    captured_err->descriptor.close(ignored);
+  });
+  tasks_.spawn("exec output", capture_output(captured_out));
+  tasks_.spawn("exec output", capture_output(captured_err));
+  Result<int> code = 0;
+  auto wait = wait_for_exec(started->exit_status);
+  if (timeout > Duration{0}) {
+    code =
+        co_await with_timeout(*env_.clock, timeout, "command \"" + program + "\"", std::move(wait));
+  } else {
+    code = co_await std::move(wait);
+  }
+  if (!code) co_return code.error();
+  // All its output is in the pipes now, even if a child process keeps them open.
+  for (const auto& output : {captured_out, captured_err}) {
+    while (!output->ended && output->read_some()) {
+    }
+  }
+  ExecResult result;
+  result.exit_code = *code;
+  result.out = std::move(captured_out->text);
+  result.err = std::move(captured_err->text);
+  co_return result;
+}
+
+Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequest request) {
+  auto found = find_container(id);
+  if (!found) co_return found.error();
+  Pipe in;
+  Pipe out;
+  Pipe err;
+  std::vector<UniqueFd> stdio;
+  if (!request.tty) {
+    SKIFF_CO_TRY(out, make_pipe());
+    SKIFF_CO_TRY(err, make_pipe());
+    if (request.stdin_open) {
+      SKIFF_CO_TRY(in, make_pipe());
+    } else {
+      in.read = UniqueFd(::open("/dev/null", O_RDONLY | O_CLOEXEC));
+    }
+    stdio.push_back(std::move(in.read));
+    stdio.push_back(std::move(out.write));
+    stdio.push_back(std::move(err.write));
+  }
+  const std::uint64_t flags = request.tty ? std::uint64_t{protocol::flag_tty} : 0;
+  auto started = co_await start_exec(*found, std::move(request.command), flags, std::move(stdio));
+  if (!started) co_return annotate(started.error(), "failed to exec in container");
+  auto stream = std::make_unique<ExecStream>(started->shim, started->exec_id, started->exit_status);
+  if (request.tty) {
+    stream->terminal = std::move(started->terminal);
+    set_nonblocking(stream->terminal);
+    stream->out = UniqueFd(::fcntl(stream->terminal.get(), F_DUPFD_CLOEXEC, 3));
+    if (request.stdin_open) {
+      stream->in = UniqueFd(::fcntl(stream->terminal.get(), F_DUPFD_CLOEXEC, 3));
+    }
+  } else {
+    stream->in = std::move(in.write);
+    stream->out = std::move(out.read);
+    stream->err = std::move(err.read);
+    set_nonblocking(stream->in);
+    set_nonblocking(stream->out);
+    set_nonblocking(stream->err);
+  }
+  co_return std::unique_ptr<Stream>(std::move(stream));
+}
+
+Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id, bool with_stdin) {
+  auto found = find_container(id);
+  if (!found) co_return found.error();
+  ContainerPtr c = *found;
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
+  if (!shim || c->status.state != ContainerState::running) {
+    co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
+  }
+  const bool tty = c->status.config.tty;
+  SKIFF_CO_TRY(Pipe out, make_pipe());
+  SKIFF_CO_TRY(Pipe err, make_pipe());
+  std::vector<UniqueFd> sinks;
+  sinks.push_back(std::move(out.write));
+  if (!tty) sinks.push_back(std::move(err.write));
+  auto request = shim->next_request();
+  Frame frame(Type::attach, request, static_cast<std::uint16_t>(sinks.size()));
+  frame.put(Tag::container, id);
+  if (!with_stdin) frame.put(Tag::flags, std::uint64_t{protocol::flag_keep_stdin});
+  auto response = co_await shim->call(request, frame.finish(), std::move(sinks));
+  if (!response) co_return response.error();
+  auto stream = std::make_unique<AttachStream>(c);
+  stream->out = std::move(out.read);
+  set_nonblocking(stream->out);
+  if (!tty) {
+    stream->err = std::move(err.read);
+    set_nonblocking(stream->err);
+  }
+  auto& received = (*response)->descriptors;
+  if (!received.empty()) {
+    if (tty) stream->terminal = UniqueFd(::fcntl(received.front().get(), F_DUPFD_CLOEXEC, 3));
+    if (with_stdin && c->status.config.stdin_open) stream->in = std::move(received.front());
+    set_nonblocking(stream->in);
+  }
+  co_return std::unique_ptr<Stream>(std::move(stream));
+}
+
+Task<Result<int>> RuntimeImpl::dial(std::string sandbox_id, std::uint16_t port) {
+  auto found = find_sandbox(sandbox_id);
+  if (!found) co_return found.error();
+  auto shim = (*found)->shim;
+  if (!shim) co_return Error{Code::unavailable, "the pod is not running"};
+  Error last_error{Code::unavailable, ""};
+  for (std::uint64_t family : {4U, 6U}) {
+    auto request = shim->next_request();
+    Frame frame(Type::dial, request);
+    frame.put(Tag::port, std::uint64_t{port}).put(Tag::flags, family);
+    auto response = co_await shim->call(request, frame.finish());
+    if (!response || (*response)->descriptors.empty()) {
+      if (!response) last_error = response.error();
+      continue;
+    }
+    stream_descriptor socket(env_.executor, (*response)->descriptors.front().release());
+    boost::system::error_code ec;
+    co_await socket.async_wait(stream_descriptor::wait_write,
+                               asio::redirect_error(asio::use_awaitable, ec));
+    int error = 0;
+    socklen_t size = sizeof error;
+    ::getsockopt(socket.native_handle(), SOL_SOCKET, SO_ERROR, &error, &size);
+    if (!ec && error == 0) co_return socket.release();
+    last_error = errno_error(error, "connect");
+  }
+  last_error.code = Code::unavailable;
+  last_error.message = "failed to connect to localhost:" + std::to_string(port) +
+                       " inside the pod: " + last_error.message;
+  co_return last_error;
+}
+
+}  // namespace skiff::runtime

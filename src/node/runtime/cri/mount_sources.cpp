@@ -1,0 +1,121 @@
+// Resolves the host paths of volume mounts and devices.
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <filesystem>
+
+#include "cri/files.hpp"
+#include "cri/shim_client.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/node/runtime/error_reasons.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+constexpr std::uint64_t resolve_beneath = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS;
+
+int open_inside(int root, const std::string& path) {
+  return sys::real_system().open_at(root, path.c_str(), O_PATH, 0, resolve_beneath);
+}
+
+// Opens `path` inside `root`, making missing directories with the volume's own mode.
+int open_or_create(int root, const std::string& path, mode_t mode) {
+  int fd = open_inside(root, path);
+  if (fd != -ENOENT) return fd;
+  auto slash = path.rfind('/');
+  std::string name = slash == std::string::npos ? path : path.substr(slash + 1);
+  UniqueFd parent(slash == std::string::npos ? ::fcntl(root, F_DUPFD_CLOEXEC, 3)
+                                             : open_or_create(root, path.substr(0, slash), mode));
+  if (!parent) return -ENOENT;
+  int r = sys::real_system().make_directory_at(parent.get(), name.c_str(), mode);
+  if (r < 0 && r != -EEXIST) return r;
+  if (r == 0) {  // undo the umask for non-root pods
+    const UniqueFd created(
+        ::openat(parent.get(), name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    if (!created || ::fchmod(created.get(), mode) != 0) return -errno;
+  }
+  return open_inside(root, path);
+}
+
+Result<std::string> resolve_sub_path(const Mount& m) {
+  auto failed = [&m](int error) {
+    return make_error(
+        Code::invalid, kInvalidSubPath,
+        "failed to prepare subPath for volumeMount \"" + m.container_path + "\": subPath \"" +
+            m.sub_path +
+            "\": " + (error == -EXDEV ? "the path escapes the volume" : sys::error_text(error)));
+  };
+  std::string sub = m.sub_path;
+  while (sub.ends_with('/')) sub.pop_back();
+  UniqueFd root(::open(m.host_path.c_str(), O_PATH | O_CLOEXEC));
+  if (!root) return errno_error(errno, "volume " + m.host_path);
+  struct stat st;
+  mode_t mode = ::fstat(root.get(), &st) == 0 ? st.st_mode & 03777U : 0750U;
+  int opened = open_or_create(root.get(), sub, mode);
+  if (opened < 0) return failed(opened);
+  UniqueFd fd(opened);
+  std::string canonical;
+  int r = sys::real_system().read_link(
+      AT_FDCWD, ("/proc/self/fd/" + std::to_string(fd.get())).c_str(), canonical);
+  if (r < 0) return failed(r);
+  return canonical;
+}
+
+// The mount that `path` is on must be shared for bidirectional propagation.
+Result<void> check_shared(const std::string& path) {
+  SKIFF_TRY(std::string text, files::read("/proc/self/mountinfo", 16U << 20U));
+  sys::MountEntry best;
+  for (auto& entry : sys::parse_mountinfo(text)) {
+    const auto& point = entry.mount_point;
+    bool contains_path =
+        point == "/" || path == point ||
+        (path.starts_with(point) && path.size() > point.size() && path[point.size()] == '/');
+    if (contains_path && point.size() >= best.mount_point.size()) best = std::move(entry);
+  }
+  if (best.shared) return {};
+  return Error{Code::invalid,
+               "path \"" + path + "\" is mounted on \"" + best.mount_point +
+                   "\" but it is not a shared mount; on the node, run: mount --make-rshared " +
+                   best.mount_point};
+}
+
+}  // namespace
+
+Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
+                                          std::vector<std::string>& canonical) {
+  std::vector<Mount> out = mounts;
+  for (auto& m : out) {
+    m.container_path = (std::filesystem::path("/") / m.container_path).lexically_normal();
+    while (m.container_path.size() > 1 && m.container_path.ends_with('/')) {
+      m.container_path.pop_back();
+    }
+    if (!m.sub_path.empty()) {
+      SKIFF_TRY(m.host_path, resolve_sub_path(m));
+      canonical.push_back(m.host_path);
+    } else if (::access(m.host_path.c_str(), F_OK) != 0) {
+      // Create missing paths like other CRI runtimes. The kubelet has checked those that must
+      // exist.
+      SKIFF_CHECK(make_directories(m.host_path));
+    }
+    if (m.propagation == Propagation::bidirectional) SKIFF_CHECK(check_shared(m.host_path));
+  }
+  return out;
+}
+
+Result<HostPaths> resolve_host_paths(const std::vector<Mount>& mounts,
+                                     const std::vector<Device>& devices, bool privileged) {
+  HostPaths out;
+  SKIFF_TRY(out.mounts, resolve_mounts(mounts, out.canonical_sources));
+  if (privileged) out.devices = all_host_devices();
+  for (const auto& d : devices) {
+    SKIFF_TRY(auto found, find_device(d));
+    std::erase_if(out.devices, [&](const HostDevice& other) { return other.path == found.path; });
+    out.devices.push_back(std::move(found));
+  }
+  return out;
+}
+
+}  // namespace skiff::runtime

@@ -1,0 +1,250 @@
+#include "cri/shim_client.hpp"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "skiff/lib/base/scope_exit.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+using protocol::Message;
+using protocol::Tag;
+using protocol::Type;
+
+constexpr std::size_t max_queued = 16U << 20U;
+
+}  // namespace
+
+ShimClient::ShimClient(Executor executor)
+    : executor_(executor), socket_(executor), writer_(executor) {}
+
+ShimClient::~ShimClient() = default;
+
+Result<void> ShimClient::connect(const std::string& directory) {
+  // Connect through a descriptor, because the directory's path may not fit into sun_path.
+  UniqueFd dir(::open(directory.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  if (!dir) return errno_error(errno, "failed to open " + directory);
+  sockaddr_un address{};
+  address.sun_family = AF_UNIX;
+  std::string path = "/proc/self/fd/" + std::to_string(dir.get()) + "/shim.sock";
+  std::memcpy(address.sun_path, path.data(), path.size());
+  UniqueFd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  if (!fd || ::connect(fd.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) {
+    int error = errno;
+    Error e = errno_error(error, "failed to connect to " + directory + "/shim.sock");
+    if (error == ECONNREFUSED) e.code = Code::unavailable;
+    return e;
+  }
+  boost::system::error_code ec;
+  socket_.assign(asio::local::stream_protocol(), fd.get(), ec);
+  if (ec) return Error{Code::internal, "failed to use the shim's socket: " + ec.message()};
+  (void)fd.release();
+  connected_ = true;
+  return {};
+}
+
+void ShimClient::post(std::string frame, std::vector<UniqueFd> descriptors) {
+  if (!connected_) return;
+  queued_ += frame.size();
+  if (queued_ > max_queued) return disconnect();  // treat a shim that stops reading as dead
+  Outgoing out;
+  out.bytes = std::move(frame);
+  out.descriptors = std::move(descriptors);
+  output_.push_back(std::move(out));
+  if (writer_.size() == 0 && !flush() && connected_) {
+    writer_.spawn("shim writer", write_pending(shared_from_this()));
+  }
+}
+
+Task<void> ShimClient::write_pending(std::shared_ptr<ShimClient> self) {
+  while (self->connected_ && !self->flush() && self->connected_) {
+    boost::system::error_code ec;
+    co_await self->socket_.async_wait(asio::socket_base::wait_write,
+                                      asio::redirect_error(asio::use_awaitable, ec));
+  }
+}
+
+bool ShimClient::flush() {
+  while (!output_.empty()) {
+    Outgoing& out = output_.front();
+    iovec part{out.bytes.data() + out.sent, out.bytes.size() - out.sent};
+    alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * protocol::max_descriptors)] = {};
+    msghdr message{};
+    message.msg_iov = &part;
+    message.msg_iovlen = 1;
+    if (!out.descriptors.empty()) {
+      message.msg_control = control;
+      message.msg_controllen = CMSG_SPACE(sizeof(int) * out.descriptors.size());
+      cmsghdr* header = CMSG_FIRSTHDR(&message);
+      header->cmsg_level = SOL_SOCKET;
+      header->cmsg_type = SCM_RIGHTS;
+      header->cmsg_len = CMSG_LEN(sizeof(int) * out.descriptors.size());
+      for (std::size_t i = 0; i < out.descriptors.size(); ++i) {
+        int fd = out.descriptors[i].get();
+        std::memcpy(CMSG_DATA(header) + i * sizeof fd, &fd, sizeof fd);
+      }
+    }
+    ssize_t n = ::sendmsg(socket_.native_handle(), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0 && errno == EAGAIN) return false;
+    if (n < 0) {
+      disconnect();
+      return true;
+    }
+    out.descriptors.clear();
+    out.sent += static_cast<std::size_t>(n);
+    if (out.sent < out.bytes.size()) continue;
+    queued_ -= out.bytes.size();
+    output_.pop_front();
+  }
+  return true;
+}
+
+Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, std::string frame,
+                                                       std::vector<UniqueFd> descriptors) {
+  auto self = shared_from_this();
+  auto pending = std::make_shared<Pending>(executor_);
+  if (!connected_) co_return Error{Code::unavailable, "the pod's shim has exited"};
+  // The shim would close the connection, which stops the whole pod.
+  if (frame.size() > protocol::max_frame) {
+    co_return Error{Code::too_large, "the command, environment and mounts together exceed " +
+                                         std::to_string(protocol::max_frame >> 20U) + " MiB"};
+  }
+  const ScopeExit forget([&] { pending_.erase(request); });
+  pending_[request] = pending;
+  post(std::move(frame), std::move(descriptors));
+  while (!pending->response && !pending->lost) co_await pending->done.wait();
+  if (!pending->response) co_return Error{Code::unavailable, "the pod's shim has exited"};
+  if (pending->response->message.type == Type::failed) {
+    co_return Error{Code::internal, std::string(pending->response->message.text(Tag::message))};
+  }
+  pending->response->entries = std::move(pending->entries);
+  co_return pending->response;
+}
+
+std::shared_ptr<ShimClient::ExecExit> ShimClient::expect_exec(const std::string& id) {
+  return execs_[id] = std::make_shared<ExecExit>(executor_);
+}
+
+Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
+                           std::function<void(const Message&)> on_exit,
+                           std::function<void()> on_lost) {
+  std::exception_ptr failure;
+  while (self->connected_ && !failure) {
+    boost::system::error_code ec;
+    co_await self->socket_.async_wait(asio::socket_base::wait_read,
+                                      asio::redirect_error(asio::use_awaitable, ec));
+    if (ec || !self->connected_) break;
+    try {
+      if (!self->receive(on_exit)) break;
+    } catch (...) {
+      failure = std::current_exception();
+    }
+  }
+  self->disconnect();
+  co_await self->writer_.join();
+  if (failure)
+    std::rethrow_exception(failure);  // the shim is alive, so its pod must not be stopped
+  on_lost();
+}
+
+bool ShimClient::receive(const std::function<void(const Message&)>& on_exit) {
+  char buffer[16384];
+  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * protocol::max_descriptors)];
+  iovec part{buffer, sizeof buffer};
+  msghdr message{};
+  message.msg_iov = &part;
+  message.msg_iovlen = 1;
+  message.msg_control = control;
+  message.msg_controllen = sizeof control;
+  ssize_t n = ::recvmsg(socket_.native_handle(), &message, MSG_CMSG_CLOEXEC | MSG_DONTWAIT);
+  if (n < 0 && (errno == EAGAIN || errno == EINTR)) return true;
+  if (n <= 0) return false;
+  for (cmsghdr* h = CMSG_FIRSTHDR(&message); h; h = CMSG_NXTHDR(&message, h)) {
+    if (h->cmsg_level != SOL_SOCKET || h->cmsg_type != SCM_RIGHTS) continue;
+    std::size_t count = (h->cmsg_len - CMSG_LEN(0)) / sizeof(int);
+    for (std::size_t i = 0; i < count; ++i) {
+      int fd = -1;
+      std::memcpy(&fd, CMSG_DATA(h) + i * sizeof fd, sizeof fd);
+      received_descriptors_.emplace_back(fd);
+    }
+  }
+  input_.append(buffer, static_cast<std::size_t>(n));
+  std::size_t at = 0;
+  Message m;
+  std::size_t used = 0;
+  while (true) {
+    auto rest = std::string_view(input_).substr(at);
+    auto outcome = protocol::parse(rest, m, used);
+    if (outcome == protocol::Parse::more) break;
+    if (outcome == protocol::Parse::damaged || m.descriptors > received_descriptors_.size())
+      return false;
+    std::vector<UniqueFd> descriptors;
+    for (int i = 0; i < m.descriptors; ++i) {
+      descriptors.push_back(std::move(received_descriptors_.front()));
+      received_descriptors_.pop_front();
+    }
+    dispatch(rest.substr(0, used), m, std::move(descriptors), on_exit);
+    at += used;
+  }
+  if (at == input_.size()) {
+    std::string().swap(input_);
+  } else {
+    input_.erase(0, at);
+  }
+  return true;
+}
+
+void ShimClient::dispatch(std::string_view bytes, const Message& m,
+                          std::vector<UniqueFd> descriptors,
+                          const std::function<void(const Message&)>& on_exit) {
+  if (m.type == Type::exited) {
+    if (!m.has(Tag::exec)) return on_exit(m);
+    auto it = execs_.find(std::string(m.text(Tag::exec)));
+    if (it == execs_.end()) return;
+    it->second->ended = true;
+    it->second->exit_code = static_cast<int>(m.number(Tag::exit_code));
+    it->second->changed.notify_all();
+    execs_.erase(it);
+    return;
+  }
+  auto it = pending_.find(m.request);
+  if (it == pending_.end()) return;
+  auto response = std::make_shared<Response>();
+  response->bytes = bytes;
+  std::size_t used = 0;
+  protocol::parse(response->bytes, response->message, used);
+  response->descriptors = std::move(descriptors);
+  if (m.type == Type::entry) {
+    it->second->entries.push_back(std::move(response));
+    return;
+  }
+  it->second->response = std::move(response);
+  it->second->done.notify_all();
+}
+
+void ShimClient::disconnect() {
+  if (!connected_) return;
+  connected_ = false;
+  boost::system::error_code ignored;
+  socket_.close(ignored);
+  for (auto& [request, pending] : pending_) {
+    pending->lost = true;
+    pending->done.notify_all();
+  }
+  for (auto& [id, exit_status] : execs_) {
+    exit_status->lost = true;
+    exit_status->changed.notify_all();
+  }
+  execs_.clear();
+  output_.clear();
+}
+
+void ShimClient::close() { disconnect(); }
+
+}  // namespace skiff::runtime

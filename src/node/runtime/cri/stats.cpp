@@ -1,0 +1,75 @@
+// Resource usage of containers and pod sandboxes.
+#include "cri/runtime_impl.hpp"
+
+#include "skiff/lib/linux/file_tree.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+struct StatsTarget {
+  std::string group;
+  std::string layer;
+  ContainerUsage usage;
+};
+
+}  // namespace
+
+Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::string sandbox_id) {
+  std::vector<StatsTarget> targets;
+  for (const auto& [id, c] : containers_) {
+    if (c->status.state != ContainerState::running) continue;
+    if (!sandbox_id.empty() && c->status.sandbox_id != sandbox_id) continue;
+    auto sandbox = find_sandbox(c->status.sandbox_id);
+    if (!sandbox) continue;
+    StatsTarget target;
+    target.group = container_cgroup((*sandbox)->status.config, id);
+    target.layer = layout_.layer(id);  // includes anonymous volumes
+    target.usage.container_id = id;
+    target.usage.sandbox_id = c->status.sandbox_id;
+    target.usage.name = c->status.config.name;
+    targets.push_back(std::move(target));
+  }
+  auto work = [targets, at = env_.clock->wall(), cgroups = cgroups_.get()]() mutable {
+    std::vector<ContainerUsage> out;
+    for (auto& target : targets) {
+      auto stats = cgroups->stats(target.group);
+      if (!stats) continue;  // the container has exited
+      target.usage.usage = Usage{std::move(*stats), at};
+      target.usage.writable_layer_bytes = sys::tree_usage(target.layer).bytes;
+      out.push_back(std::move(target.usage));
+    }
+    return out;
+  };
+  co_return co_await env_.blocking->run(work);
+}
+
+Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
+  auto sandbox = find_sandbox(id);
+  if (!sandbox) co_return sandbox.error();
+  co_return co_await env_.blocking->run([group = pod_cgroup((*sandbox)->status.config),
+                                         at = env_.clock->wall(),
+                                         cgroups = cgroups_.get()]() -> Result<Usage> {
+    SKIFF_TRY(auto stats, cgroups->stats(group));
+    return Usage{std::move(stats), at};
+  });
+}
+
+Task<Result<SandboxDiskUsage>> RuntimeImpl::disk_usage(std::string sandbox_id) {
+  std::map<std::string, std::string> running;  // container IDs by name
+  for (const std::string& id : containers_of(sandbox_id)) {
+    const ContainerStatus& status = containers_.at(id)->status;
+    if (status.state == ContainerState::running) running[status.config.name] = id;
+  }
+  auto work = [layout = layout_, sandbox_id, running]() -> Result<SandboxDiskUsage> {
+    SandboxDiskUsage out;
+    for (const auto& [name, id] : running) {
+      out.containers[name] = sys::tree_usage(layout.layer(id)).bytes;
+    }
+    const std::string shared = find_shared_files(layout, sandbox_id);
+    for (const char* file : shared_file_names) out.shared_files += sys::file_usage(shared + file);
+    return out;
+  };
+  return isolated_.run("measure " + sandbox_id, IsolatedCalls::kNoLimit, std::move(work));
+}
+
+}  // namespace skiff::runtime

@@ -1,0 +1,459 @@
+#include "image/disk.hpp"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <set>
+
+#include "image/digest.hpp"
+#include "image/layer_stack.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr std::size_t kMaxStoreFileBytes = 256U << 20U;  // of the index or a blob
+
+std::vector<std::string> names_in(const std::string& directory) {
+  std::vector<std::string> names;
+  std::error_code error;
+  for (fs::directory_iterator it(directory, error), end; !error && it != end; it.increment(error)) {
+    names.push_back(it->path().filename().string());
+  }
+  return names;
+}
+
+// Running containers may use a replaced layer, so it is kept until the next boot.
+std::string replaced_prefix() {
+  const auto boot = files::read("/proc/sys/kernel/random/boot_id");
+  return fmt::format("replaced-{}-", boot ? trim(*boot) : "");
+}
+
+// The sum of the entries' hashes, so that their order does not matter.
+std::string layer_checksum(const std::string& layer, LayerCheck check) {
+  std::uint64_t sum = 0;
+  std::vector<char> buffer(128U << 10U);
+  for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
+    std::uint64_t hash = 0;
+    const auto add = [&hash](std::string_view bytes) {
+      hash = XXH3_64bits_withSeed(bytes.data(), bytes.size(), hash);
+    };
+    const std::string file = layer + path;
+    add(fmt::format("{} {} {} {} {}", path, st.st_mode, st.st_uid, st.st_gid, st.st_rdev));
+    if (S_ISREG(st.st_mode)) {
+      add(fmt::format("{} {} {}", st.st_size, st.st_mtim.tv_sec, st.st_mtim.tv_nsec));
+    }
+    if (S_ISLNK(st.st_mode)) add(links_in(AT_FDCWD, "")(file).value_or(""));
+    if (check == LayerCheck::content) {
+      for (const auto& [name, value] : image_xattrs(file)) add(name + '=' + value);
+      add(S_ISDIR(st.st_mode) && has_layer_flag(file, kOpaqueFlag) ? "opaque" : "");
+      const UniqueFd fd(S_ISREG(st.st_mode) ? ::open(file.c_str(), O_RDONLY | O_CLOEXEC) : -1);
+      for (ssize_t n = 0; fd && (n = ::read(fd.get(), buffer.data(), buffer.size())) > 0;) {
+        add({buffer.data(), static_cast<std::size_t>(n)});
+      }
+    }
+    sum += hash;
+  });
+  return fmt::format("{:016x}", sum);
+}
+
+// The file checksums/ID: three fields.
+struct LayerRecord {
+  std::uint64_t size = 0;
+  std::string metadata, content;  // layer_checksum()
+};
+
+LayerRecord read_layer_record(const std::string& path) {
+  const auto text = files::read(path);
+  const auto fields = split_nonempty<std::string>(text ? *text : "", " \n");
+  if (fields.size() != 3) return {};
+  return {parse_integer<std::uint64_t>(fields[0]).value_or(0), fields[1], fields[2]};
+}
+
+bool is_digest_name(const std::string& name) {
+  return !sha256_digest_hex("sha256:" + name).empty();
+}
+
+// Code::conflict if a newer version wrote it.
+Result<ImageIndex> read_index_file(const std::string& path) {
+  SKIFF_TRY(const std::string json, files::read(path, kMaxStoreFileBytes));
+  SKIFF_TRY(ImageIndex index, ImageIndex::parse(json));
+  const auto listed = [&](const std::string& id) { return index.layers.contains(id); };
+  for (const auto& [id, image] : index.images) {
+    if (sha256_digest_hex(id).empty() || !std::ranges::all_of(image.layers, listed)) {
+      return Error{Code::invalid, "the entry of an image is inconsistent"};
+    }
+  }
+  return index;
+}
+
+}  // namespace
+
+void remove_tree(const std::string& path) noexcept {
+  if (const Result<void> removed = sys::remove_tree(path); !removed) {
+    log::warn("runtime", "failed to remove path", {{"path", path}, {"error", removed.error()}});
+  }
+}
+
+Result<ImageIndex> ImageDisk::open() const {
+  for (const char* name :
+       {"", "/blobs/sha256", "/layers", "/checksums", "/ingest", "/builtin", "/packed"}) {
+    std::error_code error;
+    fs::create_directories(root_ + name, error);
+    if (error)
+      return errno_error(error.value(),
+                         "failed to create the image store's directory " + root_ + name);
+  }
+  // Layers contain untrusted setuid programs at paths that their author knows (CVE-2021-41103).
+  if (::chmod(root_.c_str(), 0700) != 0) return errno_error(errno, "chmod " + root_);
+  SKIFF_TRY(ImageIndex index, read_index());
+  std::erase_if(index.layers, [this](const auto& layer) {
+    return ::access(layer_path(layer.first).c_str(), F_OK) != 0 && errno == ENOENT;
+  });
+  std::erase_if(index.images, [&](const auto& image) {
+    const auto present = [&](const std::string& id) { return index.layers.contains(id); };
+    if (std::ranges::all_of(image.second.layers, present)) return false;
+    const auto& tags = image.second.tags;
+    log::warn("runtime", "a layer of an image is missing; pull or import the image again",
+              {{"image", tags.empty() ? image.first : *tags.begin()}});
+    return true;
+  });
+  return index;
+}
+
+Result<ImageIndex> ImageDisk::read_index() const {
+  const std::string path = root_ + "/index.json";
+  auto current = read_index_file(path);
+  if (current) return current;
+  const Error error = current.error();
+  if (error.code == Code::conflict || error.code == Code::forbidden) return annotate(error, path);
+  const auto copy = read_index_file(path + ".copy");
+  ImageIndex index = copy ? *copy : ImageIndex();
+  adopt_unlisted(index);  // the copy may lack the last change
+  if (error.code == Code::not_found && index.layers.empty()) return index;
+  log::warn("runtime",
+            copy ? "the image index is damaged; restored it from its copy"
+                 : "the image index is damaged; recovered the images without their names; pull or "
+                   "import them again, or name them with skiff image tag",
+            {{"path", path}, {"error", error}, {"images", index.images.size()}});
+  if (const auto written = write_index(index.encode()); !written) {
+    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
+  }
+  return index;
+}
+
+void ImageDisk::adopt_unlisted(ImageIndex& index) const {
+  for (const auto& id : names_in(root_ + "/layers")) {
+    if (is_digest_name(id)) index.layers.try_emplace(id, read_layer_record(record_path(id)).size);
+  }
+  const auto present = [&](const std::string& id) { return index.layers.contains(id); };
+  for (const auto& hex : names_in(root_ + "/blobs/sha256")) {
+    const auto text = files::read(blob_path(hex), kMaxStoreFileBytes);
+    if (!text || sha256_hex(*text) != hex || index.images.contains("sha256:" + hex)) continue;
+    const auto config = parse_config(*text);
+    if (!config || config->diff_ids.empty() || !std::ranges::all_of(config->diff_ids, present)) {
+      continue;
+    }
+    auto layers = generate_layers(config->diff_ids);
+    if (!layers) continue;
+    for (const auto& id : *layers) index.layers.try_emplace(id, 0);
+    ImageRecord record;
+    record.id = "sha256:" + hex;
+    record.layers = std::move(*layers);
+    record.config = config->config;
+    record.access = ImageAccess::only({});  // it may be private
+    index.add(std::move(record));
+  }
+}
+
+Result<void> ImageDisk::write_index(const std::string& json) const {
+  SKIFF_CHECK(files::write_private(root_ + "/index.json", json));
+  if (const auto copied = files::write_private(root_ + "/index.json.copy", json); !copied) {
+    log::warn("runtime", "failed to copy the image index", {{"error", copied.error()}});
+  }
+  return {};
+}
+
+Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {
+  if (const auto old = files::read(blob_path(hex), kMaxStoreFileBytes); old && *old == content)
+    return {};
+  return files::write_private(blob_path(hex), content);
+}
+
+bool ImageDisk::is_intact(const std::string& id, LayerCheck check) const {
+  const LayerRecord record = read_layer_record(record_path(id));
+  return ::access(layer_path(id).c_str(), F_OK) == 0 &&
+         layer_checksum(layer_path(id), check) ==
+             (check == LayerCheck::content ? record.content : record.metadata);
+}
+
+Result<NewLayer> ImageDisk::create_layer(const std::string& id, const Fill& fill) const {
+  std::string jail = root_ + "/ingest/unpack-XXXXXX";
+  if (::mkdtemp(jail.data()) == nullptr) return errno_error(errno, "failed to create " + jail);
+  const auto create = [&]() -> Result<NewLayer> {
+    const std::string staging = jail + kJailedLayer;
+    if (::mkdir(staging.c_str(), 0755) != 0 || ::chmod(staging.c_str(), 0755) != 0) {
+      return errno_error(errno, "failed to create " + staging);
+    }
+    SKIFF_TRY(const std::uint64_t size, fill(jail));
+    const NewLayer layer{id, size};
+    SKIFF_CHECK(commit_layer(staging, layer));
+    return layer;
+  };
+  auto layer = create();
+  remove_tree(jail);
+  return layer;
+}
+
+// Another image may have brought the same layer meanwhile. It may be mounted already, so it is only
+// replaced if it differs.
+Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer& layer) const {
+  const std::string target = layer_path(layer.diff_id);
+  const std::string content = layer_checksum(staging, LayerCheck::content);
+  const std::string record =
+      fmt::format("{} {} {}\n", layer.size, layer_checksum(staging, LayerCheck::metadata), content);
+  // Written beside the staging directory, since two threads may store the same layer.
+  const std::string new_record = staging + ".record";
+  const UniqueFd file(::open(new_record.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+  if (!file) return errno_error(errno, "failed to create " + new_record);
+  SKIFF_CHECK(files::write_all(file.get(), record, new_record));
+  const auto move = [](const std::string& from, const std::string& to) -> Result<void> {
+    if (::rename(from.c_str(), to.c_str()) == 0 || errno == EEXIST || errno == ENOTEMPTY) return {};
+    return errno_error(errno, "failed to store " + to);
+  };
+  SKIFF_CHECK(move(new_record, record_path(layer.diff_id)));
+  if (::access(target.c_str(), F_OK) == 0) {
+    if (layer_checksum(target, LayerCheck::content) == content) return {};
+    log::warn("runtime", "replacing a damaged image layer; restart the containers that use it",
+              {{"layer", layer.diff_id}});
+    const std::string replaced = root_ + "/ingest/" + replaced_prefix() + layer.diff_id;
+    remove_tree(replaced);
+    SKIFF_CHECK(move(target, replaced));
+  }
+  return move(staging, target);
+}
+
+Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
+                                   const std::string& digest, const UnpackLimits& limits) const {
+  return create_layer(diff_id, [&](const std::string& jail) -> Result<std::uint64_t> {
+    SKIFF_TRY(const UnpackedLayer layer, confined_
+                                             ? unpack_layer_confined(source, jail, limits)
+                                             : unpack_layer(source, jail + kJailedLayer, limits));
+    if (!digest.empty() && layer.digest != digest) {
+      return invalid(fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
+                                 digest, layer.digest));
+    }
+    if (layer.diff_id != diff_id) {
+      return invalid(
+          fmt::format("a layer is corrupt: unpacked it has the digest sha256:{}, and "
+                      "the image's configuration says sha256:{}",
+                      layer.diff_id, diff_id));
+    }
+    return layer.size;
+  });
+}
+
+Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::string& diff_id,
+                                        const std::string& digest,
+                                        const UnpackLimits& limits) const {
+  const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!fd) return errno_error(errno, "failed to read " + path);
+  return unpack(read_from(fd.get()), diff_id, digest, limits);
+}
+
+std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids) {
+  std::vector<std::string> ids;
+  std::string chain;
+  for (const auto& id : diff_ids) {
+    chain = sha256_hex(chain + " " + id);
+    ids.push_back(sha256_hex("hard links of " + chain));
+  }
+  ids.push_back(sha256_hex("inherited directories of " + chain));
+  return ids;
+}
+
+Result<std::vector<std::string>> ImageDisk::generate_layers(
+    const std::vector<std::string>& diff_ids) const {
+  const std::vector<std::string> generated = generated_layer_ids(diff_ids);
+  std::vector<std::string> ids, paths;
+  const auto append = [&](const std::string& id) {
+    ids.push_back(id);
+    paths.push_back(layer_path(id));
+  };
+  // `add` is called with an Extractor and each entry.
+  const auto generate = [&](const std::string& id, const auto& entries, auto add) -> Result<void> {
+    if (entries.empty()) return {};
+    SKIFF_CHECK(create_layer(id, [&](const std::string& jail) -> Result<std::uint64_t> {
+      SKIFF_TRY(Extractor out, Extractor::open(jail + kJailedLayer));
+      for (const auto& [path, value] : entries) {
+        if (!path.empty()) SKIFF_CHECK((out.*add)(path, value));
+      }
+      SKIFF_CHECK(out.finish());
+      return std::uint64_t{0};
+    }));
+    append(id);
+    return {};
+  };
+  for (std::size_t i = 0; i < diff_ids.size(); ++i) {
+    SKIFF_TRY(const LinkList links, lower_links(paths, layer_path(diff_ids[i])));
+    append(diff_ids[i]);
+    SKIFF_CHECK(generate(generated[i], links, &Extractor::link_outside));
+  }
+  SKIFF_CHECK(generate(generated.back(), inherited_directories(paths), &Extractor::add_directory));
+  return ids;
+}
+
+Result<void> ImageDisk::sync() const {
+  const UniqueFd root(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!root || ::syncfs(root.get()) != 0)
+    return errno_error(errno, "failed to write the image store");
+  return {};
+}
+
+void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& layer,
+                                CompressedLayerRetention retention) const {
+  struct statvfs disk {};
+  const bool has_space = ::statvfs(root_.c_str(), &disk) == 0 &&
+                         disk.f_bavail * 100 >= disk.f_blocks * retention.free_percent;
+  if (!has_space || ::rename(path.c_str(), compressed_path(layer).c_str()) != 0)
+    ::unlink(path.c_str());
+  for (const auto& name : names_in(root_ + "/packed")) {
+    const std::string old = root_ + "/packed/" + name;
+    struct stat s {};
+    if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < retention.oldest))
+      ::unlink(old.c_str());
+  }
+}
+
+Result<int> ImageDisk::open_compressed(const LayerDigests& layer) const {
+  const Error not_found_error{Code::not_found, "no such layer"};
+  for (const auto* name : {&layer.diff_id, &layer.digest}) {
+    if (!is_digest_name(*name)) return not_found_error;
+  }
+  const int fd = ::open(compressed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return not_found_error;
+  return fd;
+}
+
+void ImageDisk::remove_compressed(const std::string& prefix) const {
+  for (const auto& name : names_in(root_ + "/packed")) {
+    if (name.starts_with(prefix)) ::unlink((root_ + "/packed/" + name).c_str());
+  }
+}
+
+std::string ImageDisk::discard(const std::string& path) const {
+  struct stat s {};
+  const bool exists = ::lstat(path.c_str(), &s) == 0;
+  std::string trash = fmt::format("{}/ingest/removed-{}", root_, s.st_ino);
+  if (exists && ::rename(path.c_str(), trash.c_str()) != 0) remove_tree(path);  // a full disk
+  return trash;
+}
+
+std::string ImageDisk::discard_layer(const std::string& diff_id) const {
+  remove_compressed(diff_id + ".");
+  ::unlink(record_path(diff_id).c_str());
+  return discard(layer_path(diff_id));
+}
+
+std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& layers,
+                                            const std::vector<std::string>& blobs,
+                                            std::int64_t oldest) const {
+  const std::set<std::string> kept_layers(layers.begin(), layers.end());
+  const std::set<std::string> kept_blobs(blobs.begin(), blobs.end());
+  std::vector<std::string> orphans;
+  for (const auto& name : names_in(root_ + "/layers")) {
+    if (kept_layers.contains(name)) continue;
+    log::info("runtime", "removing a layer that the image index does not list", {{"layer", name}});
+    orphans.push_back(layer_path(name));
+  }
+  for (const auto& name : names_in(root_ + "/checksums")) {
+    if (!kept_layers.contains(name)) orphans.push_back(record_path(name));
+  }
+  for (const auto& name : names_in(root_ + "/blobs/sha256")) {
+    if (!kept_blobs.contains(name)) orphans.push_back(blob_path(name));
+  }
+  for (const auto& name : names_in(root_ + "/ingest")) {
+    if (name.starts_with(replaced_prefix())) continue;
+    const std::string path = root_ + "/ingest/" + name;
+    struct stat s {};
+    const bool old = ::stat(path.c_str(), &s) != 0 || s.st_mtime < oldest;
+    if (!name.ends_with(".part") || old) orphans.push_back(path);
+  }
+  return orphans;
+}
+
+Result<std::string> ImageDisk::make_builtin(const std::string& hex,
+                                            const std::string& executable) const {
+  const std::string directory = builtin_path(hex);
+  std::error_code error;
+  if (fs::exists(directory + "/skiff", error)) return directory;
+  const std::string temporary = fmt::format("{}/ingest/builtin-{}", root_, hex);
+  remove_tree(temporary);
+  if (::mkdir(temporary.c_str(), 0755) != 0)
+    return errno_error(errno, "failed to create " + temporary);
+  const std::string file = temporary + "/skiff";
+  struct stat s {};
+  if (::stat(executable.c_str(), &s) != 0)
+    return errno_error(errno, "failed to read " + executable);
+  const bool usable = (s.st_mode & 0555U) == 0555U;
+  // Prefer a hard link. Another file system or an unsuitable mode requires a reflink or a copy.
+  if (!usable ||
+      ::linkat(AT_FDCWD, executable.c_str(), AT_FDCWD, file.c_str(), AT_SYMLINK_FOLLOW) != 0) {
+    const UniqueFd from(::open(executable.c_str(), O_RDONLY | O_CLOEXEC));
+    if (!from) return errno_error(errno, "failed to read " + executable);
+    const UniqueFd to(::open(file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0755));
+    if (!to) return errno_error(errno, "failed to write " + file);
+    if (::ioctl(to.get(), FICLONE, from.get()) != 0) {
+      for (off_t done = 0; done < s.st_size;) {
+        const ssize_t n =
+            ::sendfile(to.get(), from.get(), nullptr, static_cast<std::size_t>(s.st_size - done));
+        if (n <= 0) return errno_error(n == 0 ? EIO : errno, "failed to copy " + executable);
+        done += n;
+      }
+    }
+    if (::fchmod(to.get(), 0755) != 0) return errno_error(errno, "failed to write " + file);
+  }
+  if (::rename(temporary.c_str(), directory.c_str()) != 0 && errno != EEXIST &&
+      errno != ENOTEMPTY) {
+    return errno_error(errno, "failed to store the built-in image");
+  }
+  return directory;
+}
+
+std::vector<std::string> ImageDisk::builtins() const { return names_in(root_ + "/builtin"); }
+
+Result<int> ImageDisk::spool(int fd) const {
+  std::string path = root_ + "/ingest/spool-XXXXXX";
+  UniqueFd file(::mkostemp(path.data(), O_CLOEXEC));
+  if (!file) return errno_error(errno, "failed to create a temporary file in " + root_ + "/ingest");
+  ::unlink(path.c_str());
+  std::vector<char> buffer(256U << 10U);
+  for (;;) {
+    const ssize_t n = ::read(fd, buffer.data(), buffer.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return errno_error(errno, "failed to read the archive");
+    if (n == 0) break;
+    SKIFF_CHECK(files::write_all(file.get(), {buffer.data(), static_cast<std::size_t>(n)},
+                                 "the archive's copy"));
+  }
+  return file.release();
+}
+
+}  // namespace skiff::runtime

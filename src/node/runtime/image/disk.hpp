@@ -1,0 +1,112 @@
+// File operations of the image store (see images.hpp for the layout). They block and share no
+// state.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "image/archive.hpp"
+#include "image/index.hpp"
+#include "image/layer.hpp"
+#include "skiff/lib/base/result.hpp"
+
+namespace skiff::runtime {
+
+struct NewLayer {
+  std::string diff_id;
+  std::uint64_t size = 0;
+};
+
+// Which compressed layers are kept for peer nodes.
+struct CompressedLayerRetention {
+  std::int64_t oldest = 0;    // files written earlier are removed; Unix time in seconds
+  unsigned free_percent = 0;  // minimum free disk space
+};
+
+class ImageDisk {
+ public:
+  ImageDisk() = default;
+  // `confined`: see ImageOptions::confine_unpacking.
+  ImageDisk(std::string root, bool confined) : root_(std::move(root)), confined_(confined) {}
+
+  std::string layer_path(const std::string& diff_id) const { return root_ + "/layers/" + diff_id; }
+  std::string blob_path(const std::string& hex) const { return root_ + "/blobs/sha256/" + hex; }
+  std::string part_path(const std::string& hex) const { return root_ + "/ingest/" + hex + ".part"; }
+  std::string compressed_path(const LayerDigests& layer) const {
+    return root_ + "/packed/" + layer.diff_id + "." + layer.digest;
+  }
+  std::string builtin_path(const std::string& hex) const { return root_ + "/builtin/" + hex; }
+
+  // Makes the directories and reads index.json. If that is missing or damaged, restores it from
+  // its copy and from the layers and configurations on disk. Drops the images whose layers are
+  // missing, so that they are pulled again. Logs each repair.
+  Result<ImageIndex> open() const;
+  // Replaces index.json and its copy durably.
+  Result<void> write_index(const std::string& json) const;
+  Result<void> write_blob(const std::string& hex, std::string_view content) const;
+
+  // Unpacks into layers/, by way of ingest/. Fails with invalid if the content does not match
+  // `diff_id`, or the blob does not match `digest` (unless that is ""). Replaces a damaged copy of
+  // the layer.
+  Result<NewLayer> unpack(const ByteSource& source, const std::string& diff_id,
+                          const std::string& digest, const UnpackLimits& limits) const;
+  // The same from a file.
+  Result<NewLayer> unpack_file(const std::string& path, const std::string& diff_id,
+                               const std::string& digest, const UnpackLimits& limits) const;
+  // Creates the generated layers (layer_stack.hpp) that an image with these unpacked layers needs.
+  // Returns the IDs of all its layers, lowest first.
+  Result<std::vector<std::string>> generate_layers(const std::vector<std::string>& diff_ids) const;
+  // Whether the layer still matches the checksum that was recorded when it was unpacked.
+  bool is_intact(const std::string& id, LayerCheck check) const;
+  // Makes everything written so far durable.
+  Result<void> sync() const;
+
+  // Keeps the file for peer nodes if there is enough disk space; otherwise removes it and all other
+  // kept files. Also removes expired ones.
+  void keep_compressed(const std::string& path, const LayerDigests& layer,
+                       CompressedLayerRetention retention) const;
+  // The caller closes it. Fails with not_found, also for malformed digests.
+  Result<int> open_compressed(const LayerDigests& layer) const;
+  void remove_compressed(const std::string& prefix = "") const;
+
+  // These move files out of the store at once, so that their names can be used again. They return
+  // the path to pass to remove_tree(), which can take long.
+  std::string discard(const std::string& path) const;
+  std::string discard_layer(const std::string& diff_id) const;
+  // Returns the paths that a crash or an interrupted removal left. Partial downloads are included
+  // only if last written before `oldest` (Unix time in seconds).
+  std::vector<std::string> orphans(const std::vector<std::string>& layers,
+                                   const std::vector<std::string>& blobs,
+                                   std::int64_t oldest) const;
+
+  // Returns a directory with the executable as /skiff, creating it if necessary.
+  Result<std::string> make_builtin(const std::string& hex, const std::string& executable) const;
+  std::vector<std::string> builtins() const;  // hex names
+
+  // Copies `fd` to a file in ingest/, for archives that cannot be read twice.
+  Result<int> spool(int fd) const;
+
+ private:
+  std::string record_path(const std::string& id) const { return root_ + "/checksums/" + id; }
+  // Creates the layer `id` from what `fill` puts into JAIL + kJailedLayer. It is given JAIL, and
+  // returns the bytes of file content.
+  using Fill = std::function<Result<std::uint64_t>(const std::string& jail)>;
+  Result<NewLayer> create_layer(const std::string& id, const Fill& fill) const;
+  Result<void> commit_layer(const std::string& staging, const NewLayer& layer) const;
+  Result<ImageIndex> read_index() const;
+  void adopt_unlisted(ImageIndex& index) const;
+
+  std::string root_;
+  bool confined_ = true;
+};
+
+// The IDs that the generated layers of an image with these layers would have: one for the hard
+// links of each layer, and last the one for inherited directories.
+std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids);
+
+void remove_tree(const std::string& path) noexcept;
+
+}  // namespace skiff::runtime

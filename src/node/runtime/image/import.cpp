@@ -1,0 +1,182 @@
+// Importing archives from files and pipes.
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "image/archive.hpp"
+#include "image/state.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+// Returns the normalized names of the image: `name` if it is set, else those in the archive.
+Result<std::vector<std::string>> tags_of(const ArchivedImage& image, const std::string& name) {
+  std::vector<std::string> tags;
+  if (!name.empty()) {
+    SKIFF_TRY(const auto ref, ImageReference::parse(name));
+    if (!ref.digest.empty()) {
+      return Error{Code::invalid, "an imported image's name can not have a digest"};
+    }
+    tags.push_back(ref.to_string());
+    return tags;
+  }
+  for (const auto& tag : image.tags) {
+    SKIFF_TRY(auto ref, ImageReference::parse(tag));
+    if (!ref.tag.empty()) ref.digest.clear();
+    tags.push_back(ref.to_string());
+  }
+  return tags;
+}
+
+// "name@digest" for each of the image's names and manifest digests.
+std::set<std::string> digest_names(const ArchivedImage& image,
+                                   const std::vector<std::string>& tags) {
+  std::set<std::string> out;
+  for (const auto& tag : tags) {
+    const auto ref = ImageReference::parse(tag);
+    if (!ref) continue;
+    for (const auto& digest : image.digests) out.insert(ref->name() + "@" + digest);
+  }
+  return out;
+}
+
+// Unpacks the layers in `wanted`, which maps entry names to diff IDs.
+Result<std::vector<NewLayer>> unpack_missing(ImageArchive& archive, const ImageDisk& disk,
+                                             const std::map<std::string, std::string>& wanted,
+                                             const UnpackLimits& limits) {
+  std::vector<std::string> names;
+  for (const auto& [name, diff_id] : wanted) names.push_back(name);
+  std::vector<NewLayer> layers;
+  auto done = archive.read_layers(
+      names, [&](const std::string& name, const ByteSource& source) -> Result<void> {
+        auto layer = disk.unpack(source, wanted.at(name), "", limits);
+        if (!layer) return annotate(layer.error(), name);
+        layers.push_back(std::move(*layer));
+        return {};
+      });
+  if (!done) return done.error();
+  return layers;
+}
+
+// An archive, with the seekable descriptor that it reads from.
+struct OpenArchive {
+  UniqueFd fd;
+  std::optional<ImageArchive> archive;
+};
+
+Result<std::shared_ptr<OpenArchive>> open_archive(int fd, const ImageDisk& disk,
+                                                  const UnpackLimits& limits,
+                                                  const std::string& architecture) {
+  auto open = std::make_shared<OpenArchive>();
+  if (::lseek(fd, 0, SEEK_CUR) < 0) {
+    SKIFF_TRY(const int copy, disk.spool(fd));
+    open->fd.reset(copy);
+  } else {
+    open->fd.reset(::fcntl(fd, F_DUPFD_CLOEXEC, 0));
+    if (!open->fd) return errno_error(errno, "failed to read the archive");
+  }
+  SKIFF_TRY(auto archive, ImageArchive::open(open->fd.get(), limits, architecture));
+  open->archive.emplace(std::move(archive));
+  return open;
+}
+
+}  // namespace
+
+Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::string name) {
+  const auto self = shared_from_this();
+  if (!opened) co_return Error{Code::unavailable, "the image store is not open yet"};
+  const std::string arch =
+      options.architecture.empty() ? machine_architecture() : options.architecture;
+  auto read = [fd, target = disk, limits = options.limits, arch] {
+    return open_archive(fd, target, limits, arch);
+  };
+  // The archive may be on a mount that hangs. The steps use `fd` and the lease, so this task has to
+  // wait for them, but the shared threads do not.
+  BlockingPool reader(imports.is_inline() ? 0 : 1);
+  auto open = co_await reader.run(std::move(read));
+  if (!open) co_return open.error();
+  const auto& found = (*open)->archive->images();
+  if (!name.empty() && found.size() != 1) {
+    co_return Error{
+        Code::invalid,
+        fmt::format("the archive contains {} images; a name can only be set for a single image",
+                    found.size())};
+  }
+  std::vector<PendingImage> pending_images;
+  std::vector<std::string> all_layers;
+  std::vector<std::string> entry_names;  // of `all_layers`
+  for (const auto& image : found) {
+    auto tags = tags_of(image, name);
+    if (!tags) co_return tags.error();
+    const auto& ids = image.parsed.diff_ids;
+    if (ids.size() != image.layers.size()) {
+      co_return Error{
+          Code::invalid,
+          fmt::format("corrupt image: the archive lists {} layers, its configuration {}",
+                      image.layers.size(), ids.size())};
+    }
+    all_layers.insert(all_layers.end(), ids.begin(), ids.end());
+    entry_names.insert(entry_names.end(), image.layers.begin(), image.layers.end());
+    pending_images.push_back(
+        {image.config, image.manifest, image.parsed, *tags, {}, digest_names(image, *tags)});
+  }
+  const auto lease = co_await lease_layers(all_layers);
+  co_await verify_layers(all_layers, LayerCheck::content);
+  std::map<std::string, std::string> wanted;  // entry name to diff id
+  for (std::size_t i = 0; i < all_layers.size(); ++i) {
+    if (!missing_layers({all_layers[i]}).empty()) wanted.emplace(entry_names[i], all_layers[i]);
+  }
+  auto layers =
+      co_await reader.run([archive = *open, target = disk, wanted, limits = options.limits] {
+        return unpack_missing(*archive->archive, target, wanted, limits);
+      });
+  if (!layers) co_return layers.error();
+  for (const auto& l : *layers) record_unpacked(l);
+  std::vector<Image> images;
+  for (auto& pending : pending_images) {
+    const std::vector<std::string> imported_tags = pending.tags;
+    auto image = co_await add_image(std::move(pending));
+    if (!image) co_return image.error();
+    image->tags = imported_tags;  // excludes previously existing tags
+    log::info("runtime", "imported image",
+              {{"id", image->id}, {"tags", image->tags.empty() ? "" : image->tags.front()}});
+    images.push_back(std::move(*image));
+  }
+  co_return images;
+}
+
+Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, std::string name) {
+  const auto state = state_;
+  if (path == "-") {
+    auto images = co_await state->import_fd(STDIN_FILENO, std::move(name));
+    co_return std::move(images);
+  }
+  auto open = [path]() -> Result<std::shared_ptr<UniqueFd>> {
+    const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return errno_error(errno, "failed to read " + path);
+    return std::make_shared<UniqueFd>(fd);
+  };
+  // Imports cannot share a descriptor, so a retry waits for the earlier call instead of joining it.
+  constexpr Duration kOpenTimeout = 1min;
+  const std::string prefix = path + " #";
+  SKIFF_CO_CHECK(co_await state->imports.drain(prefix, kOpenTimeout));
+  SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file,
+               co_await state->imports.run(prefix + std::to_string(++state->import_count),
+                                           kOpenTimeout, std::move(open)));
+  auto images = co_await state->import_fd(file->get(), std::move(name));
+  if (!images) co_return annotate(images.error(), path);
+  co_return std::move(images);
+}
+
+Task<Result<std::vector<Image>>> ImageStore::import_archive(int fd, std::string name) {
+  const auto state = state_;
+  auto images = co_await state->import_fd(fd, std::move(name));
+  co_return std::move(images);
+}
+
+}  // namespace skiff::runtime

@@ -1,0 +1,58 @@
+// The image store's index.json (see images.hpp): images and their layers. No I/O.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "skiff/node/runtime/images.hpp"
+
+namespace skiff::runtime {
+
+struct ImageRecord {
+  std::string id;                   // "sha256:<hex>" of the configuration
+  std::set<std::string> tags;       // "localhost:5000/web:1", "busybox:latest"
+  std::set<std::string> digests;    // "localhost:5000/web@sha256:..."
+  std::vector<std::string> layers;  // diff IDs and IDs of generated layers; hex, lowest first
+  std::string manifest;             // hex digest of its document; "" for docker archives
+  ImageConfig config;               // a copy, so that listing images needs no other file
+  // Like `digests`, but from archives. They are separate because garbage collection takes an
+  // entry in `digests` to mean that the image can be pulled again.
+  std::set<std::string> imported_digests;
+  ImageAccess access = {};
+  bool replaced = false;  // as in Image
+
+  // The tag of this image that `text` matches; "" if `text` is a digest or an ID.
+  std::string tag_for(std::string_view text, const std::string& default_registry) const;
+};
+
+struct ImageIndex {
+  std::map<std::string, ImageRecord> images;    // by id
+  std::map<std::string, std::uint64_t> layers;  // bytes, by diff id
+  // Further names of built-in images, which are not in `images`: full tag -> the built-in's tag.
+  std::map<std::string, std::string> builtin_names;
+
+  // Code::conflict if a newer version wrote it.
+  static Result<ImageIndex> parse(std::string_view json);
+  std::string encode() const;
+
+  // The image that a reference resolves to; null when there is none. `default_registry` as in
+  // ImageOptions.
+  const ImageRecord* find(std::string_view text, const std::string& default_registry) const;
+  // Moves `tag` to this image.
+  void tag(const std::string& id, const std::string& tag);
+  // Adds the image, or merges it into the record with the same ID.
+  void add(ImageRecord record);
+  // Removes and returns the layers that no image uses.
+  std::vector<std::string> drop_unused_layers(const std::set<std::string>& keep);
+};
+
+// Whether the names are equal, or differ only in the registry of a short
+// name ("busybox" and "HOST/library/busybox").
+bool same_name(const ImageReference& wanted, const ImageReference& stored,
+               const std::string& default_registry);
+
+}  // namespace skiff::runtime

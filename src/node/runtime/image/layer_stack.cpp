@@ -1,0 +1,202 @@
+#include "image/layer_stack.hpp"
+
+#include <fcntl.h>
+#include <sys/xattr.h>
+
+#include <algorithm>
+#include <array>
+#include <climits>
+#include <filesystem>
+#include <set>
+#include <tuple>
+
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/system.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+// The first requires privilege in the initial user namespace; see sys::overlay_needs_userxattr.
+constexpr std::array kOverlayPrefixes = {"trusted.overlay.", "user.overlay."};
+constexpr int kMaxInheritanceDepth = 64;  // limits the work that a hostile image can cause
+
+FileMeta directory_meta(const std::string& path) {
+  struct stat st {};
+  if (::lstat(path.c_str(), &st) != 0) return {};
+  return {st.st_mode & 07777U, st.st_uid, st.st_gid, st.st_mtim, image_xattrs(path)};
+}
+
+// Returns the host path of the directory that gives the directory `path` of layer `index` its
+// metadata. Like containerd, this looks for it in one lower layer at a time, follows that layer's
+// links, and does not consider whether a layer in between hides it.
+std::string declaring_directory(const std::vector<std::string>& layers, std::size_t index,
+                                std::string path) {
+  std::string found = layers[index] + path;
+  while (index > 0 && has_layer_flag(found, kImplicitFlag)) {
+    const std::string& layer = layers[--index];
+    const auto resolved = resolve_path(path, links_in(AT_FDCWD, layer));
+    struct stat st {};
+    if (!resolved) break;
+    if (::lstat((layer + *resolved).c_str(), &st) != 0 && errno == ENOENT) continue;
+    if (!S_ISDIR(st.st_mode)) break;
+    path = *resolved;
+    found = layer + path;
+  }
+  return found;
+}
+
+void collect_inherited(const std::vector<std::string>& layers, const MergedEntry& directory,
+                       int depth, DirectoryList& out) {
+  if (directory.type != S_IFDIR || depth > kMaxInheritanceDepth) return;
+  const std::string& source = directory.sources.back();
+  std::size_t index = layers.size() - 1;
+  while (layers[index] + directory.path != source) --index;
+  const FileMeta wanted = directory_meta(declaring_directory(layers, index, directory.path));
+  const FileMeta top = directory_meta(source);
+  bool correct = std::tie(top.mode, top.uid, top.gid, top.xattrs) ==
+                 std::tie(wanted.mode, wanted.uid, wanted.gid, wanted.xattrs);
+  out.emplace_back(trim(directory.path, "/"), wanted);
+  const std::size_t size = out.size();
+
+  std::set<std::string> children;
+  for (const std::string& path : directory.sources) {
+    std::error_code error, ignored;
+    for (std::filesystem::directory_iterator it(path, error), end; !error && it != end;
+         it.increment(error)) {
+      if (it->is_symlink(ignored)) continue;
+      if (it->is_directory(ignored)) children.insert(it->path().filename());
+      if (directory.sources.size() == 1 && it->is_character_file(ignored)) correct = false;
+    }
+  }
+  for (const auto& name : children) {
+    collect_inherited(layers, directory.child(name), depth + 1, out);
+  }
+  if (correct && out.size() == size) out.pop_back();
+}
+
+}  // namespace
+
+std::vector<std::string> distinct_layers(const std::vector<std::string>& layers) {
+  std::vector<std::string> out;
+  for (const auto& layer : layers) {
+    std::erase(out, layer);
+    out.push_back(layer);
+  }
+  return out;
+}
+
+bool set_layer_flag(int fd, std::string_view flag) {
+  const auto set = [&](std::string prefix) {
+    return ::fsetxattr(fd, prefix.append(flag).c_str(), "y", 1, 0) == 0;
+  };
+  return set(kOverlayPrefixes[0]) || (errno == EPERM && set(kOverlayPrefixes[1]));
+}
+
+void clear_layer_flag(int directory, std::string_view flag) {
+  for (std::string prefix : kOverlayPrefixes)
+    ::fremovexattr(directory, prefix.append(flag).c_str());
+}
+
+bool has_layer_flag(const std::string& directory, std::string_view flag) {
+  return std::ranges::any_of(kOverlayPrefixes, [&](std::string prefix) {
+    char value = 0;
+    return ::lgetxattr(directory.c_str(), prefix.append(flag).c_str(), &value, 1) == 1 &&
+           value == 'y';
+  });
+}
+
+bool is_overlay_attribute(std::string_view name) {
+  return std::ranges::any_of(kOverlayPrefixes,
+                             [&](const char* prefix) { return name.starts_with(prefix); });
+}
+
+bool is_whiteout(const struct stat& st) { return S_ISCHR(st.st_mode) && st.st_rdev == 0; }
+
+MergedEntry MergedEntry::child(const std::string& name) const {
+  MergedEntry out{path + "/" + name, 0, {}};
+  if (type != S_IFDIR || name.find('\0') != std::string::npos) return out;
+  for (auto parent = sources.rbegin(); parent != sources.rend(); ++parent) {
+    const std::string source = *parent + "/" + name;
+    struct stat st {};
+    if (::lstat(source.c_str(), &st) != 0) {
+      if (errno == ENOENT) continue;
+      break;
+    }
+    if (is_whiteout(st) || (out.type == S_IFDIR && !S_ISDIR(st.st_mode))) break;
+    out.type = st.st_mode & S_IFMT;
+    out.sources.push_back(source);
+    if (out.type != S_IFDIR || has_layer_flag(source, kOpaqueFlag)) break;
+  }
+  std::ranges::reverse(out.sources);
+  return out;
+}
+
+const MergedEntry& MergedView::entry(const std::string& path) {
+  if (const auto it = entries_.find(path); it != entries_.end()) return it->second;
+  const auto [parent, name] = split_path(path);
+  return entries_.emplace(path, entry(parent).child(name)).first->second;
+}
+
+std::optional<std::string> MergedView::read_link(const std::string& path) {
+  const MergedEntry& found = entry(path);
+  if (found.type != S_IFLNK) return std::nullopt;
+  return links_in(AT_FDCWD, "")(found.sources.front());
+}
+
+Result<MergedEntry> MergedView::resolve(std::string path) {
+  const auto links = [this](const std::string& at) { return read_link(at); };
+  SKIFF_TRY(const std::string resolved, resolve_path(std::move(path), links));
+  return entry(resolved);
+}
+
+Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::string& layer) {
+  LinkList links;
+  if (!has_layer_flag(layer, kLowerLinkFlag)) return links;
+  for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
+    if (!S_ISREG(st.st_mode) || !has_layer_flag(layer + path, kLowerLinkFlag)) return;
+    std::string& target = links.emplace_back(path.substr(1), "").second;
+    sys::real_system().read_file((layer + path).c_str(), target, PATH_MAX);
+  });
+  MergedView view(distinct_layers(lower));
+  for (auto& [path, target] : links) {
+    SKIFF_TRY(const std::string clean, clean_path(target));
+    const auto [parent, name] = split_path(clean);
+    SKIFF_TRY(const MergedEntry directory, view.resolve(parent));
+    const MergedEntry file = directory.child(name);
+    if (file.type == 0 || file.type == S_IFDIR) {
+      return Error{Code::invalid, "corrupt image: " + path + " is a hard link to " + target +
+                                      ", which is not a file of the image"};
+    }
+    target = file.sources.front();
+  }
+  return links;
+}
+
+DirectoryList inherited_directories(const std::vector<std::string>& layers) {
+  DirectoryList out;
+  if (layers.empty()) return out;
+  collect_inherited(layers, MergedEntry::root(distinct_layers(layers)), 0, out);
+  return out;
+}
+
+std::vector<std::pair<std::string, std::string>> image_xattrs(const std::string& path) {
+  std::vector<std::pair<std::string, std::string>> out;
+  const auto read = [](const auto& call) {
+    std::string bytes(static_cast<std::size_t>(std::max<ssize_t>(call(nullptr, 0), 0)), '\0');
+    if (!bytes.empty() && call(bytes.data(), bytes.size()) < 0) bytes.clear();
+    return bytes;
+  };
+  const std::string names =
+      read([&](char* to, std::size_t size) { return ::llistxattr(path.c_str(), to, size); });
+  for (const std::string_view part : split(names, '\0')) {
+    const std::string name(part);
+    if (name.empty() || is_overlay_attribute(name) || name == "security.selinux") continue;
+    out.emplace_back(name, read([&](char* to, std::size_t size) {
+                       return ::lgetxattr(path.c_str(), name.c_str(), to, size);
+                     }));
+  }
+  std::ranges::sort(out);
+  return out;
+}
+
+}  // namespace skiff::runtime

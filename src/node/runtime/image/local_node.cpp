@@ -1,0 +1,70 @@
+#include "image/local_node.hpp"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include "image/state.hpp"
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/node/runtime/image_origin.hpp"
+
+namespace skiff::runtime {
+
+Result<LocalNodeSettings> LocalNodeSettings::read(const std::string& root) {
+  const auto text = files::read(root + "/local-node.json");
+  if (!text && text.error().code == Code::not_found) return LocalNodeSettings();
+  if (!text) return text.error();
+  SKIFF_TRY(const api::Value document, api::parse_json(*text));
+  return LocalNodeSettings{document["sharedStore"].as_string(),
+                           document["loopbackHost"].as_string(), document["loginsUrl"].as_string(),
+                           document["loginsToken"].as_string()};
+}
+
+Result<std::optional<SharedImages>> SharedImages::read(const std::string& root,
+                                                       const std::string& version) {
+  const std::string path = root + "/index.json";
+  struct stat s {};
+  if (::stat(path.c_str(), &s) != 0) return std::optional<SharedImages>();  // nothing imported yet
+  SharedImages out;
+  out.version = fmt::format("{} {} {}.{}", s.st_ino, s.st_size, s.st_mtime, s.st_mtim.tv_nsec);
+  if (out.version == version) return std::optional<SharedImages>();
+  SKIFF_TRY(const std::string json, files::read(path));
+  SKIFF_TRY(out.index, ImageIndex::parse(json));
+  // The owner's garbage collection may remove pulled images at any time.
+  std::erase_if(out.index.images, [](const auto& entry) { return is_pulled(entry.second); });
+  for (auto& [id, record] : out.index.images) {
+    const auto digests = std::exchange(record.digests, {});
+    std::erase_if(record.tags, [&](const std::string& tag) { return is_pulled_tag(tag, digests); });
+  }
+  return std::optional(std::move(out));
+}
+
+Task<Result<Keyring>> ImageStore::State::host_logins(ImageReference ref) {
+  Keyring out;
+  if (local_node.logins_url.empty()) co_return out;
+  http::Client client(env, http::ClientOptions());
+  http::ClientRequest request;
+  request.url = local_node.logins_url + "?image=" + http::percent_encode(ref.name());
+  request.headers.add("Authorization", "Bearer " + local_node.logins_token);
+  request.timeout = 90s;  // a credential helper may ask the user to unlock a keyring
+  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
+  if (response.status != 200) co_return unavailable(response.body);
+  SKIFF_CO_TRY(const api::Value configs, api::parse_json(response.body));
+  for (const api::Value& config : configs.items()) {
+    SKIFF_CO_CHECK(out.add_docker_config_json(api::to_json(config)));
+  }
+  co_return out;
+}
+
+Task<void> ImageStore::State::refresh_shared() {
+  if (local_node.shared_store.empty()) co_return;
+  auto fresh =
+      co_await env.blocking->run([root = local_node.shared_store, version = shared.version] {
+        return SharedImages::read(root, version);
+      });
+  if (!fresh) log::warn("runtime", "failed to read the shared images", {{"error", fresh.error()}});
+  if (fresh && *fresh) shared = std::move(**fresh);
+}
+
+}  // namespace skiff::runtime

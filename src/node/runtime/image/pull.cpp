@@ -1,0 +1,251 @@
+// Pulls an image: manifest, configuration, then layers concurrently. It becomes visible only when
+// complete.
+#include <fmt/format.h>
+
+#include "image/digest.hpp"
+#include "image/fetch.hpp"
+#include "image/state.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/node/runtime/image_names.hpp"
+
+namespace skiff::runtime {
+Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
+    const RegistrySettings& settings) const {
+  http::ClientOptions http;
+  http.tls.insecure_skip_verify = settings.skip_tls_verify;
+  http.tls.trust_system_too = true;  // blob storage and token services may have public certificates
+  const std::pair<const std::string*, std::string*> pem_files[] = {
+      {&settings.ca_file, &http.tls.ca_pem},
+      {&settings.cert_file, &http.tls.identity.certificate_pem},
+      {&settings.key_file, &http.tls.identity.key_pem}};
+  for (const auto& [path, text] : pem_files) {
+    if (path->empty()) continue;
+    if (Result<std::string> content = files::read(*path)) *text = std::move(*content);
+    if (text->empty()) {
+      return Error{Code::invalid,
+                   fmt::format("failed to read registry configuration file {}", *path)};
+    }
+  }
+  return std::make_unique<http::Client>(env, std::move(http));
+}
+
+Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
+                                             std::shared_ptr<Repository> repository,
+                                             ImageReference ref) {
+  const auto self = shared_from_this();
+  const std::string tag_or_digest = ref.digest.empty() ? ref.tag : ref.digest;
+  if (!ref.digest.empty() && sha256_digest_hex(ref.digest).empty()) {
+    co_return Error{Code::invalid, "only sha256 image digests are supported"};
+  }
+  auto manifest = co_await repository->manifest(tag_or_digest);
+  if (!manifest) {
+    co_return annotate(manifest.error(),
+                       fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
+  }
+  const std::string outer_digest = manifest->digest;
+  auto parsed = parse_manifest(manifest->document);
+  if (!parsed) co_return parsed.error();
+  for (int depth = 0; parsed->index; ++depth) {
+    constexpr int kMaxIndexDepth = 4;
+    if (depth == kMaxIndexDepth) co_return invalid("the image's indexes are nested too deeply");
+    const auto arch = options.architecture.empty() ? machine_architecture() : options.architecture;
+    const auto* chosen = choose_platform(parsed->manifests, arch);
+    if (chosen == nullptr) {
+      co_return Error{Code::not_found,
+                      fmt::format("no match for platform in manifest: not found (the image has "
+                                  "nothing for linux/{})",
+                                  arch)};
+    }
+    const std::string digest = chosen->digest;
+    manifest = co_await repository->manifest(digest);
+    if (!manifest) co_return manifest.error();
+    parsed = parse_manifest(manifest->document);
+    if (!parsed) co_return parsed.error();
+  }
+  PendingImage pending;
+  auto config = co_await repository->document(parsed->config.digest);
+  if (!config) co_return annotate(config.error(), "failed to fetch the image configuration");
+  auto config_document = parse_config(*config);
+  if (!config_document) co_return config_document.error();
+  if (config_document->diff_ids.size() != parsed->layers.size()) {
+    co_return Error{Code::invalid,
+                    fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
+                                parsed->layers.size(), config_document->diff_ids.size())};
+  }
+  const auto lease = co_await lease_layers(config_document->diff_ids);
+  co_await verify_layers(config_document->diff_ids, pull->check);
+  const auto work = std::make_shared<Fetch>(env.executor);
+  work->state = self;
+  work->pull = pull;
+  work->repository = repository;
+  work->origin = {ref.name(), repository->access()};
+  pull->progress = {pull->progress.ref};
+  std::set<std::string> seen;
+  for (std::size_t i = 0; i < parsed->layers.size(); ++i) {
+    const auto& id = config_document->diff_ids[i];
+    if (!seen.insert(id).second || !must_fetch(id, work->origin)) continue;
+    work->pending_layers.emplace_back(parsed->layers[i], id);
+    pull->progress.total += parsed->layers[i].size;
+  }
+  const std::size_t workers =
+      std::min(work->pending_layers.size(), std::max<std::size_t>(1, options.parallel_layers));
+  work->running = workers;
+  for (std::size_t i = 0; i < workers; ++i) group.spawn("image layer", fetch_layers(work));
+  while (work->running != 0) co_await work->progress.wait();
+  if (work->error) co_return *work->error;
+
+  pending.access = repository->access();
+  pending.config = std::move(*config);
+  pending.manifest = std::move(manifest->document);
+  pending.parsed = std::move(*config_document);
+  // With a digest the tag was not resolved, so it may name another image.
+  if (ref.digest.empty() && !ref.tag.empty()) pending.tags.push_back(ref.name() + ":" + ref.tag);
+  pending.digests.push_back(ref.name() + "@" + outer_digest);
+  auto added = co_await add_image(std::move(pending));
+  co_return std::move(added);
+}
+
+Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> pull,
+                                                         Keyring keyring) {
+  const std::string text = pull->progress.ref;
+  auto ref = ImageReference::parse(text);
+  if (!ref) co_return ref.error();
+  if (ref->registry.empty()) {
+    if (options.default_registry.empty()) {
+      co_return Error{
+          Code::not_found,
+          fmt::format("failed to pull image \"{}\": not found: it is not present locally "
+                      "and its name has no registry; import it (skiff image import), "
+                      "write the registry's host before its name, or configure a "
+                      "default registry",
+                      text)};
+    }
+  }
+  *ref = normalize_reference(std::move(*ref), options.default_registry);
+  keyring.add(options.keyring);
+  std::string mirror_errors;
+  for (const Mirror& mirror : mirrors_of(ref->registry)) {
+    auto image = co_await pull_from(pull, *ref, keyring, mirror);
+    if (image) co_return std::move(image);
+    mirror_errors += fmt::format("; mirror {}: {}", mirror.url, image.error().message);
+    log::debug("runtime", "failed to pull image from mirror",
+               {{"mirror", mirror.url}, {"error", image.error()}});
+  }
+  const std::string full = ref->to_string();
+  auto image = co_await pull_from(pull, *ref, std::move(keyring), std::nullopt);
+  if (!image) {
+    Error error = image.error();
+    error.message += mirror_errors;  // without internet access, these are the ones that matter
+    co_return annotate(error, fmt::format("failed to pull and unpack image \"{}\"", full));
+  }
+  co_return std::move(image);
+}
+
+std::vector<Mirror> ImageStore::State::mirrors_of(const std::string& registry) const {
+  for (const std::string& name : {registry, std::string("*")}) {
+    const auto it = options.mirrors.find(name);
+    if (it != options.mirrors.end()) return it->second;
+  }
+  return {};
+}
+
+Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, ImageReference ref,
+                                                 Keyring keyring, std::optional<Mirror> mirror) {
+  ImageReference source_ref = ref;
+  if (mirror) {
+    const auto url = http::Url::parse(mirror->url);
+    if (!url) co_return url.error();
+    source_ref.registry = url->authority();
+    source_ref.repository = mirror->repository(ref.repository);
+  }
+  auto configured = options.registries.find(source_ref.registry);
+  if (configured == options.registries.end()) configured = options.registries.find("*");
+  RegistrySettings settings =
+      configured == options.registries.end() ? RegistrySettings{} : configured->second;
+  if (mirror) settings.endpoint = mirror->url;
+  if (source_ref.registry != ref.registry) settings.mirrored = ref.registry;
+  if (!local_node.loopback_host.empty() && is_loopback_registry(source_ref.registry)) {
+    const bool tls = settings.skip_tls_verify || !settings.ca_file.empty();
+    const std::string registry_url = (tls ? "https://" : "http://") + source_ref.registry;
+    SKIFF_CO_TRY(const auto url, http::Url::parse(mirror ? mirror->url : registry_url));
+    settings.endpoint =
+        fmt::format("{}://{}:{}{}", url.tls ? "https" : "http", local_node.loopback_host, url.port,
+                    url.target == "/" ? "" : url.target);
+  }
+  auto& http = clients[source_ref.registry];
+  if (!http) {
+    auto created = make_http(settings);
+    if (!created) co_return created.error();
+    http = std::move(*created);
+  }
+  const Result<Keyring> logins = co_await host_logins(source_ref);
+  if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});
+  const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
+    const auto bytes = static_cast<std::size_t>(options.limits.document_bytes);
+    return fetch(pull, std::make_shared<Repository>(*http, source_ref, auths, settings, bytes),
+                 ref);
+  };
+  std::vector<RegistryAuth> auths = keyring.find(source_ref);
+  const bool has_logins = logins && !logins->empty();
+  if (has_logins) std::ranges::move(logins->find(source_ref), std::back_inserter(auths));
+  auto image = co_await fetch_with(auths);
+  // An expired login must not keep the node from pulling a public image.
+  if (!image && image.error().code == Code::unauthorized && has_logins) {
+    auto without_logins = co_await fetch_with(keyring.find(source_ref));
+    if (without_logins) image = std::move(without_logins);
+  }
+  co_return std::move(image);
+}
+
+Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
+  const auto self = shared_from_this();
+  const auto pull = pulls.at(key);
+  const ScopeExit notify_waiters([&] {
+    if (!pull->result) pull->result = Error{Code::canceled, "the pull was cancelled"};
+    pulls.erase(key);
+    pull->done.notify_all();
+  });
+  const auto start_time = env.clock->now();
+  auto result = co_await pull_with_mirrors(pull, std::move(keyring));
+  if (result) {
+    const auto took = std::chrono::duration<double>(env.clock->now() - start_time).count();
+    log::info("runtime", "pulled image",
+              {{"image", pull->progress.ref}, {"id", result->id}, {"seconds", took}});
+  }
+  pull->result = std::move(result);
+}
+
+Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerCheck check) {
+  const auto state = state_;
+  if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
+    const std::string tag = *builtin;
+    auto image = co_await state->builtin_image(tag);
+    co_return std::move(image);
+  }
+  const std::string key =
+      fmt::format("{} {} {}", ref, keyring.fingerprint(), static_cast<int>(check));
+  const auto running = state->pulls.find(key);
+  std::shared_ptr<State::Pull> pull;
+  if (running != state->pulls.end()) {
+    pull = running->second;
+  } else {
+    pull = std::make_shared<State::Pull>(state->env.executor);
+    pull->progress.ref = ref;
+    pull->check = check;
+    state->pulls.emplace(key, pull);
+    // The pull may finish, and be removed from `pulls`, before spawn() returns.
+    state->group.spawn("image pull", state->run_pull(key, std::move(keyring)));
+  }
+  while (!pull->result) co_await pull->done.wait();
+  co_return *pull->result;
+}
+
+std::vector<PullProgress> ImageStore::pulls() const {
+  std::vector<PullProgress> out;
+  for (const auto& [key, pull] : state_->pulls) out.push_back(pull->progress);
+  return out;
+}
+
+}  // namespace skiff::runtime

@@ -1,0 +1,428 @@
+#include "image/registry.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cctype>
+#include <cerrno>
+
+#include "image/digest.hpp"
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/error_reasons.hpp"
+#include "skiff/lib/http/proxy.hpp"
+#include "skiff/lib/http/redirect.hpp"
+#include "skiff/node/runtime/error_reasons.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+constexpr int kMaxRedirects = 10;
+constexpr Duration kResponseTimeout = 60s;
+constexpr std::string_view kManifestTypes =
+    "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "
+    "application/vnd.docker.distribution.manifest.list.v2+json, "
+    "application/vnd.docker.distribution.manifest.v2+json";
+
+std::string basic_authorization(const RegistryAuth& auth) {
+  return "Basic " + base64_encode(auth.username + ":" + auth.password);
+}
+
+bool is_redirect(int status) {
+  return status == 301 || status == 302 || status == 303 || status == 307 || status == 308;
+}
+
+// The message of a registry's error document.
+std::string server_message(std::string_view body) {
+  const auto doc = api::parse_json(body);
+  if (!doc) return "";
+  const auto& first = (*doc)["errors"][std::size_t{0}];
+  const auto& code = first["code"].as_string();
+  const auto& text = first["message"].as_string();
+  return code.empty() ? text : fmt::format("{}: {}", lower(code), text);
+}
+
+// A registry may offer several schemes, in any order.
+std::optional<Challenge> best_challenge(const http::Headers& headers) {
+  std::optional<Challenge> best;
+  for (const std::string_view header : headers.all("WWW-Authenticate")) {
+    std::optional<Challenge> offered = parse_challenge(header);
+    if (offered && offered->scheme == "bearer") return offered;
+    if (offered && (!best || offered->scheme == "basic")) best = std::move(offered);
+  }
+  return best;
+}
+
+// Returns the URL that a response to `url` redirects to.
+Result<std::string> redirect_target(const std::string& url, const http::Headers& headers,
+                                    int hops) {
+  std::string to(headers.get("Location"));
+  if (hops == kMaxRedirects || to.empty()) return unavailable(url + ": too many redirects");
+  SKIFF_TRY(const http::Url from, http::Url::parse(url));
+  to = http::resolve_location(from, std::move(to));
+  SKIFF_TRY(const http::Url target, http::Url::parse(to));
+  if (from.tls && !target.tls) {
+    return unavailable(url + " redirects from HTTPS to plain HTTP: refused");
+  }
+  return to;
+}
+
+// Follows redirects. Credentials stay with the origin that the registry named.
+Task<Result<http::ClientResponse>> request_token(http::Client* http, http::ClientRequest request) {
+  http::allow_proxy(request);
+  for (int hops = 0;; ++hops) {
+    auto response = co_await http->request(request);
+    if (!response || !is_redirect(response->status)) co_return response;
+    SKIFF_CO_TRY(std::string to, redirect_target(request.url, response->headers, hops));
+    if (!http::same_origin(to, request.url)) {
+      if (!request.body.empty()) co_return response;
+      request.headers.erase("Authorization");
+    }
+    request.url = std::move(to);
+  }
+}
+
+}  // namespace
+
+std::string_view Challenge::get(std::string_view name) const {
+  for (const auto& [key, value] : parameters) {
+    if (key == name) return value;
+  }
+  return "";
+}
+
+std::optional<Challenge> parse_challenge(std::string_view header) {
+  const auto space = header.find(' ');
+  Challenge c;
+  c.scheme = lower(header.substr(0, space));
+  if (c.scheme.empty()) return std::nullopt;
+  std::size_t i = space == std::string_view::npos ? header.size() : space + 1;
+  const auto skip = [&](std::string_view set) {
+    while (i < header.size() && set.find(header[i]) != std::string_view::npos) ++i;
+  };
+  while (skip(" ,\t"), i < header.size()) {
+    const auto equals = header.find('=', i);
+    if (equals == std::string_view::npos) break;
+    const std::string name = lower(header.substr(i, equals - i));
+    i = equals + 1;
+    std::string value;
+    if (i < header.size() && header[i] == '"') {
+      for (++i; i < header.size() && header[i] != '"'; ++i) {
+        if (header[i] == '\\' && i + 1 < header.size()) ++i;
+        value += header[i];
+      }
+      ++i;
+    } else {
+      while (i < header.size() && header[i] != ',') value += header[i++];
+    }
+    c.parameters.emplace_back(name, std::move(value));
+  }
+  return c;
+}
+
+bool is_loopback_registry(std::string_view registry) {
+  std::string_view host = registry;
+  if (host.starts_with('[')) {
+    host = host.substr(1, host.find(']') - 1);
+  } else {
+    host = host.substr(0, host.find(':'));
+  }
+  if (host == "localhost" || host.ends_with(".localhost") || host == "::1") return true;
+  return host.starts_with("127.") && std::all_of(host.begin(), host.end(), [](char c) {
+           return c == '.' || (c >= '0' && c <= '9');
+         });
+}
+
+Error request_error(Error error, std::string_view method, std::string_view url) {
+  std::string reason = error.message;
+  if (error.reason == http::kProxyConnectFailed) {
+    reason = "proxyconnect: " + error.message;
+  } else if (error.reason == ErrorReason::from_errno(ECONNREFUSED)) {
+    reason = "dial tcp: connect: connection refused";
+  } else if (error.reason == http::kNoSuchHost) {
+    const auto parsed = http::Url::parse(url);
+    const std::string host = parsed ? parsed->host : std::string(url);
+    reason = fmt::format("dial tcp: lookup {}: no such host", host);
+  }
+  if (error.code == Code::unauthorized) error.reason = kRegistryCertificate;
+  error.message = fmt::format("failed to do request: {} \"{}\": {}", method, url, reason);
+  // The query of a redirect to a storage service holds a signature, and this error becomes an
+  // Event.
+  if (const std::size_t start = url.find('?'); start != std::string_view::npos) {
+    const std::string_view query = url.substr(start);
+    for (std::size_t at = 0; (at = error.message.find(query, at)) != std::string::npos;) {
+      error.message.erase(at, query.size());
+    }
+  }
+  return error;
+}
+
+Repository::Repository(http::Client& http, ImageReference ref, std::vector<RegistryAuth> auths,
+                       RegistrySettings settings, std::size_t document_bytes)
+    : http_(http),
+      ref_(std::move(ref)),
+      auths_(std::move(auths)),
+      settings_(std::move(settings)),
+      document_bytes_(document_bytes) {}
+
+ImageAccess Repository::access() const {
+  if (authorization_.empty() || auths_.empty()) return {};
+  const RegistryAuth& used = auths_[std::min(auth_index_, auths_.size() - 1)];
+  return used.owner.empty() ? ImageAccess() : ImageAccess::only(used.identities());
+}
+
+Task<Result<Repository::Response>> Repository::send(std::string url, http::Headers headers) {
+  http::ClientRequest request;
+  request.url = url;
+  request.headers = std::move(headers);
+  request.timeout = kResponseTimeout;
+  http::allow_proxy(request);
+  auto stream = co_await http_.stream(std::move(request));
+  if (!stream) co_return request_error(stream.error(), "Get", url);
+  Response response{std::move(*stream), std::move(url)};
+  co_return std::move(response);
+}
+
+// Loopback registries may use plain HTTP. Others must be configured for it explicitly.
+Task<Result<void>> Repository::choose_scheme() {
+  if (!settings_.endpoint.empty()) {
+    base_ = settings_.endpoint;
+    co_return Result<void>{};
+  }
+  // Docker Hub's registry host differs from the host in image names.
+  const std::string host = ref_.registry == "docker.io" ? "registry-1.docker.io" : ref_.registry;
+  const std::string secure = "https://" + host, plain = "http://" + host;
+  if (settings_.plain_http || !is_loopback_registry(ref_.registry)) {
+    base_ = settings_.plain_http ? plain : secure;
+    co_return Result<void>{};
+  }
+  http::Headers none;
+  auto response = co_await send(plain + "/v2/", std::move(none));
+  if (!response) co_return response.error();
+  // A TLS server answers a plain request with 400, if at all.
+  base_ = response->stream->status() == 400 ? secure : plain;
+  co_return Result<void>{};
+}
+
+Task<Result<Repository::Response>> Repository::get(std::string path, std::string accept,
+                                                   std::uint64_t offset) {
+  if (base_.empty()) {
+    auto chosen = co_await choose_scheme();
+    if (!chosen) co_return chosen.error();
+  }
+  // An endpoint such as https://HOST/v2/PROJECT is the root of the API already.
+  const bool is_root = base_.find("/v2/", base_.find("//") + 2) != std::string::npos;
+  std::string url = fmt::format("{}{}/{}/{}", base_, is_root ? "" : "/v2", ref_.repository, path);
+  // A mirror of several registries tells them apart by this parameter, as with containerd.
+  if (!settings_.mirrored.empty()) url += "?ns=" + http::percent_encode(settings_.mirrored);
+  for (;;) {
+    http::Headers headers;
+    if (!accept.empty()) headers.add("Accept", accept);
+    if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
+    const bool had_authorization = !authorization_.empty();
+    auto response = co_await follow(url, std::move(headers));
+    if (!response) co_return response.error();
+    // A challenge names where credentials are sent, so only the registry's own is answered here.
+    if (response->stream->status() != 401 || !http::same_origin(response->url, base_)) {
+      accepted_ = accepted_ || had_authorization;
+      co_return std::move(response);
+    }
+    // A repeated challenge means that the credentials were rejected, so try the next ones. If they
+    // were accepted before, the token has only expired.
+    const bool expired = std::exchange(accepted_, false);
+    if (had_authorization && !expired) ++auth_index_;
+    const bool more = !had_authorization || expired || auth_index_ < auths_.size();
+    const auto challenge = best_challenge(response->stream->headers());
+    if (!more || !challenge) {
+      co_return co_await response_error(std::move(*response), path);
+    }
+    auto authorized = co_await authorize(*challenge);
+    // The token service can reject credentials too.
+    while (!authorized && authorized.error().code == Code::unauthorized &&
+           auth_index_ + 1 < auths_.size()) {
+      ++auth_index_;
+      authorized = co_await authorize(*challenge);
+    }
+    if (!authorized) co_return authorized.error();
+  }
+}
+
+Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
+                                                               http::Headers headers) {
+  const bool is_registry = http::same_origin(url, base_);
+  if (is_registry && !authorization_.empty()) headers.add("Authorization", authorization_);
+  auto response = co_await send(url, headers);
+  if (is_registry || !response || response->stream->status() != 401) co_return std::move(response);
+  const auto challenge = best_challenge(response->stream->headers());
+  if (!challenge || challenge->scheme != "bearer") co_return std::move(response);
+  const std::optional<RegistryAuth> anonymous;
+  auto token = co_await fetch_token(*challenge, anonymous);
+  if (!token) co_return token.error();
+  headers.add("Authorization", "Bearer " + *token);
+  auto retried = co_await send(url, std::move(headers));
+  co_return std::move(retried);
+}
+
+Task<Result<Repository::Response>> Repository::follow(std::string url, http::Headers headers) {
+  for (int hops = 0;; ++hops) {
+    auto response = co_await send_authorized(url, headers);
+    if (!response || !is_redirect(response->stream->status())) co_return std::move(response);
+    SKIFF_CO_TRY(url, redirect_target(url, response->stream->headers(), hops));
+  }
+}
+
+Task<Result<void>> Repository::authorize(Challenge challenge) {
+  std::optional<RegistryAuth> auth;
+  if (auth_index_ < auths_.size()) auth = auths_[auth_index_];
+  if (challenge.scheme == "basic") {
+    if (!auth) {
+      co_return Error{Code::unauthorized,
+                      "pull access denied, repository does not exist or may require "
+                      "authorization: no basic auth credentials"};
+    }
+    authorization_ = basic_authorization(*auth);
+    co_return Result<void>{};
+  }
+  if (challenge.scheme != "bearer") {
+    co_return Error{
+        Code::unauthorized,
+        fmt::format("the registry requires unsupported {} authentication", challenge.scheme)};
+  }
+  auto token = co_await fetch_token(std::move(challenge), std::move(auth));
+  if (!token) co_return token.error();
+  authorization_ = "Bearer " + *token;
+  co_return Result<void>{};
+}
+
+Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
+                                                  std::optional<RegistryAuth> auth) {
+  const std::string realm(challenge.get("realm"));
+  const auto url = http::Url::parse(realm);
+  if (!url) co_return annotate(url.error(), "failed to authorize");
+  if (auth && !url->tls && base_.starts_with("https://")) {
+    co_return Error{Code::unauthorized,
+                    "failed to authorize: refusing to send credentials over plain HTTP"};
+  }
+  http::Query query;
+  const std::string service(challenge.get("service"));
+  std::string scope(challenge.get("scope"));
+  if (scope.empty()) scope = fmt::format("repository:{}:pull", ref_.repository);
+  http::ClientRequest request;
+  request.timeout = kResponseTimeout;
+  request.max_body = 1U << 20U;
+  if (!service.empty()) query.add("service", service);
+  if (auth && !auth->identity_token.empty()) {
+    query.add("scope", scope);
+    query.add("grant_type", "refresh_token");
+    query.add("client_id", "skiff");
+    query.add("refresh_token", auth->identity_token);
+    request.method = http::Method::post;
+    request.url = realm;
+    request.headers.add("Content-Type", "application/x-www-form-urlencoded");
+    request.body = query.to_string();
+  } else {
+    for (std::string& one : split_nonempty<std::string>(scope, " ")) query.add("scope", one);
+    const char separator = realm.find('?') == std::string::npos ? '?' : '&';
+    request.url = realm + separator + query.to_string();
+    if (auth) request.headers.add("Authorization", basic_authorization(*auth));
+  }
+  auto response = co_await request_token(&http_, std::move(request));
+  if (!response)
+    co_return annotate(request_error(response.error(), "Get", realm), "failed to authorize");
+  if (response->status != 200) {
+    co_return Error{
+        response->status == 401 || response->status == 403 ? Code::unauthorized : Code::unavailable,
+        fmt::format("failed to authorize: failed to fetch oauth token: unexpected status from GET "
+                    "request to {}: {} {}",
+                    realm, response->status, http::reason_of(response->status))};
+  }
+  const auto doc = api::parse_json(response->body);
+  std::string token = doc ? (*doc)["token"].as_string() : "";
+  if (doc && token.empty()) token = (*doc)["access_token"].as_string();
+  if (token.empty()) {
+    co_return Error{Code::unavailable, "failed to authorize: the token server sent no token"};
+  }
+  co_return token;
+}
+
+Task<Error> Repository::response_error(Response response, std::string what) {
+  const int status = response.stream->status();
+  std::string reported;
+  auto body = co_await response.stream->read_all(64U << 10U);
+  if (body) reported = server_message(*body);
+  if (status == 401 || status == 403) {
+    co_return Error{
+        Code::unauthorized,
+        fmt::format("pull access denied, repository does not exist or may require "
+                    "authorization: {}",
+                    reported.empty() ? fmt::format("{} {}", status, http::reason_of(status))
+                                     : "server message: " + reported)};
+  }
+  if (status == 404)
+    co_return Error{Code::not_found, fmt::format("{}: not found", ref_.to_string())};
+  co_return Error{status == 429 ? Code::too_many_requests : Code::unavailable,
+                  fmt::format("unexpected status code [{}] {} {}{}", what, status,
+                              http::reason_of(status), reported.empty() ? "" : ": " + reported)};
+}
+
+Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_digest) {
+  auto response = co_await get("manifests/" + tag_or_digest, std::string(kManifestTypes), 0);
+  if (!response) co_return response.error();
+  if (response->stream->status() != 200) {
+    co_return co_await response_error(std::move(*response), "manifests " + tag_or_digest);
+  }
+  auto body = co_await response->stream->read_all(document_bytes_);
+  if (!body) co_return annotate(body.error(), "failed to read the manifest");
+  Manifest m{std::move(*body), ""};
+  m.digest = "sha256:" + sha256_hex(m.document);
+  if (!sha256_digest_hex(tag_or_digest).empty() && m.digest != tag_or_digest) {
+    co_return Error{Code::invalid, fmt::format("the registry sent a manifest with the digest {} "
+                                               "for {}",
+                                               m.digest, tag_or_digest)};
+  }
+  co_return std::move(m);
+}
+
+Task<Result<std::string>> Repository::document(std::string digest) {
+  auto response = co_await get("blobs/" + digest, "", 0);
+  if (!response) co_return response.error();
+  if (response->stream->status() != 200) {
+    co_return co_await response_error(std::move(*response), "blobs " + digest);
+  }
+  auto body = co_await response->stream->read_all(document_bytes_);
+  if (!body) co_return annotate(body.error(), "failed to read " + digest);
+  if ("sha256:" + sha256_hex(*body) != digest) {
+    co_return Error{Code::invalid,
+                    fmt::format("the content received for {} does not match that digest", digest)};
+  }
+  co_return std::move(*body);
+}
+
+Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string digest,
+                                                                     std::uint64_t offset) {
+  auto response = co_await get("blobs/" + digest, "", offset);
+  if (!response) co_return response.error();
+  const int status = response->stream->status();
+  // 416: the download may already be complete, which the digest check verifies.
+  if (status != 200 && status != 206 && status != 416) {
+    co_return co_await response_error(std::move(*response), "blobs " + digest);
+  }
+  co_return std::move(response->stream);
+}
+
+Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob_at(http::Client* http,
+                                                                        std::string url,
+                                                                        std::uint64_t offset) {
+  Repository anonymous(*http, ImageReference(), {}, RegistrySettings(), 0);
+  http::Headers headers;
+  if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
+  auto response = co_await anonymous.follow(std::move(url), std::move(headers));
+  if (!response) co_return response.error();
+  const int status = response->stream->status();
+  if (status == 200 || status == 206 || status == 416) co_return std::move(response->stream);
+  // Without the body, which could show a pod's author a response from the node's network.
+  co_return Error{status >= 500 ? Code::unavailable : Code::not_found,
+                  fmt::format("unexpected status code {} {}", status, http::reason_of(status))};
+}
+
+}  // namespace skiff::runtime

@@ -1,0 +1,87 @@
+// The client for one repository of an image registry, over the OCI distribution protocol
+// (distribution-spec v1.1) with the token and basic authentication registries use.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "skiff/lib/http/client.hpp"
+#include "skiff/node/runtime/images.hpp"
+
+namespace skiff::runtime {
+
+// A parsed WWW-Authenticate challenge (RFC 9110 section 11.6.1).
+struct Challenge {
+  std::string scheme;  // lower case: "bearer", "basic"
+  std::vector<std::pair<std::string, std::string>> parameters;
+  std::string_view get(std::string_view name) const;
+};
+std::optional<Challenge> parse_challenge(std::string_view header);
+
+// Whether a registry host ("localhost:5000") is this machine: plain HTTP is tried there. Pure.
+bool is_loopback_registry(std::string_view registry);
+
+// Formats a failure to reach a registry as upstream's runtimes do ("connection refused", "no such
+// host"). Pure.
+Error request_error(Error error, std::string_view method, std::string_view url);
+
+// Use only on the event loop; one request at a time, or several once manifest() has been answered.
+class Repository {
+ public:
+  struct Manifest {
+    std::string document;
+    std::string digest;  // "sha256:..."
+  };
+
+  // `ref.registry` is set. `auths` are tried in order; without any, anonymously.
+  Repository(http::Client& http, ImageReference ref, std::vector<RegistryAuth> auths,
+             RegistrySettings settings, std::size_t document_bytes);
+
+  // By tag or digest; a digest is checked. Errors: not_found, unauthorized, unavailable.
+  Task<Result<Manifest>> manifest(std::string tag_or_digest);
+  // Fetches a small blob and verifies its digest.
+  Task<Result<std::string>> document(std::string digest);
+  // Requests a blob from `offset` on. A response with status 200 starts at the beginning instead.
+  Task<Result<std::unique_ptr<http::ResponseStream>>> blob(std::string digest,
+                                                           std::uint64_t offset);
+  // The same from one of the `urls` in a manifest. The image's author chooses those, so the request
+  // carries none of the registry's credentials. `http` must have no client certificate.
+  static Task<Result<std::unique_ptr<http::ResponseStream>>> blob_at(http::Client* http,
+                                                                     std::string url,
+                                                                     std::uint64_t offset);
+  // Who else could have made the requests so far: everyone, unless they used an owner's credential.
+  ImageAccess access() const;
+
+ private:
+  struct Response {
+    std::unique_ptr<http::ResponseStream> stream;
+    std::string url;
+  };
+  // Sends a GET with the current authorization, answers challenges and follows redirects.
+  Task<Result<Response>> get(std::string path, std::string accept, std::uint64_t offset);
+  Task<Result<Response>> follow(std::string url, http::Headers headers);
+  // The registry's authorization goes to the registry's origin only. Any other origin that asks
+  // for a token gets an anonymous one from its own token service.
+  Task<Result<Response>> send_authorized(std::string url, http::Headers headers);
+  Task<Result<Response>> send(std::string url, http::Headers headers);
+  Task<Result<void>> choose_scheme();
+  Task<Result<void>> authorize(Challenge challenge);
+  Task<Result<std::string>> fetch_token(Challenge challenge, std::optional<RegistryAuth> auth);
+  Task<Error> response_error(Response response, std::string what);
+
+  http::Client& http_;
+  ImageReference ref_;
+  std::vector<RegistryAuth> auths_;
+  std::size_t auth_index_ = 0;
+  RegistrySettings settings_;
+  std::size_t document_bytes_;
+  std::string base_;           // "https://host"; "" until chosen
+  std::string authorization_;  // header value; "" while none is known
+  bool accepted_ = false;      // the registry accepted it at least once
+};
+
+}  // namespace skiff::runtime

@@ -1,0 +1,137 @@
+// The internal state of ImageStore. Use only on the event loop.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "image/disk.hpp"
+#include "image/documents.hpp"
+#include "image/index.hpp"
+#include "image/local_node.hpp"
+#include "image/registry.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
+#include "skiff/lib/base/keyed_mutex.hpp"
+#include "skiff/lib/base/mutex.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/node/runtime/images.hpp"
+
+namespace skiff::runtime {
+
+// An image being added, whose layers are already unpacked.
+struct PendingImage {
+  std::string config;    // the document; its digest is the image's id
+  std::string manifest;  // the document, "" when there is none
+  ConfigDocument parsed;
+  std::vector<std::string> tags;
+  std::vector<std::string> digests;
+  std::set<std::string> imported_digests;
+  ImageAccess access = {};
+};
+
+// Where a pull gets its layers from, and with which credential.
+struct LayerOrigin {
+  std::string repository;  // with its registry
+  ImageAccess access;
+};
+
+struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
+  State(Env e, ImageOptions o);
+
+  struct Builtin {
+    std::string executable;
+    ImageConfig config;
+  };
+  // A pull in progress, shared by identical requests.
+  struct Pull {
+    explicit Pull(Executor executor) : done(std::move(executor)) {}
+    std::optional<Result<Image>> result;
+    Signal done;
+    PullProgress progress;
+    LayerCheck check = LayerCheck::metadata;
+  };
+  // Protects an incoming image's layers from removal.
+  class Lease {
+   public:
+    Lease(std::shared_ptr<State> state, std::vector<std::string> layers);
+    Lease(const Lease&) = delete;
+    Lease& operator=(const Lease&) = delete;
+    ~Lease();
+
+   private:
+    std::shared_ptr<State> state_;
+    std::vector<std::string> layers_;
+  };
+
+  // Waits for a removal that has already chosen its layers.
+  Task<std::unique_ptr<Lease>> lease_layers(std::vector<std::string> layers);
+  // For work that grows with the size of an image, which must not occupy the shared threads.
+  BlockingPool& layer_threads();
+  Task<void> remove_trees(std::vector<std::string> paths);
+
+  // Index edits are serialized. Each modifies a copy, which is written to disk and then adopted.
+  using Edit = std::function<Result<void>(ImageIndex&)>;
+  Task<Result<void>> update_index(Edit edit);
+  // Makes the image visible. Its layers are in place.
+  Task<Result<Image>> add_image(PendingImage pending);
+  // Removes the layers that no image uses. Unused blobs stay until the next open().
+  Task<void> remove_unused_layers();
+  Image to_image(const ImageRecord& record, bool is_shared = false) const;
+  Task<void> refresh_shared();
+  // On a node of a local cluster, the user's logins for the registry of `ref`.
+  Task<Result<Keyring>> host_logins(ImageReference ref);
+  Task<Result<Image>> builtin_image(std::string tag);
+  const std::string* builtin_tag(const std::string& ref) const;
+  CompressedLayerRetention compressed_layer_retention() const;
+  // The layers that have to be unpacked: absent ones, and those that verify_layers() found damaged.
+  std::vector<std::string> missing_layers(const std::vector<std::string>& diff_ids) const;
+  // Whether a pull from `reader` may have this node's copy of a layer: it is part of an image from
+  // the same repository, or of one that the pull's credential may use.
+  bool may_read_layer(const std::string& diff_id, const LayerOrigin& reader) const;
+  bool must_fetch(const std::string& diff_id, const LayerOrigin& reader) const;
+  Task<void> verify_layers(std::vector<std::string> diff_ids, LayerCheck check);
+  void record_unpacked(const NewLayer& layer);
+
+  Task<Result<std::vector<Image>>> import_fd(int fd, std::string name);
+  Result<std::unique_ptr<http::Client>> make_http(const RegistrySettings& settings) const;
+  Task<void> run_pull(std::string key, Keyring keyring);
+  Task<Result<Image>> pull_with_mirrors(std::shared_ptr<Pull> pull, Keyring keyring);
+  // From the registry itself, or from a mirror of it.
+  Task<Result<Image>> pull_from(std::shared_ptr<Pull> pull, ImageReference ref, Keyring keyring,
+                                std::optional<Mirror> mirror);
+  std::vector<Mirror> mirrors_of(const std::string& registry) const;
+  Task<Result<Image>> fetch(std::shared_ptr<Pull> pull, std::shared_ptr<Repository> repository,
+                            ImageReference ref);
+
+  Env env;
+  IsolatedCalls imports{env};  // opens archives
+  std::uint64_t import_count = 0;
+  ImageOptions options;
+  ImageDisk disk;
+  TaskGroup group;
+  bool opened = false;
+  ImageIndex index;
+  LocalNodeSettings local_node;
+  SharedImages shared;
+  std::map<std::string, std::uint64_t> unpacked;  // sizes of layers not yet in the index
+  std::map<std::string, LayerOrigin> origins;     // of those among them that were pulled
+  std::set<std::string> damaged;                  // layers
+  Mutex index_mutex{env.executor};
+  // Held from the choice of unused layers until they have left layers/. Taken before index_mutex.
+  Mutex removal_mutex{env.executor};
+  Mutex builtin_mutex{env.executor};
+  std::optional<BlockingPool> layer_pool;                        // see layer_threads()
+  std::map<std::string, Builtin> builtins;                       // by full tag
+  std::map<std::string, Image> ready_builtins;                   // created, by full tag
+  std::map<std::string, std::shared_ptr<Pull>> pulls;            // by reference and keyring
+  std::map<std::string, std::unique_ptr<http::Client>> clients;  // by registry
+  std::map<std::string, int> leases;                             // by diff id
+  KeyedMutex downloads{env.executor};                            // by layer digest
+  std::function<bool(const std::string&)> in_use;
+  PeerLayerFetcher peers;  // may be empty
+};
+
+}  // namespace skiff::runtime

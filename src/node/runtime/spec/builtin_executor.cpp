@@ -1,0 +1,474 @@
+// The built-in executor: from an OCI configuration to the steps its first process takes.
+#include <linux/seccomp.h>
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "skiff/lib/linux/security.hpp"
+#include "skiff/lib/linux/selinux.hpp"
+#include "skiff/node/runtime/executor.hpp"
+#include "spec/mount_options.hpp"
+#include "spec/root_steps.hpp"
+#include "spec/seccomp_json.hpp"
+#include "steps.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+using api::Value;
+
+Error config_error(std::string_view field, std::string_view reason) {
+  return Error{Code::invalid, "config.json: " + std::string(field) + ": " + std::string(reason)};
+}
+
+struct NamespaceType {
+  std::string_view name;
+  int flag;
+};
+constexpr NamespaceType namespace_types[] = {
+    {"mount", CLONE_NEWNS},  {"pid", CLONE_NEWPID}, {"network", CLONE_NEWNET},
+    {"ipc", CLONE_NEWIPC},   {"uts", CLONE_NEWUTS}, {"cgroup", CLONE_NEWCGROUP},
+    {"time", CLONE_NEWTIME},
+};
+
+struct ResourceName {
+  std::string_view name;
+  int number;
+};
+constexpr ResourceName resource_names[] = {
+    {"RLIMIT_AS", RLIMIT_AS},           {"RLIMIT_CORE", RLIMIT_CORE},
+    {"RLIMIT_CPU", RLIMIT_CPU},         {"RLIMIT_DATA", RLIMIT_DATA},
+    {"RLIMIT_FSIZE", RLIMIT_FSIZE},     {"RLIMIT_LOCKS", RLIMIT_LOCKS},
+    {"RLIMIT_MEMLOCK", RLIMIT_MEMLOCK}, {"RLIMIT_MSGQUEUE", RLIMIT_MSGQUEUE},
+    {"RLIMIT_NICE", RLIMIT_NICE},       {"RLIMIT_NOFILE", RLIMIT_NOFILE},
+    {"RLIMIT_NPROC", RLIMIT_NPROC},     {"RLIMIT_RSS", RLIMIT_RSS},
+    {"RLIMIT_RTPRIO", RLIMIT_RTPRIO},   {"RLIMIT_RTTIME", RLIMIT_RTTIME},
+    {"RLIMIT_STACK", RLIMIT_STACK},     {"RLIMIT_SIGPENDING", RLIMIT_SIGPENDING},
+};
+
+// The devices of every container (OCI runtime-spec, "Default Devices").
+struct StandardDevice {
+  const char* path;
+  unsigned major, minor;
+};
+constexpr StandardDevice standard_devices[] = {{"/dev/null", 1, 3},    {"/dev/zero", 1, 5},
+                                               {"/dev/full", 1, 7},    {"/dev/random", 1, 8},
+                                               {"/dev/urandom", 1, 9}, {"/dev/tty", 5, 0}};
+
+sys::CapabilitySet capability_set(const Value& names) {
+  sys::CapabilitySet set = 0;
+  for (const auto& name : names.items()) {
+    if (auto number = sys::capability_number(name.as_string())) {
+      set |= sys::CapabilitySet{1} << static_cast<unsigned>(*number);
+    }
+  }
+  return set & sys::bounding_capabilities();
+}
+
+class PlanCompiler {
+ public:
+  PlanCompiler(const Value& config, const LaunchContext& context)
+      : config_(config), context_(context) {
+    for (const auto& ns : config["linux"]["namespaces"].items()) {
+      if (ns["type"].as_string() == "user") userns_path_ = ns["path"].as_string();
+      if (ns["type"].as_string() == "cgroup") has_cgroup_namespace_ = true;
+    }
+    const Value& uid_mapping = config["linux"]["uidMappings"][std::size_t{0}];
+    if (!userns_path_.empty())
+      host_id_base_ = static_cast<std::uint64_t>(uid_mapping["hostID"].as_int());
+  }
+
+  Result<LaunchPlan> container() {
+    enter_cgroup();
+    steps_.begin(Step::oom_score_adj)
+        .number(static_cast<std::uint64_t>(config_["process"]["oomScoreAdj"].as_int()));
+    steps_.begin(Step::session);
+    set_security_labels(config_["process"]);
+    SKIFF_CHECK(namespaces());
+    if (!userns_path_.empty())
+      steps_.begin(Step::open_userns).text(userns_path_).number(host_id_base_);
+    open_binds();
+    steps_.begin(Step::propagation).text("/").number(root_propagation());
+    add_root(steps_, userns_path_.empty()
+                         ? context_.root
+                         : add_idmapped_root(steps_, context_.root, context_.bundle + "/layers"));
+    steps_.begin(Step::pivot).text(context_.root.path);
+    SKIFF_CHECK(mounts());
+    devices();
+    sysctls();
+    if (config_["hostname"].is_string()) {
+      steps_.begin(Step::hostname).text(config_["hostname"].as_string());
+    }
+    for (const auto& p : config_["linux"]["readonlyPaths"].items()) {
+      steps_.begin(Step::read_only_path).text(p.as_string());
+    }
+    for (const auto& p : config_["linux"]["maskedPaths"].items()) {
+      steps_.begin(Step::mask).text(p.as_string());
+    }
+    const Value& init_process = config_["process"];
+    if (!init_process["terminal"].as_bool()) chown_stdio(init_process);
+    if (!userns_path_.empty()) enter_user_namespace();
+    SKIFF_CHECK(process(init_process, true, config_["root"]["readonly"].as_bool()));
+    SKIFF_TRY(plan_.steps, steps_.finish());
+    return std::move(plan_);
+  }
+
+  Result<LaunchPlan> exec_process(const Value& process_object) {
+    enter_cgroup();
+    steps_.begin(Step::oom_score_adj)
+        .number(static_cast<std::uint64_t>(process_object["oomScoreAdj"].as_int()));
+    steps_.begin(Step::session);
+    if (!process_object["terminal"].as_bool()) chown_stdio(process_object);
+    set_security_labels(process_object);
+    steps_.begin(Step::join_container)
+        .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
+                (has_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U) |
+                (userns_path_.empty() ? 0U : CLONE_NEWUSER));
+    SKIFF_CHECK(process(process_object, false, false));
+    SKIFF_TRY(plan_.steps, steps_.finish());
+    return std::move(plan_);
+  }
+
+ private:
+  // Takes effect at the next exec. Set it through the host's /proc, because an image could fake
+  // one.
+  void set_security_labels(const Value& process) {
+    const std::string& profile = process["apparmorProfile"].as_string();
+    if (!profile.empty()) {
+      steps_.begin(Step::write).text("/proc/self/attr/exec").text("exec " + profile);
+    }
+    const std::string& label = process["selinuxLabel"].as_string();
+    if (!label.empty()) steps_.begin(Step::write).text("/proc/self/attr/exec").text(label);
+  }
+
+  void enter_cgroup() {
+    for (const auto& file : context_.cgroup.task_files) steps_.begin(Step::join_cgroup).text(file);
+    plan_.cgroup_directory = context_.cgroup.unified_directory;
+  }
+
+  Result<void> namespaces() {
+    for (const auto& ns : config_["linux"]["namespaces"].items()) {
+      const std::string& type = ns["type"].as_string();
+      if (type == "user") continue;  // joined last: host privileges are needed until then
+      const auto* known = std::find_if(std::begin(namespace_types), std::end(namespace_types),
+                                       [&](const NamespaceType& t) { return t.name == type; });
+      if (known == std::end(namespace_types)) {
+        return config_error("linux.namespaces", "\"" + type + "\" namespaces are not supported");
+      }
+      const std::string& path = ns["path"].as_string();
+      if (known->flag == CLONE_NEWPID && !path.empty()) {
+        plan_.pid_namespace = path;
+      } else if (!path.empty()) {
+        steps_.begin(Step::join_namespace)
+            .text(path)
+            .number(static_cast<std::uint64_t>(known->flag));
+      } else if (known->flag == CLONE_NEWCGROUP) {
+        creates_cgroup_namespace_ = true;
+      } else {
+        plan_.clone_flags |= static_cast<std::uint64_t>(known->flag);
+      }
+    }
+    if ((plan_.clone_flags & CLONE_NEWNS) == 0) {
+      return config_error("linux.namespaces", "a new mount namespace is required");
+    }
+    // After joining the cgroups, because the current cgroup becomes the namespace's root.
+    if (creates_cgroup_namespace_ && userns_path_.empty()) {
+      steps_.begin(Step::unshare).number(CLONE_NEWCGROUP);
+    }
+    if (plan_.clone_flags & CLONE_NEWNET) steps_.begin(Step::loopback);
+    return {};
+  }
+
+  // Namespaces that are created inside belong to it, so that its root can mount. The kernel locks
+  // the mounts that it copies: they cannot be removed or made writable there.
+  void enter_user_namespace() {
+    steps_.begin(Step::join_userns);
+    steps_.begin(Step::unshare)
+        .number(CLONE_NEWNS | (creates_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U));
+  }
+
+  std::uint64_t root_propagation() const {
+    const std::string& mode = config_["linux"]["rootfsPropagation"].as_string();
+    if (mode == "private" || mode == "rprivate") return MS_REC | MS_PRIVATE;
+    return MS_REC | MS_SLAVE;
+  }
+
+  // Opens bind sources before pivot_root hides the host's file system.
+  void open_binds() {
+    std::uint64_t slot = 0;
+    for (const auto& m : config_["mounts"].items()) {
+      auto options = parse_mount_options(m["options"].items());
+      if (m["type"].as_string() == "cgroup") {
+        for (const auto& [name, directory] : context_.cgroup_directories) {
+          // As in runc, a container in the host's cgroup namespace sees the whole v2 hierarchy.
+          const bool whole =
+              !has_cgroup_namespace_ && name.empty() && !context_.cgroup_mounts.empty();
+          steps_.begin(Step::open_bind).number(slot++);
+          steps_.text(whole ? context_.cgroup_mounts.front().second : directory);
+          steps_.number(options.bind_flags | bind_private);
+        }
+        continue;
+      }
+      if (!options.bind) continue;
+      std::string source = m["source"].as_string();
+      if (!source.starts_with('/')) source = context_.bundle + "/" + source;
+      std::uint64_t flags = options.bind_flags;
+      if ((flags & (bind_private | bind_slave | bind_shared)) == 0) flags |= bind_private;
+      const auto& canonical = context_.canonical_sources;
+      if (std::find(canonical.begin(), canonical.end(), source) != canonical.end()) {
+        flags |= bind_no_symlinks;
+      }
+      steps_.begin(Step::open_bind).number(slot).text(source).number(flags);
+      if (!userns_path_.empty()) steps_.begin(Step::map_bind).number(slot);
+      ++slot;
+    }
+    if (context_.bind_mount_devices) open_devices(slot);
+  }
+
+  // Without mknod, bind the host's devices. A user namespace may mount proc and sysfs only if they
+  // are already visible, so the container's are mounted over the host's.
+  void open_devices(std::uint64_t slot) {
+    const auto open = [&](std::string_view path, std::uint64_t extra_flags = 0) {
+      steps_.begin(Step::open_bind).number(slot++).text(path);
+      steps_.number(bind_private | bind_optional | extra_flags);
+    };
+    first_host_slot_ = slot;
+    for (const char* path : {"/proc", "/sys"}) open(path, bind_recursive);
+    for (const auto& d : standard_devices) open(d.path);
+    for (const auto& d : config_["linux"]["devices"].items()) open(d["path"].as_string());
+  }
+
+  Result<void> mounts() {
+    std::uint64_t slot = 0;
+    for (const auto& m : config_["mounts"].items()) {
+      std::string target = m["destination"].as_string();
+      if (target.empty()) return config_error("mounts", "a mount has no destination");
+      if (!target.starts_with('/')) target.insert(0, "/");
+      auto options = parse_mount_options(m["options"].items());
+      if (m["type"].as_string() == "cgroup") {
+        cgroup_mounts(target, options, slot);
+        continue;
+      }
+      if (target == "/dev" && options.bind) creates_dev_ = false;
+      if (options.bind) {
+        steps_.begin(Step::attach_bind).number(slot++).text(target);
+        continue;
+      }
+      const std::string& type = m["type"].as_string();
+      if (type == "devpts") map_tty_gid(options.data);
+      if (type == "devpts" || type == "tmpfs") {
+        options.data = sys::with_context(options.data, context_.root.label);
+      }
+      if (context_.bind_mount_devices && (type == "proc" || type == "sysfs")) {
+        const std::uint64_t below = first_host_slot_ + (type == "proc" ? 0 : 1);
+        steps_.begin(Step::attach_bind).number(below).text(target);
+      }
+      steps_.begin(Step::mount)
+          .text(m["source"].is_string() ? m["source"].as_string() : m["type"].as_string())
+          .text(target)
+          .text(m["type"].as_string())
+          .number(options.flags)
+          .text(options.data);
+    }
+    return {};
+  }
+
+  void cgroup_mounts(const std::string& target, const MountOptions& options, std::uint64_t& slot) {
+    const auto& directories = context_.cgroup_directories;
+    if (directories.size() == 1 && directories.front().first.empty()) {
+      steps_.begin(Step::attach_bind).number(slot++).text(target);
+      return;
+    }
+    if (directories.empty()) return;
+    const unsigned long flags = MS_NOSUID | MS_NODEV | MS_NOEXEC;
+    steps_.begin(Step::mount)
+        .text("tmpfs")
+        .text(target)
+        .text("tmpfs")
+        .number(flags)
+        .text("mode=755");
+    for (const auto& [name, directory] : directories) {
+      steps_.begin(Step::attach_bind).number(slot++).text(target + "/" + name);
+      // cpu and cpuacct may be one hierarchy, which programs look for by either name.
+      for (std::size_t at = 0; name.find(',') != std::string::npos && at < name.size();) {
+        std::string part = name.substr(at, name.find(',', at) - at);
+        steps_.begin(Step::symlink).text(name).text(target + "/" + part);
+        at += part.size() + 1;
+      }
+    }
+    if (options.flags & MS_RDONLY) steps_.begin(Step::read_only_path).text(target);
+  }
+
+  void mknod(std::string_view path, std::uint64_t mode, std::uint64_t major, std::uint64_t minor,
+             std::uint64_t uid = 0, std::uint64_t gid = 0) {
+    steps_.begin(Step::node).text(path).number(mode).number(major).number(minor);
+    steps_.number(uid).number(gid);
+  }
+
+  void devices() {
+    if (!creates_dev_) return;
+    constexpr std::uint64_t character = 0020000;
+    constexpr std::uint64_t block = 0060000;
+    std::uint64_t next_slot = first_host_slot_ + 2;
+    for (const auto& d : standard_devices) {
+      if (context_.bind_mount_devices) {
+        steps_.begin(Step::attach_bind).number(next_slot++).text(d.path);
+      } else {
+        mknod(d.path, character | 0666, d.major, d.minor);
+      }
+    }
+    constexpr std::pair<const char*, const char*> links[] = {{"/proc/self/fd", "/dev/fd"},
+                                                             {"/proc/self/fd/0", "/dev/stdin"},
+                                                             {"/proc/self/fd/1", "/dev/stdout"},
+                                                             {"/proc/self/fd/2", "/dev/stderr"},
+                                                             {"pts/ptmx", "/dev/ptmx"}};
+    if (::access("/proc/kcore", F_OK) == 0) {
+      steps_.begin(Step::symlink).text("/proc/kcore").text("/dev/core");
+    }
+    for (const auto& [to, from] : links) steps_.begin(Step::symlink).text(to).text(from);
+    for (const auto& d : config_["linux"]["devices"].items()) {
+      const std::string& path = d["path"].as_string();
+      const std::uint64_t slot = next_slot++;
+      if (path == "/dev/ptmx" || !path.starts_with('/')) continue;
+      if (context_.bind_mount_devices) {
+        steps_.begin(Step::attach_bind).number(slot).text(path);
+        continue;
+      }
+      auto type = d["type"].as_string() == "b" ? block : character;
+      auto number = [&d](const char* key) { return static_cast<std::uint64_t>(d[key].as_int()); };
+      std::uint64_t mode = d["fileMode"].is_int() ? number("fileMode") : 0666;
+      mknod(path, type | mode, number("major"), number("minor"), number("uid"), number("gid"));
+    }
+  }
+
+  void sysctls() {
+    for (const auto& member : config_["linux"]["sysctl"].members()) {
+      std::string path = "/proc/sys/" + std::string(std::string_view(member.name));
+      std::replace(path.begin() + 10, path.end(), '.', '/');
+      steps_.begin(Step::write).text(path).text(member.value.as_string());
+    }
+  }
+
+  Result<void> process(const Value& p, bool is_init_process, bool read_only_root) {
+    const Value& user = p["user"];
+    auto uid = static_cast<std::uint64_t>(user["uid"].as_int());
+    for (const auto& limit : p["rlimits"].items()) SKIFF_CHECK(rlimit(limit));
+    if (p["terminal"].as_bool()) {
+      steps_.begin(Step::terminal).number(uid).number(is_init_process && creates_dev_ ? 1 : 0);
+      plan_.tty = true;
+    }
+    const std::string& cwd = p["cwd"].as_string();
+    steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
+    if (read_only_root) steps_.begin(Step::read_only_root);
+    steps_.begin(Step::umask)
+        .number(user["umask"].is_int() ? static_cast<std::uint64_t>(user["umask"].as_int()) : 0022);
+    const bool no_new_privileges = p["noNewPrivileges"].as_bool();
+    // Without no_new_privs, the filter must be loaded before dropping privileges. With it, load the
+    // filter as late as possible, so that it need not allow the setup calls.
+    if (!no_new_privileges) SKIFF_CHECK(seccomp());
+    credentials(user, uid, p["capabilities"]);
+    if (no_new_privileges) {
+      steps_.begin(Step::no_new_privileges);
+      SKIFF_CHECK(seccomp());
+    }
+    if (p["args"].empty()) return config_error("process.args", "required");
+    steps_.begin(Step::exec).number(p["args"].size());
+    for (const auto& a : p["args"].items()) steps_.text(a.as_string());
+    steps_.number(p["env"].size());
+    for (const auto& e : p["env"].items()) steps_.text(e.as_string());
+    return {};
+  }
+
+  void chown_stdio(const Value& p) {
+    const auto uid = static_cast<std::uint64_t>(p["user"]["uid"].as_int());
+    steps_.begin(Step::stdio_owner).number(host_id_base_ + uid);
+  }
+
+  // Maps the GID of the tty group in devpts's options from the container's to the host's.
+  void map_tty_gid(std::string& options) const {
+    const std::string given = "gid=5";
+    const std::size_t at = options.find(given);
+    if (at == std::string::npos) return;
+    if (context_.single_uid) options.replace(at, given.size(), "gid=0");
+    if (userns_path_.empty()) return;
+    options.replace(at, given.size(), "gid=" + std::to_string(host_id_base_ + 5));
+  }
+
+  Result<void> rlimit(const Value& limit) {
+    const std::string& type = limit["type"].as_string();
+    for (const auto& known : resource_names) {
+      if (known.name != type) continue;
+      steps_.begin(Step::rlimit)
+          .number(static_cast<std::uint64_t>(known.number))
+          .number(static_cast<std::uint64_t>(limit["soft"].as_int()))
+          .number(static_cast<std::uint64_t>(limit["hard"].as_int()));
+      return {};
+    }
+    return config_error("process.rlimits", "unknown limit \"" + type + "\"");
+  }
+
+  void credentials(const Value& user, std::uint64_t uid, const Value& caps) {
+    auto bounding = capability_set(caps["bounding"]);
+    steps_.begin(Step::credentials)
+        .number(uid)
+        .number(static_cast<std::uint64_t>(user["gid"].as_int()))
+        .number(bounding)
+        .number(user["additionalGids"].size());
+    for (const auto& g : user["additionalGids"].items()) {
+      steps_.number(static_cast<std::uint64_t>(g.as_int()));
+    }
+    steps_.begin(Step::capabilities)
+        .number(capability_set(caps["effective"]))
+        .number(capability_set(caps["permitted"]))
+        .number(capability_set(caps["inheritable"]))
+        .number(capability_set(caps["ambient"]));
+  }
+
+  Result<void> seccomp() {
+    const Value& section = config_["linux"]["seccomp"];
+    if (section.is_null()) return {};
+    SKIFF_TRY(auto profile, seccomp_from_json(section, ~sys::CapabilitySet{0}));
+    SKIFF_TRY(auto program, sys::compile_seccomp(profile));
+    std::uint64_t flags = 0;
+    for (const auto& flag : section["flags"].items()) {
+      if (flag.as_string() == "SECCOMP_FILTER_FLAG_LOG") flags |= SECCOMP_FILTER_FLAG_LOG;
+      if (flag.as_string() == "SECCOMP_FILTER_FLAG_SPEC_ALLOW") {
+        flags |= SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+      }
+    }
+    steps_.begin(Step::seccomp)
+        .number(flags)
+        .binary(std::string_view(reinterpret_cast<const char*>(program->data()),
+                                 program->size() * sizeof(std::uint64_t)));
+    return {};
+  }
+
+  const Value& config_;
+  const LaunchContext& context_;
+  StepWriter steps_;
+  LaunchPlan plan_;
+  bool creates_dev_ = true;
+  bool has_cgroup_namespace_ = false;
+  bool creates_cgroup_namespace_ = false;
+  std::uint64_t first_host_slot_ = 0;  // slot of the node's /proc, /sys and devices
+  std::string userns_path_;            // the pod's user namespace; "": the host's
+  std::uint64_t host_id_base_ = 0;
+};
+
+class BuiltinExecutor final : public OciExecutor {
+ public:
+  Result<LaunchPlan> launch(const Value& config, const LaunchContext& context) override {
+    return PlanCompiler(config, context).container();
+  }
+  Result<LaunchPlan> exec(const Value& config, const Value& process,
+                          const LaunchContext& context) override {
+    return PlanCompiler(config, context).exec_process(process);
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<OciExecutor> make_builtin_executor() { return std::make_unique<BuiltinExecutor>(); }
+
+}  // namespace skiff::runtime

@@ -1,0 +1,276 @@
+#include "skiff/program/agent/addresses.hpp"
+
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "prober.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/http/addresses.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/lib/linux/route_source.hpp"
+#include "skiff/node/network/network.hpp"
+
+namespace skiff::agent {
+namespace {
+
+using netlink::IpAddress;
+
+constexpr const char* kIpv6OnlyFile = "/ipv6-only";
+constexpr Duration kAddressPollPeriod = 3s;
+
+IpAddress to_ip_address(const sockaddr* from) {
+  IpAddress out;
+  out.v6 = from->sa_family == AF_INET6;
+  if (out.v6) {
+    const in6_addr& a = reinterpret_cast<const sockaddr_in6*>(from)->sin6_addr;
+    std::copy(std::begin(a.s6_addr), std::end(a.s6_addr), out.bytes.begin());
+    return out;
+  }
+  return IpAddress::v4(ntohl(reinterpret_cast<const sockaddr_in*>(from)->sin_addr.s_addr));
+}
+
+bool is_link_local(const IpAddress& a) {
+  return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
+}
+
+// "" if there is no default route, or it has only a link-local source.
+std::string default_route_source(bool v6) {
+  // These addresses are reserved for documentation (RFC 5737, RFC 3849).
+  const auto found = netlink::route_source(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
+  return found && !is_link_local(*found) ? found->to_string() : "";
+}
+
+// Links of the pod network: `bridge`, and those that skiff makes when it needs them.
+bool is_pod_link(std::string_view link, const std::string& bridge) {
+  return !bridge.empty() && (link == bridge || link.starts_with("skiff-"));
+}
+
+// Bridges of other container engines and of virtual machines, which no other machine can reach.
+// They often have an address before the uplink does.
+bool is_local_bridge(std::string_view link) {
+  for (const char* prefix : {"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"}) {
+    if (link.starts_with(prefix)) return true;
+  }
+  return link.starts_with("br-") && link.size() == 15;  // Docker appends 12 digits of an ID
+}
+
+std::string any_address(const std::string& pod_bridge, bool v6) {
+  ifaddrs* list = nullptr;
+  if (::getifaddrs(&list) != 0) return "";
+  std::string out;
+  for (const ifaddrs* a = list; a != nullptr && out.empty(); a = a->ifa_next) {
+    if (a->ifa_addr == nullptr || a->ifa_addr->sa_family != (v6 ? AF_INET6 : AF_INET)) continue;
+    if ((a->ifa_flags & IFF_LOOPBACK) != 0 || is_pod_link(a->ifa_name, pod_bridge)) continue;
+    if (is_local_bridge(a->ifa_name)) continue;
+    const IpAddress address = to_ip_address(a->ifa_addr);
+    if (!is_link_local(address)) out = address.to_string();
+  }
+  ::freeifaddrs(list);
+  return out;
+}
+
+// Whether the machine has `address` on a link that is not one of the pod network's.
+bool has_address(const std::string& address, const std::string& pod_bridge) {
+  ifaddrs* list = nullptr;
+  if (::getifaddrs(&list) != 0) return true;  // unknown: assume no change
+  bool found = false;
+  for (const ifaddrs* a = list; a != nullptr && !found; a = a->ifa_next) {
+    if (a->ifa_addr == nullptr || is_pod_link(a->ifa_name, pod_bridge)) continue;
+    const int family = a->ifa_addr->sa_family;
+    if (family != AF_INET && family != AF_INET6) continue;
+    found = to_ip_address(a->ifa_addr).to_string() == address;
+  }
+  ::freeifaddrs(list);
+  return found;
+}
+
+// The default route decides. Without any, a machine has only IPv6 if it has no IPv4 address.
+bool has_only_ipv6() {
+  if (!default_route_source(false).empty()) return false;
+  if (!default_route_source(true).empty()) return true;
+  return any_address("skiff0", false).empty() && !any_address("skiff0", true).empty();
+}
+
+// Whether some of `servers` have a route, and none has one from `current`.
+bool are_reached_from_elsewhere(const std::vector<IpAddress>& servers, const std::string& current) {
+  constexpr int kLookups = 16;  // a multipath route may give another source each time
+  bool routed = false;
+  for (int i = 0; i < kLookups; ++i) {
+    for (const IpAddress& server : servers) {
+      const std::string source = source_address_for(server.to_string());
+      if (source == current) return false;
+      routed = routed || !source.empty();
+    }
+    if (!routed) break;
+  }
+  return routed;
+}
+
+Task<bool> any_server_answers(Env env, std::vector<std::string> urls,
+                              std::vector<IpAddress> servers) {
+  ProbeRequest request;
+  request.timeout = 2s;
+  for (const std::string& text : urls) {
+    const auto url = http::Url::parse(text);
+    if (!url) continue;
+    for (const IpAddress& server : servers)
+      request.probes.push_back({Probe::Kind::tls, server, url->port});
+  }
+  const std::vector<ProbeResult> results = co_await send_probes(env, std::move(request));
+  co_return std::ranges::count(results, ProbeResult::Outcome::passed, &ProbeResult::outcome) != 0;
+}
+
+bool has_cluster(const std::string& data_dir) {
+  return ::access((data_dir + "/pki/admin.crt").c_str(), F_OK) == 0 ||
+         ::access((data_dir + "/state.db").c_str(), F_OK) == 0;
+}
+
+}  // namespace
+
+std::string host_address(const std::string& pod_bridge, bool v6) {
+  const std::string routed = default_route_source(v6);
+  return routed.empty() ? any_address(pod_bridge, v6) : routed;
+}
+
+std::string source_address_for(const std::string& address) {
+  const auto parsed = IpAddress::parse(address);
+  if (!parsed || parsed->loopback()) return "";
+  const auto source = netlink::route_source(*parsed);
+  return source ? source->to_string() : "";
+}
+
+bool choose_ip_family(daemon::ServerOptions& options) {
+  const daemon::ServerOptions defaults;
+  if (options.cluster_cidr != defaults.cluster_cidr ||
+      options.service_cidr != defaults.service_cidr) {
+    return false;
+  }
+  const bool detects =
+      options.node_ip.empty() && !options.disabled("kubelet") && !options.disabled("network");
+  const bool recorded = ::access((options.data_dir + kIpv6OnlyFile).c_str(), F_OK) == 0;
+  if (!recorded && !(detects && has_only_ipv6())) return false;
+  if (!recorded && has_cluster(options.data_dir)) {
+    log::warn(
+        "agent",
+        "this cluster uses IPv4, but the machine has only IPv6; pods cannot reach other machines");
+    return false;
+  }
+  const std::string dns_before = options.default_dns_addresses();
+  options.default_to_ipv6();
+  // With --disable coredns, pods use the default address.
+  if (options.nameservers == dns_before) options.nameservers = options.default_dns_addresses();
+  return true;
+}
+
+Result<void> record_ipv6_only(const std::string& data_dir) {
+  const std::string path = data_dir + kIpv6OnlyFile;
+  if (::access(path.c_str(), F_OK) == 0) return {};
+  return files::write_private(path, "");
+}
+
+Result<void> check_advertise_address(const daemon::ServerOptions& options) {
+  const std::string& given = options.advertise_address;
+  if (given.empty() || options.advertised_ip() == given) return {};
+  return bad_request("--advertise-address " + given +
+                     ": expected the IP family of the first range of --service-cidr");
+}
+
+Task<std::vector<IpAddress>> resolve_servers(Env env, std::vector<std::string> urls) {
+  constexpr Duration kTimeout = 2s;
+  IsolatedCalls lookups(env);
+  std::vector<IpAddress> out;
+  for (const std::string& text : urls) {
+    const auto url = http::Url::parse(text);
+    if (!url) continue;
+    if (const auto literal = IpAddress::parse(url->host)) {
+      out.push_back(*literal);
+      continue;
+    }
+    const Result<std::vector<std::string>> found = co_await lookups.run(
+        url->host, kTimeout, [host = url->host] { return http::resolve_addresses(host); });
+    if (!found) continue;
+    const auto first = static_cast<std::ptrdiff_t>(out.size());
+    for (const std::string& one : *found) {
+      if (const auto address = IpAddress::parse(one)) out.push_back(*address);
+    }
+    std::stable_partition(out.begin() + first, out.end(), [](const IpAddress& a) { return !a.v6; });
+  }
+  co_return out;
+}
+
+bool uses_ipv6(const daemon::ServerOptions& options) {
+  return (options.cluster_cidr + options.service_cidr).find(':') != std::string::npos;
+}
+
+void find_node_addresses(daemon::ServerOptions& options, const netlink::Ranges& cluster,
+                         const std::string& pod_bridge) {
+  if (options.node_ip.empty()) {
+    const bool v6 = !cluster.empty() && cluster.list.front().address.v6;
+    options.node_ip = host_address(pod_bridge, v6);
+    if (options.node_ip.empty()) return;
+  }
+  const bool v6 = options.node_ip.find(':') != std::string::npos;
+  if (options.second_node_ip.empty() && cluster.of(!v6) != nullptr) {
+    options.second_node_ip = host_address(pod_bridge, !v6);
+  }
+}
+
+Result<void> check_cidrs_of_new_cluster(const daemon::ServerOptions& options) {
+  const bool is_new =
+      options.server.empty() && ::access((options.data_dir + "/pki").c_str(), F_OK) != 0;
+  if (!is_new || options.disabled("kubelet") || options.disabled("network")) return {};
+  if (options.pod_network == "cni") return {};  // its interfaces cannot be told from the host's
+  for (const auto& [flag, text] : {std::pair("--cluster-cidr", options.cluster_cidr),
+                                   std::pair("--service-cidr", options.service_cidr)}) {
+    SKIFF_TRY(const netlink::Ranges ranges, netlink::Ranges::parse(text));
+    const std::string address = network::find_overlap(ranges);
+    if (address.empty()) continue;
+    return Error{Code::conflict, flag + (" " + text) + " contains this machine's address " +
+                                     address + "; choose another range"};
+  }
+  return {};
+}
+
+Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string pod_bridge,
+                                 bool even_without_replacement) {
+  const bool v6 = current.find(':') != std::string::npos;
+  std::string before = current;
+  for (;;) {
+    co_await clock->sleep_for(kAddressPollPeriod);
+    std::string observed = current;
+    if (!has_address(current, pod_bridge)) observed = host_address(pod_bridge, v6);
+    if (observed.empty() && (!even_without_replacement || has_address(current, "")))
+      observed = current;
+    // Require the same result twice, because interfaces flap during reconfiguration.
+    if (observed != current && observed == before) co_return;
+    before = observed;
+  }
+}
+
+Task<void> wait_for_source_change(Env env, std::string current, std::vector<std::string> urls,
+                                  std::vector<IpAddress> servers) {
+  for (Backoff backoff(kAddressPollPeriod, 1min); servers.empty();) {
+    co_await env.clock->sleep_for(backoff.next());
+    servers = co_await resolve_servers(env, urls);
+  }
+  for (int in_a_row = 0;;) {
+    co_await env.clock->sleep_for(kAddressPollPeriod);
+    in_a_row = are_reached_from_elsewhere(servers, current) ? in_a_row + 1 : 0;
+    if (in_a_row < 2) continue;
+    // While a VPN is down, the default route matches its addresses but does not lead to them.
+    const bool answered = co_await any_server_answers(env, urls, servers);
+    if (answered && are_reached_from_elsewhere(servers, current)) co_return;
+    if (in_a_row == 2)
+      log::info("agent", "no server answers on the new route; keeping the node IP");
+  }
+}
+
+}  // namespace skiff::agent

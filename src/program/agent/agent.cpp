@@ -1,0 +1,284 @@
+#include "skiff/program/agent/agent.hpp"
+
+#include <boost/asio/signal_set.hpp>
+#include <filesystem>
+
+#include "cluster_release.hpp"
+#include "kubeconfig_connection.hpp"
+#include "offline_client.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/agent/addresses.hpp"
+#include "skiff/program/agent/server_connection.hpp"
+#include "skiff/program/agent/worker.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/data_ownership.hpp"
+#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/process_metrics.hpp"
+#include "skiff/program/daemon/proxy_environment.hpp"
+#include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/daemon/supervision.hpp"
+#include "skiff/program/membership/encryption.hpp"
+
+namespace skiff::agent {
+namespace {
+
+using netlink::Ranges;
+
+std::string any_host_address() {
+  const std::string v4 = host_address("skiff0");
+  return v4.empty() ? host_address("skiff0", true) : v4;
+}
+
+class Agent {
+ public:
+  Agent(asio::io_context& io, daemon::ServerOptions options)
+      : options_(std::move(options)),
+        blocking_(3),
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+                     options_.data_dir, options_.node_name),
+        env_(supervision_.env()),
+        tasks_(env_.executor) {
+    daemon::publish_process_metrics(metrics_);
+  }
+
+  Task<void> run(int* exit_code) {
+    asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
+    // Joining waits for as long as no server is reachable.
+    const auto started = co_await race_for(start(), wait_for(&signals));
+    if (started) daemon::report_start(options_.data_dir, *started);
+    if (started && !*started) {
+      *exit_code = 1;
+    } else if (started) {
+      for (const auto& feature : options_.features) feature->on_ready(options_);
+      log::info("agent", "node joined the cluster",
+                {{"node", options_.node_name}, {"server", options_.server}});
+      auto signaled = wait_for(&signals);
+      if (node_ip_detected_) {
+        auto address_changed = watch_address(exit_code);
+        co_await race(std::move(address_changed), std::move(signaled));
+        if (*exit_code == daemon::kRestartExitCode)
+          signals.clear();  // a signal now ends the process instead
+      } else {
+        co_await std::move(signaled);
+      }
+      log::info("agent", "stopping; pods keep running");
+    }
+    supervision_.stop_restarting();
+    if (worker_) co_await worker_->kill_pods_on_host_shutdown();
+    asio::steady_timer timeout(env_.executor);
+    daemon::exit_if_stuck(&timeout, [this] {
+      std::string out;
+      for (const std::string& name : tasks_.names()) out += (out.empty() ? "" : ", ") + name;
+      return out;
+    });
+    co_await stop();
+    timeout.cancel();
+  }
+
+ private:
+  static Task<void> wait_for(asio::signal_set* signals) {
+    co_await signals->async_wait(asio::use_awaitable);
+  }
+
+  // Watches for a node IP change, which invalidates the certificate, routes and statuses.
+  Task<void> watch_address(int* exit_code) {
+    if (options_.node_ip == "127.0.0.1") {  // the machine had no link at startup
+      while (any_host_address().empty()) co_await clock_.sleep_for(3s);
+    } else {
+      const auto urls = kubeconfig_ ? std::vector(1, options_.server) : options_.servers;
+      auto lost = wait_for_address_loss(&clock_, options_.node_ip, "skiff0", false);
+      auto rerouted =
+          wait_for_source_change(env_, options_.node_ip, urls, addresses_.server_addresses);
+      co_await race(std::move(lost), std::move(rerouted));
+    }
+    log::info("agent", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
+    *exit_code = daemon::kRestartExitCode;
+  }
+
+  Task<Result<void>> start() {
+    SKIFF_CO_CHECK(daemon::claim_data_dir(options_.data_dir));
+    SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, options_.data_dir));
+    daemon::free_space_if_full(options_.data_dir);
+    if (options_.kubelet_only()) {
+      SKIFF_CO_CHECK(co_await start_with_kubeconfig());
+    } else {
+      SKIFF_CO_CHECK(co_await start_with_servers());
+    }
+    supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
+      group.spawn("disk reserve", daemon::restore_reserve(env_, options_.data_dir));
+    });
+    supervise(env_, "memory-trimming", tasks_, [this](TaskGroup& group) {
+      group.spawn("trim memory", daemon::trim_memory(&clock_));
+    });
+    co_return Result<void>();
+  }
+
+  Task<Result<void>> start_with_servers() {
+    addresses_.server_addresses = co_await resolve_servers(env_, options_.servers);
+    choose_node_ip();
+    choose_second_node_ip();
+    connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
+    SKIFF_CO_CHECK(co_await connection_->open());
+    SKIFF_CO_CHECK(apply_settings());
+    supervision_.start(tasks_, connection_->client(), true);
+    SKIFF_CO_CHECK(open_offline_cache());
+    // Every agent caches what the pod network needs, so that static pods start without a server.
+    client::Client* pods_client = &connection_->client();
+    if (options_.autonomous) pods_client = offline_client_.get();
+    worker_ =
+        std::make_unique<Worker>(env_, options_, addresses_, *pods_client, offline_client_.get());
+    worker_->problems().add_source([this]() -> NodeProblems::Problem {
+      if (!offline_store_->failing()) return {};
+      return {"failed to write the offline cache, so pods may not start without a server",
+              "free disk space in " + options_.data_dir + ", and see the log"};
+    });
+    SKIFF_CO_CHECK(co_await start_worker());
+    connection_->start(tasks_, addresses_.cluster,
+                       [this] { worker_->set_identity(worker_identity()); });
+    co_return Result<void>();
+  }
+
+  Task<Result<void>> start_with_kubeconfig() {
+    kubeconfig_ = std::make_unique<KubeconfigConnection>(env_, options_);
+    SKIFF_CO_TRY(options_.server, co_await kubeconfig_->load());
+    addresses_.server_addresses = co_await resolve_servers(env_, {options_.server});
+    choose_node_ip();
+    const bool v6 = (options_.node_ip + options_.second_node_ip).find(':') != std::string::npos;
+    if (v6 && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
+    daemon::exempt_cluster_from_proxy(options_);
+    SKIFF_CO_CHECK(co_await kubeconfig_->open());
+    addresses_.cluster_dns = kubeconfig_->cluster_dns();
+    supervision_.start(tasks_, kubeconfig_->client(), true);
+    worker_ = std::make_unique<Worker>(env_, options_, addresses_, kubeconfig_->client());
+    worker_->problems().add_source([this] { return kubeconfig_->problem(); });
+    SKIFF_CO_CHECK(co_await start_worker());
+    kubeconfig_->start(tasks_, [this] { worker_->set_identity(worker_identity()); });
+    co_return Result<void>();
+  }
+
+  Task<Result<void>> start_worker() {
+    supervise(env_, "cluster-release", tasks_, [this](TaskGroup& group) {
+      client::HttpClient& client = kubeconfig_ ? kubeconfig_->client() : connection_->client();
+      group.spawn("cluster release", follow_cluster_release(env_, &client));
+    });
+    const membership::Identity identity = worker_identity();
+    SKIFF_CO_CHECK(co_await worker_->make(identity));
+    // A server reports its own failed components directly.
+    worker_->problems().add_source([this]() -> NodeProblems::Problem {
+      const Result<void> running = supervision_.check();
+      return {running ? "" : running.error().message, "that node's log names the cause"};
+    });
+    co_return co_await worker_->start(tasks_);
+  }
+
+  Result<void> open_offline_cache() {
+    auto encryption = membership::Encryption::open(env_, options_);
+    if (!encryption && options_.encryption_keys_command.empty()) {
+      log::warn("agent", "replacing the key of the offline cache", {{"error", encryption.error()}});
+      std::error_code ec;
+      std::filesystem::remove(options_.data_dir + "/pki/encryption.keys", ec);
+      encryption = membership::Encryption::open(env_, options_);
+    }
+    if (!encryption) return encryption.error();
+    SKIFF_TRY(const auto encryptor, (*encryption)->root_key_encryptor());
+    offline_store_ = std::make_unique<OfflineStore>(env_, options_.data_dir + "/offline", encryptor,
+                                                    options_.autonomous);
+    offline_store_->load();
+    offline_client_ = std::make_unique<OfflineClient>(env_, connection_->client(), *offline_store_,
+                                                      options_.node_name);
+    supervise(env_, "offline-cache", tasks_,
+              [this](TaskGroup& group) { offline_client_->start(group); });
+    return {};
+  }
+
+  void choose_node_ip() {
+    node_ip_detected_ = options_.node_ip.empty();
+    for (const netlink::IpAddress& server : addresses_.server_addresses) {
+      if (server.loopback()) continue;  // other machines could not reach that source address
+      if (options_.node_ip.empty()) options_.node_ip = source_address_for(server.to_string());
+    }
+    if (options_.node_ip.empty()) options_.node_ip = any_host_address();
+    if (options_.node_ip.empty()) options_.node_ip = "127.0.0.1";
+  }
+
+  // Whether the cluster has both families is known after joining; the certificate has to name all
+  // addresses before.
+  void choose_second_node_ip() {
+    const bool v6 = options_.node_ip.find(':') != std::string::npos;
+    if (options_.second_node_ip.empty()) {
+      options_.second_node_ip = host_address("skiff0", !v6);
+    }
+  }
+
+  // Adopts the servers' network settings.
+  Result<void> apply_settings() {
+    const api::Value& s = connection_->identity().settings;
+    options_.cluster_cidr = s["cluster-cidr"].as_string();
+    options_.service_cidr = s["service-cidr"].as_string();
+    options_.cluster_domain = s["cluster-domain"].as_string();
+    if (options_.nameservers.empty()) options_.nameservers = s["cluster-dns"].as_string();
+    for (const std::string_view component : split_nonempty(s["disable"].as_string(), ",")) {
+      options_.disable.emplace_back(component);
+    }
+    if (options_.pod_network.empty()) options_.pod_network = s["pod-network"].as_string_or("plain");
+    if (options_.pod_network_mtu == 0) {
+      const std::string& mtu = s["pod-network-mtu"].as_string();
+      options_.pod_network_mtu = parse_integer<std::int64_t>(mtu).value_or(0);
+    }
+    if (options_.pod_network_addresses.empty()) {
+      options_.pod_network_addresses = s["pod-network-addresses"].as_string();
+    }
+    daemon::exempt_cluster_from_proxy(options_);
+    SKIFF_TRY(addresses_.cluster, Ranges::parse(options_.cluster_cidr));
+    SKIFF_TRY(addresses_.service, Ranges::parse(options_.service_cidr));
+    const auto second = netlink::IpAddress::parse(options_.second_node_ip);
+    if (second && addresses_.cluster.of(second->v6) == nullptr) options_.second_node_ip.clear();
+    if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
+    return {};
+  }
+
+  membership::Identity worker_identity() const {
+    if (kubeconfig_) return kubeconfig_->identity();
+    membership::Identity out;
+    out.ca_pem = connection_->identity().ca_pem;
+    out.kubelet = connection_->identity().serving;
+    out.kubelet_client = connection_->identity().client;
+    return out;
+  }
+
+  Task<void> stop() {
+    if (worker_) co_await worker_->stop_kubelet();
+    co_await daemon::stop_all(&tasks_, &clock_);
+    if (worker_) co_await worker_->stop();
+    worker_.reset();
+    if (offline_store_) co_await offline_store_->flush();
+    connection_.reset();
+    kubeconfig_.reset();
+  }
+
+  UniqueFd data_lock_;
+  daemon::ServerOptions options_;
+  bool node_ip_detected_ = false;  // the node IP was autodetected
+  RealClock machine_clock_;
+  OffsetClock clock_{machine_clock_};
+  SystemRandom random_;
+  metrics::Registry metrics_;
+  BlockingPool blocking_;
+  daemon::Supervision supervision_;
+  Env env_;
+  TaskGroup tasks_;
+  WorkerAddresses addresses_;
+  std::unique_ptr<ServerConnection> connection_;
+  std::unique_ptr<KubeconfigConnection> kubeconfig_;  // used in place of connection_
+  std::unique_ptr<OfflineStore> offline_store_;
+  std::unique_ptr<OfflineClient> offline_client_;
+  std::unique_ptr<Worker> worker_;
+};
+
+}  // namespace
+
+int run_agent(daemon::ServerOptions options) {
+  return daemon::run_process<Agent>(std::move(options));
+}
+
+}  // namespace skiff::agent

@@ -1,0 +1,294 @@
+#include "skiff/program/agent/identity.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "certificate_requests.hpp"
+#include "kubeconfig_connection.hpp"
+#include "skiff/api/views/clientcmd.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/proxy.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/program/daemon/imported_node.hpp"
+#include "skiff/program/daemon/tokens.hpp"
+#include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/shared_tokens.hpp"
+
+namespace skiff::agent {
+namespace {
+
+using api::Value;
+
+std::string pki_dir(const daemon::ServerOptions& options) { return options.data_dir + "/pki"; }
+std::string settings_file(const daemon::ServerOptions& options) {
+  return options.data_dir + "/agent.json";
+}
+
+// The node's name is bound to this key, so the key is saved before its first use and never changes.
+Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
+                                                const daemon::ServerOptions& options) {
+  const std::string path = pki_dir(options) + "/node.key";
+  const Result<std::string> pem = files::read(path);
+  if (!pem && pem.error().code != Code::not_found) return pem.error();
+  if (pem) {
+    Result<pki::PrivateKey> stored = pki::PrivateKey::from_pem(*pem);
+    if (stored) return stored;
+    log::warn("agent", "replacing the unusable node key", {{"error", stored.error()}});
+  }
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  SKIFF_CHECK(files::write_private(path, key.to_pem()));
+  return key;
+}
+
+Task<Result<pki::KeyPair>> certify_node_key(Env env, client::Client* client,
+                                            daemon::ServerOptions options) {
+  SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
+  co_return co_await request_client_certificate(env, client, options.node_name, key);
+}
+
+// `refusal` is the error of the attempt with the token; it explains how to release the name.
+Task<Result<pki::KeyPair>> certify_imported_node(Env env, client::ClusterAccess access,
+                                                 daemon::ServerOptions options, Error refusal) {
+  const auto imported = pki::load_key_pair(pki_dir(options), daemon::kImportedNodePair);
+  if (!imported && imported.error().code == Code::not_found) co_return refusal;
+  Result<pki::KeyPair> pair = imported;
+  if (imported) {
+    access.token.clear();
+    access.tls.identity = {imported->certificate_pem, imported->key_pem};
+    client::HttpClient client(env, std::move(access));
+    pair = co_await certify_node_key(env, &client, options);
+  }
+  if (pair) co_return pair;
+  refusal.message += "; the certificate from before the import failed: " + pair.error().message;
+  co_return refusal;
+}
+
+// An address may be refused because another machine has it too, as happens behind NAT. The API
+// server verifies kubelets by name, so a certificate without addresses still works.
+Task<Result<pki::KeyPair>> certify_kubelet(Env env, client::Client* client,
+                                           daemon::ServerOptions options) {
+  std::vector<std::string> addresses = certified_addresses(options);
+  auto pair = co_await request_serving_certificate(env, client, options.node_name, addresses);
+  if (pair || pair.error().code != Code::forbidden || addresses.empty()) co_return pair;
+  log::warn("agent", "requesting a kubelet serving certificate without IP addresses",
+            {{"reason", pair.error()}});
+  addresses.clear();
+  co_return co_await request_serving_certificate(env, client, options.node_name, addresses);
+}
+
+// A certificate is due at once if it is unreadable or not from the signing CA, the first in
+// `ca_pem`.
+WallTime renewal_time(const pki::KeyPair& pair, const std::string& ca_pem) {
+  const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
+  const auto signer = pki::Certificate::from_pem(ca_pem);
+  const bool from_signing_ca =
+      certificate && signer &&
+      pki::verify_chain(pair.certificate_pem, signer->to_pem(), certificate->not_after() - 1s);
+  return from_signing_ca ? certificate->renew_at() : WallTime{};
+}
+
+Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
+  SKIFF_TRY(out.client, pki::load_key_pair(directory, "node"));
+  SKIFF_TRY(out.ca_pem, files::read(directory + "/ca.crt"));
+  const auto ca = pki::Certificate::from_pem(out.ca_pem);
+  return ca ? Result<void>() : annotate(ca.error(), directory + "/ca.crt");
+}
+
+Result<std::string> ca_in_kubeconfig(const daemon::ServerOptions& options) {
+  SKIFF_TRY(const Value config, cmdutil::read_yaml_file(options.kubeconfig()));
+  const auto cluster = api::clientcmdv1::Config(config).clusters()[0].cluster();
+  return base64_decode(cluster.certificate_authority_data());
+}
+
+// The kubeconfig is replaced atomically, so it is complete even after an interrupted renewal.
+Result<void> restore_credentials(const daemon::ServerOptions& options) {
+  SKIFF_TRY(const Value config, cmdutil::read_yaml_file(options.kubeconfig()));
+  const auto user = api::clientcmdv1::Config(config).users()[0].user();
+  pki::KeyPair pair;
+  SKIFF_TRY(pair.certificate_pem, base64_decode(user.client_certificate_data()));
+  SKIFF_TRY(pair.key_pem, base64_decode(user.client_key_data()));
+  SKIFF_TRY(const std::string ca, ca_in_kubeconfig(options));
+  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pair.certificate_pem));
+  SKIFF_CHECK(pki::PrivateKey::from_pem(pair.key_pem));
+  if (certificate.subject().common_name != node_user(options.node_name))
+    return invalid("not this node's");
+  SKIFF_CHECK(files::write_public(pki_dir(options) + "/ca.crt", ca));
+  return pki::save_key_pair(pki_dir(options), "node", pair);
+}
+
+// For a node whose certificate expired while it was offline. Its private key still proves its
+// identity and obtains a one-hour certificate, which is used for normal renewal.
+Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdentity old) {
+  SKIFF_CO_TRY(const auto key, pki::PrivateKey::from_pem(old.client.key_pem));
+  SKIFF_CO_TRY(const auto certificate, pki::Certificate::from_pem(old.client.certificate_pem));
+  http::ClientOptions options;
+  options.tls.ca_pem = old.ca_pem;
+  options.tls.server_name = kServerName;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  http::allow_proxy(request);
+  request.method = http::Method::post;
+  request.url = server + "/skiff/v1/node-certificate";
+  request.headers.add("Content-Type", "application/json");
+  request.body = api::to_json(
+      Value::object({{"certificate", old.client.certificate_pem},
+                     {"request", pki::make_signing_request(key, certificate.subject())}}));
+  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
+  if (response.status != 200) {
+    co_return annotate(client::error_from_response(response.status, response.body),
+                       "failed to renew the expired node certificate");
+  }
+  SKIFF_CO_TRY(const Value document, api::parse_json(response.body));
+  log::info("agent", "renewed the expired node certificate");
+  co_return pki::KeyPair{document["certificate"].as_string(), old.client.key_pem};
+}
+
+}  // namespace
+
+WallTime NodeIdentity::renew_at() const {
+  return std::min(renewal_time(client, ca_pem), renewal_time(serving, ca_pem));
+}
+
+bool NodeIdentity::valid_at(WallTime when) const {
+  const auto certificate = pki::Certificate::from_pem(client.certificate_pem);
+  return certificate && certificate->not_before() <= when && when < certificate->not_after();
+}
+
+bool NodeIdentity::has_addresses(const daemon::ServerOptions& options) const {
+  return covers_node_addresses(serving, options);
+}
+
+client::ClusterAccess NodeIdentity::access(const std::string& server) const {
+  client::ClusterAccess out;
+  out.server = server;
+  out.tls.ca_pem = ca_pem;
+  out.tls.server_name = kServerName;
+  out.tls.identity = {client.certificate_pem, client.key_pem};
+  return out;
+}
+
+Result<NodeIdentity> load_node_identity(const daemon::ServerOptions& options) {
+  const std::string directory = pki_dir(options);
+  std::error_code ec;
+  if (std::filesystem::exists(directory + "/ca.key", ec)) {
+    return Error{Code::conflict, options.data_dir +
+                                     " is the data directory of a server: start the agent with "
+                                     "another --data-dir"};
+  }
+  if (has_joined_with_kubeconfig(options.data_dir)) {
+    return Error{Code::conflict, options.data_dir +
+                                     " belongs to a node that joined with --kubeconfig: use that "
+                                     "flag, or another --data-dir"};
+  }
+  NodeIdentity out;
+  Result<void> read = read_credentials(directory, out);
+  // Removing the whole directory is how an administrator resets the node's identity.
+  if (!read && std::filesystem::exists(directory, ec) && restore_credentials(options)) {
+    log::warn("agent", "restored the node's credentials from its kubeconfig",
+              {{"error", read.error()}});
+    read = read_credentials(directory, out);
+  }
+  if (!read && !std::filesystem::exists(directory + "/node.crt", ec)) {  // node.key may exist
+    return Error{Code::not_found, "this node has not joined a cluster"};
+  }
+  if (!read && read.error().code == Code::not_found) return read.error();
+  if (!read) return invalid(read.error().message + "; set --token to join again");
+  if (const auto text = files::read(settings_file(options))) {
+    if (auto settings = api::parse_json(*text)) out.settings = std::move(*settings);
+  }
+  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(out.client.certificate_pem));
+  if (certificate.subject().common_name != node_user(options.node_name)) {
+    return Error{Code::conflict, options.data_dir + " belongs to the node " +
+                                     certificate.subject().common_name.substr(12) +
+                                     "; use that name as --node-name, or use another --data-dir"};
+  }
+  // A missing certificate is requested again.
+  if (auto serving = pki::load_key_pair(directory, "kubelet")) out.serving = std::move(*serving);
+  return out;
+}
+
+Result<std::string> token_for_joining(const daemon::ServerOptions& options) {
+  const std::string directory = pki_dir(options);
+  std::error_code ec;
+  const bool joined = std::filesystem::exists(directory + "/ca.crt", ec) ||
+                      std::filesystem::exists(directory + "/node.crt", ec);
+  if (!joined || !daemon::is_shared_token(options.token)) return options.token;
+  for (const Result<std::string>& pem :
+       {files::read(directory + "/ca.crt"), ca_in_kubeconfig(options)}) {
+    const auto ca = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+    if (ca) return membership::pin_shared_token(options.token, ca->fingerprint());
+  }
+  return invalid(directory +
+                 "/ca.crt is unusable, and a pre-shared secret alone does not identify the "
+                 "cluster that this node has joined; use a token that starts with skiff10::, or "
+                 "remove " +
+                 directory);
+}
+
+void save_node_certificates(const daemon::ServerOptions& options, NodeIdentity& identity) {
+  Result<void> saved = pki::save_key_pair(pki_dir(options), "node", identity.client);
+  if (saved) saved = pki::save_key_pair(pki_dir(options), "kubelet", identity.serving);
+  if (!saved && identity.saved) {
+    log::error("agent", "failed to save the node's certificates; retrying",
+               {{"error", saved.error()}});
+  }
+  identity.saved = saved.has_value();
+}
+
+Result<void> save_node_settings(const daemon::ServerOptions& options, const Value& settings) {
+  return files::write_private(settings_file(options), api::to_json(settings));
+}
+
+Task<Result<NodeIdentity>> renew_node_identity(Env env, daemon::ServerOptions options,
+                                               NodeIdentity old, bool all) {
+  const WallTime now = env.clock->wall();
+  if (!old.valid_at(now)) {
+    SKIFF_CO_TRY(old.client, co_await renew_expired(env, options.server, old));
+    all = true;
+  }
+  client::HttpClient client(env, old.access(options.server));
+  NodeIdentity out = old;
+  if (all || renewal_time(old.client, old.ca_pem) <= now) {
+    SKIFF_CO_TRY(out.client, co_await certify_node_key(env, &client, options));
+    // In case the next request fails. An error is reported below.
+    (void)pki::save_key_pair(pki_dir(options), "node", out.client);
+  }
+  if (all || renewal_time(old.serving, old.ca_pem) <= now ||
+      !covers_node_addresses(old.serving, options)) {
+    SKIFF_CO_TRY(out.serving, co_await certify_kubelet(env, &client, options));
+  }
+  // A full or read-only disk must not let the certificates expire.
+  save_node_certificates(options, out);
+  co_return out;
+}
+
+Task<Result<NodeIdentity>> join_as_node(Env env, daemon::ServerOptions options, Value server_info) {
+  SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options.token));
+  NodeIdentity out;
+  out.ca_pem = server_info["ca"].as_string();
+  out.settings = server_info["settings"];
+  client::ClusterAccess access = out.access(options.server);
+  access.tls.identity = {};
+  access.token = token.id + "." + token.secret;
+  client::HttpClient client(env, access);
+  auto pair = co_await certify_node_key(env, &client, options);
+  if (!pair && pair.error().code == Code::forbidden) {
+    pair = co_await certify_imported_node(env, access, options, pair.error());
+  }
+  if (!pair && pair.error().code == Code::unauthorized) {
+    co_return Error{Code::unauthorized,
+                    "cannot join: the token is unknown or has expired; create a new one with skiff "
+                    "token create --agent"};
+  }
+  if (!pair) co_return annotate(pair.error(), "cannot join");
+  out.client = std::move(*pair);
+  const std::string directory = pki_dir(options);
+  SKIFF_CO_CHECK(files::write_public(directory + "/ca.crt", out.ca_pem));
+  SKIFF_CO_CHECK(save_node_settings(options, out.settings));
+  SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
+  co_return co_await renew_node_identity(env, options, std::move(out), false);
+}
+
+}  // namespace skiff::agent

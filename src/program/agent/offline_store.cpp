@@ -1,0 +1,201 @@
+#include "offline_store.hpp"
+
+#include <filesystem>
+
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/pki/keys.hpp"
+
+namespace skiff::agent {
+namespace {
+
+constexpr std::size_t kMaxResponseBytes = 32U << 20U;
+constexpr std::size_t kWriteBytesPerSecond = 4096;  // for each response
+constexpr Duration kWriteBurst = 1min;              // unused time that may be spent at once
+constexpr Duration kWriteDelay = 50ms;
+constexpr Duration kWriteRetryDelay = 30s;
+constexpr const char* kEncryptionContext = "offline cache";
+
+}  // namespace
+
+OfflineStore::OfflineStore(Env env, std::string directory,
+                           std::shared_ptr<const store::Encryptor> encryptor, bool autonomous,
+                           std::size_t capacity)
+    : env_(env),
+      directory_(std::move(directory)),
+      encryptor_(std::move(encryptor)),
+      autonomous_(autonomous),
+      capacity_(capacity),
+      changed_(env.executor) {}
+
+std::string OfflineStore::path_of(const std::string& key) const {
+  return directory_ + "/" + pki::sha256_hex(key);
+}
+
+std::string OfflineStore::encode(const CachedResponse& response) const {
+  const client::Ref& ref = response.ref;
+  api::Value out = api::Value::object({{"key", response.key}, {"autonomous", autonomous_}});
+  out.set("verb", static_cast<int>(response.verb));
+  out.set("ref", api::Value::array({ref.group, ref.version, ref.resource, ref.ns, ref.name}));
+  api::Value& objects = out.member("objects");
+  for (const auto& [name, object] : response.objects) {
+    api::Value& copy = objects.push_back(object->root());
+    api::edit<api::metav1::PartialObjectMetadata>(copy).metadata().clear_managed_fields();
+  }
+  return api::to_json(out);
+}
+
+Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
+  SKIFF_TRY(const std::string encrypted, files::read(path, 2 * kMaxResponseBytes));
+  SKIFF_TRY(const std::string text, encryptor_->decrypt(kEncryptionContext, encrypted));
+  const api::ParseLimits limits{.max_bytes = kMaxResponseBytes, .max_depth = 1000};
+  SKIFF_TRY(api::Value in, api::parse_json(text, limits));
+  auto out = std::make_shared<CachedResponse>();
+  out->key = in["key"].as_string();
+  if (path != path_of(out->key)) return invalid("the write was interrupted");
+  if (in["autonomous"].as_bool() != autonomous_) return CachedResponsePtr();
+  out->verb = static_cast<CachedResponse::Verb>(in["verb"].as_int());
+  const auto part = [&](std::size_t i) { return in["ref"][i].as_string(); };
+  out->ref = {part(0), part(1), part(2), part(3), part(4), ""};
+  for (api::Value& item : in.member("objects").mutable_items()) {
+    const api::ObjectPtr object = api::Object::make(std::move(item));
+    out->objects[object->key()] = object;
+  }
+  return out;
+}
+
+void OfflineStore::load() {
+  std::error_code ec;
+  for (const auto& file : std::filesystem::directory_iterator(directory_, ec)) {
+    const Result<CachedResponsePtr> response = read_file(file.path());
+    if (response && *response && insert(*response)) continue;
+    if (!response) {
+      log::warn("agent", "discarding an unusable file of the offline cache",
+                {{"file", file.path().string()}, {"error", response.error()}});
+    }
+    std::filesystem::remove(file.path(), ec);
+  }
+}
+
+CachedResponsePtr OfflineStore::find(const std::string& key) const {
+  const auto it = responses_.find(key);
+  return it == responses_.end() ? nullptr : it->second;
+}
+
+CachedResponsePtr OfflineStore::find_or_add(const std::string& key, CachedResponse::Verb verb,
+                                            client::Ref ref) {
+  if (CachedResponsePtr known = find(key)) return known;
+  auto response = std::make_shared<CachedResponse>();
+  response->key = key;
+  response->verb = verb;
+  response->ref = std::move(ref);
+  if (insert(response)) return response;
+  log::warn("agent", "the offline cache is full", {{"request", key}});
+  response->removed = true;
+  return response;
+}
+
+bool OfflineStore::insert(const CachedResponsePtr& response) {
+  // The node's components make a fixed number of cluster-wide lists, and all pods depend on them.
+  if (response->verb != CachedResponse::Verb::list || !response->ref.ns.empty()) {
+    response->lease = shares_.acquire(response->ref.ns);
+    if (!response->lease) return false;
+    response->lease.on_revoked([this, key = response->key] { evict(key); });
+  }
+  responses_[response->key] = response;
+  return true;
+}
+
+void OfflineStore::evict(const std::string& key) {
+  const CachedResponsePtr response = find(key);
+  responses_.erase(key);
+  response->removed = response->dirty = true;
+  evicted_.push_back(response);
+  changed_.notify_all();
+}
+
+bool OfflineStore::may_refuse_list(const client::Ref& ref) const noexcept {
+  return !ref.ns.empty() && responses_.size() >= capacity_;
+}
+
+bool OfflineStore::holds_autonomous_pods(const CachedResponse& list) const {
+  return autonomous_ && list.key.find(" spec.nodeName=") != std::string::npos;
+}
+
+void OfflineStore::changed(const CachedResponsePtr& response) {
+  if (!std::exchange(response->dirty, true)) changed_.notify_all();
+}
+
+Task<void> OfflineStore::save(CachedResponsePtr response) {
+  const auto lock = co_await write_mutex_.lock();
+  if (!response->dirty) co_return;
+  const std::string path = path_of(response->key);
+  const std::string text = response->removed ? "" : encode(*response);
+  if (response->removed && find(response->key)) co_return;  // the file belongs to its successor
+  const auto write = [&]() -> Result<void> {
+    Result<void> written;
+    if (text.size() > kMaxResponseBytes) {
+      written = Error{Code::too_large, "the response exceeds 32 MiB"};
+    } else if (!text.empty()) {
+      written = files::write_private(path, encryptor_->encrypt(kEncryptionContext, text));
+    }
+    // An outdated file could restart a pod that has been replaced.
+    std::error_code ec;
+    if (text.empty() || !written) std::filesystem::remove(path, ec);
+    return written;
+  };
+  // Changes made during the write mark the response again. A cancelled write leaves it marked.
+  response->dirty = false;
+  ScopeExit mark_dirty([&] { changed(response); });
+  const Result<void> written = co_await env_.blocking->run(write);
+  if (written) mark_dirty.release();
+  const TimePoint now = env_.clock->now();
+  const Duration cost = std::chrono::milliseconds(text.size() * 1000 / kWriteBytesPerSecond);
+  response->next_write = std::clamp<TimePoint>(response->next_write, now - kWriteBurst, now) + cost;
+  if (!written) response->next_write = std::max(response->next_write, now + kWriteRetryDelay);
+  if (!written && !failing_) {
+    log::error("agent", "failed to write the offline cache",
+               {{"request", response->key}, {"error", written.error()}});
+  }
+  failing_ = !written;
+}
+
+Task<void> OfflineStore::remove(CachedResponsePtr response) {
+  if (find(response->key) != response) co_return;
+  responses_.erase(response->key);
+  response->lease = {};
+  response->removed = response->dirty = true;
+  co_await save(std::move(response));
+}
+
+Task<void> OfflineStore::save_due(TimePoint now) {
+  std::vector<CachedResponsePtr> due = evicted_;
+  const std::size_t evicted = due.size();
+  for (const auto& [key, response] : responses_) {
+    if (response->dirty && response->next_write <= now) due.push_back(response);
+  }
+  for (const CachedResponsePtr& response : due) co_await save(response);
+  evicted_.erase(evicted_.begin(), evicted_.begin() + static_cast<std::ptrdiff_t>(evicted));
+}
+
+Task<void> OfflineStore::run() {
+  for (;;) {
+    TimePoint next = evicted_.empty() ? TimePoint::max() : env_.clock->now();
+    for (const auto& [key, response] : responses_) {
+      if (response->dirty) next = std::min(next, response->next_write);
+    }
+    if (next == TimePoint::max()) {
+      co_await changed_.wait();
+    } else if (next > env_.clock->now()) {
+      co_await race(changed_.wait(), env_.clock->sleep_until(next));
+    }
+    co_await env_.clock->sleep_for(kWriteDelay);
+    co_await save_due(env_.clock->now());
+  }
+}
+
+Task<void> OfflineStore::flush() { return save_due(TimePoint::max()); }
+
+}  // namespace skiff::agent

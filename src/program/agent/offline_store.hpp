@@ -1,0 +1,87 @@
+// The files of an agent's offline cache: one encrypted file per API response in DATA_DIR/offline.
+// Used on the event loop only.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "skiff/api/client/client.hpp"
+#include "skiff/lib/base/mutex.hpp"
+#include "skiff/lib/base/shares.hpp"
+#include "skiff/storage/store/log.hpp"
+
+namespace skiff::agent {
+
+// The last response to one request.
+struct CachedResponse {
+  enum class Verb : std::uint8_t { get, list, token };
+
+  std::string key;  // identifies the request
+  Verb verb = Verb::get;
+  client::Ref ref;
+  std::map<api::NamespacedName, api::ObjectPtr> objects;  // for a get: empty if it was not found
+
+  // The rest is not stored.
+  std::int64_t revision = 0;  // of a list; 0 if it was read from disk
+  int watches = 0;            // open watches of a list
+  bool used = false;          // since the last garbage collection
+  bool served = false;        // a list was used in place of the server's
+  bool dirty = false;         // differs from the file
+  bool removed = false;
+  TimePoint next_write{};
+  Shares::Lease lease;  // of its namespace's share
+};
+using CachedResponsePtr = std::shared_ptr<CachedResponse>;
+
+class OfflineStore {
+ public:
+  // Files written with another value of `autonomous` are discarded: their pods were not protected
+  // from replacement, or are no longer. Namespaces share the `capacity`, a number of responses.
+  OfflineStore(Env env, std::string directory, std::shared_ptr<const store::Encryptor> encryptor,
+               bool autonomous, std::size_t capacity = 4096);
+
+  // Reads all files and deletes those that are unusable. Blocks.
+  void load();
+
+  const std::map<std::string, CachedResponsePtr>& all() const noexcept { return responses_; }
+  CachedResponsePtr find(const std::string& key) const;  // null when absent
+  // Returns the existing or a new response. If the cache is full, a new one displaces the oldest of
+  // the namespace that has the most, or is not kept.
+  CachedResponsePtr find_or_add(const std::string& key, CachedResponse::Verb verb, client::Ref ref);
+  bool failing() const noexcept { return failing_; }  // the latest write failed
+  // Whether a new list of `ref` might not be kept.
+  bool may_refuse_list(const client::Ref& ref) const noexcept;
+  // Whether `list` holds pods that this node would start without a server.
+  bool holds_autonomous_pods(const CachedResponse& list) const;
+  // Schedules a write. Large responses are written less often, to limit flash wear.
+  void changed(const CachedResponsePtr& response);
+  // Returns once the file is current. If it cannot be written, it is deleted instead.
+  Task<void> save(CachedResponsePtr response);
+  Task<void> remove(CachedResponsePtr response);
+
+  Task<void> run();    // writes changes until cancelled
+  Task<void> flush();  // writes all changes now
+
+ private:
+  std::string path_of(const std::string& key) const;
+  Result<CachedResponsePtr> read_file(const std::string& path) const;
+  std::string encode(const CachedResponse& response) const;
+  bool insert(const CachedResponsePtr& response);  // false if there is no room
+  void evict(const std::string& key);
+  Task<void> save_due(TimePoint now);
+
+  Env env_;
+  std::string directory_;
+  std::shared_ptr<const store::Encryptor> encryptor_;
+  bool autonomous_;
+  std::size_t capacity_;
+  Shares shares_{capacity_, Shares::WhenLargest::refuse};
+  std::map<std::string, CachedResponsePtr> responses_;  // by key
+  std::vector<CachedResponsePtr> evicted_;              // whose files have yet to be deleted
+  Signal changed_;
+  Mutex write_mutex_{env_.executor};
+  bool failing_ = false;  // the latest write failed
+};
+
+}  // namespace skiff::agent

@@ -1,0 +1,255 @@
+#include "skiff/program/agent/server_list.hpp"
+
+#include <algorithm>
+#include <sstream>
+
+#include "skiff/api/client/reflector.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/http/proxy.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/agent/identity.hpp"
+#include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/membership/apiserver_endpoints.hpp"
+#include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/readiness.hpp"
+
+namespace skiff::agent {
+namespace {
+
+constexpr Duration kCheckInterval = 10s;  // between requests for the cluster's time and CA
+constexpr Duration kRetryInterval = 2s;   // between readiness probes, and while no server responds
+constexpr Duration kResponseTimeout = 3s;
+
+const client::Ref kSlices{"discovery.k8s.io", "v1", "endpointslices"};
+
+// Receives the EndpointSlice of the Service `kubernetes`.
+class ServerSliceSink final : public client::WatchSink {
+ public:
+  explicit ServerSliceSink(const Executor& executor) : changed_(executor) {}
+
+  void list_begin() override {}
+  void list_page(std::vector<client::ObjectPtr> slices) override {
+    for (const client::ObjectPtr& slice : slices) store(slice);
+  }
+  void list_end(std::int64_t /*revision*/) override {}
+  void changes(std::span<const client::WatchEvent> events) override {
+    for (const client::WatchEvent& event : events) store(event.object);
+  }
+  void on_progress(std::int64_t /*revision*/) override {}
+
+  // Waits for a version that was not returned yet, and returns its servers.
+  Task<std::vector<std::string>> next() {
+    while (!slice_) co_await changed_.wait();
+    co_return membership::endpoint_urls(*std::exchange(slice_, nullptr));
+  }
+
+ private:
+  void store(const client::ObjectPtr& slice) {
+    slice_ = slice;
+    changed_.notify_all();
+  }
+
+  client::ObjectPtr slice_;
+  Signal changed_;
+};
+
+}  // namespace
+
+ServerList::ServerList(Env env, OffsetClock& clock, std::vector<std::string> given,
+                       std::string file)
+    : env_(env),
+      clock_(clock),
+      given_(std::move(given)),
+      file_(std::move(file)),
+      current_(given_.front()),
+      list_changed_(env.executor) {
+  std::vector<std::string> listed;
+  const auto text = files::read(file_);
+  std::istringstream lines(text ? *text : std::string());
+  for (std::string line; std::getline(lines, line);) listed.push_back(line);
+  merge(listed);
+}
+
+void ServerList::merge(const std::vector<std::string>& listed) {
+  all_ = given_;
+  for (const std::string& url : listed) {
+    const bool known = std::find(all_.begin(), all_.end(), url) != all_.end();
+    if (!known && http::Url::parse(url)) all_.push_back(url);
+  }
+}
+
+void ServerList::demote_current() {
+  if (std::erase(all_, current_) > 0) all_.push_back(current_);
+}
+
+void ServerList::sync_clock(const api::Value& server_info) {
+  const auto cluster_time = parse_clamped_time(server_info["time"].as_string());
+  if (!cluster_time) return;
+  const WallTime before = clock_.wall();
+  const bool skewed = clock_.observe_time(*cluster_time, membership::kMaxClockSkew);
+  const bool jumped = std::chrono::abs(clock_.wall() - before) > membership::kMaxClockSkew;
+  if (!jumped) return;
+  if (skewed) {
+    log::warn("agent", "clock skew detected; using the cluster's time",
+              {{"local_time", format_time(before)}, {"cluster_time", format_time(*cluster_time)}});
+  }
+  if (callbacks_.clock_stepped) callbacks_.clock_stepped();
+}
+
+Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, daemon::JoinWait* wait) {
+  bool warned = false;
+  for (;;) {
+    for (const std::string& url : std::vector<std::string>(all_)) {
+      auto server_info = co_await membership::request_ca(env_, url, cluster_id);
+      if (server_info) {
+        current_ = url;
+        sync_clock(*server_info);
+        co_return server_info;
+      }
+      if (!is_transient(server_info.error())) co_return server_info;
+      if (wait != nullptr) wait->report_unreachable(url, server_info.error());
+      if (!warned) log::warn("agent", "waiting for the server", {{"error", server_info.error()}});
+    }
+    warned = true;
+    co_await clock_.sleep_for(kRetryInterval);
+  }
+}
+
+Task<Result<void>> ServerList::refresh_time_and_ca(http::Client* http, std::string url) {
+  http::ClientRequest request;
+  http::allow_proxy(request);
+  request.url = url + "/skiff/v1/ca";
+  request.timeout = kResponseTimeout;
+  SKIFF_CO_TRY(const auto response, co_await http->request(std::move(request)));
+  const auto server_info = api::parse_json(response.body);
+  if (response.status != 200 || !server_info) {
+    co_return Error{Code::unavailable, "HTTP status " + std::to_string(response.status)};
+  }
+  sync_clock(*server_info);
+  served_ca_pem_ = (*server_info)["ca"].as_string();
+  co_return Result<void>();
+}
+
+// A wrong clock makes every certificate invalid. request_ca() then still gets an authenticated
+// time.
+Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
+  const Result<void> requested = co_await refresh_time_and_ca(http, url);
+  if (requested || requested.error().code != Code::unauthorized) co_return requested;
+  const auto server_info = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
+                                                 membership::request_ca(env_, url, cluster_id));
+  if (!server_info) co_return server_info.error();
+  sync_clock(*server_info);
+  co_return co_await refresh_time_and_ca(http, url);
+}
+
+Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
+  for (const std::string& url : std::vector<std::string>(all_)) {
+    if (url == current_) continue;
+    const Result<void> checked = co_await check(http, url, cluster_id);
+    if (!checked) continue;
+    switch_to(url);
+    co_return true;
+  }
+  co_return false;
+}
+
+void ServerList::switch_to(const std::string& url) {
+  log::info("agent", "switched to another server", {{"server", url}, {"previous", current_}});
+  current_ = url;
+  if (callbacks_.server_changed) callbacks_.server_changed();
+}
+
+// Switches to a ready server if the current one is not ready. Returns false if the current server
+// does not respond and no other is ready.
+Task<bool> ServerList::choose_ready(http::Client* http) {
+  std::vector<std::string> others = all_;
+  std::erase(others, current_);
+  if (others.empty()) co_return true;
+  membership::ReadinessQuery query;
+  query.through_proxy = query.first_ready = true;
+  const std::vector<std::string> current_only(1, current_);
+  std::vector<membership::Readiness> current =
+      co_await membership::probe_servers(http, current_only, query);
+  if (current[0].ready()) co_return true;
+  const bool responds = current[0].state != membership::Readiness::State::unreachable;
+  const std::vector<membership::Readiness> results =
+      co_await membership::probe_servers(http, others, query);
+  const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);
+  if (ready == results.end()) co_return responds;
+  // No server is ready during an election, and one may have just ended.
+  if (responds) current = co_await membership::probe_servers(http, current_only, query);
+  if (current[0].ready()) co_return true;
+  log::warn("agent", "leaving the server", {{"server", current_}, {"error", current[0].cause}});
+  switch_to(others[static_cast<std::size_t>(ready - results.begin())]);
+  co_return true;
+}
+
+// A watch, because the agent must already know the other servers when its own fails.
+Task<void> ServerList::discover_servers(client::Client* client) {
+  ServerSliceSink sink(env_.executor);
+  auto adopt_all = [](ServerList* self, ServerSliceSink* from) -> Task<void> {
+    for (;;) {
+      std::vector<std::string> listed = co_await from->next();
+      co_await self->adopt_list(std::move(listed));
+    }
+  };
+  client::ListOptions options;
+  options.field_selector = "metadata.name=kubernetes";
+  co_await race(client::reflect(env_, client, kSlices.in("default"), options, &sink),
+                adopt_all(this, &sink));
+}
+
+Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
+  const std::vector<std::string> before = all_;
+  merge(listed);
+  if (all_ == before) co_return;
+  list_changed_.notify_all();
+  std::string text;
+  for (const std::string& url : listed) text += url + "\n";
+  const Result<void> written = co_await env_.blocking->run(
+      [file = file_, text] { return files::write_private(file, text); });
+  if (!written) log::warn("agent", "failed to save the server list", {{"error", written.error()}});
+  if (callbacks_.list_changed) callbacks_.list_changed();
+}
+
+Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
+  callbacks_ = std::move(callbacks);
+  return race(monitor(std::move(ca_pem)), discover_servers(client));
+}
+
+Task<void> ServerList::monitor(std::string ca_pem) {
+  const auto ca = pki::Certificate::from_pem(ca_pem);
+  std::string cluster_id = ca ? ca->fingerprint() : "";
+  http::ClientOptions options;
+  options.tls.ca_pem = ca_pem;
+  options.tls.server_name = kServerName;
+  options.connect_timeout = kResponseTimeout;
+  http::Client http(env_, options);
+  for (TimePoint check_at{};;) {
+    const bool responds = co_await choose_ready(&http);
+    if (responds && clock_.now() < check_at) {
+      const TimePoint next = all_.size() > 1 ? clock_.now() + kRetryInterval : check_at;
+      co_await race(clock_.sleep_until(next), list_changed_.wait());
+      continue;
+    }
+    const Result<void> checked = co_await check(&http, current_, cluster_id);
+    if (!checked) log::debug("agent", "server health check failed", {{"error", checked.error()}});
+    const bool reached = checked || co_await fail_over(&http, cluster_id);
+    if (reached && served_ca_pem_ != options.tls.ca_pem) {
+      const auto signer = pki::Certificate::from_pem(served_ca_pem_);
+      http::TlsClientOptions tls = options.tls;
+      tls.ca_pem = served_ca_pem_;
+      if (signer && http.set_tls(tls)) {
+        options.tls = std::move(tls);
+        cluster_id = signer->fingerprint();
+        if (callbacks_.ca_changed) callbacks_.ca_changed(options.tls.ca_pem);
+      }
+    }
+    check_at = reached ? clock_.now() + kCheckInterval : TimePoint();
+    co_await clock_.sleep_for(kRetryInterval);
+  }
+}
+
+}  // namespace skiff::agent

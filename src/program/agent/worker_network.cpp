@@ -1,0 +1,305 @@
+// The Worker's network components: service proxy, DNS, pod network, routes and NetworkPolicies.
+#include <algorithm>
+
+#include "cri_network.hpp"
+#include "skiff/api/client/typed_informer.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/wellknown/component_labels.hpp"
+#include "skiff/api/wellknown/network_policy_support.hpp"
+#include "skiff/api/wellknown/reserved_ports.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/agent/check_firewall.hpp"
+#include "skiff/program/agent/worker.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+
+namespace skiff::agent {
+namespace {
+
+std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
+  std::vector<netlink::IpAddress> out;
+  for (const std::string_view text : split_nonempty(list, ",")) {
+    if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
+  }
+  return out;
+}
+
+// With --disable network-policy, the administrator has already chosen not to rely on skiff.
+bool leaves_policies_to_plugin(const daemon::ServerOptions& options) {
+  return options.pod_network == "cni" && !options.disabled("network") &&
+         !options.disabled("network-policy");
+}
+
+std::vector<netlink::IpAddress> node_ips_of(const daemon::ServerOptions& options) {
+  return addresses_in(options.node_ip + "," + options.second_node_ip);
+}
+
+network::Underlay underlay_of(const daemon::ServerOptions& options) {
+  network::Underlay out;
+  if (options.pod_network == "vxlan") out.encapsulation = network::Encapsulation::vxlan;
+  if (options.pod_network == "wireguard") out.encapsulation = network::Encapsulation::wireguard;
+  if (const auto address = netlink::IpAddress::parse(options.node_ip)) out.node_ip = *address;
+  out.mtu = static_cast<std::uint32_t>(options.pod_network_mtu);
+  return out;
+}
+
+std::vector<netlink::Prefix> node_port_ranges_of(const daemon::ServerOptions& options) {
+  std::vector<netlink::Prefix> out;
+  for (const std::string& text : options.nodeport_addresses) {
+    if (const auto range = netlink::Prefix::parse(text)) {
+      out.push_back(*range);
+      continue;
+    }
+    for (const netlink::IpAddress& primary : node_ips_of(options)) {
+      out.push_back({primary, static_cast<std::uint8_t>(primary.v6 ? 128 : 32)});
+    }
+  }
+  return out;
+}
+
+// A server's own pods do not use its advertised address: many NAT routers do not send packets back
+// to where they came from.
+network::AddressMap own_server_alias(const daemon::ServerOptions& options) {
+  const auto advertised = netlink::IpAddress::parse(options.advertised_ip());
+  if (!advertised || options.advertised_url().empty()) return {};
+  const auto listening =
+      options.binds_one_address() ? addresses_in(options.bind_address) : node_ips_of(options);
+  for (const netlink::IpAddress& own : listening) {
+    if (own.v6 == advertised->v6 && !own.loopback()) return {{*advertised, own}};
+  }
+  return {};
+}
+
+network::CniOptions cni_options_of(const daemon::ServerOptions& options,
+                                   const netlink::Ranges& cluster) {
+  network::CniOptions o;
+  o.config_dir = options.cni_config_dir;
+  o.plugin_dirs = options.cni_plugin_dirs;
+  o.state_dir = options.data_dir + "/cni";
+  o.host_ports = options.disabled("proxy");
+  // Where the cluster's ranges are unknown, the node's first family decides, as upstream.
+  o.v6_first = cluster.list.empty() ? options.node_ip.find(':') != std::string::npos
+                                    : cluster.list.front().address.v6;
+  return o;
+}
+
+controllers::ComponentPods::Spec dns_pod() {
+  controllers::ComponentPods::Spec spec{"skiff-dns", wellknown::dns_labels()};
+  using api::corev1::Protocol;
+  for (const auto& [name, protocol] :
+       {std::pair("dns", Protocol::kUDP), std::pair("dns-tcp", Protocol::kTCP)}) {
+    api::Document<api::corev1::ContainerPort> port;
+    port.edit().set_name(name).set_protocol(protocol).set_container_port(53);
+    spec.ports.push_back(std::move(port).release());
+  }
+  return spec;
+}
+
+std::string plugin_socket_of(const daemon::ServerOptions& options) {
+  return daemon::runtime_state_dir(options.data_dir) + "/cni.sock";
+}
+
+}  // namespace
+
+Result<void> Worker::detect_nftables() {
+  const Result<void> supported = proxy::check();
+  nftables_ = supported.has_value();
+  if (nftables_) return supported;
+  if (options_.proxy_mode == "nftables") {
+    return annotate(supported.error(), "--proxy-mode nftables");
+  }
+  log::warn("agent",
+            "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
+            "and pods selected by a NetworkPolicy cannot run on this node",
+            {{"error", supported.error()}});
+  return {};
+}
+
+bool Worker::uses_userspace_proxy() const {
+  return !nftables_ || options_.proxy_mode == "userspace";
+}
+
+void Worker::watch_server_addresses() {
+  using api::corev1::Node;
+  if (!options_.agent) {
+    server_aliases_ = own_server_alias(options_);
+    return;
+  }
+  client::TypedInformer<Node>(informers_)
+      .add_handler([this](const api::Ptr<Node>& before, const api::Ptr<Node>& now) {
+        const network::AddressMap old =
+            network::aliases_of_server(*before, addresses_.server_addresses);
+        network::AddressMap current = network::aliases_of_server(*now, addresses_.server_addresses);
+        if (old == current) return;
+        for (const auto& entry : old) server_aliases_.erase(entry.first);
+        server_aliases_.merge(current);
+        if (proxy_) proxy_->set_apiserver_aliases(server_aliases_);
+      });
+}
+
+void Worker::make_proxy() {
+  const Env env = component_env(env_, "proxy");
+  const ComponentScope scope(env);
+  proxy::Options o;
+  o.userspace = uses_userspace_proxy();
+  o.node_name = options_.node_name;
+  o.cluster_cidr = addresses_.cluster;
+  o.health_address = options_.bind_address;
+  o.health_port = proxy::kHealthPort;
+  o.node_port_ranges = node_port_ranges_of(options_);
+  o.conntrack_max_per_core = options_.conntrack_max_per_core;
+  o.conntrack_min = options_.conntrack_min;
+  proxy_ = std::make_unique<proxy::Proxy>(env, informers_, std::move(o));
+  proxy_->set_apiserver_aliases(server_aliases_);
+}
+
+Result<void> Worker::make_dns() {
+  const Env env = component_env(env_, "dns");
+  const ComponentScope scope(env);
+  dns::Options o;
+  o.addresses = addresses_in(options_.cluster_dns());
+  if (o.addresses.empty()) return {};
+  o.node_name = options_.node_name;
+  o.domain = options_.cluster_domain;
+  o.cluster_cidr = addresses_.cluster;
+  o.service_cidr = addresses_.service;
+  if (component_pods_ && nftables_) o.pod = &component_pods_->add(dns_pod());
+  auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
+  if (const Result<void> open = server->listen(); !open) {
+    ComponentInstance::current().abandon();
+    return open;
+  }
+  dns_ = std::move(server);
+  return {};
+}
+
+Task<Result<void>> Worker::make_network() {
+  const Result<void> supported = network::check();
+  if (!supported) {
+    log::warn("agent",
+              "pod networking is unavailable; only pods with hostNetwork will run on this node",
+              {{"error", supported.error()}});
+    problems_.add({"only pods with hostNetwork run: " + supported.error().message, kRestartAdvice});
+    co_return Result<void>();
+  }
+  if (options_.pod_network == "cni") {
+    co_await make_cni_network();
+    co_return Result<void>();
+  }
+  network::Options o;
+  o.cluster_cidr = addresses_.cluster;
+  o.service_cidr = addresses_.service;
+  o.node_addresses = addresses_.node_addresses;
+  o.nftables = nftables_;
+  o.underlay = underlay_of(options_);
+  network_ = std::make_unique<network::Network>(env_, std::move(o));
+  co_await make_extensible_network();
+  if (uses_cri()) cri_network_ = make_cri_network(env_, *runtime_, network_.get());
+  network::RouteOptions route_options;
+  route_options.node_name = options_.node_name;
+  route_options.cluster_cidr = addresses_.cluster;
+  route_options.underlay = underlay_of(options_);
+  route_options.external_ips = options_.pod_network_addresses == "external";
+  route_options.publish_other_addresses = addresses_.node_ip_detected;
+  route_options.server_addresses = addresses_.server_addresses;
+  routes_ = std::make_unique<network::RouteController>(env_, client_, informers_,
+                                                       std::move(route_options));
+  const Result<void> opened = co_await routes_->open();
+  if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
+  network::PolicyOptions policy_options;
+  policy_options.node_name = options_.node_name;
+  policy_options.cluster_dns = addresses_in(options_.cluster_dns());
+  policy_options.cluster_cidr = addresses_.cluster;
+  policy_options.nftables = nftables_;
+  if (!options_.disabled("network-policy")) {
+    const Env env = component_env(env_, "network-policy");
+    const ComponentScope scope(env);
+    policies_ =
+        std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
+  }
+  const firewall::PodTraffic traffic{
+      addresses_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
+  save_pod_traffic(options_.data_dir, traffic);
+  firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
+                                                      traffic, nftables_);
+  pod_cidr_ = std::make_unique<PodCidr>(
+      env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
+      [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
+  co_return co_await pod_cidr_->begin();
+}
+
+Task<void> Worker::make_extensible_network() {
+  network::PluginOptions o;
+  o.cni = cni_options_of(options_, addresses_.cluster);
+  o.socket = plugin_socket_of(options_);
+  o.node_name = options_.node_name;
+  o.install_at_start =
+      uses_cri() || options_.cni_config_dir != daemon::ServerOptions().cni_config_dir;
+  extensible_network_ =
+      std::make_unique<network::ExtensibleNetwork>(env_, informers_, *network_, std::move(o));
+  return extensible_network_->open(sandbox_ids());
+}
+
+Task<void> Worker::make_cni_network() {
+  if (leaves_policies_to_plugin(options_)) {
+    log::warn("agent",
+              "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
+              "does, add --disable network-policy to turn off this warning");
+  }
+  network::remove_plugin_config(options_.cni_config_dir, plugin_socket_of(options_));
+  if (uses_cri()) {
+    cri_network_ = make_cri_network(env_, *runtime_, nullptr);
+    co_return;
+  }
+  cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(options_, addresses_.cluster));
+  co_await cni_->open(sandbox_ids());
+}
+
+network::PodNetwork* Worker::pod_network() const {
+  if (cri_network_) return cri_network_.get();
+  if (cni_) return cni_.get();
+  return extensible_network_.get();
+}
+
+std::set<std::string> Worker::sandbox_ids() const {
+  std::set<std::string> ids;
+  for (const runtime::SandboxStatus& s : runtime_->list_sandboxes()) ids.insert(s.id);
+  return ids;
+}
+
+Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
+  const bool inside = std::ranges::all_of(ranges.list, [this](const auto& range) {
+    return addresses_.cluster.contains(range.address);
+  });
+  if (!inside || ranges.list.size() != addresses_.cluster.list.size()) {
+    log::warn("agent",
+              "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
+              "allocate new ones",
+              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", addresses_.cluster.to_string()}});
+  }
+  SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
+  std::set<std::string> live = sandbox_ids();
+  SKIFF_CO_CHECK(co_await network_->recover(std::move(live)));
+  co_return Result<void>();
+}
+
+void Worker::add_network_annotations(kubelet::Options& kubelet) const {
+  auto& annotations = kubelet.node_annotations;
+  annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  annotations[wellknown::kNetworkPolicyByPlugin] =
+      leaves_policies_to_plugin(options_) ? "true" : "";
+  const auto reserve = [&annotations](const char* owner, bool enabled, const std::string& ports) {
+    annotations[wellknown::reserved_ports_annotation(owner)] = enabled ? ports : "";
+  };
+  using wellknown::port_name;
+  reserve("api-server", !options_.agent, port_name("TCP", options_.https_port));
+  reserve("kubelet", true, port_name("TCP", options_.kubelet_port));
+  reserve("service-proxy", proxy_ != nullptr, port_name("TCP", proxy::kHealthPort));
+  const bool wireguard = options_.pod_network == "wireguard";
+  reserve("pod-network", routes_ != nullptr,
+          port_name("UDP", wireguard ? network::kWireGuardPort : network::kVxlanPort));
+  reserve("cluster-dns", dns_ != nullptr,
+          port_name("TCP", dns::kRedirectedPort) + "," + port_name("UDP", dns::kRedirectedPort));
+}
+
+}  // namespace skiff::agent

@@ -1,0 +1,196 @@
+// Connects a node's test pods to its other components.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/discovery.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/program/agent/worker.hpp"
+
+namespace skiff::agent {
+namespace {
+
+// The longest wait for a test pod's mirror pod or Service. The probes show if either is missing.
+constexpr Duration kTestObjectTimeout = 5s;
+
+void append_addresses(std::string_view list, std::vector<netlink::IpAddress>& out) {
+  for (const std::string_view text : split_nonempty(list, ",")) {
+    const auto address = netlink::IpAddress::parse(text);
+    if (address && !address->loopback()) out.push_back(*address);
+  }
+}
+
+// A missing directory is created with the next pod. Some file systems lack O_TMPFILE.
+Result<void> check_writable(const std::string& directory) {
+  const UniqueFd file(::open(directory.c_str(), O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600));
+  if (!file && (errno == ENOENT || errno == EOPNOTSUPP)) return {};
+  if (file && ::write(file.get(), "\n", 1) == 1) return {};
+  const int cause = errno;
+  return errno_error(cause, "failed to write to " + directory);
+}
+
+// Other pods come from the API, and have images, volumes and logs.
+Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
+                                           const kubelet::Options* kubelet,
+                                           std::string image_root) {
+  constexpr Duration kApiTimeout = 8s;  // less than `skiff status` waits for a test pod
+  auto write = [kubelet, image_root]() -> Result<void> {
+    for (const char* part : {"", "/ingest", "/blobs/sha256", "/layers", "/checksums"}) {
+      const std::string directory = image_root + part;
+      if (::access(directory.c_str(), F_OK) != 0) return unavailable(directory + " is missing");
+      SKIFF_CHECK(check_writable(directory));
+    }
+    SKIFF_CHECK(check_writable(kubelet->root_dir));
+    return check_writable(kubelet->log_dir);
+  };
+  SKIFF_CO_CHECK(co_await env.blocking->run(std::move(write)));
+  const auto node =
+      co_await with_timeout(*env.clock, kApiTimeout, "waiting",
+                            client->get(client::resources::kNodes.at("", kubelet->node_name)));
+  if (!node) co_return annotate(node.error(), "failed to read its Node from the API server");
+  co_return Result<void>();
+}
+
+// Calico refuses a pod that is not in the API, and Cilium drops its packets.
+api::Value test_mirror(const std::string& id, const std::string& node, const std::string& image) {
+  api::Document<api::corev1::Pod> pod;
+  pod.edit().set_api_version("v1").set_kind("Pod");
+  const auto metadata = pod.edit().metadata();
+  metadata.set_name(test_pod_name(id)).set_namespace(kTestPodNamespace);
+  metadata.labels().set("app", "skiff-test-pod");
+  metadata.annotations().set("kubernetes.io/config.source", "file");
+  metadata.annotations().set("kubernetes.io/config.hash", id);
+  metadata.annotations().set("kubernetes.io/config.mirror", id);
+  const auto spec = pod.edit().spec();
+  spec.set_node_name(node);
+  spec.tolerations().add().set_operator(api::corev1::TolerationOperator::kExists);
+  spec.containers().add().set_name(kProbeCommand).set_image(image);
+  return std::move(pod).release();
+}
+
+// NodeRestriction requires the Node as the owner.
+Task<Result<api::ObjectPtr>> create_owned_by_node(client::Client* client, api::Value pod) {
+  const client::Ref node_ref =
+      client::resources::kNodes.at("", api::corev1::Pod(pod).spec().node_name());
+  SKIFF_CO_TRY(const api::ObjectPtr node, co_await client->get(node_ref));
+  const auto owner = api::edit<api::corev1::Pod>(pod).metadata().owner_references().add();
+  owner.set_api_version("v1").set_kind("Node").set_name(node->name()).set_uid(node->uid());
+  owner.set_controller(true);
+  co_return co_await client->create(client::resources::kPods.in(kTestPodNamespace), std::move(pod));
+}
+
+Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
+  const auto created = co_await with_timeout(*env.clock, kTestObjectTimeout, "waiting",
+                                             create_owned_by_node(client, std::move(pod)));
+  if (!created)
+    log::warn("agent", "failed to add a test pod to the API", {{"error", created.error()}});
+}
+
+Task<void> delete_test_mirror(Env env, client::Client* client, std::string id) {
+  client::DeleteOptions at_once;
+  at_once.grace_period_seconds = 0;
+  // If this fails, the kubelet deletes the stale mirror pod.
+  (void)co_await with_timeout(
+      *env.clock, kTestObjectTimeout, "waiting",
+      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)), at_once));
+}
+
+netlink::IpAddress first_address(netlink::Prefix range) {
+  const netlink::Bytes mask = range.mask();
+  for (std::size_t i = 0; i < mask.size(); ++i) range.address.bytes[i] &= mask[i];
+  return range.address;
+}
+
+void set_test_service(proxy::Proxy& proxy, const TestPodInfo& pod) {
+  using api::corev1::Protocol;
+  using api::discoveryv1::AddressType;
+  api::Document<api::corev1::Service> service;
+  api::Document<api::discoveryv1::EndpointSlice> prototype;
+  service.edit().metadata().set_name(test_pod_name(pod.id)).set_namespace(kTestPodNamespace);
+  const auto spec = service.edit().spec();
+  for (const auto& address : pod.service_addresses) spec.cluster_ips().add(address.to_string());
+  for (const auto& [name, protocol] :
+       {std::pair("tcp", Protocol::kTCP), std::pair("udp", Protocol::kUDP)}) {
+    spec.ports().add().set_name(name).set_protocol(protocol).set_port(pod.service_port);
+    prototype.edit().ports().add().set_name(name).set_protocol(protocol).set_port(kEchoPort);
+  }
+  std::vector<api::Value> slices;
+  for (const netlink::IpAddress& address : pod.addresses) {
+    auto slice = prototype;
+    slice.edit().set_address_type(address.v6 ? AddressType::kIPv6 : AddressType::kIPv4);
+    slice.edit().endpoints().add().addresses().add(address.to_string());
+    slices.push_back(std::move(slice).release());
+  }
+  proxy.set_local_service(pod.id, std::move(service).release(), std::move(slices));
+}
+
+// A connection that precedes the rules would stay untranslated. Polls, because a restart replaces
+// the proxy.
+Task<void> add_test_service(Env env, const std::unique_ptr<proxy::Proxy>* proxy,
+                            const TestPodInfo* pod) {
+  if (*proxy) set_test_service(**proxy, *pod);
+  const TimePoint deadline = env.clock->now() + kTestObjectTimeout;
+  while (*proxy && !(*proxy)->is_idle() && env.clock->now() < deadline)
+    co_await env.clock->sleep_for(5ms);
+}
+
+Task<void> remove_test_service(const std::unique_ptr<proxy::Proxy>* proxy, std::string id) {
+  if (*proxy) (*proxy)->set_local_service(id, api::Value(), {});
+  co_return;
+}
+
+}  // namespace
+
+void Worker::make_test_pods(std::string image) {
+  TestPods::Options o;
+  // Multus refuses pods that the API does not know.
+  o.network = network_ && !uses_cri() ? network_.get() : pod_network();
+  o.uses_cni = cni_ != nullptr;
+  o.uses_cri = uses_cri();
+  o.image = [this, image] { return images_->resolve(image); };
+  o.check_node = [this] {
+    return check_pod_prerequisites(env_, &client_, &kubelet_options_,
+                                   options_.data_dir + "/images");
+  };
+  const bool has_cni_plugin = !network_ && pod_network() != nullptr;
+  // A plugin may translate Service addresses itself, and would not know this Service.
+  const bool has_service = network_ && !options_.disabled("proxy");
+  if (has_cni_plugin) {
+    o.on_create = [this, image](const TestPodInfo* pod) {
+      return create_test_mirror(env_, &client_, test_mirror(pod->id, options_.node_name, image));
+    };
+    o.on_removed = [this](std::string id) {
+      return delete_test_mirror(env_, &client_, std::move(id));
+    };
+    kubelet_options_.is_test_pod = [this](const std::string& id) {
+      return test_pods_->contains(id);
+    };
+  } else if (has_service) {
+    o.on_attached = [this](const TestPodInfo* pod) { return add_test_service(env_, &proxy_, pod); };
+    o.on_removed = [this](std::string id) { return remove_test_service(&proxy_, std::move(id)); };
+  }
+  o.describe_node = [this, has_cni_plugin, has_service] {
+    TestPodInfo info;
+    append_addresses(options_.cluster_dns(), info.dns_servers);
+    info.cluster_domain = options_.cluster_domain;
+    const auto bound = netlink::IpAddress::parse(options_.bind_address);
+    const bool everywhere = !bound || bound->unspecified();
+    append_addresses(
+        everywhere ? options_.node_ip + "," + options_.second_node_ip : options_.bind_address,
+        info.host_addresses);
+    info.has_cni_plugin = has_cni_plugin;
+    // No Service is given the first address of a range.
+    for (const netlink::Prefix& range : addresses_.service.list) {
+      if (has_service) info.service_addresses.push_back(first_address(range));
+    }
+    info.has_service_proxy = !options_.disabled("proxy");
+    info.ca_pem = kubelet_options_.tls.client_ca_pem;
+    return info;
+  };
+  test_pods_ = std::make_shared<TestPods>(env_, *runtime_, std::move(o));
+  kubelet_options_.test_pods = test_pods_;
+}
+
+}  // namespace skiff::agent

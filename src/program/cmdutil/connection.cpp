@@ -1,0 +1,91 @@
+#include "skiff/program/cmdutil/connection.hpp"
+
+#include <cstdio>
+
+#include "skiff/lib/base/program.hpp"
+
+namespace skiff::cmdutil {
+namespace {
+
+Task<Result<client::ClusterAccess>> read_access(Env env, std::string file, std::string context) {
+  auto access = co_await client::load_kubeconfig(env, std::move(file), std::move(context));
+  if (access) co_return std::move(access);
+  co_return unavailable(
+      "no cluster is configured (create one with skiff up, or select one with --cluster, "
+      "--context, --kubeconfig or --data-dir): " +
+      access.error().message);
+}
+
+}  // namespace
+
+Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector) {
+  SKIFF_CO_TRY(const ClusterTarget target, selector.select());
+  if (target.local) SKIFF_CO_CHECK(target.local->require_running());
+  co_return co_await read_access(env, target.kubeconfig, target.context);
+}
+
+Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSelector selector) {
+  SKIFF_CO_TRY(auto access, co_await load_access(env, selector));
+  co_return std::make_shared<client::HttpClient>(env, std::move(access));
+}
+
+Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std::string data_dir) {
+  SKIFF_CO_TRY(auto access, co_await read_access(env, data_dir + "/kubeconfig", ""));
+  co_return std::make_shared<client::HttpClient>(env, std::move(access));
+}
+
+Task<Result<std::shared_ptr<client::HttpClient>>> make_member_client(Env env,
+                                                                     ClusterSelector selector) {
+  SKIFF_CO_TRY(auto access, co_await load_access(env, selector));
+  // This name is in every server's certificate, regardless of its address.
+  access.tls.server_name = "kubernetes";
+  co_return std::make_shared<client::HttpClient>(env, std::move(access));
+}
+
+Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
+                                      std::string path, std::string body) {
+  http::ClientRequest request;
+  request.method = method;
+  request.url = std::move(path);
+  request.timeout = 60s;
+  if (!body.empty()) request.headers.add("Content-Type", "application/json");
+  request.body = std::move(body);
+  const auto response = co_await client->request(std::move(request));
+  if (!response) co_return response.error();
+  if (response->status / 100 != 2) {
+    co_return client::error_from_response(response->status, response->body);
+  }
+  co_return api::parse_json(response->body);
+}
+
+Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path) {
+  http::ClientRequest request;
+  request.url = std::move(path);
+  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+  if (response.status / 100 != 2) {
+    co_return client::error_from_response(response.status, response.body);
+  }
+  co_return api::parse_json(response.body);
+}
+
+namespace {
+
+Task<void> run(Env env, std::string name, std::function<Task<Result<void>>(Env)> command,
+               int* exit_code) {
+  const Result<void> result = co_await command(env);
+  if (result) {
+    *exit_code = 0;
+    co_return;
+  }
+  std::fprintf(stderr, "skiff %s: %s\n", name.c_str(), result.error().message.c_str());
+}
+
+}  // namespace
+
+int run_command(const std::string& name, const std::function<Task<Result<void>>(Env)>& command) {
+  int exit_code = 1;
+  run_standalone([&](Env env) { return run(env, name, command, &exit_code); });
+  return exit_code;
+}
+
+}  // namespace skiff::cmdutil

@@ -1,0 +1,320 @@
+#include "skiff/program/cmdutil/local_cluster.hpp"
+
+#include <fcntl.h>
+#include <grp.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <filesystem>
+#include <sstream>
+
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/kubeconfig_file.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+
+namespace skiff::cmdutil {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+bool is_valid_cluster_name(const std::string& name) {
+  constexpr std::size_t kMaxLength = 40;  // node names, context names and paths are made of it
+  const auto is_alphanumeric = [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
+  };
+  return !name.empty() && name.size() <= kMaxLength && is_alphanumeric(name.front()) &&
+         is_alphanumeric(name.back()) && std::all_of(name.begin(), name.end(), [&](char c) {
+           return is_alphanumeric(c) || c == '-';
+         });
+}
+
+// The state and the parent PID from /proc/PID/stat. They follow the name, which may hold anything.
+std::vector<std::string> stat_fields(pid_t pid) {
+  std::string text;
+  const std::string path = "/proc/" + std::to_string(pid) + "/stat";
+  if (sys::real_system().read_file(path.c_str(), text) < 0) return {};
+  const std::size_t end = text.rfind(')');
+  if (end == std::string::npos) return {};
+  std::vector<std::string> out;
+  std::size_t at = end + 2;
+  for (int i = 0; i < 2 && at < text.size(); ++i) {
+    const std::size_t space = text.find(' ', at);
+    out.push_back(text.substr(at, space - at));
+    at = space == std::string::npos ? text.size() : space + 1;
+  }
+  return out;
+}
+
+struct flock whole_file_lock(short type) {
+  struct flock lock {};
+  lock.l_type = type;
+  lock.l_whence = SEEK_SET;
+  return lock;
+}
+
+std::vector<std::string> searched_directories() {
+  std::vector<std::string> out = {clusters_directory()};
+  const std::optional<LocalUser> user = sudo_user();
+  if (user && getenv_or_empty("SKIFF_CLUSTERS").empty()) {
+    const std::string data = getenv_or_empty("XDG_DATA_HOME");
+    out.push_back((data.empty() ? user->home + "/.local/share" : data) + "/skiff/clusters");
+  }
+  return out;
+}
+
+constexpr std::pair<const char*, std::vector<std::string> LocalClusterSettings::*> kListSettings[] =
+    {{"labels", &LocalClusterSettings::labels},
+     {"publish", &LocalClusterSettings::publish},
+     {"allowHostPorts", &LocalClusterSettings::allow_host_ports},
+     {"originalRegistryPorts", &LocalClusterSettings::original_registry_ports},
+     {"mounts", &LocalClusterSettings::mounts},
+     {"serverFlags", &LocalClusterSettings::server_flags},
+     {"nodeSizes", &LocalClusterSettings::node_sizes},
+     {"stoppedNodes", &LocalClusterSettings::stopped_nodes}};
+
+constexpr const char* kHomeSharingNames[] = {"rw", "ro", "none"};  // in the order of the enum
+
+}  // namespace
+
+Result<HomeSharing> parse_home_sharing(std::string_view text) {
+  for (std::size_t i = 0; i < std::size(kHomeSharingNames); ++i) {
+    if (text == kHomeSharingNames[i]) return static_cast<HomeSharing>(i);
+  }
+  return bad_request("--share-home " + std::string(text) + ": expected rw, ro or none");
+}
+
+Result<PublishedPort> PublishedPort::parse(std::string_view text) {
+  std::string_view rest = text;
+  const auto ports = split(next_token(rest, '/'), ':');
+  PublishedPort out{parse_integer<std::uint16_t>(ports.front()).value_or(0),
+                    parse_integer<std::uint16_t>(ports.back()).value_or(0), iequals(rest, "udp")};
+  const bool valid_protocol = rest.empty() || out.udp || iequals(rest, "tcp");
+  if (valid_protocol && ports.size() <= 2 && out.host != 0 && out.cluster != 0) return out;
+  return bad_request("--publish " + std::string(text) +
+                     ": expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
+}
+
+Result<NodeMount> NodeMount::parse(std::string_view text) {
+  const auto parts = split(text, ':');
+  NodeMount out{std::string(parts[0]), std::string(parts[parts.size() > 1 ? 1 : 0]),
+                parts.size() == 3 && parts[2] == "ro", parts.size() == 3 && parts[2] == "squash"};
+  const bool valid_target =
+      out.target.starts_with('/') && fs::path(out.target).lexically_normal() != "/";
+  if (valid_target && !out.source.empty() && (parts.size() < 3 || out.read_only || out.squash))
+    return out;
+  return bad_request(
+      "--mounts " + std::string(text) +
+      ": expected SOURCE[:TARGET[:ro|squash]], with an absolute TARGET other than /");
+}
+
+std::string node_name(std::int64_t number) { return "node-" + std::to_string(number); }
+
+std::int64_t node_number(std::string_view name) {
+  const std::int64_t number = parse_integer(name.substr(name.rfind('-') + 1)).value_or(0);
+  return name == node_name(number) ? number : 0;
+}
+
+std::string clusters_directory() {
+  const std::string chosen = getenv_or_empty("SKIFF_CLUSTERS");
+  std::error_code ec;
+  return fs::absolute(chosen.empty() ? default_data_dir() + "/clusters" : chosen, ec);
+}
+
+Result<LocalCluster> LocalCluster::named(const std::string& name) {
+  if (!is_valid_cluster_name(name)) {
+    return Error{Code::bad_request, "\"" + name +
+                                        "\" is not a valid cluster name; use at most 40 characters "
+                                        "from a-z, 0-9 and -, such as dev-2"};
+  }
+  for (const std::string& directory : searched_directories()) {
+    LocalCluster cluster(name, directory + "/" + name);
+    if (cluster.exists()) return cluster;
+  }
+  return LocalCluster(name, clusters_directory() + "/" + name);
+}
+
+LocalCluster LocalCluster::at(const std::string& directory) {
+  return {fs::path(directory).filename().string(), directory};
+}
+
+std::vector<LocalCluster> LocalCluster::all() {
+  std::vector<LocalCluster> out;
+  std::error_code ec;
+  for (const std::string& directory : searched_directories()) {
+    for (const auto& entry : fs::directory_iterator(directory, ec)) {
+      LocalCluster cluster = at(entry.path().string());
+      if (cluster.exists()) out.push_back(std::move(cluster));
+    }
+  }
+  std::sort(out.begin(), out.end(),
+            [](const LocalCluster& a, const LocalCluster& b) { return a.name_ < b.name_; });
+  return out;
+}
+
+std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
+  std::vector<LocalCluster> found = all();
+  std::erase_if(found, [&](const LocalCluster& cluster) {
+    const auto own = cluster.read_kubeconfig();
+    return !own || !is_current_cluster(kubeconfig, *own);
+  });
+  return found.size() == 1 ? std::optional(found.front()) : std::nullopt;
+}
+
+Result<Value> LocalCluster::read_kubeconfig() const {
+  SKIFF_TRY(const std::string text, files::read(kubeconfig()));
+  return api::parse_yaml(text);
+}
+
+std::string LocalCluster::context() const {
+  return name_ == "default" ? "skiff" : "skiff-" + name_;
+}
+
+bool LocalCluster::exists() const { return ::access(file(kSettingsFile).c_str(), F_OK) == 0; }
+
+Result<LocalClusterSettings> LocalCluster::settings() const {
+  auto text = files::read(file(kSettingsFile));
+  if (!text && text.error().code == Code::not_found) {
+    return Error{Code::not_found,
+                 "there is no cluster \"" + name_ + "\"; list clusters with skiff ls"};
+  }
+  if (!text) return text.error();
+  auto document = api::parse_yaml(*text);
+  if (!document) return annotate(document.error(), file(kSettingsFile));
+  const Value& v = *document;
+  if (!v.has("registryPort") && !v.has("madeKubeconfig")) {
+    return Error{Code::invalid, file(kSettingsFile) + " was not written by skiff up"};
+  }
+  LocalClusterSettings s;
+  s.nodes = v["nodes"].as_int(1);
+  s.port = v["port"].as_int(6443);
+  s.address = std::string(v["address"].as_string_or("127.0.0.1"));
+  s.registry_port = v["registryPort"].as_int(s.registry_port);
+  s.home = v["home"].as_string();
+  s.user = v["user"].as_int();
+  SKIFF_TRY(s.share_home, parse_home_sharing(v["shareHome"].as_string_or("rw")));
+  s.logins = !v.has("logins") || v["logins"].as_bool();
+  for (const auto& [key, list] : kListSettings) {
+    for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());
+  }
+  const auto add = [&](const Value& c, const std::string& name) {
+    s.contexts.push_back({c["kubeconfig"].as_string(), name, c["previousContext"].as_string(),
+                          c["madeKubeconfig"].as_bool()});
+  };
+  if (!v["kubeconfig"].as_string().empty()) add(v, context());  // written by an earlier version
+  for (const Value& c : v["contexts"].items()) add(c, c["name"].as_string());
+  return s;
+}
+
+Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
+  Value contexts = Value::array();
+  for (const AddedContext& c : s.contexts) {
+    contexts.push_back(Value::object({{"kubeconfig", c.kubeconfig},
+                                      {"name", c.name},
+                                      {"previousContext", c.previous_context},
+                                      {"madeKubeconfig", c.created_kubeconfig}}));
+  }
+  Value v = Value::object({{"nodes", s.nodes},
+                           {"port", s.port},
+                           {"registryPort", s.registry_port},
+                           {"address", s.address},
+                           {"home", s.home},
+                           {"user", s.user},
+                           {"shareHome", kHomeSharingNames[static_cast<int>(s.share_home)]},
+                           {"logins", s.logins},
+                           {"contexts", std::move(contexts)}});
+  for (const auto& [key, list] : kListSettings) {
+    for (const std::string& item : s.*list) v.member(key).push_back(item);
+  }
+  return files::write_private(file(kSettingsFile), api::to_yaml(v));
+}
+
+pid_t LocalCluster::supervisor() const {
+  const int fd = ::open(file("lock").c_str(), O_RDWR | O_CLOEXEC);
+  if (fd < 0) return 0;
+  struct flock lock = whole_file_lock(F_WRLCK);
+  const int r = ::fcntl(fd, F_GETLK, &lock);
+  ::close(fd);
+  return r == 0 && lock.l_type != F_UNLCK ? lock.l_pid : 0;
+}
+
+Result<void> LocalCluster::acquire_lock() const {
+  const std::string path = file("lock");
+  const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);  // never closed
+  if (fd < 0) return errno_error(errno, "failed to open " + path);
+  struct flock lock = whole_file_lock(F_WRLCK);
+  if (::fcntl(fd, F_SETLK, &lock) == 0) return {};
+  return Error{Code::conflict, "the cluster \"" + name_ + "\" is already running"};
+}
+
+bool LocalCluster::paused() const {
+  const pid_t pid = supervisor();
+  const std::vector<pid_t> tree = pid == 0 ? std::vector<pid_t>() : process_tree(pid);
+  if (tree.size() < 2) return false;
+  const auto fields = stat_fields(tree[1]);
+  return !fields.empty() && fields[0] == "T";
+}
+
+Result<void> LocalCluster::require_running() const {
+  const std::string cluster = "the cluster \"" + name_ + "\" is ";
+  if (supervisor() == 0) return unavailable(cluster + "stopped; run skiff start " + name_);
+  if (paused()) return unavailable(cluster + "paused; run skiff resume " + name_);
+  return {};
+}
+
+std::vector<ForwardedAddress> LocalCluster::forwarded_addresses() const {
+  std::vector<ForwardedAddress> out;
+  if (supervisor() == 0) return out;
+  const Result<std::string> text = files::read(file("ports"));
+  std::istringstream in(text ? *text : "");
+  for (ForwardedAddress line; in >> line.name >> line.address;) out.push_back(line);
+  return out;
+}
+
+Result<void> LocalCluster::become_owner() const {
+  struct stat s {};
+  if (::geteuid() != 0 || ::stat(directory_.c_str(), &s) != 0 || s.st_uid == 0) return {};
+  if (::setgroups(0, nullptr) != 0 || ::setgid(s.st_gid) != 0 || ::setuid(s.st_uid) != 0) {
+    return errno_error(errno, "failed to switch to the owner of " + directory_);
+  }
+  ::prctl(PR_SET_DUMPABLE, 1);  // or the ID maps of child processes could not be written
+  if (const auto user = user_by_id(s.st_uid)) ::setenv("HOME", user->home.c_str(), 1);
+  return {};
+}
+
+std::vector<pid_t> process_tree(pid_t pid) {
+  std::vector<std::string> names;
+  sys::real_system().list_directory("/proc", names, true);
+  std::multimap<pid_t, pid_t> children;
+  for (const std::string& name : names) {
+    const pid_t child = std::atoi(name.c_str());
+    if (child <= 0) continue;
+    children.emplace(parent_process(child), child);
+  }
+  std::vector<pid_t> out = {pid};
+  for (std::size_t i = 0; i < out.size(); ++i) {
+    const auto [from, to] = children.equal_range(out[i]);
+    for (auto it = from; it != to; ++it) out.push_back(it->second);
+  }
+  return out;
+}
+
+pid_t parent_process(pid_t pid) {
+  const auto fields = stat_fields(pid);
+  return fields.size() == 2 ? std::atoi(fields[1].c_str()) : 0;
+}
+
+std::string path_on_node(const std::string& path) {
+  std::error_code ec;
+  const fs::path real = fs::weakly_canonical(fs::absolute(path, ec), ec);
+  return kHostRoot + (ec ? path : real.string());
+}
+
+}  // namespace skiff::cmdutil

@@ -1,0 +1,250 @@
+// `skiff server remove`, `skiff token`, `skiff encryption`, `skiff upgrade`: administration of a
+// running server.
+#include <fmt/format.h>
+
+#include <cstdio>
+#include <functional>
+
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/commands/commands.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/membership/shared_tokens.hpp"
+
+namespace skiff::commands {
+namespace {
+
+struct AdminArguments {
+  cmdutil::ClusterSelector cluster;
+  cmdutil::OutputFlag output;
+  std::string ttl = "24h";
+  std::string description = "created by skiff token create";
+  std::string new_token;
+  bool agent = false;
+  bool help = false;
+  std::vector<std::string> positional;
+};
+
+using Action = std::function<Task<Result<void>>(Env env, AdminArguments arguments)>;
+
+Task<Result<void>> remove_server(Env env, AdminArguments arguments) {
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
+  const std::string name = arguments.positional[0];
+  SKIFF_CO_CHECK(co_await cmdutil::send_request(client.get(), http::Method::delete_,
+                                                "/skiff/v1/servers/" + http::percent_encode(name)));
+  std::printf(
+      "server %s removed\nIf skiff is stopped or unreachable there, its pods may still run; "
+      "shut that machine down before you delete its Node.\n",
+      name.c_str());
+  co_return Result<void>();
+}
+
+Task<Result<void>> rotate_token(Env env, AdminArguments arguments) {
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
+  const bool generated = arguments.new_token.empty();
+  const std::string secret = generated ? env.random->uuid() : arguments.new_token;
+  const membership::JoinRole role =
+      arguments.agent ? membership::JoinRole::agent : membership::JoinRole::server;
+  SKIFF_CO_CHECK(co_await membership::rotate_shared_token(env, client.get(), role, secret));
+  if (generated) std::printf("%s\n", secret.c_str());
+  std::fputs("The previous token admits no more machines. Replace it in their settings.\n", stderr);
+  co_return Result<void>();
+}
+
+Task<Result<void>> create_token(Env env, AdminArguments arguments) {
+  auto ttl = daemon::parse_duration_flag(arguments.ttl);
+  if (!ttl || *ttl <= Duration::zero()) {
+    co_return Error{Code::bad_request,
+                    "--ttl " + arguments.ttl + ": expected a duration such as 30m, 24h or 7d"};
+  }
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
+  SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client->access().tls.ca_pem));
+  const membership::JoinToken token = membership::make_join_token(*env.random, ca.fingerprint());
+  const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(*ttl);
+  const membership::JoinRole role =
+      arguments.agent ? membership::JoinRole::agent : membership::JoinRole::server;
+  api::Value secret =
+      membership::token_secret(token, env.clock->wall() + micros, arguments.description, role);
+  client::Ref ref = client::resources::kSecrets.in("kube-system");
+  SKIFF_CO_CHECK(co_await client->create(std::move(ref), std::move(secret)));
+  std::printf("%s\n", token.to_string().c_str());
+  co_return Result<void>();
+}
+
+std::string describe_root_key(const api::Value& key, const api::Value& status) {
+  if (key["id"] == status["nextRootKey"]) return "takes over once all servers have it";
+  if (key["needed"].as_bool()) return status.has("nextRootKey") ? "still needed" : "in use";
+  if (!key.has("retired")) return "not needed by the servers; older snapshots may need it";
+  return fmt::format("no longer needed by the servers; snapshots taken until {} need it",
+                     key["retired"].as_string());
+}
+
+void print_encryption(const api::Value& status) {
+  fmt::print("{} encrypted with data key {}\n", status["kinds"].as_string(),
+             status["encrypting"].as_string());
+  if (status["reencrypting"].as_bool()) fmt::print("  re-encrypting\n");
+  fmt::print("root keys: {} ({})\n", status["source"].as_string(), status["from"].as_string());
+  for (const api::Value& key : status["rootKeys"].items()) {
+    fmt::print("  {}: {}\n", key["id"].as_string(), describe_root_key(key, status));
+  }
+  for (const api::Value& server : status["waitingFor"].items()) {
+    fmt::print("waiting for server {} to get the new root key\n", server.as_string());
+  }
+}
+
+Task<Result<void>> encryption(Env env, AdminArguments arguments) {
+  const std::string verb = arguments.positional[0];
+  SKIFF_CO_CHECK(arguments.output.check(verb, "status"));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
+  const bool reads = verb == "status";
+  const std::string path = reads ? "/skiff/v1/encryption" : "/skiff/v1/encryption/" + verb;
+  SKIFF_CO_TRY(const api::Value status,
+               co_await cmdutil::send_request(
+                   client.get(), reads ? http::Method::get : http::Method::post, path));
+  if (arguments.output.json()) {
+    cmdutil::print_json(status);
+  } else {
+    print_encryption(status);
+  }
+  co_return Result<void>();
+}
+
+void print_upgrade_status(const api::Value& status) {
+  std::printf("%-7s %-24s %-24s %s\n", "ROLE", "NAME", "VERSION", "CLUSTER VERSIONS");
+  for (const api::Value& m : status["members"].items()) {
+    const std::string supported =
+        m.has("error") ? "unknown: " + m["error"].as_string() : m["clusterVersions"].as_string();
+    std::printf("%-7s %-24s %-24s %s\n", m["role"].as_string().c_str(),
+                m["name"].as_string().c_str(), m["version"].as_string().c_str(), supported.c_str());
+  }
+  const long long version = status["clusterVersion"].as_int();
+  const long long agreed = status["agreedVersion"].as_int();
+  std::printf("\nThe cluster version is %lld.\n", version);
+  if (status.has("error")) std::printf("Note: %s.\n", status["error"].as_string().c_str());
+  if (agreed <= version) return;
+  std::printf("skiff upgrade finalize raises it to %lld. After that, you cannot roll back.\n",
+              agreed);
+}
+
+Task<Result<void>> upgrade(Env env, AdminArguments arguments) {
+  SKIFF_CO_CHECK(arguments.output.check(arguments.positional[0], "status"));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
+  const bool finalize = arguments.positional[0] == "finalize";
+  SKIFF_CO_TRY(const api::Value status,
+               co_await cmdutil::send_request(
+                   client.get(), finalize ? http::Method::post : http::Method::get,
+                   finalize ? "/skiff/v1/upgrade/finalize" : "/skiff/v1/upgrade"));
+  if (arguments.output.json()) {
+    cmdutil::print_json(status);
+  } else {
+    print_upgrade_status(status);
+  }
+  co_return Result<void>();
+}
+
+int run_action(AdminArguments arguments, const char* command, const Action& action) {
+  return cmdutil::run_command(command, [&](Env env) { return action(env, std::move(arguments)); });
+}
+
+void add_admin_flags(cmdutil::Flags& flags, AdminArguments& arguments) {
+  arguments.cluster.add_flags(flags);
+  flags.add("help", &arguments.help, "", "show this help", 'h');
+}
+
+// Returns the exit code, or -1 if the command should run.
+int parse_admin_arguments(cmdutil::Flags& flags, AdminArguments& arguments,
+                          const std::vector<std::string>& args, const char* command,
+                          const char* usage, bool (*is_valid)(const AdminArguments&)) {
+  auto rest = flags.parse(args);
+  if (!rest) {
+    std::fprintf(stderr, "skiff %s: %s\n", command, rest.error().message.c_str());
+    return 1;
+  }
+  arguments.positional = std::move(*rest);
+  if (!arguments.help && is_valid(arguments)) return -1;
+  std::fprintf(arguments.help ? stdout : stderr, "%s\nFlags:\n%s", usage, flags.help().c_str());
+  return arguments.help ? 0 : 1;
+}
+
+}  // namespace
+
+int server_remove_main(std::vector<std::string> args) {
+  AdminArguments arguments;
+  cmdutil::Flags flags;
+  add_admin_flags(flags, arguments);
+  const int code = parse_admin_arguments(
+      flags, arguments, args, "server remove",
+      "usage: skiff server remove NAME      remove a server from the cluster; "
+      "that server then exits\n",
+      [](const AdminArguments& a) { return a.positional.size() == 1; });
+  return code >= 0 ? code : run_action(std::move(arguments), "server remove", remove_server);
+}
+
+int token_main(std::vector<std::string> args) {
+  AdminArguments arguments;
+  cmdutil::Flags flags;
+  add_admin_flags(flags, arguments);
+  flags.add("ttl", &arguments.ttl, "DURATION", "token lifetime (default 24h)");
+  flags.add("description", &arguments.description, "TEXT", "description to store with the token");
+  flags.add("agent", &arguments.agent, "", "create or rotate a token that admits only agents");
+  flags.add("new-token", &arguments.new_token, "TOKEN",
+            "pre-shared token to rotate to, of at least 16 characters (default: a random one, "
+            "which is printed)");
+  const int code = parse_admin_arguments(
+      flags, arguments, args, "token",
+      "usage: skiff token create [--agent] [--ttl DURATION]     create a join token that expires\n"
+      "       skiff token rotate [--agent] [--new-token TOKEN]  replace the pre-shared token\n\n"
+      "Tokens are Secrets in kube-system: kubectl -n kube-system get secrets "
+      "--field-selector type=bootstrap.kubernetes.io/token\n",
+      [](const AdminArguments& a) {
+        if (a.positional.size() != 1) return false;
+        if (a.positional[0] == "create") return a.new_token.empty();
+        const AdminArguments defaults;
+        return a.positional[0] == "rotate" && a.ttl == defaults.ttl &&
+               a.description == defaults.description;
+      });
+  if (code >= 0) return code;
+  if (arguments.positional[0] == "rotate")
+    return run_action(std::move(arguments), "token rotate", rotate_token);
+  return run_action(std::move(arguments), "token create", create_token);
+}
+
+int upgrade_main(std::vector<std::string> args) {
+  AdminArguments arguments;
+  cmdutil::Flags flags;
+  add_admin_flags(flags, arguments);
+  arguments.output.add_to(flags);
+  const int code = parse_admin_arguments(
+      flags, arguments, args, "upgrade",
+      "usage: skiff upgrade status        show the cluster version and what each member supports\n"
+      "       skiff upgrade finalize      start to use the new release's formats; this cannot be "
+      "undone\n\n"
+      "To upgrade a server or an agent, run skiff install there with the new binary.\n",
+      [](const AdminArguments& a) {
+        return a.positional.size() == 1 &&
+               (a.positional[0] == "status" || a.positional[0] == "finalize");
+      });
+  return code >= 0 ? code : run_action(std::move(arguments), "upgrade", upgrade);
+}
+
+int encryption_main(std::vector<std::string> args) {
+  AdminArguments arguments;
+  cmdutil::Flags flags;
+  add_admin_flags(flags, arguments);
+  arguments.output.add_to(flags);
+  const int code = parse_admin_arguments(
+      flags, arguments, args, "encryption",
+      "usage: skiff encryption status        show the keys for encryption at rest\n"
+      "       skiff encryption rotate        re-encrypt all objects with a new data key\n"
+      "       skiff encryption rotate-root   replace a generated root key, and the data key\n"
+      "       skiff encryption reload        read your own root keys again, and use the first\n",
+      [](const AdminArguments& a) {
+        return a.positional.size() == 1 &&
+               (a.positional[0] == "status" || a.positional[0] == "rotate" ||
+                a.positional[0] == "rotate-root" || a.positional[0] == "reload");
+      });
+  return code >= 0 ? code : run_action(std::move(arguments), "encryption", encryption);
+}
+
+}  // namespace skiff::commands

@@ -1,0 +1,201 @@
+// Selects a command by the first argument or by the executable's name.
+#include "skiff/program/commands/dispatch.hpp"
+
+#include <nss.h>
+#include <openssl/crypto.h>
+
+#include <algorithm>
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "demo.hpp"
+#include "skiff/lib/base/terminal.hpp"
+#include "skiff/node/network/cni_plugin.hpp"
+#include "skiff/node/runtime/shim.hpp"
+#include "skiff/program/agent/agent.hpp"
+#include "skiff/program/agent/component_pods.hpp"
+#include "skiff/program/agent/probes.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/commands/commands.hpp"
+#include "skiff/program/daemon/command_line.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/server/server.hpp"
+#include "version.hpp"
+
+namespace skiff::commands {
+namespace {
+
+using Command = Feature::Command;
+
+int report_invalid_options(const std::vector<std::string>& args, const Error& error) {
+  // Nobody watches the installed service start, so skiff status has to show the error.
+  if (std::ranges::find(args, cmdutil::kInstalledConfig) != args.end()) {
+    daemon::report_start(cmdutil::installed_data_dir(), error);
+  } else {
+    std::fprintf(stderr, "skiff: %s\n", error.message.c_str());
+  }
+  return 1;
+}
+
+int server_main(std::vector<std::string> args) {
+  if (!args.empty() && args.front() == "remove") {
+    args.erase(args.begin());
+    return server_remove_main(std::move(args));
+  }
+  auto options = daemon::parse_server_options(args, cmdutil::environment_variables());
+  if (!options) return report_invalid_options(args, options.error());
+  if (options->help) {
+    std::fputs(daemon::server_help().c_str(), stdout);
+    return 0;
+  }
+  return server::run_server(std::move(*options));
+}
+
+int agent_main(std::vector<std::string> args) {
+  auto options = daemon::parse_agent_options(args, cmdutil::environment_variables());
+  if (!options) return report_invalid_options(args, options.error());
+  if (options->help) {
+    std::fputs(daemon::agent_help().c_str(), stdout);
+    return 0;
+  }
+  return agent::run_agent(std::move(*options));
+}
+
+int unexpected_argument(const std::string& argument) {
+  std::fprintf(stderr, "skiff: unexpected argument \"%s\"; see skiff COMMAND --help\n",
+               argument.c_str());
+  return 1;
+}
+
+// In the order of `skiff --help`: by section, and there the features' before the built-in ones.
+std::vector<Command> all_commands() {
+  std::vector<Command> commands;
+  for (const auto& feature : make_features()) {
+    std::ranges::move(feature->commands(), std::back_inserter(commands));
+  }
+  using enum Command::Section;
+  commands.insert(
+      commands.end(),
+      {{"server", server_main, nodes, "run the control plane and a node in the foreground"},
+       {"agent", agent_main, nodes, "run an agent (worker) node in the foreground"},
+       {"token", token_main, nodes, "create or rotate a join token"},
+       {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
+       {"image", image_main, nodes, "import, load, pull, list and remove container images"},
+       {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
+       {"upgrade", upgrade_main, nodes, "show the progress of an upgrade, and finalize it"},
+       {"completion", completion_main, management, "print a shell completion script"},
+       {"version", version_main, troubleshooting, "print the version and the linked libraries"},
+       {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
+       {agent::kPauseCommand, agent::pause_container_main, hidden, "",
+        Command::Invocation::helper_process},
+       {agent::kProbeCommand, agent::network_probe_main, hidden, "",
+        Command::Invocation::helper_process}});
+  std::ranges::stable_sort(commands, {}, &Command::section);
+  return commands;
+}
+
+const char* heading_of(Command::Section section) {
+  switch (section) {
+    case Command::Section::local_clusters:
+      return "Local development clusters (root or rootless)";
+    case Command::Section::nodes:
+      return "Servers and agents";
+    case Command::Section::management:
+      return "Cluster management";
+    case Command::Section::troubleshooting:
+      return "Troubleshooting";
+    case Command::Section::development:
+      return "Development and testing";
+    case Command::Section::hidden:
+      break;
+  }
+  return "";
+}
+
+void print_usage(std::FILE* out, const std::vector<Command>& commands) {
+  std::fputs("skiff: Kubernetes in a single binary\n", out);
+  auto section = Command::Section::hidden;
+  for (const Command& command : commands) {
+    if (command.section == Command::Section::hidden) continue;
+    if (section != command.section) std::fprintf(out, "\n%s:\n", heading_of(command.section));
+    section = command.section;
+    std::fprintf(out, "  skiff %-11s %s\n", command.name.c_str(), command.summary.c_str());
+  }
+  std::fputs("\nRun skiff COMMAND --help for the flags of a command.\n", out);
+}
+
+int unknown_command(const std::string& name, const std::vector<Command>& commands) {
+  std::vector<std::string> names;
+  for (const Command& command : commands) {
+    if (command.section != Command::Section::hidden) names.push_back(command.name);
+  }
+  const std::string suggestion = cmdutil::closest_match(name, names);
+  std::fprintf(stderr, "skiff: unknown command \"%s\"%s%s\n", name.c_str(),
+               suggestion.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
+               suggestion.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
+  // Dispatch the shim first: every page it touches stays resident for the pod's lifetime.
+  if (argc > 1 && std::strcmp(argv[1], "shim") == 0) {
+    return runtime::shim_main(argc - 1, argv + 1);
+  }
+  // A parent can pass on an ignored SIGCHLD, with which no child's exit status is reported.
+  ::signal(SIGCHLD, SIG_DFL);
+  // A static executable crashes in NSS modules that it loads from the host, such as libnss_systemd.
+  // These two are built into the C library.
+  __nss_configure_lookup("passwd", "files");
+  __nss_configure_lookup("hosts", "files dns");
+  // The first use of OpenSSL would load the host's openssl.cnf, which can require such modules too.
+  OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
+  if (argc > 1 && std::strcmp(argv[1], "unpack-layer") == 0) {
+    return runtime::unpack_main(argc - 1, argv + 1);
+  }
+  if (argc == 1 && std::getenv("CNI_COMMAND") != nullptr) return network::cni_plugin_main();
+  register_features(features);
+  const std::vector<Command> commands = all_commands();
+  const auto find = [&](Command::Invocation invocation, std::string_view name) -> const Command* {
+    for (const Command& known : commands) {
+      if (known.invocation == invocation && known.name == name) return &known;
+    }
+    return nullptr;
+  };
+  const std::string command = argc > 1 ? argv[1] : "";
+  if (const Command* helper = find(Command::Invocation::helper_process, command)) {
+    return helper->run(std::vector<std::string>(argv + 2, argv + argc));
+  }
+  escape_standard_streams();
+  std::vector<std::string> args(argv + 1, argv + argc);
+  daemon::hide_tokens(argc, argv);
+  const std::string executable = argc > 0 ? argv[0] : "skiff";
+  const std::string name = executable.substr(executable.rfind('/') + 1);
+  if (const Command* linked = find(Command::Invocation::executable_name, name)) {
+    return linked->run(std::move(args));
+  }
+  if (!args.empty()) args.erase(args.begin());
+  if (command == "--version") {
+    args.emplace_back("--short");
+    return version_main(std::move(args));
+  }
+  if (const Command* known = find(Command::Invocation::subcommand, command)) {
+    return known->run(std::move(args));
+  }
+  const bool help_requested = command == "help" || command == "--help" || command == "-h";
+  if (!help_requested && !command.empty()) return unknown_command(command, commands);
+  if (help_requested && !args.empty()) return unexpected_argument(args.front());
+  print_usage(help_requested ? stdout : stderr, commands);
+  return help_requested ? 0 : 1;
+}
+
+}  // namespace skiff::commands

@@ -1,0 +1,461 @@
+// `skiff image`: imports, pulls, lists, tags, removes and prunes images.
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <set>
+
+#include "image_spool.hpp"
+#include "node_images.hpp"
+#include "pull_bar.hpp"
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/api/value.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/node/runtime/images.hpp"
+#include "skiff/node/runtime/recorded_images.hpp"
+#include "skiff/program/agent/images_lock.hpp"
+#include "skiff/program/agent/node_runtime.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/commands/commands.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/data_ownership.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/process.hpp"
+
+namespace skiff::commands {
+namespace {
+
+constexpr const char* kImageUsage =
+    "usage: skiff image import FILE|- [--name NAME]   import a Docker or OCI archive\n"
+    "       skiff image load NAME                     copy an image from Docker or Podman\n"
+    "       skiff image pull NAME                     pull an image from its registry\n"
+    "       skiff image ls                            list images\n"
+    "       skiff image tag NAME NEW-NAME             add a name to an image\n"
+    "       skiff image rm NAME                       remove an image\n"
+    "       skiff image prune [--all]                 remove unused images that have no tag\n\n"
+    "Acts on all nodes of a local cluster, or on this machine's server or agent.\n\n"
+    "Flags:\n";
+
+struct Arguments {
+  cmdutil::ClusterSelector cluster;
+  std::string data_dir;  // of the selected node, unless it is a local cluster's
+  std::int64_t kubelet_port = 10250;
+  std::optional<cmdutil::LocalClusterSettings>
+      local;  // of the selected local cluster, if they can be read
+  std::string name;
+  cmdutil::OutputFlag output;
+  bool all = false;
+  bool help = false;
+  std::vector<std::string> positional;
+};
+
+// The name to verify the local kubelet by; an agent's certificate is not valid for 127.0.0.1.
+std::string kubelet_name(const std::string& data_dir) {
+  const auto pem = files::read(data_dir + "/pki/kubelet.crt");
+  const auto certificate = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+  return certificate && !certificate->dns_names().empty() ? certificate->dns_names().front() : "";
+}
+
+std::string format_image_size(std::int64_t bytes) {
+  if (bytes < 1'000'000) return fmt::format("{:.1f}kB", static_cast<double>(bytes) / 1e3);
+  return fmt::format("{:.1f}MB", static_cast<double>(bytes) / 1e6);
+}
+
+void print_images(const api::Value& list) {
+  std::printf("%-50s %-14s %s\n", "NAME", "ID", "SIZE");
+  for (const api::Value& image : list["items"].items()) {
+    const std::string& id = image["id"].as_string();
+    const std::string short_id = id.substr(id.find(':') + 1, 12);
+    auto names = image["tags"].items();
+    if (names.empty()) names = image["digests"].items();
+    if (names.empty())
+      std::printf("%-50s %-14s %s\n", "<none>", short_id.c_str(),
+                  format_image_size(image["size"].as_int()).c_str());
+    for (const api::Value& name : names) {
+      std::printf("%-50s %-14s %s\n", name.as_string().c_str(), short_id.c_str(),
+                  format_image_size(image["size"].as_int()).c_str());
+    }
+  }
+}
+
+constexpr int kNodeAttempts = 100;
+constexpr Duration kNodeRetryDelay = 100ms;
+
+Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
+  http::ClientOptions options;
+  options.tls = access->tls;
+  http::Client http(env, std::move(options));
+  http::ClientRequest request;
+  request.url = access->server + "/livez";
+  request.timeout = 5s;
+  const auto response = co_await http.request(std::move(request));
+  co_return response.has_value();
+}
+
+// The kubelet's response, or nullopt if no node is running here.
+Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments args,
+                                                           http::Method method, std::string path,
+                                                           http::Query query) {
+  const std::string kubeconfig = args.data_dir + "/kubeconfig";
+  std::error_code ec;
+  if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<api::Value>();
+  SKIFF_CO_TRY(const auto access, co_await client::load_kubeconfig(env, kubeconfig, ""));
+  http::ClientOptions options;
+  options.tls = access.tls;
+  options.tls.server_name = kubelet_name(args.data_dir);
+  // With --kubeconfig, the kubelet's certificate may be followed by a CA of its own.
+  if (const auto chain = files::read(args.data_dir + "/pki/kubelet.crt")) {
+    options.tls.ca_pem += "\n" + *chain;
+  }
+  http::Client http(env, std::move(options));
+  http::ClientRequest request;
+  request.method = method;
+  const std::string images = "https://127.0.0.1:" + std::to_string(args.kubelet_port) + "/images";
+  request.url = images + path;
+  if (!query.empty()) request.url += "?" + query.to_string();
+  request.timeout = 1h;  // for large images
+  http::ClientRequest pulls;
+  pulls.url = images + "/pulls";
+  std::string pulled_ref = path == "/pull" ? args.positional[1] : "";
+  auto pending_call = http.request(request);
+  auto progress = show_pull_progress(env, &http, std::move(pulls), std::move(pulled_ref));
+  auto finished = co_await race_for(std::move(pending_call), std::move(progress));
+  Result<http::ClientResponse> response = std::move(*finished);
+  const auto node_unavailable = [&] {
+    return !response && response.error().reason == ErrorReason::from_errno(ECONNREFUSED);
+  };
+  // At startup, the API server is ready shortly before the kubelet.
+  for (int i = 0; node_unavailable() && i < kNodeAttempts && co_await is_reachable(env, &access);
+       ++i) {
+    co_await env.clock->sleep_for(kNodeRetryDelay);
+    response = co_await http.request(request);
+  }
+  if (node_unavailable()) co_return std::optional<api::Value>();
+  if (!response) co_return response.error();
+  if (response->status != 200) co_return image_api_error(*response);
+  SKIFF_CO_TRY(auto document, api::parse_json(response->body));
+  co_return std::optional<api::Value>(std::move(document));
+}
+
+api::Value image_list(const std::vector<runtime::Image>& images) {
+  api::Value items = api::Value::array();
+  for (const runtime::Image& image : images) items.push_back(runtime::to_value(image));
+  api::Value list = api::Value::object();
+  list.set("items", std::move(items));
+  return list;
+}
+
+// The names of a local cluster's running nodes, with the server last. They come from the API,
+// because a cluster of root's can be used without access to its files.
+Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
+                                                   const Arguments* args) {
+  client::ListOptions options;
+  options.label_selector = wellknown::kLocalCluster;
+  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
+  std::vector<std::string> nodes;
+  for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());
+  if (args->local) {
+    for (const std::string& stopped : args->local->stopped_nodes) std::erase(nodes, stopped);
+  }
+  std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
+  if (!nodes.empty()) co_return nodes;
+  co_return bad_request("the context \"" + client->access().context +
+                        "\" is not a local cluster; use --cluster NAME, or run this command on "
+                        "each node with --data-dir");
+}
+
+// Podman calls its own images localhost/NAME, but manifests say NAME.
+Task<Result<void>> add_short_names(client::HttpClient* client, api::Value* images) {
+  constexpr std::string_view kPrefix = "localhost/";
+  for (api::Value& image : images->member("items").mutable_items()) {
+    const api::Value tags = image["tags"];
+    for (const api::Value& tag : tags.items()) {
+      if (!tag.as_string().starts_with(kPrefix)) continue;
+      const std::string name = tag.as_string().substr(kPrefix.size());
+      NodeCall call;
+      call.path = "/tag";
+      call.query.add("ref", tag.as_string());
+      call.query.add("to", name);
+      SKIFF_CO_CHECK(co_await call_node(client, cmdutil::node_name(1), call));
+      image.member("tags").push_back(name);
+    }
+  }
+  co_return Result<void>();
+}
+
+// Imports go to the server's store, which the other nodes share. Pulled images are per node.
+Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall call) {
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
+  SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
+  if (call.path == "/import") nodes.assign(1, cmdutil::node_name(1));
+  const bool any_node = call.path == "/tag" || call.path == "/rm";
+  Result<api::Value> merged = Error{Code::not_found, ""};
+  std::set<std::string> seen;
+  for (const std::string& node : nodes) {
+    const Result<api::Value> response = co_await call_node(client.get(), node, call);
+    if (!response && (!any_node || response.error().code != Code::not_found)) co_return response;
+    if (!merged && !response) merged = response;
+    if (!response) continue;
+    if (!merged) merged = api::Value::object({{"items", api::Value::array()}});
+    for (const api::Value& image : (*response)["items"].items()) {
+      const api::Value& names = image["tags"].empty() ? image["id"] : image["tags"];
+      if (seen.insert(api::to_json(names)).second) merged->member("items").push_back(image);
+    }
+  }
+  if (merged && call.path == "/import" && args.name.empty()) {
+    SKIFF_CO_CHECK(co_await add_short_names(client.get(), &*merged));
+  }
+  co_return merged;
+}
+
+// Works on the image store directly, while no node is running.
+Task<Result<api::Value>> run_offline(Env env, std::string data_dir, NodeCall call) {
+  if (const std::string socket = agent::last_runtime_socket(data_dir); !socket.empty()) {
+    co_return unavailable("the node is not running, and its images are in the CRI runtime at " +
+                          socket + "; start the node, or use that runtime's own tool");
+  }
+  const std::string ref(call.query.get("ref"));
+  const std::string path(call.query.get("path"));
+  const std::string name(call.query.get("name"));
+  const std::string new_name(call.query.get("to"));
+  runtime::ImageOptions options;
+  options.root = data_dir + "/images";
+  std::error_code ec;
+  std::filesystem::create_directories(options.root, ec);
+  runtime::ImageStore store(env, std::move(options));
+  SKIFF_CO_CHECK(co_await store.open());
+  Result<std::vector<runtime::Image>> images = std::vector<runtime::Image>();
+  Result<void> status;
+  if (call.path == "/import") {
+    images = co_await store.import_archive(path, name);
+  } else if (call.path == "/pull") {
+    auto pulling = store.pull(ref, {}, runtime::LayerCheck::content);
+    auto progress = show_pull_progress(env, &store);
+    auto finished = co_await race_for(std::move(pulling), std::move(progress));
+    Result<runtime::Image>& image = *finished;
+    if (image) {
+      images->push_back(std::move(*image));
+    } else {
+      images = image.error();
+    }
+  } else if (call.path.empty()) {
+    images = co_await store.list();
+  } else if (call.path == "/tag") {
+    status = co_await store.tag(ref, new_name);
+  } else {
+    const auto used = runtime::recorded_images(daemon::runtime_state_dir(data_dir));
+    store.set_in_use([used](const std::string& id) { return used.contains(id); });
+    status = co_await store.remove(ref);
+  }
+  co_await store.stop();
+  if (!images) co_return images.error();
+  if (!status) co_return status.error();
+  co_return image_list(*images);
+}
+
+// Calls this machine's server or agent, or its image store if it is not running.
+Task<Result<api::Value>> call_own_node(Env env, Arguments args, NodeCall call) {
+  // A starting node locks the image store shortly before it listens.
+  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeRetryDelay;
+  while (env.clock->now() < deadline) {
+    SKIFF_CO_TRY(auto response,
+                 co_await call_local_kubelet(env, args, call.method, call.path, call.query));
+    if (response) co_return std::move(*response);
+    if (call.path == "/import" || call.path == "/pull")
+      SKIFF_CO_CHECK(daemon::claim_data_dir(args.data_dir));
+    SKIFF_CO_TRY(const bool locked, agent::try_lock_images(args.data_dir));
+    if (locked) co_return co_await run_offline(env, args.data_dir, call);
+    co_await env.clock->sleep_for(kNodeRetryDelay);
+  }
+  co_return Error{Code::unavailable,
+                  "another skiff process has locked the image store in " + args.data_dir +
+                      " and does not respond on port " + std::to_string(args.kubelet_port) +
+                      "; set --kubelet-port, or run this command in its network namespace"};
+}
+
+// Keeps what the nodes still have, which a pod may have to pull on another node.
+Task<Result<void>> prune_local_registry(Env env, client::HttpClient* client,
+                                        std::vector<std::string> nodes, const Arguments* args) {
+  http::ClientRequest request;
+  request.method = http::Method::post;
+  request.url = fmt::format("http://127.0.0.1:{}/prune{}", args->local->registry_port,
+                            args->all ? "?all=true" : "");
+  request.timeout = 10min;
+  const NodeCall list{http::Method::get, "", {}};
+  for (const std::string& node : nodes) {
+    SKIFF_CO_TRY(const api::Value images, co_await call_node(client, node, list));
+    for (const api::Value& image : images["items"].items()) {
+      for (const api::Value& name : image["digests"].items()) {
+        request.body += name.as_string().substr(name.as_string().find('@') + 1) + "\n";
+      }
+    }
+  }
+  http::Client http(env, http::ClientOptions());
+  SKIFF_CO_TRY(const auto response, co_await http.request(std::move(request)));
+  if (response.status != 200)
+    co_return unavailable("failed to prune the registry: " + response.body);
+  if (response.body != "0") {
+    std::fprintf(stderr, "manifests removed from the cluster's registry: %s\n",
+                 response.body.c_str());
+  }
+  co_return Result<void>();
+}
+
+Task<Result<api::Value>> run_prune(Env env, Arguments args) {
+  const PruneScope scope = args.all ? PruneScope::all : PruneScope::untagged;
+  PruneResult result;
+  if (args.data_dir.empty()) {
+    SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
+    SKIFF_CO_TRY(const std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
+    SKIFF_CO_TRY(result, co_await prune_cluster_images(client.get(), nodes, scope));
+    if (args.local) {
+      SKIFF_CO_CHECK(co_await prune_local_registry(env, client.get(), nodes, &args));
+    } else {
+      std::fputs("the cluster's registry was not pruned, because it belongs to another user\n",
+                 stderr);
+    }
+  } else {
+    // Only a running node knows which images its containers use.
+    const NodeCall list{http::Method::get, "", {}};
+    SKIFF_CO_TRY(const auto images,
+                 co_await call_local_kubelet(env, args, list.method, list.path, list.query));
+    if (!images) co_return unavailable("failed to prune images: the node is not running");
+    SKIFF_CO_TRY(result, co_await prune_images({std::bind_front(call_own_node, env, args)}, scope));
+  }
+  co_return api::Value::object({{"items", std::move(result.removed)}});
+}
+
+// Returns the path of the archive to import. `directory` is where a temporary one may be created.
+Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool,
+                                    const std::string& directory) {
+  const std::string& source = args.positional[1];
+  if (args.positional[0] == "load") {
+    const auto reference = runtime::ImageReference::parse(source);
+    if (!reference) return reference.error();
+    // Podman would call the image localhost/NAME.
+    if (args.name.empty() && reference->digest.empty()) args.name = source;
+    return spool.save_from_engine(source, directory);
+  }
+  if (source == "-") return spool.copy(STDIN_FILENO, directory);
+  const UniqueFd file(::open(source.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) {
+    Error error = errno_error(errno, "failed to read " + source);
+    if (source.find(':') != std::string::npos) {
+      error.message += "; to copy an image from Docker or Podman, use skiff image load";
+    }
+    return error;
+  }
+  std::error_code ec;
+  const std::string path = std::filesystem::canonical(source, ec);
+  const bool is_visible = !args.local || args.local->share_home == cmdutil::HomeSharing::read_write;
+  if (is_visible && std::filesystem::is_regular_file(path, ec)) return path;
+  return spool.copy(file.get(), directory);  // such as <(docker save NAME)
+}
+
+Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
+  const std::string verb = args.positional[0] == "load" ? "import" : args.positional[0];
+  std::vector<std::string> positional(args.positional.begin() + 1, args.positional.end());
+  if (verb != "import" && !args.name.empty()) {
+    co_return bad_request("--name can only be used with import and load");
+  }
+  if (verb != "prune" && args.all) co_return bad_request("--all can only be used with prune");
+  SKIFF_CO_CHECK(args.output.check(verb, "ls"));
+  SKIFF_CO_TRY(const cmdutil::ClusterTarget target, args.cluster.select());
+  if (!target.local) args.data_dir = target.data_dir;
+  if (target.local) {
+    SKIFF_CO_TRY(args.local, target.local->settings());
+  }
+  if (verb == "prune") co_return co_await run_prune(env, args);
+  const bool via_api_server = args.data_dir.empty();
+  ImageSpool spool;
+  if (verb == "import") {
+    SKIFF_CO_TRY(positional[0], prepare_archive(args, spool, target.data_dir));
+  }
+  http::Query query;
+  if (verb == "import")
+    query.add("path", via_api_server ? cmdutil::path_on_node(positional[0]) : positional[0]);
+  if (!args.name.empty()) query.add("name", args.name);
+  if (verb != "import" && !positional.empty()) query.add("ref", positional[0]);
+  if (verb == "tag") query.add("to", positional[1]);
+  const http::Method method = verb == "ls" ? http::Method::get : http::Method::post;
+  const std::string path = verb == "ls" ? "" : "/" + verb;
+  const NodeCall call{method, path, query};
+  if (via_api_server) co_return co_await call_local_cluster(env, args, call);
+  co_return co_await call_own_node(env, args, call);
+}
+
+// Returns all tags of an imported image, but only the requested tag of a pulled one.
+std::vector<std::string> names_to_report(const Arguments& args, const api::Value& image) {
+  std::vector<std::string> names;
+  for (const api::Value& tag : image["tags"].items()) names.push_back(tag.as_string());
+  if (names.empty()) return {image["id"].as_string()};
+  if (args.positional[0] != "pull") return names;
+  const auto reference = runtime::ImageReference::parse(args.positional[1]);
+  const auto requested = std::find_if(names.begin(), names.end(), [&](const std::string& name) {
+    return reference &&
+           (name == reference->to_string() || name.ends_with("/" + reference->to_string()));
+  });
+  return {requested != names.end() ? *requested : names.front()};
+}
+
+Task<void> run(Env env, Arguments args, int* exit_code) {
+  const Result<api::Value> result = co_await execute_image_command(env, args);
+  const std::string& verb = args.positional[0];
+  if (!result) {
+    std::fprintf(stderr, "skiff image %s: %s\n", verb.c_str(), result.error().message.c_str());
+    *exit_code = 1;
+    co_return;
+  }
+  if (verb == "ls") {
+    if (!args.output.json()) print_images(*result);
+    if (args.output.json()) cmdutil::print_json(*result);
+    co_return;
+  }
+  for (const api::Value& image : (*result)["items"].items()) {
+    for (const std::string& name : names_to_report(args, image)) std::printf("%s\n", name.c_str());
+  }
+}
+
+}  // namespace
+
+int image_main(std::vector<std::string> args) {
+  Arguments parsed;
+  cmdutil::Flags flags;
+  parsed.cluster.add_flags(flags);
+  flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
+  flags.add("name", &parsed.name, "NAME",
+            "name for the imported image (default: the name in the archive)");
+  flags.add("all", &parsed.all, "", "prune unused images that have a tag too, even imported ones");
+  parsed.output.add_to(flags);
+  flags.add("help", &parsed.help, "", "show this help", 'h');
+  auto parsed_arguments = flags.parse(args);
+  if (!parsed_arguments) {
+    std::fprintf(stderr, "skiff image: %s\n", parsed_arguments.error().message.c_str());
+    return 1;
+  }
+  parsed.positional = std::move(*parsed_arguments);
+  const std::map<std::string, std::size_t> argument_counts = {
+      {"import", 2}, {"load", 2}, {"pull", 2}, {"ls", 1}, {"tag", 3}, {"rm", 2}, {"prune", 1}};
+  const auto it = parsed.positional.empty() ? argument_counts.end()
+                                            : argument_counts.find(parsed.positional[0]);
+  if (parsed.help || it == argument_counts.end() || it->second != parsed.positional.size()) {
+    std::fprintf(parsed.help ? stdout : stderr, "%s%s", kImageUsage, flags.help().c_str());
+    return parsed.help ? 0 : 1;
+  }
+  int exit_code = 0;
+  run_standalone([&](Env env) { return run(env, std::move(parsed), &exit_code); });
+  return exit_code;
+}
+
+}  // namespace skiff::commands

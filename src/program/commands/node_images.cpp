@@ -1,0 +1,86 @@
+#include "node_images.hpp"
+
+#include <map>
+
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::commands {
+namespace {
+
+bool is_in_scope(const api::Value& image, PruneScope scope) {
+  if (image["pinned"].as_bool()) return false;
+  if (scope == PruneScope::replaced) return image["replaced"].as_bool();
+  return scope == PruneScope::all || image["tags"].empty();
+}
+
+// The images by ID that are in the scope in every store that has them.
+Task<Result<std::map<std::string, api::Value>>> find_candidates(
+    const std::vector<ImageEndpoint>* stores, PruneScope scope) {
+  std::map<std::string, api::Value> found;
+  std::vector<std::string> kept;
+  NodeCall list;
+  list.method = http::Method::get;
+  for (const ImageEndpoint& store : *stores) {
+    SKIFF_CO_TRY(const api::Value images, co_await store(list));
+    for (const api::Value& image : images["items"].items()) {
+      found.emplace(image["id"].as_string(), image);
+      if (!is_in_scope(image, scope)) kept.push_back(image["id"].as_string());
+    }
+  }
+  for (const std::string& id : kept) found.erase(id);
+  co_return found;
+}
+
+}  // namespace
+
+Error image_api_error(const http::ClientResponse& response) {
+  const Code code = response.status == 404   ? Code::not_found
+                    : response.status == 409 ? Code::conflict
+                                             : Code::internal;
+  return {code, std::string(trim(response.body, "\n"))};
+}
+
+Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node, NodeCall call) {
+  http::ClientRequest request;
+  request.method = call.method;
+  request.url = "/api/v1/nodes/" + node + "/proxy/images" + call.path;
+  if (!call.query.empty()) request.url += "?" + call.query.to_string();
+  request.timeout = 1h;  // for large images
+  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+  if (response.status == 200) co_return api::parse_json(response.body);
+  if (response.body.starts_with('{')) {
+    co_return unavailable(node + ": " +
+                          client::error_from_response(response.status, response.body).message);
+  }
+  co_return image_api_error(response);
+}
+
+Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneScope scope) {
+  SKIFF_CO_TRY(const auto candidates, co_await find_candidates(&stores, scope));
+  PruneResult out;
+  for (const auto& [id, image] : candidates) {
+    NodeCall call;
+    call.path = "/rm";
+    call.query.add("ref", id);
+    bool in_use = false;
+    for (const ImageEndpoint& store : stores) {
+      if (in_use && &store == &stores.back()) break;
+      const Result<api::Value> done = co_await store(call);
+      if (done || done.error().code == Code::not_found) continue;
+      if (done.error().code != Code::conflict) co_return done.error();
+      in_use = true;
+    }
+    if (!in_use) out.removed.push_back(image);
+    out.any_in_use = out.any_in_use || in_use;
+  }
+  co_return out;
+}
+
+Task<Result<PruneResult>> prune_cluster_images(client::HttpClient* client,
+                                               std::vector<std::string> nodes, PruneScope scope) {
+  std::vector<ImageEndpoint> stores;
+  for (const std::string& node : nodes) stores.push_back(std::bind_front(call_node, client, node));
+  return prune_images(std::move(stores), scope);
+}
+
+}  // namespace skiff::commands

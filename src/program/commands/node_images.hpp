@@ -1,0 +1,31 @@
+// Requests to the image API of a kubelet (kubelet/images/image_api.hpp).
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "skiff/program/commands/cluster_images.hpp"
+
+namespace skiff::commands {
+
+struct NodeCall {
+  http::Method method = http::Method::post;
+  std::string path;  // below /images
+  http::Query query;
+};
+
+// Sends a call to one image store, and returns the list of images in the response. Fails with
+// not_found for an unknown image, and with conflict for one that is in use.
+using ImageEndpoint = std::function<Task<Result<api::Value>>(NodeCall)>;
+
+// The error that a kubelet has responded with.
+Error image_api_error(const http::ClientResponse& response);
+
+// Sends the call through the API server. `client` outlives the task.
+Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node, NodeCall call);
+
+// The stores before the last one may use its images in place.
+Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneScope scope);
+
+}  // namespace skiff::commands

@@ -1,0 +1,278 @@
+// `skiff user add|rm|ls`: manages users, each with a client certificate and a role.
+#include <algorithm>
+#include <cstdio>
+
+#include "skiff/api/editors/certificates.hpp"
+#include "skiff/api/editors/rbac.hpp"
+#include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/output_flag.hpp"
+#include "skiff/program/commands/commands.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/membership/certificates.hpp"
+
+namespace skiff::commands {
+namespace {
+
+using api::Value;
+using api::certificatesv1::CertificateSigningRequest;
+using api::rbacv1::RoleBinding;
+using client::Ref;
+
+const Ref kSigningRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
+const Ref kClusterRoles{"rbac.authorization.k8s.io", "v1", "clusterroles"};
+const Ref kRoles{"rbac.authorization.k8s.io", "v1", "roles"};
+const Ref kClusterRoleBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
+const Ref kRoleBindings{"rbac.authorization.k8s.io", "v1", "rolebindings"};
+
+constexpr const char* kUserUsage =
+    "usage: skiff user add NAME --role ROLE [--namespace NS]   grant a role and print a "
+    "kubeconfig\n"
+    "       skiff user rm NAME                                 remove a user's role bindings\n"
+    "       skiff user ls                                      list users and their roles\n\n"
+    "ROLE is view, edit, admin, cluster-admin, any other ClusterRole, or a Role in --namespace.\n";
+
+struct UserArguments {
+  cmdutil::ClusterSelector cluster;
+  std::string server;
+  std::string role;
+  std::string ns;
+  std::vector<std::string> groups;
+  std::string ttl = "365d";
+  cmdutil::OutputFlag output;
+  bool help = false;
+  std::vector<std::string> positional;
+};
+
+using ClientPtr = std::shared_ptr<client::HttpClient>;
+
+// The prefix of the names of a user's bindings. RBAC names may contain colons.
+std::string binding_prefix(const std::string& user) { return "skiff:user:" + user + ":"; }
+
+Task<Result<ClientPtr>> client_for(Env env, UserArguments arguments) {
+  return cmdutil::make_client(env, std::move(arguments.cluster));
+}
+
+// Returns the kind of the requested role: Role or ClusterRole.
+Task<Result<std::string>> find_role_kind(client::HttpClient* client, UserArguments arguments) {
+  if (!arguments.ns.empty()) {
+    const auto role = co_await client->get(kRoles.at(arguments.ns, arguments.role));
+    if (role) co_return std::string("Role");
+  }
+  const auto found = co_await client->get(kClusterRoles.at("", arguments.role));
+  if (!found && found.error().code == Code::not_found) {
+    co_return Error{Code::not_found,
+                    "unknown role " + arguments.role +
+                        "; the built-in roles are view, edit, admin and cluster-admin"};
+  }
+  if (!found) co_return found.error();
+  co_return std::string("ClusterRole");
+}
+
+Task<Result<void>> create_binding(client::HttpClient* client, UserArguments arguments,
+                                  std::string role_kind) {
+  constexpr const char* kGroup = "rbac.authorization.k8s.io";
+  const std::string& user = arguments.positional[1];
+  const bool cluster_wide = arguments.ns.empty();
+  Value binding = api::Document<RoleBinding>().release();
+  const auto edit = api::edit<RoleBinding>(binding);
+  if (cluster_wide) edit.set_kind("ClusterRoleBinding");
+  edit.metadata().set_name(binding_prefix(user) + arguments.role);
+  edit.subjects().add().set_api_group(kGroup).set_kind("User").set_name(user);
+  edit.role_ref().set_api_group(kGroup).set_kind(role_kind).set_name(arguments.role);
+  const Ref ref = cluster_wide ? kClusterRoleBindings : kRoleBindings.in(arguments.ns);
+  const auto created = co_await client->create(ref, std::move(binding));
+  if (!created && created.error().code != Code::already_exists) co_return created.error();
+  co_return Result<void>();
+}
+
+// Requests the certificate through the API, which works from any machine.
+Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client,
+                                             UserArguments arguments, Duration ttl) {
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  const pki::Subject subject{arguments.positional[1], arguments.groups};
+  const std::string csr = pki::make_signing_request(key, subject);
+  Value request = api::Document<CertificateSigningRequest>().release();
+  const auto edit = api::edit<CertificateSigningRequest>(request);
+  edit.metadata().set_generate_name("skiff-user-");
+  const auto spec = edit.spec().set_request(base64_encode(csr));
+  spec.set_signer_name("kubernetes.io/kube-apiserver-client");
+  spec.usages().add(api::certificatesv1::KeyUsage::kClientAuth);
+  spec.set_expiration_seconds(std::chrono::duration_cast<std::chrono::seconds>(ttl).count());
+  SKIFF_CO_TRY(client::ObjectPtr created,
+               co_await client->create(kSigningRequests, std::move(request)));
+  const Ref ref = kSigningRequests.at("", created->name());
+  Value approved = created->root();
+  const auto conditions = api::edit<CertificateSigningRequest>(approved).status().conditions();
+  conditions.reset();
+  const auto condition = conditions.add().set_type("Approved").set_status("True");
+  condition.set_reason("SkiffUserAdd").set_message("skiff user add was run by an administrator");
+  const Ref approval = ref.sub("approval");
+  SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
+  constexpr Duration kTimeout = 30s;
+  const TimePoint deadline = env.clock->now() + kTimeout;
+  for (Backoff backoff(20ms, kTimeout);;) {
+    SKIFF_CO_TRY(created, co_await client->get(ref));
+    const auto status = CertificateSigningRequest(created->root()).status();
+    for (const auto c : status.conditions()) {
+      if (c.type() == "Failed") co_return Error{Code::forbidden, c.message()};
+    }
+    const std::string& certificate = status.certificate();
+    if (!certificate.empty()) {
+      SKIFF_CO_TRY(std::string pem, base64_decode(certificate));
+      co_return pki::KeyPair{std::move(pem), key.to_pem()};
+    }
+    if (env.clock->now() > deadline) {
+      co_return Error{
+          Code::timeout,
+          "timed out waiting for the certificate to be signed; check that controllers are enabled"};
+    }
+    co_await env.clock->sleep_for(backoff.next());
+  }
+}
+
+Task<Result<void>> add_user(Env env, UserArguments arguments) {
+  const auto ttl = daemon::parse_duration_flag(arguments.ttl);
+  if (!ttl || *ttl < 10min) {
+    co_return Error{Code::bad_request,
+                    "--ttl " + arguments.ttl + ": expected a duration such as 12h or 30d"};
+  }
+  const bool reserved = arguments.positional[1].starts_with("system:") ||
+                        std::any_of(arguments.groups.begin(), arguments.groups.end(),
+                                    [](const std::string& g) { return g.starts_with("system:"); });
+  if (reserved) {
+    co_return Error{Code::bad_request, "names that begin with system: are reserved"};
+  }
+  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  SKIFF_CO_TRY(const std::string role_kind, co_await find_role_kind(client.get(), arguments));
+  SKIFF_CO_TRY(const pki::KeyPair pair,
+               co_await issue_certificate(env, client.get(), arguments, *ttl));
+  SKIFF_CO_CHECK(co_await create_binding(client.get(), arguments, role_kind));
+  const std::string server = arguments.server.empty() ? client->access().server : arguments.server;
+  std::string text = membership::make_kubeconfig(client->access().tls.ca_pem,
+                                                 arguments.positional[1], pair, server);
+  if (!arguments.ns.empty()) {
+    const std::string before = "  context:\n";
+    text.insert(text.find(before) + before.size(), "    namespace: " + arguments.ns + "\n");
+  }
+  std::fputs(text.c_str(), stdout);
+  if (server.find("//127.0.0.1") != std::string::npos) {
+    std::fputs(
+        "skiff user add: this kubeconfig only works on this machine; use --server "
+        "https://ADDRESS:6443 for remote access\n",
+        stderr);
+  }
+  co_return Result<void>();
+}
+
+// The RoleBindings and ClusterRoleBindings whose names begin with `prefix`.
+Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> list_bindings(
+    client::HttpClient* client, std::string prefix) {
+  std::vector<std::pair<Ref, client::ObjectPtr>> out;
+  const client::ListOptions all;
+  for (const Ref* resource : {&kClusterRoleBindings, &kRoleBindings}) {
+    SKIFF_CO_TRY(const client::List list, co_await client->list(*resource, all));
+    for (const client::ObjectPtr& binding : list.items) {
+      if (binding->name().starts_with(prefix)) out.emplace_back(*resource, binding);
+    }
+  }
+  co_return out;
+}
+
+Task<Result<void>> remove_user(Env env, UserArguments arguments) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  std::string prefix = binding_prefix(arguments.positional[1]);
+  SKIFF_CO_TRY(auto found, co_await list_bindings(client.get(), std::move(prefix)));
+  // The prefix of "oidc" also matches the bindings of "oidc:bob".
+  std::erase_if(found, [&](const auto& entry) {
+    const auto subjects = RoleBinding(entry.second->root()).subjects();
+    return subjects[0].name() != arguments.positional[1];
+  });
+  if (found.empty()) {
+    co_return Error{Code::not_found,
+                    arguments.positional[1] + " has no role bindings created by skiff user add"};
+  }
+  for (const auto& [resource, binding] : found) {
+    const Ref ref = resource.at(binding->key());
+    const auto removed = co_await client->remove(ref);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  }
+  std::printf(
+      "removed the role bindings that skiff user add created for %s; the certificate still "
+      "authenticates until it expires\n",
+      arguments.positional[1].c_str());
+  co_return Result<void>();
+}
+
+Task<Result<void>> list_users(Env env, UserArguments arguments) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  std::string prefix = "skiff:user:";
+  SKIFF_CO_TRY(const auto found, co_await list_bindings(client.get(), std::move(prefix)));
+  Value items = Value::array();
+  for (const auto& [resource, binding] : found) {
+    const RoleBinding view(binding->root());
+    const auto subject = view.subjects()[0];
+    items.push_back(Value::object({{"user", subject.is_set() ? Value(subject.name()) : Value()},
+                                   {"role", view.role_ref().name()},
+                                   {"namespace", binding->ns()}}));
+  }
+  if (arguments.output.json()) {
+    cmdutil::print_json(Value::object({{"items", items}}));
+    co_return Result<void>();
+  }
+  std::printf("%-24s %-20s %s\n", "USER", "ROLE", "NAMESPACE");
+  for (const Value& item : items.items()) {
+    const std::string& ns = item["namespace"].as_string();
+    std::printf("%-24s %-20s %s\n", item["user"].as_string().c_str(),
+                item["role"].as_string().c_str(), ns.empty() ? "(all)" : ns.c_str());
+  }
+  co_return Result<void>();
+}
+
+bool has_valid_arguments(const UserArguments& a) {
+  if (a.positional.empty()) return false;
+  if (a.positional[0] == "add") return a.positional.size() == 2 && !a.role.empty();
+  if (a.positional[0] == "rm") return a.positional.size() == 2;
+  return a.positional[0] == "ls" && a.positional.size() == 1;
+}
+
+}  // namespace
+
+int user_main(std::vector<std::string> args) {
+  UserArguments arguments;
+  cmdutil::Flags flags;
+  flags.add("role", &arguments.role, "ROLE", "ClusterRole or Role to grant");
+  flags.add("namespace", &arguments.ns, "NS",
+            "namespace in which to grant the role (default: cluster-wide)", 'n');
+  flags.add("group", &arguments.groups, "NAME,...", "groups that the user belongs to");
+  flags.add("ttl", &arguments.ttl, "DURATION", "client certificate lifetime (default 365d)");
+  flags.add("server", &arguments.server, "URL", "API server URL to write into the kubeconfig");
+  arguments.cluster.add_flags(flags);
+  arguments.output.add_to(flags);
+  flags.add("help", &arguments.help, "", "show this help", 'h');
+  auto rest = flags.parse(args);
+  if (rest && !rest->empty()) {
+    if (const auto valid = arguments.output.check(rest->front(), "ls"); !valid)
+      rest = valid.error();
+  }
+  if (!rest) {
+    std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());
+    return 1;
+  }
+  arguments.positional = std::move(*rest);
+  if (arguments.help || !has_valid_arguments(arguments)) {
+    std::fprintf(arguments.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage,
+                 flags.help().c_str());
+    return arguments.help ? 0 : 1;
+  }
+  const std::string verb = arguments.positional[0];
+  return cmdutil::run_command("user " + verb, [&](Env env) {
+    if (verb == "add") return add_user(env, arguments);
+    return verb == "rm" ? remove_user(env, arguments) : list_users(env, arguments);
+  });
+}
+
+}  // namespace skiff::commands

@@ -1,0 +1,196 @@
+#include "skiff/program/daemon/data_dir.hpp"
+
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <filesystem>
+
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/storage/store/rejoin_advice.hpp"
+
+namespace skiff::daemon {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr std::uint64_t kReserveFiles = 16;
+constexpr std::uint64_t kReserveFileBytes = 256 << 10;
+
+std::string node_record_path(const std::string& data_dir) { return data_dir + "/node.json"; }
+
+bool is_present(const std::string& path) {
+  std::error_code ec;
+  return fs::exists(path, ec);
+}
+
+// For a file or a directory.
+bool is_missing_or_empty(const std::string& path) {
+  std::error_code ec;
+  return !is_present(path) || fs::is_empty(path, ec);
+}
+
+// Whether this process can allocate `multiple` times the size of the reserve.
+bool has_capacity(const std::string& data_dir, std::uint64_t multiple) {
+  struct statvfs disk {};
+  if (::statvfs(data_dir.c_str(), &disk) != 0) return true;
+  const std::uint64_t blocks = ::geteuid() == 0 ? disk.f_bfree : disk.f_bavail;
+  // Some file systems report no totals.
+  const bool bytes =
+      disk.f_blocks == 0 || blocks * disk.f_frsize >= multiple * kReserveFiles * kReserveFileBytes;
+  return bytes && (disk.f_files == 0 || disk.f_ffree >= multiple * kReserveFiles);
+}
+
+void remove_rotated_logs(const std::string& data_dir) {
+  constexpr const char* kRotatedLog =
+      R"([0-9]*.log.[0-9]???????-?????[0-9])";  // as the shim names it
+  std::error_code ec;
+  std::vector<fs::path> rotated;
+  const auto device_of = [](const char* path) {
+    struct stat file {};
+    return ::stat(path, &file) == 0 ? file.st_dev : dev_t{};
+  };
+  // The kubelet links its pods' log directories here. They hold CONTAINER/ATTEMPT.log.
+  constexpr auto kFollow = fs::directory_options::follow_directory_symlink;
+  for (fs::recursive_directory_iterator it(data_dir + "/kubelet/pod-logs", kFollow, ec), end;
+       !ec && it != end; it.increment(ec)) {
+    if (it.depth() == 2) it.disable_recursion_pending();
+    if (it.depth() != 2 || ::fnmatch(kRotatedLog, it->path().filename().c_str(), 0) != 0) continue;
+    if (device_of(it->path().c_str()) == device_of(data_dir.c_str())) rotated.push_back(it->path());
+  }
+  for (const fs::path& path : rotated) fs::remove(path, ec);
+  if (rotated.empty()) return;
+  log::warn("process", "the disk is full; removed rotated container logs",
+            {{"files", rotated.size()}});
+}
+
+// Returns false if there is no room yet.
+bool create_reserve(const std::string& data_dir) {
+  const std::string directory = data_dir + "/reserve";
+  const auto path = [&](std::uint64_t i) { return directory + "/" + std::to_string(i); };
+  if (!is_missing_or_empty(path(kReserveFiles - 1))) return true;
+  if (!has_capacity(data_dir, 3)) return false;
+  std::error_code ec;
+  fs::create_directory(directory, ec);
+  for (std::uint64_t i = 0; i < kReserveFiles; ++i) {
+    const UniqueFd file(::open(path(i).c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+    if (!file || ::posix_fallocate(file.get(), 0, kReserveFileBytes) != 0) return false;
+  }
+  return true;
+}
+
+}  // namespace
+
+NodeRecord NodeRecord::read(const std::string& data_dir) {
+  const auto text = files::read(node_record_path(data_dir));
+  const auto document = text ? api::parse_json(*text) : text.error();
+  if (!document) return {};
+  return {(*document)["nodeName"].as_string(), (*document)["datastore"].as_string()};
+}
+
+Result<void> NodeRecord::write(const std::string& data_dir) const {
+  if (read(data_dir) == *this) return {};
+  const api::Value document =
+      api::Value::object({{"nodeName", node_name}, {"datastore", datastore}});
+  return files::write_private(node_record_path(data_dir), api::to_json(document) + "\n");
+}
+
+Result<void> forget_datastore(const std::string& data_dir) {
+  return NodeRecord{NodeRecord::read(data_dir).node_name, ""}.write(data_dir);
+}
+
+Result<void> check_state_is_present(const ServerOptions& options) {
+  const std::string& directory = options.data_dir;
+  const std::string datastore = NodeRecord::read(directory).datastore;
+  std::vector<const char*> required;
+  // Both files are written only after a database was created.
+  const bool had_database = !datastore.empty() || is_present(directory + "/state.db-mark");
+  // A member of a Raft cluster may get its database back from the others.
+  if (had_database && datastore != "raft") required.push_back("/state.db");
+  if (!datastore.empty()) {
+    required.insert(required.end(), {"/pki/ca.crt", "/pki/ca.key", "/pki/service-account.key"});
+  }
+  if (datastore == "raft") required.insert(required.end(), {"/server.json", "/raft"});
+  for (const char* name : required) {
+    const Result<void> present = check_not_lost(directory + name);
+    if (!present) return with_recovery_advice(present.error(), options);
+  }
+  return {};
+}
+
+Result<void> check_not_lost(const std::string& path) {
+  if (!is_missing_or_empty(path)) return {};
+  return invalid(path + " is missing or empty, but this data directory has held a cluster");
+}
+
+Result<std::string> archive_damaged_database(const std::string& data_dir) {
+  constexpr int kMaxKept = 3;
+  int number = 1;
+  const auto directory = [&] { return data_dir + "/damaged/" + std::to_string(number); };
+  while (number < kMaxKept && !is_missing_or_empty(directory())) ++number;
+  std::error_code ec;
+  // A write-ahead log that is left from the previous database would corrupt this one.
+  if (is_present(data_dir + "/state.db")) fs::remove(directory() + "/state.db-wal", ec);
+  fs::create_directories(directory(), ec);
+  if (ec) return errno_error(ec.value(), "failed to create " + directory());
+  // The database goes first: without it, the next start does not use what is left.
+  for (const char* name : {"/state.db", "/state.db-wal", "/state.db-shm", "/state.db-mark"}) {
+    if (!is_present(data_dir + name)) continue;
+    fs::rename(data_dir + name, directory() + name, ec);
+    if (ec) return errno_error(ec.value(), "failed to move " + data_dir + name);
+  }
+  return directory();
+}
+
+Error with_recovery_advice(Error error, const ServerOptions& options) {
+  const std::string& data_dir = options.data_dir;
+  const bool member =
+      is_present(data_dir + "/server.json") || NodeRecord::read(data_dir).datastore == "raft";
+  if (member) {
+    error.message += "; if another server is intact, run skiff server remove " + options.node_name +
+                     " there (or skiff server --cluster-reset, if the intact servers are no "
+                     "majority), and rejoin this one (" +
+                     store::kRejoinAdvice + "); if none is, move " + data_dir +
+                     "/server.json and " + data_dir +
+                     "/raft away, and start with --cluster-init after a restore";
+  }
+  for (const auto& feature : options.features) {
+    const std::string advice = feature->recovery_advice(options);
+    if (!advice.empty()) error.message += "; " + advice;
+  }
+  return error;
+}
+
+void free_space_if_full(const std::string& data_dir) {
+  if (has_capacity(data_dir, 1)) return;
+  remove_rotated_logs(data_dir);
+  if (has_capacity(data_dir, 1) || !is_present(data_dir + "/reserve")) return;
+  std::error_code ec;
+  fs::remove_all(data_dir + "/reserve", ec);
+  log::warn("process", "the disk is full; released the reserved space", {{"directory", data_dir}});
+}
+
+Task<void> restore_reserve(Env env, std::string data_dir) {
+  const auto create = [&data_dir] { return create_reserve(data_dir); };
+  for (;;) {
+    const bool created = co_await env.blocking->run(create);
+    if (created) co_return;
+    co_await env.clock->sleep_for(1min);
+  }
+}
+
+// The path must be short enough for sockets, cleared on reboot and unique per data directory.
+std::string runtime_state_dir(const std::string& data_dir) {
+  const std::string base = ::geteuid() == 0 ? "/run/skiff" : data_dir + "/run";
+  if (data_dir == cmdutil::default_data_dir()) return base;
+  return base + "-" + pki::sha256_hex(data_dir).substr(0, 8);
+}
+
+}  // namespace skiff::daemon

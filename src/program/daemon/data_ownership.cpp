@@ -1,0 +1,263 @@
+#include "skiff/program/daemon/data_ownership.hpp"
+
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <functional>
+
+#include "skiff/api/value.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/program/daemon/process.hpp"
+
+namespace skiff::daemon {
+namespace {
+
+constexpr std::string_view kOwnerFile = "owner.json";
+
+// Everything that skiff creates directly in a data directory. e2e.host_state compares this list
+// with the paths in the source.
+constexpr std::string_view kDataEntries[] = {
+    "agent.json",
+    "audit",
+    "before-upgrade",
+    "cluster-cidr",
+    "cni",
+    "cri-socket",
+    "created-snapshots",
+    "crashes",
+    "damaged",
+    "host-changes",
+    "images",
+    "images.lock",
+    "importing",
+    "ipv6-only",
+    "kubeconfig",
+    "kubelet",
+    "logs",
+    "manifests",
+    "manifests.json",
+    "node.json",
+    "offline",
+    "owner.json",
+    "pki",
+    "pod-range",
+    "preload",
+    "raft",
+    "reserve",
+    "restoring",
+    "run",
+    "runtime",
+    "server.json",
+    "servers",
+    "snapshots",
+    "state.db",
+    "state.db-forked",
+    "state.db-journal",
+    "state.db-mark",
+    "state.db-shm",
+    "state.db-wal",
+    "static",
+    "static-pods",
+    "storage",
+    "uploaded-snapshots",
+};
+
+// The directories from which a running skiff removes whatever it does not know.
+constexpr std::string_view kCleanedDirectories[] = {
+    "images/blobs", "images/checksums",   "images/ingest",     "images/layers",
+    "kubelet/pods", "runtime/containers", "runtime/sandboxes",
+};
+
+// Includes temporary files, and the files that a restore has replaced.
+bool is_data_entry(const std::string& data_dir, std::string_view name) {
+  if (name.starts_with("saving-"))
+    return parse_integer(name.substr(7, name.find('.') - 7)).has_value();
+  std::error_code ec;
+  const bool is_file = std::filesystem::is_regular_file(data_dir + "/" + std::string(name), ec);
+  name = name.substr(0, name.find(".replaced-"));
+  for (const std::string_view suffix : {".part", ".new"}) {
+    if (is_file && name.ends_with(suffix)) name.remove_suffix(suffix.size());
+  }
+  return std::ranges::count(kDataEntries, name) != 0;
+}
+
+// A cluster takes over a supplied CA and a restored snapshot, and adds its own secrets to them.
+bool is_taken_over(std::string_view name) { return name == "pki" || name.starts_with("state.db"); }
+
+Result<std::vector<std::string>> entry_names(const std::string& directory) {
+  std::vector<std::string> names;
+  std::error_code ec;
+  for (std::filesystem::directory_iterator it(directory, ec), end; !ec && it != end;
+       it.increment(ec)) {
+    names.push_back(it->path().filename());
+  }
+  if (ec && ec != std::errc::no_such_file_or_directory) {
+    return errno_error(ec.value(), "failed to read " + directory);
+  }
+  std::ranges::sort(names);
+  return names;
+}
+
+Result<void> check_no_foreign_files(const std::string& data_dir) {
+  // Uninstalling keeps the image store if its directory was there first, such as a mount point.
+  std::error_code ec;
+  const bool has_image_store = std::filesystem::exists(data_dir + "/images/builtin", ec) &&
+                               std::filesystem::exists(data_dir + "/images/packed", ec);
+  for (const std::string_view name : kCleanedDirectories) {
+    if (has_image_store && name.starts_with("images/")) continue;
+    const std::string path = data_dir + "/" + std::string(name);
+    SKIFF_TRY(const std::vector<std::string> inside, entry_names(path));
+    if (inside.empty()) continue;
+    return invalid(path + " holds files that skiff did not create and would delete; move them, " +
+                   "or choose another --data-dir");
+  }
+  return {};
+}
+
+std::string owner_path(const std::string& data_dir) {
+  return data_dir + "/" + std::string(kOwnerFile);
+}
+
+// The state of the directory before skiff first used it.
+struct Ownership {
+  std::vector<std::string> created;  // the directory and its ancestors, the outermost last
+  std::vector<std::string> found;    // entries that have one of skiff's names
+  std::int64_t mode = 0700;
+};
+
+// Returns nothing if skiff has never used the directory.
+std::optional<Ownership> read_ownership(const std::string& data_dir) {
+  const auto text = files::read(owner_path(data_dir));
+  const auto document = text ? api::parse_json(*text) : text.error();
+  Ownership out;
+  if (!document) {
+    // The record is lost only if it lists no entries, or if the node is older than such records.
+    if (::access((data_dir + "/node.json").c_str(), F_OK) == 0) return out;
+    return std::nullopt;
+  }
+  for (const api::Value& path : (*document)["created"].items()) {
+    out.created.push_back(path.as_string());
+  }
+  for (const api::Value& name : (*document)["found"].items()) out.found.push_back(name.as_string());
+  out.mode = (*document)["mode"].as_int(out.mode);
+  return out;
+}
+
+Result<void> write_ownership(const std::string& data_dir, const Ownership& ownership) {
+  api::Value document = api::Value::object({{"mode", ownership.mode}});
+  for (const auto& [key, texts] :
+       {std::pair("created", &ownership.created), std::pair("found", &ownership.found)}) {
+    api::Value list = api::Value::array();
+    for (const std::string& text : *texts) list.push_back(text);
+    document.set(key, std::move(list));
+  }
+  files::AtomicFile file(owner_path(data_dir));
+  SKIFF_CHECK(file.open());
+  SKIFF_CHECK(file.write(api::to_json(document) + "\n"));
+  if (!ownership.found.empty()) SKIFF_CHECK(file.sync());
+  return file.commit();
+}
+
+// `directory` may be a symlink: the kernel lists mounts by their real paths.
+Result<std::vector<std::string>> mounts_below(const std::string& directory) {
+  std::error_code ec;
+  const std::string real = std::filesystem::weakly_canonical(directory, ec).string();
+  if (ec) return errno_error(ec.value(), "failed to resolve " + directory);
+  std::string text;
+  if (const int r = sys::real_system().read_file("/proc/self/mountinfo", text, 64U << 20U); r < 0) {
+    return errno_error(-r, "failed to read /proc/self/mountinfo");
+  }
+  std::vector<std::string> found;
+  for (sys::MountEntry& mount : sys::parse_mountinfo(text)) {
+    if (mount.mount_point.starts_with(real + "/")) found.push_back(std::move(mount.mount_point));
+  }
+  return found;
+}
+
+// Deleting a mounted directory would delete the files of another file system.
+Result<void> remove_data_entry(const std::string& path) {
+  std::error_code ec;
+  if (!std::filesystem::is_symlink(path, ec)) {
+    do {
+      SKIFF_CHECK(unmount_below(path));
+    } while (::umount2(path.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW) == 0);
+    if (errno != EINVAL && errno != ENOENT) return errno_error(errno, "failed to unmount " + path);
+  }
+  return sys::remove_tree(path);
+}
+
+}  // namespace
+
+Result<void> claim_data_dir(const std::string& data_dir) {
+  if (::access((data_dir + "/importing").c_str(), F_OK) == 0) {
+    return Error{Code::conflict, "the import into " + data_dir +
+                                     " is not complete; run skiff migrate again, or skiff "
+                                     "uninstall to delete it"};
+  }
+  if (read_ownership(data_dir)) return make_data_dir(data_dir);
+  SKIFF_CHECK(check_no_foreign_files(data_dir));
+  Ownership ownership;
+  ownership.created = sys::missing_directories(data_dir);
+  if (struct stat status{}; ::stat(data_dir.c_str(), &status) == 0) {
+    ownership.mode = status.st_mode & 07777;
+  }
+  SKIFF_CHECK(make_data_dir(data_dir));
+  SKIFF_TRY(const std::vector<std::string> names, entry_names(data_dir));
+  for (const std::string& name : names) {
+    if (is_data_entry(data_dir, name) && !is_taken_over(name) && name != kOwnerFile) {
+      ownership.found.push_back(name);
+    }
+  }
+  const Result<void> written = write_ownership(data_dir, ownership);
+  return ownership.found.empty() ? Result<void>() : written;
+}
+
+Result<DataEntries> list_data(const std::string& data_dir) {
+  const std::optional<Ownership> ownership = read_ownership(data_dir);
+  SKIFF_TRY(const std::vector<std::string> names, entry_names(data_dir));
+  DataEntries out;
+  for (const std::string& name : names) {
+    const bool own = ownership && is_data_entry(data_dir, name) &&
+                     std::ranges::count(ownership->found, name) == 0;
+    (own ? out.own : out.foreign).push_back(name);
+  }
+  return out;
+}
+
+Result<void> remove_data(const std::string& data_dir) {
+  const std::optional<Ownership> ownership = read_ownership(data_dir);
+  if (!ownership) return {};
+  SKIFF_TRY(DataEntries entries, list_data(data_dir));
+  // The files that mark the directory go last, so that an interrupted removal can be repeated.
+  for (const std::string_view last : {std::string_view("node.json"), kOwnerFile}) {
+    std::ranges::stable_partition(entries.own, [&](const auto& name) { return name != last; });
+  }
+  for (const std::string& name : entries.own) SKIFF_CHECK(remove_data_entry(data_dir + "/" + name));
+  // An entry that skiff shared with the administrator may hold the cluster's files.
+  if (std::ranges::none_of(entries.foreign, std::bind_front(is_data_entry, data_dir))) {
+    ::chmod(data_dir.c_str(), static_cast<mode_t>(ownership->mode));
+  }
+  for (const std::string& directory : ownership->created) ::rmdir(directory.c_str());
+  return {};
+}
+
+Result<void> unmount_below(const std::string& directory) {
+  SKIFF_TRY(std::vector<std::string> found, mounts_below(directory));
+  // The newest first, because it may hide an older one.
+  for (auto point = found.rbegin(); point != found.rend(); ++point) {
+    ::umount2(point->c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
+  }
+  SKIFF_TRY(found, mounts_below(directory));
+  if (found.empty()) return {};
+  return Error{Code::conflict, "failed to unmount " + found.front() + "; unmount it and try again"};
+}
+
+}  // namespace skiff::daemon

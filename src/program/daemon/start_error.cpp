@@ -1,0 +1,81 @@
+#include "skiff/program/daemon/start_error.hpp"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/client.hpp"
+#include "skiff/lib/http/proxy.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+
+namespace skiff::daemon {
+namespace {
+
+std::string start_error_path(const std::string& data_dir) {
+  return runtime_state_dir(cmdutil::normal_path(data_dir)) + ".error";
+}
+
+}  // namespace
+
+void report_start(const std::string& data_dir, const Result<void>& outcome) {
+  const std::string path = start_error_path(data_dir);
+  if (outcome) {
+    ::unlink(path.c_str());
+    return;
+  }
+  std::fprintf(stderr, "skiff: %s\n", outcome.error().message.c_str());
+  // Without root, the file is in the data directory, which a failed start must not create.
+  if (::access(data_dir.c_str(), F_OK) != 0 && ::geteuid() != 0) return;
+  (void)files::write_private(path,
+                             "skiff failed to start on this machine: " + outcome.error().message);
+}
+
+JoinWait::~JoinWait() {
+  if (!cause_.empty()) ::unlink(start_error_path(data_dir_).c_str());
+}
+
+void JoinWait::report(const std::string& cause) {
+  if (std::exchange(cause_, cause) == cause) return;
+  // A server that is not verified yet may have chosen the text, which must not control a terminal.
+  std::string text = "this machine is waiting to join its cluster: " + cause;
+  std::erase_if(text, [](char c) { return c < ' ' || c == '\x7f'; });
+  (void)files::write_private(start_error_path(data_dir_), fmt::format("{} {}", ::getpid(), text));
+}
+
+void JoinWait::report_unreachable(const std::string& server, const Error& error) {
+  report(error.message + unreachable_advice(server, error));
+}
+
+std::string unreachable_advice(const std::string& server, const Error& error) {
+  const auto url = http::Url::parse(server);
+  if (!url) return "";
+  if (error.reason == http::kProxyConnectFailed)
+    return "; check HTTPS_PROXY, or add " + url->host + " to NO_PROXY";
+  if (error.reason == ErrorReason::from_errno(ECONNREFUSED))
+    return "; check that skiff is running on " + url->host;
+  // ufw drops packets, and firewalld answers with an ICMP error.
+  if (error.code != Code::timeout && error.reason != ErrorReason::from_errno(EHOSTUNREACH))
+    return "";
+  return fmt::format(
+      "; if {0} is up, its firewall may block the port: there, run \"ufw allow {1}/tcp\" or "
+      "\"firewall-cmd --permanent --add-port={1}/tcp && firewall-cmd --reload\"",
+      url->host, url->port);
+}
+
+std::string last_start_error(const std::string& data_dir) {
+  const Result<std::string> text = files::read(start_error_path(data_dir));
+  if (!text) return "";
+  // The record of a wait begins with a process ID, because a killed process leaves it behind.
+  std::string_view rest = *text;
+  const std::optional<int> pid = parse_integer<int>(next_token(rest, ' '));
+  if (!pid) return *text;
+  return ::kill(*pid, 0) == 0 || errno == EPERM ? std::string(rest) : "";
+}
+
+}  // namespace skiff::daemon

@@ -1,0 +1,213 @@
+#include "skiff/program/daemon/supervision.hpp"
+
+#include "fault_injection.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/merge_patch.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::daemon {
+namespace {
+
+constexpr std::size_t kMaxQueuedIncidents = 100;
+constexpr std::size_t kMaxPublishedWarnings = 20;
+constexpr Duration kQuarantinePoll = 2s;
+constexpr Duration kCrashWarningPeriod = 1h;
+constexpr const char* kQuarantineAnnotation = "skiff.io/quarantine";
+
+std::optional<client::Ref> ref_of_subject(const Subject& subject) {
+  std::vector<std::string> parts = split_nonempty<std::string>(subject.resource, "/");
+  if (parts.size() == 2) parts.insert(parts.begin(), "");
+  if (parts.size() != 3) return std::nullopt;
+  return client::Ref{parts[0], parts[1], parts[2], subject.ns, subject.name};
+}
+
+// "deployments.apps", as kubectl accepts it.
+std::string qualified_resource(const client::Ref& ref) {
+  return ref.group.empty() ? ref.resource : ref.resource + "." + ref.group;
+}
+
+std::string describe_subject(const Subject& subject) {
+  const auto ref = ref_of_subject(subject);
+  if (ref && subject.name.empty()) {
+    return "every other object of " + qualified_resource(*ref) +
+           (subject.ns.empty() ? "" : " in the namespace " + subject.ns);
+  }
+  return (ref ? qualified_resource(*ref) : "key") + " " +
+         api::NamespacedName{subject.ns, subject.name}.to_string();
+}
+
+api::Value status_warning(std::string what, std::string advice) {
+  return api::Value::object({{"what", std::move(what)}, {"advice", std::move(advice)}});
+}
+
+}  // namespace
+
+Supervision::Supervision(Env env, const std::string& data_dir, std::string node_name)
+    : supervisor_(env),
+      history_(data_dir),
+      node_name_(std::move(node_name)),
+      started_(env.clock->now()),
+      crash_report_(history_.archive_latest(env.clock->wall())),
+      incident_added_(env.executor) {
+  supervisor_.on_incident([this](const Subject& s, std::string_view reason, std::string message) {
+    enqueue({s, std::string(reason), s.component + ": " + message});
+  });
+  if (!crash_report_.empty()) {
+    enqueue({{}, "Crashed", "skiff crashed and was restarted; the report is " + crash_report_});
+  }
+  for (const Subject& subject : history_.quarantined()) {
+    log::error("process", "quarantining an object that crashed skiff repeatedly",
+               {{"object", describe_subject(subject)}, {"component", subject.component}});
+    supervisor_.quarantine(subject);
+    if (subject.name.empty()) continue;
+    enqueue({subject, "Quarantined",
+             subject.component + ": skipping the object, which crashed skiff repeatedly"});
+  }
+}
+
+void Supervision::start(TaskGroup& group, client::Client& client, bool annotate_node) {
+  client_ = &client;
+  events_ = std::make_unique<client::EventRecorder>(env(), client, "skiff", node_name_);
+  start_fault_injection(&supervisor_, group);
+  supervise(env(), "incident-reporter", group, [this, annotate_node](TaskGroup& tasks) {
+    events_->start(tasks);
+    tasks.spawn("incidents", record_incidents());
+    tasks.spawn("quarantine", watch_quarantine(annotate_node));
+  });
+}
+
+void Supervision::enqueue(Incident incident) {
+  if (incidents_.size() >= kMaxQueuedIncidents) return;  // it is in the log and the metrics
+  incidents_.push_back(std::move(incident));
+  incident_added_.notify_all();
+}
+
+// An Event is about the object if that can be read, and otherwise about this node.
+Task<void> Supervision::record_incidents() {
+  for (;;) {
+    while (incidents_.empty()) co_await incident_added_.wait();
+    Incident incident = std::move(incidents_.front());
+    incidents_.pop_front();
+    if (const auto ref = ref_of_subject(incident.subject)) {
+      const auto object = co_await client_->get(*ref);
+      if (object) {
+        events_->event(**object, "Warning", incident.reason, std::move(incident.message));
+        continue;
+      }
+    }
+    if (!incident.subject.name.empty()) {
+      incident.message += " (" + describe_subject(incident.subject) + ")";
+    }
+    api::Document<api::corev1::Node> node;
+    // kubectl describe looks for a node's Events under its name as UID, as kubelets write them.
+    node.edit().metadata().set_name(node_name_).set_uid(node_name_);
+    events_->event(node.json(), "Warning", incident.reason, std::move(incident.message));
+  }
+}
+
+Task<void> Supervision::watch_quarantine(bool annotate_node) {
+  std::optional<std::size_t> published;
+  for (;;) {
+    const std::vector<Subject> subjects = supervisor_.quarantined();
+    if (annotate_node && published != subjects.size()) {
+      const bool done = co_await publish_quarantine();
+      if (done) published = subjects.size();
+    }
+    if (subjects.empty() && (!annotate_node || published == 0U)) co_return;
+    for (const Subject& subject : subjects) co_await release_if_deleted(subject);
+    co_await env().clock->sleep_for(kQuarantinePoll);
+  }
+}
+
+Task<void> Supervision::release_if_deleted(Subject subject) {
+  const auto ref = ref_of_subject(subject);
+  if (!ref) co_return;
+  if (subject.name.empty()) {
+    const auto is_cause = [&](const Subject& s) {
+      return !s.name.empty() && whole_namespace(s) == subject;
+    };
+    if (std::ranges::none_of(supervisor_.quarantined(), is_cause)) supervisor_.release(subject);
+    co_return;
+  }
+  const auto object = co_await client_->get(*ref);
+  // A node may not read a pod that is no longer bound to it.
+  const bool gone =
+      !object && (object.error().code == Code::not_found ||
+                  (object.error().code == Code::forbidden && ref->resource == "pods"));
+  if (object ? (*object)->uid() == subject.uid : !gone) co_return;
+  log::info("process", "quarantined object deleted", {{"object", describe_subject(subject)}});
+  supervisor_.release(subject);
+  const Result<void> written =
+      co_await env().blocking->run([this, &subject] { return history_.forget(subject); });
+  if (written) co_return;
+  log::warn("process", "failed to write the quarantine list", {{"error", written.error()}});
+}
+
+Task<bool> Supervision::publish_quarantine() {
+  const client::Ref ref = client::resources::kNodes.at("", node_name_);
+  const auto node = co_await client_->get(ref);
+  api::Value warnings = quarantine_warnings();
+  if (!node) co_return warnings.empty() && node.error().code == Code::not_found;
+  if (warnings.size() > kMaxPublishedWarnings)
+    warnings.mutable_items().resize(kMaxPublishedWarnings);
+  const std::string text = warnings.empty() ? "" : api::to_json(warnings);
+  if ((*node)->annotations()[kQuarantineAnnotation].as_string() == text) co_return true;
+  api::Value patch = api::Value::object();
+  api::patch_annotation(api::edit<api::corev1::Node>(patch).metadata(), kQuarantineAnnotation,
+                        text);
+  const auto patched = co_await client_->patch(ref, api::PatchType::merge, std::move(patch));
+  co_return patched.has_value();
+}
+
+Result<void> Supervision::check() const {
+  std::vector<std::string> names;
+  for (const Supervisor::Failure& failure : supervisor_.failures()) {
+    names.push_back(failure.component);
+  }
+  if (names.empty()) return {};
+  return unavailable("restarting " + join(names, ", "));
+}
+
+api::Value Supervision::quarantine_warnings() const {
+  api::Value out = api::Value::array();
+  for (const Subject& subject : supervisor_.quarantined()) {
+    std::string advice = "upgrade skiff, or remove " + history_.counts_path() + " and restart it";
+    const auto ref = ref_of_subject(subject);
+    if (ref && subject.name.empty()) {
+      out.push_back(status_warning(
+          describe_subject(subject) + " is quarantined: several crashed " + subject.component +
+              " on " + node_name_,
+          "delete the objects that are named here, and all others like them; or " + advice));
+      continue;
+    }
+    if (ref) {
+      // Nothing would stop the containers and confirm a graceful deletion.
+      const bool force =
+          subject.component == "kubelet" && ref->resource == "pods" && subject.operation != "sync";
+      advice = "skiff kubectl delete " + qualified_resource(*ref) + " " + subject.name +
+               (subject.ns.empty() ? "" : " -n " + subject.ns) + (force ? " --force" : "") +
+               "; or " + advice;
+    }
+    out.push_back(status_warning(describe_subject(subject) + " is quarantined: it crashed " +
+                                     subject.component + " on " + node_name_ + " repeatedly",
+                                 std::move(advice)));
+  }
+  return out;
+}
+
+api::Value Supervision::warnings() const {
+  api::Value out = quarantine_warnings();
+  for (const Supervisor::Failure& failure : supervisor_.failures()) {
+    out.push_back(
+        status_warning(failure.component + " on " + node_name_ + " failed: " + failure.error,
+                       "it restarts automatically; report this as a bug"));
+  }
+  if (!crash_report_.empty() && env().clock->now() - started_ < kCrashWarningPeriod) {
+    out.push_back(status_warning("server " + node_name_ + " was restarted after a crash",
+                                 "report this as a bug, with " + crash_report_));
+  }
+  return out;
+}
+
+}  // namespace skiff::daemon

@@ -1,0 +1,234 @@
+#include "skiff/program/membership/certificates.hpp"
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/pki/key_pairs.hpp"
+#include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/membership/renewal_metrics.hpp"
+#include "skiff/program/membership/trust.hpp"
+
+namespace skiff::membership {
+namespace {
+
+using pki::Certificate;
+using pki::CertificateAuthority;
+using pki::KeyPair;
+using pki::LeafOptions;
+
+bool covers(const std::vector<std::string>& have, const std::vector<std::string>& want) {
+  const std::set<std::string> set(have.begin(), have.end());
+  return std::all_of(want.begin(), want.end(),
+                     [&](const std::string& name) { return set.contains(name); });
+}
+
+// Reuses the certificate on disk if it covers `wanted`, was issued by `ca` and is not due for
+// renewal. Files that are missing or corrupt are replaced. A new pair is added to `issued`, which
+// the caller saves.
+Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
+                              const std::string& directory, const std::string& name,
+                              LeafOptions wanted, std::map<std::string, KeyPair>& issued) {
+  wanted.valid_from_epoch = true;
+  const Result<KeyPair> stored = pki::load_key_pair(directory, name);
+  if (!stored && stored.error().code != Code::not_found) {
+    log::warn("membership", "reissuing an unusable certificate", {{"error", stored.error()}});
+  }
+  if (stored) {
+    const Result<Certificate> certificate = Certificate::from_pem(stored->certificate_pem);
+    const WallTime now = pki::plausible_time(env.clock->wall(), ca.certificate().not_before());
+    if (certificate && certificate->subject() == wanted.subject &&
+        covers(certificate->dns_names(), wanted.dns_names) &&
+        covers(certificate->ip_addresses(), wanted.ip_addresses) && now < certificate->renew_at() &&
+        pki::verify_chain(stored->certificate_pem, ca.certificate().to_pem(), now)) {
+      return stored;
+    }
+  }
+  SKIFF_TRY(KeyPair fresh, ca.issue(*env.clock, *env.random, wanted));
+  issued.emplace(name, fresh);
+  return fresh;
+}
+
+// Each server has its own front proxy CA and publishes it at startup, so it can be replaced.
+Result<CertificateAuthority> load_or_create_front_proxy_ca(const Env& env,
+                                                           const std::string& directory) {
+  const auto load = [&] {
+    return CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
+                                                "front-proxy-ca", "skiff-front-proxy-ca");
+  };
+  Result<CertificateAuthority> stored = load();
+  if (stored) return stored;
+  log::warn("membership", "replacing the unusable front proxy CA", {{"error", stored.error()}});
+  for (const char* name : {"/front-proxy-ca.crt", "/front-proxy-ca.key"}) {
+    std::error_code ec;
+    std::filesystem::remove(directory + name, ec);
+  }
+  return load();
+}
+
+LeafOptions client_leaf(std::string name, std::vector<std::string> organizations) {
+  LeafOptions leaf;
+  leaf.subject = {std::move(name), std::move(organizations)};
+  leaf.client = true;
+  return leaf;
+}
+
+// A server that listens on one address needs that address in its certificate.
+void add_bind_address(const daemon::ServerOptions& options, LeafOptions& leaf) {
+  if (options.binds_one_address() && netlink::IpAddress::parse(options.bind_address)) {
+    leaf.ip_addresses.push_back(options.bind_address);
+  }
+}
+
+LeafOptions server_leaf(const daemon::ServerOptions& options, const std::string& service_ip) {
+  LeafOptions leaf;
+  leaf.subject = {"kube-apiserver", {}};
+  leaf.server = true;
+  leaf.dns_names = {"localhost",
+                    options.node_name,
+                    "kubernetes",
+                    "kubernetes.default",
+                    "kubernetes.default.svc",
+                    "kubernetes.default.svc." + options.cluster_domain};
+  leaf.ip_addresses = {"127.0.0.1", "::1", options.node_ip, options.second_node_ip, service_ip};
+  add_bind_address(options, leaf);
+  leaf.ip_addresses.push_back(options.advertise_address);
+  for (const std::string& ip : options.node_external_ips) leaf.ip_addresses.push_back(ip);
+  for (const std::string& name : options.tls_san) {
+    (netlink::IpAddress::parse(name) ? leaf.ip_addresses : leaf.dns_names).push_back(name);
+  }
+  for (auto* list : {&leaf.dns_names, &leaf.ip_addresses}) {
+    std::sort(list->begin(), list->end());
+    list->erase(std::unique(list->begin(), list->end()), list->end());
+    std::erase(*list, "");
+  }
+  return leaf;
+}
+
+Result<std::string> load_or_create_key(const Env& env, const std::string& path) {
+  Result<std::string> stored = files::read(path);
+  if (stored) {
+    if (const auto key = pki::PrivateKey::from_pem(*stored); !key)
+      return annotate(key.error(), path);
+    return stored;
+  }
+  if (stored.error().code != Code::not_found) return stored.error();
+  const std::string pem = pki::PrivateKey::generate(*env.random).to_pem();
+  SKIFF_CHECK(files::write_private(path, pem));
+  return pem;
+}
+
+Result<void> load_provided(const daemon::ProvidedIdentity& provided, Identity& identity) {
+  if (!provided.certificate.empty()) {
+    SKIFF_TRY(identity.server.certificate_pem, files::read(provided.certificate));
+    SKIFF_TRY(identity.server.key_pem, files::read(provided.key));
+  }
+  if (!provided.client_ca.empty()) {
+    SKIFF_TRY(const std::string pem, files::read(provided.client_ca));
+    identity.client_ca_pem += pem;
+  }
+  if (!provided.service_account_key.empty()) {
+    SKIFF_TRY(identity.service_account_key_pem, files::read(provided.service_account_key));
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<Identity> load_or_create_identity(const Env& env, const daemon::ServerOptions& options,
+                                         const std::string& service_ip) {
+  const std::string directory = options.data_dir + "/pki";
+  SKIFF_TRY(
+      const CertificateAuthority ca,
+      CertificateAuthority::load_or_create(*env.clock, *env.random, directory, "ca", "skiff-ca"));
+  Identity out;
+  SKIFF_TRY(const Trust trust, load_trust(directory));
+  out.ca_pem = trust.ca_pem;
+  out.published_ca_pem = trust.published_ca_pem;
+  out.other_service_account_keys = trust.service_account_keys;
+  SKIFF_TRY(out.permanent_id, load_or_create_permanent_id(directory));
+  out.client_ca_pem = out.ca_pem;
+  out.cluster_id = ca.certificate().fingerprint();
+  std::map<std::string, KeyPair> issued;
+  SKIFF_TRY(out.server,
+            load_or_issue(env, ca, directory, "server", server_leaf(options, service_ip), issued));
+  out.server.certificate_pem += trust.cross_certificates_pem;
+  SKIFF_TRY(out.admin, load_or_issue(env, ca, directory, "admin",
+                                     client_leaf("system:admin", {"system:masters"}), issued));
+  SKIFF_TRY(out.kubelet_client,
+            load_or_issue(env, ca, directory, "node-api-user",
+                          client_leaf("kube-apiserver-kubelet-client", {}), issued));
+  SKIFF_TRY(out.peer, load_or_issue(env, ca, directory, "peer",
+                                    client_leaf(options.node_name, {"skiff:servers"}), issued));
+  SKIFF_TRY(const CertificateAuthority proxy_ca, load_or_create_front_proxy_ca(env, directory));
+  out.front_proxy_ca_pem = proxy_ca.certificate().to_pem();
+  SKIFF_TRY(out.front_proxy, load_or_issue(env, proxy_ca, directory, "front-proxy-client",
+                                           client_leaf("front-proxy-client", {}), issued));
+  LeafOptions kubelet;
+  kubelet.subject = {"system:node:" + options.node_name, {"system:nodes"}};
+  kubelet.server = true;
+  kubelet.dns_names = {options.node_name};
+  kubelet.ip_addresses = {options.node_ip, "127.0.0.1"};
+  if (!options.second_node_ip.empty()) kubelet.ip_addresses.push_back(options.second_node_ip);
+  add_bind_address(options, kubelet);
+  SKIFF_TRY(out.kubelet, load_or_issue(env, ca, directory, "kubelet", kubelet, issued));
+  // On a full or read-only disk, the certificates are used from memory and reissued at the next
+  // start.
+  if (const Result<void> saved = pki::save_replaceable_key_pairs(directory, issued); !saved) {
+    log::error("membership", "failed to save a certificate", {{"error", saved.error()}});
+  }
+  SKIFF_TRY(out.service_account_key_pem,
+            load_or_create_key(env, directory + "/service-account.key"));
+  out.renew_at = WallTime::max();
+  for (const KeyPair* pair :
+       {&out.server, &out.admin, &out.kubelet_client, &out.peer, &out.front_proxy, &out.kubelet}) {
+    SKIFF_TRY(const Certificate leaf, Certificate::from_pem(pair->certificate_pem));
+    out.renew_at = std::min(out.renew_at, leaf.renew_at());
+  }
+  SKIFF_CHECK(load_provided(options.provided, out));
+  return out;
+}
+
+Task<void> rotate_identity(Env env, daemon::ServerOptions options, std::string service_ip,
+                           WallTime renew_at, std::function<void(const Identity&)> renewed) {
+  constexpr Duration kRetryDelay = 10min;
+  count_renewal_errors(env, 0);
+  for (;;) {
+    co_await env.clock->sleep_until_wall(renew_at);
+    const WallTime now = env.clock->wall();
+    const Result<Identity> fresh = co_await env.blocking->run(
+        [&] { return load_or_create_identity(env, options, service_ip); });
+    if (!fresh || fresh->renew_at <= now) {
+      const std::string reason =
+          fresh ? "the CA certificate is about to expire" : fresh.error().message;
+      count_renewal_errors(env, 1);
+      log::error("membership", "failed to renew certificates; retrying", {{"error", reason}});
+      co_await race(env.clock->sleep_for(kRetryDelay), env.clock->wait_for_wall_step());
+      continue;
+    }
+    renew_at = fresh->renew_at;
+    renewed(*fresh);
+    log::info("membership", "certificates renewed", {{"next_renewal", format_time(renew_at)}});
+  }
+}
+
+std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
+                            const pki::KeyPair& pair, const std::string& server) {
+  const auto data = [](const std::string& pem) { return base64_encode(pem); };
+  // A key that was read from a file may be in a format that some clients cannot load.
+  const auto key = pki::PrivateKey::from_pem(pair.key_pem);
+  // Every server's certificate includes the name "kubernetes", regardless of its address.
+  return "apiVersion: v1\nkind: Config\nclusters:\n- name: skiff\n  cluster:\n    server: " +
+         server +
+         "\n    tls-server-name: kubernetes\n    certificate-authority-data: " + data(ca_pem) +
+         "\nusers:\n- name: " + user +
+         "\n  user:\n    client-certificate-data: " + data(pair.certificate_pem) +
+         "\n    client-key-data: " + data(key ? key->to_pem() : pair.key_pem) +
+         "\ncontexts:\n- name: skiff\n  context:\n    cluster: skiff\n    user: " + user +
+         "\ncurrent-context: skiff\n";
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,181 @@
+#include "skiff/program/membership/cluster_version.hpp"
+
+#include <algorithm>
+
+#include "skiff/api/client/resource.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/upstream_nodes.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/lib/base/text.hpp"
+
+namespace skiff::membership {
+namespace {
+
+using store::ClusterVersion;
+using store::ClusterVersions;
+
+constexpr Duration kVersionRetryDelay = 100ms;
+
+Result<void> use_stored_version(const store::Store& store, ClusterMembership& membership) {
+  SKIFF_TRY(const ClusterVersion version, store::read_cluster_version(store));
+  SKIFF_CHECK(ClusterVersions::supported().check(version));
+  membership.set_cluster_version(version);
+  return {};
+}
+
+Task<Result<ClusterVersions>> request_versions(http::Client* peers, std::string name,
+                                               std::string address) {
+  http::ClientRequest request;
+  request.url = address + "/skiff/v1/status?local=true";
+  request.timeout = 5s;
+  SKIFF_CO_TRY(const auto response, co_await peers->request(std::move(request)));
+  if (response.status != 200) {
+    co_return unavailable("it answers with HTTP status " + std::to_string(response.status));
+  }
+  SKIFF_CO_TRY(const api::Value status, api::parse_json(response.body));
+  if (status["servedBy"].as_string() != name) {
+    co_return unavailable("another server answers at " + address);
+  }
+  co_return ClusterVersions::parse(status["clusterVersions"].as_string());
+}
+
+Task<Result<void>> add_agent_versions(registry::Registry* registry,
+                                      std::vector<MemberVersion>* members) {
+  registry::DirectClient client(*registry, registry::master_user("skiff:upgrade"));
+  const client::Resource<api::corev1::Node> nodes(client);
+  const std::string all_namespaces;
+  SKIFF_CO_TRY(const auto list, co_await nodes.list(all_namespaces));
+  const std::vector<MemberVersion> servers = *members;
+  for (const auto& node : list.items) {
+    const std::string& release = node->status().node_info().kubelet_version();
+    if (release.find(wellknown::kSkiffVersionMark) == std::string::npos ||
+        wellknown::is_simulated(node->json()) ||
+        std::ranges::count(servers, node->name(), &MemberVersion::name) > 0) {
+      continue;
+    }
+    members->push_back({MemberVersion::Role::agent, node->name(), release,
+                        ClusterVersions::parse(node->annotations()[kClusterVersionsAnnotation])});
+  }
+  co_return Result<void>();
+}
+
+const char* role_name(MemberVersion::Role role) {
+  return role == MemberVersion::Role::server ? "server" : "agent";
+}
+
+}  // namespace
+
+std::string cluster_versions_annotation() {
+  const ClusterVersions supported = ClusterVersions::supported();
+  return supported == ClusterVersions() ? "" : supported.to_string();
+}
+
+Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
+                                         ClusterMembership* membership) {
+  SKIFF_CO_TRY(const store::Page first, store->range(store::Range(), 1));
+  while (first.items.empty()) {
+    const Result<void> raised =
+        co_await raise_cluster_version(store, ClusterVersions::supported().newest);
+    if (raised) break;
+    // The first server of a Raft cluster may not have elected itself yet.
+    if (store->leader_role() != store::LeaderRole::none) co_return raised;
+    co_await clock->sleep_for(kVersionRetryDelay);
+  }
+  co_return use_stored_version(*store, *membership);
+}
+
+Task<Error> follow_cluster_version(Clock* clock, store::Store* store,
+                                   ClusterMembership* membership) {
+  // A watch ends when a snapshot replaces the state.
+  for (;; co_await clock->sleep_for(kVersionRetryDelay)) {
+    store::WatchOptions options;
+    options.range = store::Range::key(store::kClusterVersionKey);
+    const auto watch = store->watch(std::move(options));
+    for (bool watching = watch.has_value(); watching;) {
+      if (const Result<void> used = use_stored_version(*store, *membership); !used) {
+        co_return used.error();
+      }
+      const auto events = co_await (*watch)->next();
+      watching = events.has_value();
+    }
+  }
+}
+
+api::Value MemberVersion::to_value() const {
+  api::Value out =
+      api::Value::object({{"role", role_name(role)}, {"name", name}, {"version", release}});
+  if (supported) {
+    out.set("clusterVersions", supported->to_string());
+  } else {
+    out.set("error", supported.error().message);
+  }
+  return out;
+}
+
+Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peers,
+                                                              registry::Registry* registry,
+                                                              ClusterMembership* membership) {
+  SKIFF_CO_CHECK(co_await registry->store().barrier());
+  const api::Value report = co_await membership->report();
+  if (!report["quorum"].as_bool()) co_return unavailable("failed to list the servers: no quorum");
+  std::vector<MemberVersion> members;
+  const auto servers = report["servers"].items();
+  for (const api::Value& server : servers) {
+    MemberVersion member{MemberVersion::Role::server, server["name"].as_string(),
+                         server["version"].as_string(), ClusterVersions::supported()};
+    if (!server["self"].as_bool()) {
+      member.supported =
+          co_await request_versions(peers, member.name, server["address"].as_string());
+    }
+    members.push_back(std::move(member));
+  }
+  for (const api::Value& name : report["absentServers"].items()) {
+    members.push_back(
+        {MemberVersion::Role::server, name.as_string(), "", unavailable("it is not running")});
+  }
+  SKIFF_CO_CHECK(co_await add_agent_versions(registry, &members));
+  co_return members;
+}
+
+Result<ClusterVersion> agreed_cluster_version(std::span<const MemberVersion> members) {
+  constexpr std::size_t kMaxNamed = 5;
+  ClusterVersion newest = store::kFirstClusterVersion;
+  for (const MemberVersion& member : members) {
+    if (member.role != MemberVersion::Role::server || !member.supported) continue;
+    newest = std::max(newest, member.supported->newest);
+  }
+  std::vector<std::string> obstacles;
+  for (const MemberVersion& member : members) {
+    if (member.supported && member.supported->contains(newest)) continue;
+    obstacles.push_back(role_name(member.role) + (" " + member.name) +
+                        (member.supported ? " supports " + member.supported->to_string()
+                                          : " is in an unknown state"));
+  }
+  if (obstacles.empty()) return newest;
+  if (const std::size_t count = obstacles.size(); count > kMaxNamed) {
+    obstacles.resize(kMaxNamed);
+    obstacles.push_back("and " + std::to_string(count - kMaxNamed) + " more");
+  }
+  return Error{Code::conflict, "not all members support cluster version " + std::to_string(newest) +
+                                   ": " + join(obstacles, ", ") +
+                                   "; upgrade and start them, or remove them"};
+}
+
+Task<Result<void>> raise_cluster_version(store::Store* store, ClusterVersion version) {
+  SKIFF_CO_TRY(const ClusterVersion current, store::read_cluster_version(*store));
+  if (current >= version) co_return Result<void>();
+  const auto stored = store->get(store::kClusterVersionKey);
+  std::vector<store::Op> ops(1);
+  ops[0].key = store::kClusterVersionKey;
+  ops[0].value = std::to_string(version);
+  ops[0].expect = stored ? (*stored)->modified : 0;
+  const auto results = co_await store->commit(std::move(ops));
+  // Another command may have raised it first.
+  SKIFF_CO_TRY(const ClusterVersion raised, store::read_cluster_version(*store));
+  if (!results.front() && raised < version) co_return results.front().error();
+  log::info("membership", "set the cluster version", {{"version", std::to_string(version)}});
+  co_return Result<void>();
+}
+
+}  // namespace skiff::membership

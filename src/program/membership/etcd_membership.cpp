@@ -1,0 +1,208 @@
+#include "etcd_membership.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "datastore.hpp"
+#include "raft_membership.hpp"
+#include "skiff/controlplane/apiserver/node_bindings.hpp"
+#include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/daemon/version.hpp"
+#include "skiff/program/membership/apiserver_endpoints.hpp"
+#include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/shared_tokens.hpp"
+
+namespace skiff::membership {
+namespace {
+
+std::string abbreviate(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }
+
+std::vector<std::string> addresses_of(const std::vector<etcd::Candidate>& candidates) {
+  std::vector<std::string> out;
+  for (const etcd::Candidate& c : candidates) {
+    if (const auto record = ServerRecord::parse(c.metadata)) out.push_back(record->address);
+  }
+  return out;
+}
+
+AdvertisedUrls advertised_by(const std::vector<etcd::Candidate>& candidates) {
+  AdvertisedUrls out;
+  for (const etcd::Candidate& c : candidates) {
+    if (const auto r = ServerRecord::parse(c.metadata)) out.set(r->address, r->advertised);
+  }
+  return out;
+}
+
+}  // namespace
+
+EtcdMembership::EtcdMembership(Env env, daemon::ServerOptions options)
+    : env_(env), options_(std::move(options)), tasks_(env.executor) {}
+
+Task<Result<void>> EtcdMembership::prepare() {
+  const std::string& directory = options_.data_dir;
+  if (path_exists(directory + "/server.json")) {
+    co_return Error{
+        Code::conflict,
+        directory + " belongs to a Raft cluster member; use another --data-dir with etcd"};
+  }
+  if (path_exists(directory + "/pki/ca.crt")) co_return Result<void>();
+  SKIFF_CO_TRY(const etcd::EtcdOptions settings, etcd_options(options_, ""));
+  SKIFF_CO_TRY(const std::string cluster, co_await etcd::read_cluster_id(env_, settings));
+  const std::string location = "\"" + settings.prefix + "\" in etcd";
+  if (options_.server.empty()) {
+    if (cluster.empty()) co_return Result<void>();
+    co_return Error{Code::conflict,
+                    location + " already contains a cluster (" + abbreviate(cluster) +
+                        "); to join it, set --server https://SERVER:6443 and --token (from skiff "
+                        "token create); to create another, set --datastore-prefix"};
+  }
+  if (options_.token.empty()) {
+    co_return Error{Code::bad_request,
+                    "--token is required to join; run skiff token create on an existing server"};
+  }
+  std::vector<std::string> servers(1, options_.server);
+  daemon::JoinWait wait(options_.data_dir);
+  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token,
+                                                           JoinRole::server, &wait));
+  SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
+  bool same = token.cluster_id == cluster;
+  if (!same && !cluster.empty()) {  // the CA may have been rotated
+    const auto server_info = co_await request_ca(env_, options_.server, token.cluster_id);
+    same = server_info && (*server_info)["cluster"].as_string() == cluster;
+  }
+  if (!same) {
+    co_return Error{
+        Code::conflict,
+        location + " contains " +
+            (cluster.empty() ? "no cluster" : "the cluster " + abbreviate(cluster)) +
+            ", but the token belongs to " + abbreviate(token.cluster_id) +
+            "; use the same --datastore and --datastore-prefix as the existing servers"};
+  }
+  co_return co_await join_cluster(env_, options_, "");
+}
+
+Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
+  SKIFF_TRY(settings_, etcd_options(options_, identity.permanent_id));
+  const ServerRecord me{options_.node_name, "", options_.own_url(), daemon::kubernetes_version(),
+                        options_.advertised_url()};
+  SKIFF_TRY(election_, etcd::open_election(component_env(env_, "leader-election"), settings_,
+                                           me.name, me.to_json()));
+  if (path_exists(options_.data_dir + "/state.db")) {
+    log::warn("membership", "ignoring the local database because the datastore is etcd",
+              {{"file", options_.data_dir + "/state.db"}});
+  }
+  peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = peer_tls(identity)});
+  return nullptr;
+}
+
+Result<void> EtcdMembership::set_identity(const Identity& identity) {
+  return peers_->set_tls(peer_tls(identity));
+}
+
+Result<std::unique_ptr<store::Log>> EtcdMembership::open_log(
+    std::shared_ptr<const store::Encryptor> encryptor) {
+  etcd::EtcdOptions settings = settings_;
+  settings.encryptor = std::move(encryptor);
+  return etcd::open_etcd_log(env_, std::move(settings));
+}
+
+void EtcdMembership::start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {
+  if (tasks_.size() > 0) return;  // a restart of the caller's group does not affect this one
+  tasks_.spawn("etcd: endpoints", retry_on_exception(env_, "membership", "endpoints",
+                                                     [this] { return reconcile_endpoints(); }));
+}
+
+Task<void> EtcdMembership::leave_election() {
+  tasks_.cancel();
+  co_await tasks_.join();
+  if (election_) co_await election_->close();
+}
+
+Task<void> EtcdMembership::reconcile_endpoints() {
+  for (;;) {
+    while (!election_->is_leader()) co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
+    ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
+    while (election_->is_leader()) {
+      const registry::LeadershipPtr term =
+          std::make_shared<LeadershipTerm>(registry_->store(), election_.get());
+      const auto all = co_await election_->candidates();
+      if (all) {
+        // A failed write is repeated in the next period.
+        (void)co_await endpoints.sync(addresses_of(*all), advertised_by(*all), term);
+      }
+      co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
+    }
+  }
+}
+
+Task<Result<void>> EtcdMembership::admit(ServerRecord record) {
+  const std::string& name = record.name;
+  const auto all = co_await election_->candidates();
+  if (!all) co_return all.error();
+  for (const etcd::Candidate& c : *all) {
+    if (c.name != name) continue;
+    co_return Error{Code::already_exists, "this cluster has a server named " + name +
+                                              " already: start the new one with another "
+                                              "--node-name"};
+  }
+  co_return Result<void>();
+}
+
+api::Value EtcdMembership::describe(const etcd::Candidate& c) const {
+  const auto record = ServerRecord::parse(c.metadata);
+  api::Value out = api::Value::object({{"name", c.name},
+                                       {"address", record ? record->address : ""},
+                                       {"role", c.is_leader ? "leader" : "follower"},
+                                       {"self", c.name == options_.node_name},
+                                       {"healthy", true}});
+  out.set("version", record ? record->version : "");
+  return out;
+}
+
+Task<Result<void>> EtcdMembership::remove(std::string /*name*/) {
+  co_return Error{Code::conflict,
+                  "a server that uses etcd can be removed only after it has stopped"};
+}
+
+Task<api::Value> EtcdMembership::report() {
+  api::Value out = co_await status();
+  out.set("datastore", options_.datastore);
+  co_return out;
+}
+
+Task<api::Value> EtcdMembership::status() {
+  const auto all = co_await election_->candidates();
+  const store::Store& store = registry_->store();
+  api::Value servers = api::Value::array();
+  bool listed = false;
+  if (all) {
+    for (const etcd::Candidate& c : *all) {
+      servers.push_back(describe(c));
+      listed = listed || c.name == options_.node_name;
+    }
+  }
+  if (!listed) {
+    const ServerRecord me{options_.node_name, "", options_.own_url(), daemon::kubernetes_version()};
+    const etcd::Candidate self{me.name, me.to_json(), false};
+    servers.push_back(describe(self));
+  }
+  api::Value out = api::Value::object();
+  out.set("quorum", all.has_value() && store.leader_role() != store::LeaderRole::none);
+  if (store.leader_role() == store::LeaderRole::none) {
+    const auto reason = co_await registry_->store().barrier();
+    if (!reason) out.set("error", reason.error().message);
+  } else if (!all) {
+    out.set("error", all.error().message);
+  }
+  for (const std::string& name : apiserver::NodeBindings(*registry_).server_names()) {
+    const bool present = !all || name == options_.node_name ||
+                         std::ranges::count(*all, name, &etcd::Candidate::name) > 0;
+    if (!present) out.member("absentServers").push_back(name);
+  }
+  out.set("servers", std::move(servers));
+  co_return out;
+}
+
+}  // namespace skiff::membership

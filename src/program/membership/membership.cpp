@@ -1,0 +1,75 @@
+#include "skiff/program/membership/membership.hpp"
+
+#include "datastore.hpp"
+#include "etcd_membership.hpp"
+#include "raft_membership.hpp"
+#include "skiff/program/daemon/version.hpp"
+
+namespace skiff::membership {
+namespace {
+
+class SingleServer final : public ClusterMembership {
+ public:
+  SingleServer(Env env, daemon::ServerOptions options) : env_(env), options_(std::move(options)) {}
+
+  Result<std::unique_ptr<store::Log>> open_log(
+      std::shared_ptr<const store::Encryptor> encryptor) override {
+    if (options_.datastore == "memory") return store::make_memory_log();
+    return store::open_sqlite_log(env_, sqlite_options(options_, std::move(encryptor)));
+  }
+  bool shared() const override { return false; }
+  Task<Result<void>> admit(ServerRecord /*record*/) override {
+    co_return Error{Code::conflict, "cannot add a server to a single-server cluster"};
+  }
+  Task<Result<void>> remove(std::string /*name*/) override {
+    co_return Error{Code::conflict, "cannot remove a server from a single-server cluster"};
+  }
+  Task<api::Value> report() override { co_return status(); }
+
+ private:
+  api::Value status() const {
+    api::Value server =
+        api::Value::object({{"name", options_.node_name},
+                            {"address", options_.own_url()},
+                            {"role", "alone"},
+                            {"self", true},
+                            {"healthy", !registry_->store().append_error().has_value()},
+                            {"lag", 0},
+                            {"version", daemon::kubernetes_version()}});
+    if (const auto error = registry_->store().append_error()) server.set("error", error->message);
+    api::Value out = api::Value::object();
+    out.set("quorum", true);
+    out.set("servers", api::Value::array({std::move(server)}));
+    out.set("datastore", options_.datastore);
+    return out;
+  }
+
+  Env env_;
+  daemon::ServerOptions options_;
+};
+
+}  // namespace
+
+http::TlsClientOptions peer_tls(const Identity& identity) {
+  http::TlsClientOptions tls;
+  tls.ca_pem = identity.ca_pem;
+  tls.identity = {identity.peer.certificate_pem, identity.peer.key_pem};
+  tls.server_name = "kubernetes";  // in every server's certificate
+  return tls;
+}
+
+Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }
+Task<Result<void>> ClusterMembership::wait_for_state(store::Store* /*store*/) {
+  co_return Result<void>();
+}
+Task<void> ClusterMembership::leave_election() { co_return; }
+Task<void> ClusterMembership::transfer_leadership() { co_return; }
+Task<void> ClusterMembership::stop() { co_return; }
+
+std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::ServerOptions& options) {
+  if (options.external_datastore()) return std::make_unique<EtcdMembership>(env, options);
+  if (RaftMembership::is_selected(options)) return std::make_unique<RaftMembership>(env, options);
+  return std::make_unique<SingleServer>(env, options);
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,566 @@
+#include "raft_membership.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "datastore.hpp"
+#include "replaced_members.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/daemon/version.hpp"
+#include "skiff/program/membership/apiserver_endpoints.hpp"
+#include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/shared_tokens.hpp"
+#include "skiff/storage/store/format.hpp"
+#include "skiff/storage/store/rejoin_advice.hpp"
+
+namespace skiff::membership {
+namespace {
+
+constexpr Duration kRetryDelay = 1s;
+constexpr Duration kRemovalTimeout = 15s;
+constexpr Duration kMaxTimeWithoutContact = 5s;
+// Longer than an election. A server must also start without a quorum, or with a full disk.
+constexpr Duration kVerificationWait = 3s;
+
+std::string membership_path(const std::string& data_dir) { return data_dir + "/server.json"; }
+
+raft::Id parse_id(const std::string& text) { return std::strtoull(text.c_str(), nullptr, 10); }
+
+const ServerRecord* record_of(const std::vector<ServerRecord>& records, raft::Id id) {
+  const auto found = std::ranges::find(records, std::to_string(id), &ServerRecord::id);
+  return found == records.end() ? nullptr : &*found;
+}
+
+// A member without a record goes by its ID, so that it can be removed.
+std::string member_name(const std::vector<ServerRecord>& records, raft::Id id) {
+  const ServerRecord* record = record_of(records, id);
+  return record != nullptr ? record->name : std::to_string(id);
+}
+
+Error removal_error() {
+  return {Code::conflict,
+          std::string("this server was removed from its cluster; ") + store::kRejoinAdvice};
+}
+
+// Raft changes one member at a time, and reports a concurrent change as a conflict.
+Error with_retry_cause(Error error) {
+  if (error.code != Code::conflict) return error;
+  auto details = std::make_shared<ErrorDetails>();
+  details->causes.push_back({kMembershipChangeInProgress, error.message, ""});
+  error.details = std::move(details);
+  return error;
+}
+
+}  // namespace
+
+Result<RaftMemberState> RaftMemberState::read(const std::string& data_dir) {
+  const std::string path = membership_path(data_dir);
+  SKIFF_TRY(const std::string text, files::read(path));
+  const auto document = api::parse_json(text);
+  RaftMemberState m;
+  if (document) {
+    m.name = (*document)["name"].as_string();
+    m.id = parse_id((*document)["id"].as_string());
+    m.joined_existing = (*document)["joins"].as_bool();
+    m.joining = (*document)["joining"].as_bool();
+    m.removed = (*document)["removed"].as_bool();
+  }
+  if (m.id == 0 || m.name.empty()) {
+    return Error{Code::invalid, path + " is corrupt; restore it from a backup, or rejoin; " +
+                                    store::kRejoinAdvice};
+  }
+  return m;
+}
+
+Result<void> RaftMemberState::write(const std::string& data_dir) const {
+  const api::Value document = api::Value::object({{"name", name},
+                                                  {"id", std::to_string(id)},
+                                                  {"joins", joined_existing},
+                                                  {"joining", joining},
+                                                  {"removed", removed}});
+  return files::write_private(membership_path(data_dir), api::to_json(document) + "\n");
+}
+
+Result<ServerRecord> ServerRecord::parse(std::string_view json) {
+  SKIFF_TRY(const api::Value document, api::parse_json(json));
+  ServerRecord r;
+  r.name = document["name"].as_string();
+  r.id = document["id"].as_string();
+  r.address = document["address"].as_string();
+  r.version = document["version"].as_string();
+  r.advertised = document["advertised"].as_string();
+  return r;
+}
+
+std::string ServerRecord::to_json() const {
+  api::Value document =
+      api::Value::object({{"name", name}, {"id", id}, {"address", address}, {"version", version}});
+  if (!advertised.empty()) document.set("advertised", advertised);
+  return api::to_json(document);
+}
+
+std::vector<ServerRecord> server_records(const store::Store& store) {
+  std::vector<ServerRecord> out;
+  const auto page = store.range(store::Range::prefix(kServerRecords));
+  if (!page) return out;
+  for (const store::ItemPtr& item : page->items) {
+    if (auto record = ServerRecord::parse(item->value)) out.push_back(std::move(*record));
+  }
+  return out;
+}
+
+RaftMembership::RaftMembership(Env env, daemon::ServerOptions options)
+    : env_(env), options_(std::move(options)) {}
+RaftMembership::~RaftMembership() = default;
+
+bool RaftMembership::is_selected(const daemon::ServerOptions& options) {
+  return options.cluster_init || options.cluster_reset || !options.server.empty() ||
+         path_exists(membership_path(options.data_dir));
+}
+
+Result<void> RaftMembership::check_new_directory() const {
+  for (const char* name : {"/state.db", "/pki/ca.crt"}) {
+    if (!path_exists(options_.data_dir + name)) continue;
+    return Error{Code::conflict, options_.data_dir +
+                                     " already contains a cluster; omit --server to start it, or "
+                                     "join with another --data-dir; " +
+                                     store::kRejoinAdvice};
+  }
+  return {};
+}
+
+Task<Result<void>> RaftMembership::prepare() {
+  const auto known = RaftMemberState::read(options_.data_dir);
+  if (!known && known.error().code != Code::not_found) co_return known.error();
+  const bool bootstraps = options_.server.empty();
+  if (known) {
+    me_ = *known;
+    if (me_.removed) co_return removal_error();
+    if (me_.name != options_.node_name) {
+      co_return Error{Code::conflict, "this data directory belongs to server " + me_.name +
+                                          "; start it with --node-name " + me_.name};
+    }
+    if (!me_.joining) co_return Result<void>();
+    if (bootstraps) {
+      co_return Error{Code::conflict,
+                      "this server has not finished joining; set --server and --token again"};
+    }
+  } else if (options_.cluster_reset) {
+    co_return Error{
+        Code::conflict,
+        options_.data_dir +
+            " does not belong to a high-availability cluster; start without --cluster-reset"};
+  } else {
+    me_ = {options_.node_name, raft::random_id(*env_.random), !bootstraps, !bootstraps, false};
+    if (!bootstraps) SKIFF_CO_CHECK(check_new_directory());
+  }
+  first_start_ = true;
+  if (bootstraps) co_return me_.write(options_.data_dir);
+  if (options_.token.empty()) {
+    co_return Error{Code::bad_request,
+                    "--token is required to join; run skiff token create on an existing server"};
+  }
+  std::vector<std::string> servers(1, options_.server);
+  daemon::JoinWait wait(options_.data_dir);
+  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token,
+                                                           JoinRole::server, &wait));
+  // Persist the ID before joining, so that a retry after a lost response uses the same ID.
+  SKIFF_CO_CHECK(me_.write(options_.data_dir));
+  const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));
+  if (!joined) co_return joined.error();
+  me_.joining = false;
+  co_return me_.write(options_.data_dir);
+}
+
+Result<http::Handler*> RaftMembership::connect(const Identity& identity) {
+  permanent_id_ = identity.permanent_id;
+  raft::HttpNetworkOptions o;
+  o.tls = peer_tls(identity);
+  peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = o.tls});
+  network_ = raft::make_http_network(env_, std::move(o));
+  return &network_->handler();
+}
+
+Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
+    std::shared_ptr<const store::Encryptor> encryptor) {
+  if (options_.datastore != "sqlite") {
+    return Error{Code::conflict, options_.data_dir +
+                                     " belongs to a Raft cluster member; remove --datastore " +
+                                     options_.datastore};
+  }
+  store::SqliteOptions sqlite = sqlite_options(options_, encryptor);
+  // Acknowledged writes are already durable in the Raft log.
+  sqlite.durability = store::Durability::relaxed;
+  raft::RaftOptions o;
+  o.encryptor = std::move(encryptor);
+  const bool had_database = !daemon::NodeRecord::read(options_.data_dir).datastore.empty();
+  if (const Result<void> present = daemon::check_not_lost(sqlite.path); had_database && !present) {
+    o.inner_open_error =
+        make_error(Code::invalid, store::kDamagedDatabase, present.error().message);
+  } else if (auto opened = store::open_sqlite_log(env_, sqlite)) {
+    o.inner = std::move(*opened);
+  } else if (opened.error().reason == store::kDamagedDatabase) {
+    o.inner_open_error = opened.error();
+  } else {
+    return opened.error();
+  }
+  if (!o.inner) o.inner = store::make_memory_log();
+  o.recreate_inner = [this, sqlite]() -> Result<std::unique_ptr<store::Log>> {
+    SKIFF_TRY(const std::string directory, daemon::archive_damaged_database(options_.data_dir));
+    log::warn("membership", "moved the damaged database away", {{"directory", directory}});
+    return store::open_sqlite_log(env_, sqlite);
+  };
+  return make_log(std::move(o));
+}
+
+// The kubelet and the registry act on the local copy as soon as they start.
+Task<void> RaftMembership::wait_until_verified() {
+  const TimePoint deadline = env_.clock->now() + kVerificationWait;
+  for (bool advised = false;; co_await env_.clock->sleep_for(20ms)) {
+    const raft::RaftStatus status = log_->status();
+    if (status.integrity == raft::Integrity::verified || record_removal()) co_return;
+    if (env_.clock->now() < deadline) continue;
+    if (status.integrity == raft::Integrity::unverified) co_return;
+    if (std::exchange(advised, true)) continue;
+    const Error waiting =
+        unavailable(status.failure + "; do the following only if all servers run or are lost");
+    log::error("membership", "this server cannot start yet",
+               {{"error", daemon::with_recovery_advice(waiting, options_)}});
+  }
+}
+
+Task<Result<void>> RaftMembership::wait_for_state(store::Store* store) {
+  co_await wait_until_verified();
+  if (record_removal()) co_return removal_error();
+  if (has_caught_up()) co_return Result<void>();
+  log::info("membership", "waiting for the cluster's state");
+  while (!record_removal()) {
+    if (has_caught_up()) {
+      const auto current = co_await store->barrier();
+      if (current) co_return Result<void>();
+    }
+    co_await env_.clock->sleep_for(100ms);
+  }
+  co_return removal_error();
+}
+
+Task<api::Value> RaftMembership::report() {
+  api::Value out = status();
+  out.set("datastore", "raft");
+  co_return out;
+}
+
+Result<void> RaftMembership::set_identity(const Identity& identity) {
+  SKIFF_CHECK(peers_->set_tls(peer_tls(identity)));
+  return network_->set_tls(peer_tls(identity));
+}
+
+Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o) {
+  raft::EntriesOptions entries;
+  entries.directory = options_.data_dir + "/raft";
+  if (options_.durability == "relaxed") entries.durability = store::Durability::relaxed;
+  SKIFF_TRY(entries_, raft::open_raft_entries(env_, std::move(entries)));
+  o.id = me_.id;
+  o.address = options_.own_url();
+  o.start = options_.cluster_reset ? raft::Start::reset
+            : me_.joined_existing  ? raft::Start::join
+                                   : raft::Start::bootstrap;
+  o.network = network_.get();
+  o.entries = entries_.get();
+  if (options_.raft_election_duration > Duration::zero()) {
+    o.election_timeout = options_.raft_election_duration;
+    o.heartbeat = std::min(o.heartbeat, o.election_timeout / 3);
+  }
+#if defined(__SANITIZE_THREAD__)
+  // ThreadSanitizer slows the event loop so much that ordinary requests would cause elections.
+  o.election_timeout *= 4;
+  o.heartbeat *= 4;
+#endif
+  SKIFF_TRY(auto log, raft::make_raft_log(env_, std::move(o)));
+  log_ = log.get();
+  return std::unique_ptr<store::Log>(std::move(log));
+}
+
+void RaftMembership::start(TaskGroup& group, std::function<void()> removed) {
+  group.spawn("cluster: replaced members",
+              find_replaced_members(env_, log_, permanent_id_, &replaced_members_));
+  group.spawn("cluster: record", register_member());
+  group.spawn("cluster: voter", become_voter());
+  group.spawn("cluster: removal", watch_removal(std::move(removed)));
+  group.spawn("cluster: endpoints", reconcile_endpoints());
+}
+
+Task<void> RaftMembership::transfer_leadership() {
+  if (!log_) co_return;
+  const raft::RaftStatus s = log_->status();
+  const bool other = std::any_of(s.servers.begin(), s.servers.end(), [](const auto& p) {
+    return !p.self && p.healthy && p.server.role == raft::Role::voter;
+  });
+  if (s.leader != s.id || !other) co_return;
+  const Result<void> done = co_await log_->transfer_leadership(0);
+  if (!done) log::warn("membership", "failed to transfer leadership", {{"error", done.error()}});
+}
+
+Task<void> RaftMembership::stop() {
+  log_ = nullptr;  // destroyed with the store
+  if (network_) co_await network_->stop();
+  entries_.reset();
+}
+
+std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
+  if (!log_) return std::nullopt;
+  for (raft::PeerStatus& peer : log_->status().servers) {
+    if (peer.server.id == id) return std::move(peer);
+  }
+  return std::nullopt;
+}
+
+// Updates this server's member record. The first server does not join, so it creates its own.
+Task<void> RaftMembership::register_member() {
+  store::Store& store = registry_->store();
+  const ServerRecord me{me_.name, std::to_string(me_.id), options_.own_url(),
+                        daemon::kubernetes_version(), options_.advertised_url()};
+  for (;;) {
+    const std::string key = std::string(kServerRecords) + me.name;
+    const auto existing = store.get(key);
+    if (existing && (*existing)->value == me.to_json()) co_return;
+    store::Op op;
+    op.key = key;
+    op.value = me.to_json();
+    std::vector<store::Op> ops;
+    ops.push_back(std::move(op));
+    const auto results = co_await store.commit(std::move(ops));
+    if (results.front()) co_return;
+    co_await env_.clock->sleep_for(kRetryDelay);
+  }
+}
+
+Task<void> RaftMembership::become_voter() {
+  for (;;) {
+    const auto me = find(me_.id);
+    if (me && me->server.role == raft::Role::voter) co_return;
+    const Result<void> promoted = co_await log_->promote(me_.id);
+    if (promoted) {
+      log::info("membership", "server promoted to voter");
+      co_return;
+    }
+    log::debug("membership", "failed to promote server to voter; retrying",
+               {{"error", promoted.error()}});
+    co_await env_.clock->sleep_for(kRetryDelay);
+  }
+}
+
+// Returns whether this server was removed.
+bool RaftMembership::record_removal() {
+  if (me_.removed || log_->status().state != "removed") return me_.removed;
+  me_.removed = true;
+  if (const auto ok = me_.write(options_.data_dir); !ok) {
+    log::warn("membership", "failed to record this server's removal", {{"error", ok.error()}});
+  }
+  return true;
+}
+
+Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
+  while (!record_removal()) co_await log_->status_changed();
+  removed();
+}
+
+// A ready server at a member's address may belong to another cluster, after a reset or a restore.
+// A member that has not answered a new leader yet stays listed for a while, but is not added.
+std::vector<std::string> RaftMembership::members_in_contact(Duration leading_for) const {
+  const Duration limit = std::max(kMaxTimeWithoutContact, 2 * options_.raft_election_duration);
+  const std::vector<std::string> published = published_servers(*registry_);
+  const AdvertisedUrls advertised(server_records(registry_->store()));
+  std::vector<std::string> out;
+  for (const raft::PeerStatus& p : log_->status().servers) {
+    const bool known =
+        p.last_contact || std::ranges::count(published, advertised.of(p.server.address)) > 0;
+    if (known && p.last_contact.value_or(leading_for) < limit) out.push_back(p.server.address);
+  }
+  return out;
+}
+
+// Only the leader can be sure of a quorum to write its observations.
+Task<void> RaftMembership::reconcile_endpoints() {
+  store::Store& store = registry_->store();
+  for (;;) {
+    while (store.leader_role() != store::LeaderRole::leader) co_await store.leader_changed();
+    const TimePoint elected = env_.clock->now();
+    ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
+    while (store.leader_role() == store::LeaderRole::leader) {
+      std::vector<std::string> members = members_in_contact(env_.clock->now() - elected);
+      const registry::LeadershipPtr term = std::make_shared<LeadershipTerm>(store, nullptr);
+      AdvertisedUrls advertised(server_records(store));
+      advertised.set(options_.own_url(), options_.advertised_url());  // its record may be older
+      const Result<void> synced =
+          co_await endpoints.sync(std::move(members), std::move(advertised), term);
+      // A single server needs no polling.
+      if (synced && log_->status().servers.size() == 1) co_await log_->status_changed();
+      co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
+    }
+  }
+}
+
+Result<void> RaftMembership::check_joining_server(const ServerRecord& server) const {
+  const std::vector<ServerRecord> records = server_records(registry_->store());
+  for (const raft::PeerStatus& member : log_->status().servers) {
+    if (member.server.id == parse_id(server.id)) continue;  // it repeats its request
+    const std::string name = member_name(records, member.server.id);
+    if (name != server.name && member.server.address != server.address) continue;
+    return Error{Code::already_exists, "this cluster has a server named " + name + " already, at " +
+                                           member.server.address + "; use another " +
+                                           (name == server.name ? "--node-name" : "address") +
+                                           ", or remove the old server with skiff server remove " +
+                                           name};
+  }
+  return {};
+}
+
+// `expect` is the record's present revision, or 0 if there is none. Returns the new one.
+Task<Result<store::Revision>> RaftMembership::write_record(ServerRecord record,
+                                                           store::Revision expect) {
+  std::vector<store::Op> ops(1);
+  ops[0].key = std::string(kServerRecords) + record.name;
+  ops[0].value = record.to_json();
+  ops[0].expect = expect;
+  const auto results = co_await registry_->store().commit(std::move(ops));
+  if (!results.front()) co_return results.front().error();
+  co_return (*results.front())->modified;
+}
+
+Task<Result<void>> RaftMembership::admit(ServerRecord record) {
+  store::Store& store = registry_->store();
+  const raft::Id id = parse_id(record.id);
+  if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
+  SKIFF_CO_CHECK(co_await store.barrier());
+  SKIFF_CO_CHECK(check_joining_server(record));
+  const auto existing = store.get(std::string(kServerRecords) + record.name);
+  SKIFF_CO_TRY(const store::Revision claimed,
+               co_await write_record(record, existing ? (*existing)->modified : 0));
+  const Result<void> added =
+      co_await log_->add(raft::Server{id, record.address, raft::Role::standby});
+  if (!added) co_return with_retry_cause(added.error());
+  // Until now, another joining server of this name could take the record for a leftover and replace
+  // it. Writing it again makes exactly one of the two fail.
+  const auto confirmed = co_await write_record(record, claimed);
+  if (confirmed) co_return Result<void>();
+  if (confirmed.error().code != Code::conflict) co_return confirmed.error();
+  const std::vector<ServerRecord> records = server_records(store);
+  if (record_of(records, id) != nullptr) co_return Result<void>();  // its own repeated request
+  SKIFF_CO_CHECK(co_await log_->remove(id));
+  co_return Error{Code::already_exists,
+                  "another server is joining as " + record.name + "; use another --node-name"};
+}
+
+// An attempt fails during another membership change, and when the leader changes, as it does if it
+// is the one to be removed.
+Task<Result<void>> RaftMembership::remove(std::string name) {
+  const TimePoint deadline = env_.clock->now() + kRemovalTimeout;
+  for (std::optional<raft::Id> id;;) {
+    const Result<void> done = co_await try_remove(name, &id);
+    if (done || (record_removal() && name == me_.name)) co_return Result<void>();
+    const Code code = done.error().code;
+    const bool refused = code == Code::invalid || code == Code::not_found;
+    if (refused || me_.removed || env_.clock->now() >= deadline) co_return done;
+    co_await env_.clock->sleep_for(200ms);
+  }
+}
+
+// Sets `id` once, so that a later attempt spares a new server of the same name.
+Task<Result<void>> RaftMembership::try_remove(std::string name, std::optional<raft::Id>* id) {
+  store::Store& store = registry_->store();
+  SKIFF_CO_CHECK(co_await store.barrier());
+  const std::vector<ServerRecord> records = server_records(store);
+  const raft::RaftStatus status = log_->status();
+  for (const raft::PeerStatus& member : status.servers) {
+    if (!*id && member_name(records, member.server.id) == name) *id = member.server.id;
+  }
+  const auto named = std::ranges::find(records, name, &ServerRecord::name);
+  if (!*id && named != records.end()) *id = parse_id(named->id);
+  if (!*id) {
+    co_return Error{Code::not_found,
+                    "there is no server named " + name + ": skiff status shows them"};
+  }
+  std::vector<store::Op> ops(1);
+  ops[0].type = store::Op::Type::erase;
+  ops[0].key = std::string(kServerRecords) + name;
+  const auto record = store.get(ops[0].key);
+  // Also if it is not listed here, because another request's change may not be committed yet.
+  SKIFF_CO_CHECK(co_await log_->remove(**id));
+  if (!record || record_of(records, **id) == nullptr) co_return Result<void>();
+  ops[0].expect = (*record)->modified;
+  // A server that removed itself cannot write, but a leftover record has no effect.
+  co_await store.commit(std::move(ops));
+  co_return Result<void>();
+}
+
+Result<void> RaftMembership::check() const {
+  const std::string failure = log_->status().failure;
+  if (failure.empty()) return {};
+  return unavailable(failure);
+}
+
+std::string RaftMembership::leader_address() const {
+  if (!log_) return "";
+  const raft::RaftStatus s = log_->status();
+  if (s.leader == s.id) return "";
+  for (const raft::PeerStatus& p : s.servers) {
+    if (p.server.id == s.leader) return p.server.address;
+  }
+  return "";
+}
+
+bool RaftMembership::has_caught_up() const {
+  if (!first_start_ || !me_.joined_existing) return true;
+  return log_->status().applied > 0 && find(me_.id).has_value();
+}
+
+api::Value RaftMembership::status() const {
+  api::Value servers = api::Value::array();
+  const raft::RaftStatus s = log_->status();
+  const auto records = server_records(registry_->store());
+  for (const raft::PeerStatus& p : s.servers) {
+    const ServerRecord* record = record_of(records, p.server.id);
+    api::Value one = api::Value::object(
+        {{"name", member_name(records, p.server.id)},
+         {"address", p.server.address},
+         {"role", p.leader || p.server.id == s.leader ? "leader" : name_of(p.server.role)},
+         {"self", p.self},
+         {"healthy", p.healthy},
+         {"lag", p.lag}});
+    one.set("version", record == nullptr ? "" : record->version);
+    if (p.last_contact) {
+      one.set("lastContactMs",
+              std::chrono::round<std::chrono::milliseconds>(*p.last_contact).count());
+    }
+    if (p.receiving_snapshot) one.set("receivingSnapshot", true);
+    if (!p.failure.empty()) one.set("error", p.failure);
+    if (std::ranges::count(replaced_members_, p.server.address) > 0) {
+      one.set("healthy", false);
+      one.set("error", "another cluster answers at its address; remove this member and rejoin it");
+    }
+    servers.push_back(std::move(one));
+  }
+  api::Value out = api::Value::object({{"state", s.state},
+                                       {"term", s.term},
+                                       {"quorum", s.quorum},
+                                       {"leaderKnown", s.leader != 0},
+                                       {"committed", s.committed},
+                                       {"applied", s.applied},
+                                       {"entryBytes", s.entry_bytes}});
+  if (!s.failure.empty()) out.set("error", s.failure);
+  if (!s.foreign_server.empty()) {
+    out.member("warnings")
+        .push_back(api::Value::object(
+            {{"what", "the server at " + s.foreign_server +
+                          " belongs to this cluster as it was before a reset or restore, and may "
+                          "accept writes of its own"},
+             {"advice", std::string("stop all former servers; ") + store::kRejoinAdvice}}));
+  }
+  out.set("servers", std::move(servers));
+  return out;
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,67 @@
+#include "skiff/program/membership/readiness.hpp"
+
+#include "skiff/controlplane/apiserver/readiness.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/proxy.hpp"
+
+namespace skiff::membership {
+namespace {
+
+// Long enough for a server to report that its own check timed out.
+constexpr Duration kProbeTimeout = apiserver::kReadyCheckTimeout + 500ms;
+
+Readiness readiness_of(const Result<http::ClientResponse>& response) {
+  using enum Readiness::State;
+  if (!response) return {unreachable, "not responding: " + response.error().message};
+  if (response->status == 200) return {ready, ""};
+  constexpr std::string_view kFailed = "[-]";
+  std::vector<std::string> failures;
+  for (const std::string_view line : split(response->body, '\n')) {
+    if (line.starts_with(kFailed)) failures.emplace_back(line.substr(kFailed.size()));
+  }
+  if (failures.empty()) failures.push_back("HTTP status " + std::to_string(response->status));
+  return {not_ready, "not ready: " + join(failures, "; ")};
+}
+
+struct ProbeRound {
+  http::Client* client;
+  std::vector<std::string> servers;
+  ReadinessQuery query;
+  std::vector<Readiness> results;
+  std::size_t pending;
+  Signal never;
+};
+
+// Returns only if this result ends the round, which cancels the other probes.
+Task<void> probe_one(ProbeRound* round, std::size_t index) {
+  http::ClientRequest request;
+  request.url = round->servers[index] + "/readyz";
+  if (!round->query.components) request.url += "?exclude=components";
+  if (round->query.through_proxy) http::allow_proxy(request);
+  request.timeout = kProbeTimeout;
+  request.max_body = 16 * 1024;
+  const auto response = co_await round->client->request(std::move(request));
+  round->results[index] = readiness_of(response);
+  if (--round->pending == 0) co_return;
+  if (round->query.first_ready && round->results[index].ready()) co_return;
+  co_await round->never.wait();
+}
+
+Task<void> probe_from(ProbeRound* round, std::size_t index) {
+  if (index + 1 == round->servers.size()) return probe_one(round, index);
+  return race(probe_one(round, index), probe_from(round, index + 1));
+}
+
+}  // namespace
+
+Task<std::vector<Readiness>> probe_servers(http::Client* client, std::vector<std::string> servers,
+                                           ReadinessQuery query) {
+  const std::size_t count = servers.size();
+  const Executor executor = co_await asio::this_coro::executor;
+  ProbeRound round{client, std::move(servers), query, {}, count, Signal(executor)};
+  round.results.resize(count);
+  if (count > 0) co_await probe_from(&round, 0);
+  co_return std::move(round.results);
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,83 @@
+#include "builtins.hpp"
+
+#include "skiff/api/editors/storage.hpp"
+#include "skiff/api/helpers/default_class.hpp"
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/api/wellknown/local_path_class.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/feature/builtin_objects.hpp"
+
+namespace skiff::server {
+namespace builtins {
+
+using api::ObjectPtr;
+using api::Value;
+using api::storagev1::StorageClass;
+using client::Ref;
+
+// Deletes the built-in Service unless it has the wanted address. Its controller recreates it.
+Task<Result<void>> sync_dns(client::Client* client, std::string addresses) {
+  const Ref slice_ref = client::resources::kEndpointSlices.at("kube-system", "kube-dns");
+  const Result<ObjectPtr> slice = co_await client->get(slice_ref);
+  if (!slice && slice.error().code != Code::not_found) co_return slice.error();
+  if (!slice || (*slice)->labels()["endpointslice.kubernetes.io/managed-by"].as_string() !=
+                    "cluster-dns-controller.skiff") {
+    co_return Result<void>();
+  }
+  const std::string first(split(addresses, ',').front());
+  const ObjectPredicate outdated_service = [first](const api::Object& o) {
+    const auto spec = api::corev1::Service(o.root()).spec();
+    return spec.selector().empty() && spec.cluster_ip() != first;
+  };
+  const ObjectPredicate outdated_slice = [first](const api::Object& o) {
+    return api::discoveryv1::EndpointSlice(o.root()).endpoints()[0].addresses()[0] != first;
+  };
+  const Ref service = client::resources::kServices.at("kube-system", "kube-dns");
+  SKIFF_CO_CHECK(co_await remove_builtin_object(client, service, outdated_service));
+  co_return co_await remove_builtin_object(client, slice_ref, outdated_slice);
+}
+
+// The provisioner keeps running without its class, so that existing volumes can be deleted.
+Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
+  const Ref classes{"storage.k8s.io", "v1", "storageclasses"};
+  Value document = wellknown::local_path_class();
+  const Ref ref = classes.of(document);
+  const ObjectPredicate is_builtin = [](const api::Object& o) {
+    return StorageClass(o.root()).provisioner() == wellknown::local_path::kProvisioner;
+  };
+  if (!enabled) co_return co_await remove_builtin_object(client, ref, is_builtin);
+  Result<ObjectPtr> present = co_await client->get(ref);
+  if (!present && present.error().code == Code::not_found) {
+    // As the newest default, it would take the place of the cluster's.
+    const client::ListOptions all;
+    SKIFF_CO_TRY(const client::List list, co_await client->list(classes, all));
+    const std::vector<api::Ptr<StorageClass>> others(list.items.begin(), list.items.end());
+    const auto& keys = api::kDefaultStorageClassAnnotations;
+    if (!api::default_class(others, keys).empty()) {
+      api::edit<StorageClass>(document).metadata().annotations().erase(keys[0]);
+    }
+    present = co_await client->create(classes, std::move(document));
+  }
+  if (!present) co_return present.error();
+  co_return Result<void>();
+}
+
+Task<Result<void>> sync_once(client::Client* client, const daemon::ServerOptions* options) {
+  const bool storage = !options->disabled("local-storage");
+  SKIFF_CO_CHECK(co_await sync_storage_class(client, storage));
+  const std::string dns = options->cluster_dns();
+  SKIFF_CO_CHECK(co_await sync_dns(client, dns));
+  if (options->disabled("servicelb")) {
+    SKIFF_CO_CHECK(co_await clear_load_balancer_addresses(client, client::resources::kServices));
+  }
+  co_return Result<void>();
+}
+
+}  // namespace builtins
+
+Task<void> sync_builtins(Env env, client::Client* client, const daemon::ServerOptions* options) {
+  return retry_builtin_sync(env, [=] { return builtins::sync_once(client, options); });
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,335 @@
+#include "skiff/program/server/cluster_api.hpp"
+
+#include <fmt/format.h>
+
+#include "common_settings.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/schema.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/controlplane/apiserver/node_bindings.hpp"
+#include "skiff/controlplane/apiserver/readiness.hpp"
+#include "skiff/lib/base/loop_latency.hpp"
+#include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/membership/cluster_version.hpp"
+#include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/readiness.hpp"
+#include "skiff/program/membership/trust.hpp"
+#include "skiff/storage/raft/http_network.hpp"
+#include "skiff/storage/store/rejoin_advice.hpp"
+
+namespace skiff::server {
+namespace {
+
+http::Response json_response(int status, const api::Value& document) {
+  http::Buffers body;
+  body.emplace_back(api::to_json(document) + "\n");
+  return http::Response::make(status, "application/json", std::move(body));
+}
+
+Error unknown_path() { return {Code::not_found, "unknown skiff API path"}; }
+
+}  // namespace
+
+ClusterApi::ClusterApi(Env env, const daemon::ServerOptions& options,
+                       const membership::Identity& identity, registry::Registry& registry,
+                       membership::Encryption& encryption,
+                       membership::ClusterMembership& membership)
+    : env_(env),
+      options_(options),
+      identity_(identity),
+      registry_(registry),
+      encryption_(encryption),
+      membership_(membership),
+      key_rotation_(env, encryption, registry.store(), membership, identity) {}
+
+Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
+  const Response result = co_await dispatch(&request);
+  exchange.respond(result ? json_response(200, *result)
+                          : apiserver::status_response(result.error()));
+}
+
+Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
+  const std::string& path = request->path;
+  const http::Method method = request->method;
+  if (path == "/skiff/v1/ca" && method == http::Method::get) {
+    api::Value out =
+        api::Value::object({{"ca", identity_.ca_pem}, {"time", format_time(env_.clock->wall())}});
+    out.set("settings", membership::cluster_settings(options_));
+    out.set("cluster", identity_.permanent_id);
+    note_other_cluster(*request);
+    co_return out;
+  }
+  if (path == "/skiff/v1/join" && method == http::Method::post) co_return co_await join(request);
+  if (path == "/skiff/v1/node-certificate" && method == http::Method::post) {
+    co_return co_await node_certificate(request);
+  }
+  if (path == "/skiff/v1/status" && method == http::Method::get) {
+    co_return co_await status(request->query.get("local") == "true");
+  }
+  constexpr std::string_view kServers = "/skiff/v1/servers/";
+  if (path.starts_with(kServers) && method == http::Method::delete_) {
+    const std::string name = path.substr(kServers.size());
+    co_return co_await remove_server(name);
+  }
+  if (path == "/skiff/v1/upgrade" && method == http::Method::get) co_return co_await upgrade(false);
+  if (path == "/skiff/v1/upgrade/finalize" && method == http::Method::post) {
+    co_return co_await upgrade(true);
+  }
+  if (path.starts_with("/skiff/v1/encryption")) co_return co_await encryption(request);
+  if (path == membership::KeyRotation::kNextRootKeyPath && method == http::Method::get) {
+    SKIFF_CO_CHECK(raft::check_peer(*request, raft::kPeerOrganization, env_.clock->wall()));
+    SKIFF_CO_TRY(const std::string key, key_rotation_.next_root_key());
+    co_return api::Value::object({{"key", key}});
+  }
+  co_return unknown_path();
+}
+
+// A server that is no member, such as a renamed or stopped one, may still have its name reserved.
+Task<ClusterApi::Response> ClusterApi::remove_server(std::string name) {
+  const api::Value report = co_await membership_.report();
+  const bool member = std::ranges::any_of(report["servers"].items(), [&](const api::Value& server) {
+    return server["name"].as_string() == name;
+  });
+  const Result<void> removed = co_await membership_.remove(name);
+  if (!removed && (member || !report["quorum"].as_bool())) co_return removed.error();
+  // A server that removed itself cannot write, and is stopping. Repeating the command on another
+  // one releases its name.
+  if (removed && name == options_.node_name) co_return api::Value::object({{"removed", name}});
+  apiserver::NodeBindings bindings(registry_);
+  const Result<void> released = co_await bindings.release_server(name);
+  if (!removed && !released) co_return removed.error();
+  if (!released && released.error().code == Code::unavailable) {
+    co_return annotate(released.error(),
+                       "the server is removed, but its name is still reserved; repeat the command");
+  }
+  co_return api::Value::object({{"removed", name}});
+}
+
+Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
+  if (!membership_.shared()) {
+    co_return Error{Code::conflict,
+                    "the target is a single server; restart it with --cluster-init, which keeps "
+                    "its data, then join"};
+  }
+  const auto body = api::parse_json(request->body);
+  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
+  const std::string token = (*body)["token"].as_string();
+  const std::size_t dot = token.find('.');
+  const std::string id = token.substr(0, dot);
+  registry::Target target{api::find_resource("", "v1", "secrets"), "kube-system",
+                          "bootstrap-token-" + id, ""};
+  SKIFF_CO_CHECK(co_await registry_.catch_up());  // the token may be new, or revoked
+  const auto secret = registry_.get(target);
+  const std::string presented_secret = dot == std::string::npos ? "" : token.substr(dot + 1);
+  const api::Value none;
+  SKIFF_CO_CHECK(membership::check_token(secret ? registry::object_of(*secret)->root() : none,
+                                         presented_secret, env_.clock->wall()));
+  const auto theirs = parse_clamped_time((*body)["time"].as_string());
+  if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
+  SKIFF_CO_CHECK(membership::check_clocks(*theirs, env_.clock->wall()));
+  SKIFF_CO_CHECK(
+      membership::check_settings((*body)["settings"], membership::cluster_settings(options_)));
+  SKIFF_CO_TRY(const auto supported,
+               store::ClusterVersions::parse((*body)["clusterVersions"].as_string()));
+  SKIFF_CO_TRY(const auto cluster_version, store::read_cluster_version(registry_.store()));
+  SKIFF_CO_CHECK(supported.check(cluster_version));
+  membership::ServerRecord record;
+  record.name = (*body)["name"].as_string();
+  record.id = (*body)["id"].as_string();
+  record.address = (*body)["address"].as_string();
+  record.version = (*body)["version"].as_string();
+  const auto url = http::Url::parse(record.address);
+  const bool bad_name = record.name.empty() || record.name.find('/') != std::string::npos;
+  if (bad_name || !url || !url->tls) {
+    co_return Error{Code::bad_request, "the request lacks a name or an https address"};
+  }
+  std::vector<std::string> root_keys;
+  for (const api::Value& key : (*body)["rootKeys"].items()) root_keys.push_back(key.as_string());
+  SKIFF_CO_CHECK(co_await key_rotation_.prepare_join(record.name, root_keys,
+                                                     !(*body)["ownRootKeys"].as_bool()));
+  apiserver::NodeBindings bindings(registry_);
+  const std::vector<std::string> hosts;  // the new server records them when it starts
+  SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
+  SKIFF_CO_CHECK(co_await membership_.admit(record));
+  SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
+  SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
+  log::info("server", "server is joining", {{"name", record.name}, {"address", record.address}});
+  co_return api::Value::object({{"ca", ca.certificate_pem},
+                                {"caKey", ca.key_pem},
+                                {"files", trust},
+                                {"serviceAccountKey", identity_.service_account_key_pem},
+                                {"encryptionKeys", encryption_.generated_keys()}});
+}
+
+// Renews an expired node certificate. The request must be signed with that certificate's key, and
+// the Node must still exist, so deleting the Node revokes access.
+Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* request) {
+  constexpr std::string_view kNode = "system:node:";
+  SKIFF_CO_TRY(const api::Value body, api::parse_json(request->body));
+  const std::string& pem = body["certificate"].as_string();
+  SKIFF_CO_TRY(const auto old, pki::Certificate::from_pem(pem));
+  SKIFF_CO_CHECK(pki::verify_chain(pem, identity_.ca_pem, old.not_after() - std::chrono::seconds(1),
+                                   pki::Purpose::client));
+  SKIFF_CO_TRY(const auto signing_request,
+               pki::SigningRequest::from_pem(body["request"].as_string()));
+  const pki::Subject subject = old.subject();
+  const bool node = subject.organizations == std::vector<std::string>{"system:nodes"} &&
+                    subject.common_name.starts_with(kNode);
+  if (!node || signing_request.public_key_pem != old.public_key().to_pem()) {
+    co_return Error{Code::unauthorized, "invalid node certificate or key"};
+  }
+  const std::string name = subject.common_name.substr(kNode.size());
+  SKIFF_CO_CHECK(co_await registry_.catch_up());
+  if (!registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""})) {
+    co_return Error{Code::forbidden,
+                    "the cluster has no node " + name +
+                        " any more: move pki out of its data directory and join with a token"};
+  }
+  SKIFF_CO_CHECK(apiserver::NodeBindings(registry_).check_key(name, old.public_key().id()));
+  SKIFF_CO_TRY(const auto pair, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
+  SKIFF_CO_TRY(const auto authority, pki::CertificateAuthority::load(pair));
+  pki::LeafOptions leaf;
+  leaf.subject = subject;
+  leaf.client = true;
+  leaf.lifetime = std::chrono::hours(1);
+  SKIFF_CO_TRY(std::string renewed_pem,
+               authority.sign(*env_.clock, *env_.random, old.public_key(), leaf));
+  log::info("server", "renewing an expired node certificate", {{"node", name}});
+  co_return api::Value::object({{"certificate", std::move(renewed_pem)}});
+}
+
+Task<ClusterApi::Response> ClusterApi::upgrade(bool finalize) {
+  http::ClientOptions options;
+  options.tls = membership::peer_tls(identity_);
+  http::Client peers(env_, std::move(options));
+  SKIFF_CO_TRY(const std::vector<membership::MemberVersion> members,
+               co_await membership::list_member_versions(&peers, &registry_, &membership_));
+  const Result<store::ClusterVersion> agreed = membership::agreed_cluster_version(members);
+  if (finalize) {
+    if (!agreed) co_return agreed.error();
+    SKIFF_CO_CHECK(co_await membership::raise_cluster_version(&registry_.store(), *agreed));
+  }
+  SKIFF_CO_TRY(const store::ClusterVersion version, store::read_cluster_version(registry_.store()));
+  api::Value out = api::Value::object();
+  out.set("clusterVersion", version);
+  if (agreed) out.set("agreedVersion", *agreed);
+  if (!agreed) out.set("error", agreed.error().message);
+  for (const auto& member : members) out.member("members").push_back(member.to_value());
+  co_return out;
+}
+
+// Anyone can make this claim, so only a new cluster reports it, and quotes nothing from it.
+void ClusterApi::note_other_cluster(const http::Request& request) {
+  const std::string* cluster = request.query.find("memberOf");
+  if (cluster == nullptr || *cluster == identity_.permanent_id || !request.connection) return;
+  const auto oldest =
+      registry_.get({api::find_resource("", "v1", "namespaces"), "", "kube-system", ""});
+  if (!oldest) return;
+  const auto created = parse_clamped_time(
+      api::object_meta(registry::object_of(*oldest)->root()).creation_timestamp());
+  if (!created || *created + 24h < env_.clock->wall()) return;
+  other_cluster_ = fmt::format(
+      "this cluster is new, and the machine at {} claims that server {} is a member of another "
+      "cluster",
+      request.connection->peer_address, options_.node_name);
+  if (other_cluster_until_ <= env_.clock->now()) log::error("server", other_cluster_);
+  other_cluster_until_ = env_.clock->now() + 1min;
+}
+
+Task<ClusterApi::Response> ClusterApi::status(bool local) {
+  Response out = co_await servers(local);
+  if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
+  if (!out) co_return out;
+  out->set("settings", common_settings(options_, identity_));
+  if (!local) co_await compare_settings(env_, &options_, &identity_, &*out);
+  if (env_.clock->now() < other_cluster_until_) {
+    const std::string advice = fmt::format(
+        "if skiff status on that machine confirms it, remove the member there and rejoin it; {}",
+        store::kRejoinAdvice);
+    out->member("warnings")
+        .push_back(api::Value::object({{"what", other_cluster_}, {"advice", advice}}));
+  }
+  for (const auto& feature : options_.features) feature->add_status(*out);
+  if (extend_status_) extend_status_(*out);
+  co_return out;
+}
+
+Task<ClusterApi::Response> ClusterApi::servers(bool local) {
+  api::Value out = co_await membership_.report();
+  out.set("revision", registry_.store().revision());
+  out.set("compacted", registry_.store().compacted());
+  out.set("servedBy", options_.node_name);
+  out.set("clusterVersions", store::ClusterVersions::supported().to_string());
+  const auto longest_iteration =
+      std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
+  out.set("longestTurnMs", static_cast<std::int64_t>(longest_iteration.count()));
+  // Only the leader knows the replication lag of the followers.
+  const std::string leader = local ? "" : membership_.leader_address();
+  if (leader.empty()) co_return out;
+  http::ClientOptions o;
+  o.tls = membership::peer_tls(identity_);
+  o.connect_timeout = 1s;
+  http::Client client(env_, std::move(o));
+  http::ClientRequest request;
+  request.url = leader + "/skiff/v1/status?local=true";
+  request.timeout = 2s;
+  const auto response = co_await client.request(std::move(request));
+  if (!response || response->status != 200) co_return out;
+  auto leader_report = api::parse_json(response->body);
+  if (!leader_report) co_return out;
+  co_return std::move(*leader_report);
+}
+
+// Being in contact with the leader or with etcd does not mean that a server can serve. Sets "ready"
+// for this server, and corrects "quorum" and the members' health.
+Task<void> ClusterApi::measure_readiness(api::Value* report) {
+  Result<void> own = membership_.check();
+  if (own) own = co_await apiserver::check_consistent_read(env_.clock, &registry_.store());
+  report->set("ready", own.has_value());
+  const auto mark_unhealthy = [](api::Value* member, const std::string& cause) {
+    member->set("healthy", false);
+    member->set("error", cause);
+  };
+  std::vector<api::Value*> others;
+  std::vector<std::string> addresses;
+  for (api::Value& member : report->member("servers").mutable_items()) {
+    if (member["name"].as_string() == options_.node_name) {
+      if (!own) mark_unhealthy(&member, "not ready: " + own.error().message);
+    } else if (member["healthy"].as_bool()) {
+      others.push_back(&member);
+      addresses.push_back(member["address"].as_string());
+    }
+  }
+  http::ClientOptions options;
+  options.tls = membership::peer_tls(identity_);
+  http::Client client(env_, std::move(options));
+  membership::ReadinessQuery query;
+  query.components = true;
+  const std::vector<membership::Readiness> results =
+      co_await membership::probe_servers(&client, std::move(addresses), query);
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
+  }
+  if (!own && std::ranges::none_of(results, &membership::Readiness::ready))
+    report->set("quorum", false);
+}
+
+Task<ClusterApi::Response> ClusterApi::encryption(const http::Request* request) {
+  const std::string& path = request->path;
+  const bool post = request->method == http::Method::post;
+  if (path == "/skiff/v1/encryption" && request->method == http::Method::get) {
+    if (request->query.get("local") == "true") co_return key_rotation_.local_status();
+  } else if (path == "/skiff/v1/encryption/rotate" && post) {
+    SKIFF_CO_CHECK(co_await key_rotation_.rotate_data_key());
+  } else if (path == "/skiff/v1/encryption/rotate-root" && post) {
+    SKIFF_CO_CHECK(co_await key_rotation_.rotate_root_key());
+  } else if (path == "/skiff/v1/encryption/reload" && post) {
+    SKIFF_CO_CHECK(co_await key_rotation_.reload());
+  } else {
+    co_return unknown_path();
+  }
+  co_return co_await key_rotation_.status();
+}
+
+}  // namespace skiff::server

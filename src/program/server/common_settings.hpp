@@ -1,0 +1,18 @@
+// Flags and files of each server that affect the whole cluster. They are changed one server at a
+// time, so a difference is a warning and not an error.
+#pragma once
+
+#include "skiff/api/value.hpp"
+#include "skiff/program/membership/certificates.hpp"
+
+namespace skiff::server {
+
+// Maps the name of each flag or file to its value or its public fingerprint.
+api::Value common_settings(const daemon::ServerOptions& options,
+                           const membership::Identity& identity);
+
+// Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own.
+Task<void> compare_settings(Env env, const daemon::ServerOptions* options,
+                            const membership::Identity* identity, api::Value* status);
+
+}  // namespace skiff::server

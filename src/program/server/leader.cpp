@@ -1,0 +1,222 @@
+#include "leader.hpp"
+
+#include <map>
+
+#include "aggregated_client.hpp"
+#include "builtins.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/membership/membership.hpp"
+
+namespace skiff::server {
+
+struct Leader::Components {
+  Components(Env env, registry::Registry& registry, http::Handler& api,
+             const etcd::Election* election)
+      : registry(registry),
+        api(api),
+        term(std::make_shared<membership::LeadershipTerm>(registry.store(), election)),
+        fenced{.leadership = term},
+        manager(registry, registry::component_user("system:kube-controller-manager"), fenced),
+        scheduler_client(registry, registry::component_user("system:kube-scheduler"), fenced),
+        builtins_client(registry, registry::master_user("system:builtin-addons"), fenced),
+        informers(component_env(env, "leader-informers"), manager) {}
+
+  client::Client& controller_client(const std::string& account) {
+    const auto [at, added] = accounts.try_emplace(account, nullptr);
+    if (added) {
+      const registry::User user = registry::controller_user(account);
+      at->second = std::make_unique<AggregatedClient>(registry, api, user, fenced);
+    }
+    return *at->second;
+  }
+
+  registry::Registry& registry;
+  http::Handler& api;
+  std::shared_ptr<membership::LeadershipTerm> term;
+  registry::DirectClient::Options fenced;
+  registry::DirectClient manager;  // reads for all controllers
+  std::map<std::string, std::unique_ptr<client::Client>> accounts;
+  registry::DirectClient scheduler_client;
+  registry::DirectClient builtins_client;
+  client::InformerFactory informers;
+  std::unique_ptr<controllers::Controllers> controllers;
+  std::unique_ptr<scheduler::Scheduler> scheduler;
+};
+
+Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
+               const daemon::ServerOptions& options, scheduler::Options scheduler,
+               Feature::Controllers feature_controllers, const membership::Identity& identity,
+               etcd::Election* election)
+    : env_(env),
+      registry_(registry),
+      api_(api),
+      options_(options),
+      autoscaler_api_(api, "system:serviceaccount:kube-system:horizontal-pod-autoscaler",
+                      {"system:serviceaccounts", "system:serviceaccounts:kube-system"}),
+      autoscaler_period_(options.autoscaler_interval),
+      cluster_cidr_(options.cluster_cidr),
+      cluster_dns_(options.cluster_dns()),
+      run_controllers_(!options.disabled("controllers")),
+      run_scheduler_(!options.disabled("scheduler")),
+      scheduler_options_(std::move(scheduler)),
+      feature_controllers_(std::move(feature_controllers)),
+      fork_(options.fork),
+      api_only_(options.api_only),
+      identity_(identity),
+      pki_directory_(options.data_dir + "/pki"),
+      election_(election),
+      leader_tasks_(env.executor),
+      election_tasks_(env.executor) {}
+
+Leader::~Leader() = default;
+
+void Leader::start() {
+  Lifecycle lifecycle;
+  lifecycle.start = [this](TaskGroup& group) { group.spawn("leader", run_terms()); };
+  lifecycle.stop = [this] { return stop_components(); };
+  supervise(component_env(env_, "leader-election"), election_tasks_, std::move(lifecycle));
+}
+
+Task<void> Leader::await_leadership() {
+  constexpr Duration kRetryDelay = 30s;
+  store::Store& store = registry_.store();
+  if (!election_) {
+    while (store.leader_role() != store::LeaderRole::leader) co_await store.leader_changed();
+    co_return;
+  }
+  for (;;) {
+    const Result<void> elected = co_await election_->campaign();
+    if (elected) co_return;
+    log::error("server", "leader election failed; controllers and scheduler cannot run",
+               {{"error", elected.error()}});
+    co_await env_.clock->sleep_for(kRetryDelay);
+  }
+}
+
+Task<void> Leader::await_leadership_loss() {
+  if (election_) {
+    co_await election_->lost();
+    co_return;
+  }
+  store::Store& store = registry_.store();
+  while (store.leader_role() == store::LeaderRole::leader) co_await store.leader_changed();
+}
+
+namespace {
+
+using Names = std::set<std::string, std::less<>>;
+
+Names all_except(const Names& excluded) {
+  Names out;
+  for (const std::string_view name : controllers::Controllers::names()) {
+    if (!excluded.contains(name)) out.emplace(name);
+  }
+  return out;
+}
+
+// The controllers whose work upstream does inside kube-apiserver.
+Names apiserver_controllers() {
+  return {"apiservice-availability", "apiservice-registration", "customresourcedefinition",
+          "flowcontrol"};
+}
+
+// The controllers that still run alongside an external kube-controller-manager.
+Names retained_controllers() {
+  Names out = apiserver_controllers();
+  out.insert({"cluster-dns", "local-path", "runtimeclass", "service-ip-address", "service-lb"});
+  // kube-controller-manager runs these only with the cluster's keys, or further flags. Nor does it
+  // approve the certificates of kubelets by skiff's rules. Nodes could not join without these.
+  out.insert({"bootstrapsigner", "csrapproving", "csrsigning", "nodeipam", "serviceaccount-token",
+              "tokencleaner"});
+  return out;
+}
+
+}  // namespace
+
+controllers::Options Leader::controller_options() const {
+  controllers::Options o;
+  o.ca_pem = identity_.published_ca_pem;
+  o.front_proxy = [this] { return membership::tls_identity(identity_.front_proxy); };
+  o.cluster_cidr = cluster_cidr_;
+  o.cluster_dns = cluster_dns_;
+  o.autoscaler_period = autoscaler_period_;
+  o.read_api = [this](std::string path, controllers::ApiQuery query) {
+    return autoscaler_api_.get(std::move(path), std::move(query));
+  };
+  // A fork's nodes send no heartbeats, which must not cause evictions.
+  // Its aggregated API servers are the original's, and must not be probed.
+  if (fork_) o.disabled = {"nodelifecycle", "taint-eviction", "apiservice-availability"};
+  if (!run_controllers_) o.disabled = all_except(retained_controllers());
+  if (api_only_) o.disabled = all_except(apiserver_controllers());
+  if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
+  if (!api_only_) o.additional = feature_controllers_;
+  const auto pair = pki::load_key_pair(pki_directory_, "ca");
+  auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
+  if (authority) {
+    o.authority = std::move(*authority);
+  } else {
+    log::error("server", "failed to load the CA; certificate signing is disabled",
+               {{"error", authority.error()}});
+  }
+  return o;
+}
+
+void Leader::start_components() {
+  components_ = std::make_unique<Components>(env_, registry_, api_, election_);
+  for (const controllers::ControllerDescriptor& controller : feature_controllers_) {
+    if (!controller.privileged) continue;
+    components_->accounts[controller.account] = std::make_unique<registry::DirectClient>(
+        registry_, registry::master_user("system:" + controller.account), components_->fenced);
+  }
+  const auto client_of = [this](const std::string& account) -> client::Client& {
+    return components_->controller_client(account);
+  };
+  components_->controllers = std::make_unique<controllers::Controllers>(
+      env_, client_of, components_->informers, controller_options());
+  const Env scheduler_env = component_env(env_, "scheduler");
+  const auto make_scheduler = [this, scheduler_env] {
+    const ComponentScope scope(scheduler_env);
+    components_->scheduler = std::make_unique<scheduler::Scheduler>(
+        scheduler_env, components_->scheduler_client, components_->informers, scheduler_options_);
+    return Result<void>();
+  };
+  if (run_scheduler_) make_scheduler().value();
+  supervise(env_, "leader-informers", leader_tasks_,
+            [this](TaskGroup& group) { components_->informers.start(group); });
+  components_->controllers->start(leader_tasks_);
+  if (!api_only_ && !fork_) {
+    supervise(env_, "builtin-addons", leader_tasks_, [this](TaskGroup& group) {
+      group.spawn("built-in add-ons",
+                  sync_builtins(env_, &components_->builtins_client, &options_));
+    });
+  }
+  supervise(scheduler_env, leader_tasks_, &components_->scheduler, make_scheduler);
+}
+
+Task<void> Leader::run_terms() {
+  while (!stopping_) {
+    co_await await_leadership();
+    start_components();
+    co_await await_leadership_loss();
+    log::info("server", "leadership lost; stopping controllers");
+    co_await stop_components();
+    // Joining a TaskGroup disables cancellation for this task, so enable it again.
+    co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
+  }
+}
+
+Task<void> Leader::stop_components() {
+  if (components_) components_->term->end();
+  leader_tasks_.cancel();
+  co_await leader_tasks_.join();
+  components_.reset();
+}
+
+Task<void> Leader::stop() {
+  stopping_ = true;
+  election_tasks_.cancel();
+  co_await election_tasks_.join();
+  co_await stop_components();
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,152 @@
+#include "loopback_client.hpp"
+
+#include "skiff/api/client/http_client.hpp"
+
+namespace skiff::server {
+namespace {
+
+constexpr std::size_t kMaxResponse = 64 << 20;
+
+// Buffers the response in memory.
+class BufferedExchange : public http::Exchange {
+ public:
+  void respond(http::Response response) override {
+    response_ = std::move(response);
+    responded_ = true;
+  }
+  Task<Result<void>> start(http::Response response) override {
+    respond(std::move(response));
+    co_return Result<void>();
+  }
+  Task<Result<void>> write(http::Buffers part) override {
+    if (http::total_size(response_.body) + http::total_size(part) > kMaxResponse) {
+      aborted_ = true;
+      co_return Error{Code::canceled, "the response is too long"};
+    }
+    for (http::Buffer& piece : part) response_.body.push_back(std::move(piece));
+    co_return Result<void>();
+  }
+  void abort() noexcept override { aborted_ = true; }
+  Task<Result<http::ByteStream*>> upgrade(http::Headers) override {
+    co_return Error{Code::bad_request, "there is no connection to upgrade"};
+  }
+  bool responded() const noexcept override { return responded_; }
+
+  Result<api::Value> document() const {
+    const std::string body = http::join(response_.body);
+    if (!responded_ || aborted_) return Error{Code::unavailable, "the response is incomplete"};
+    if (response_.status / 100 != 2) return client::error_from_response(response_.status, body);
+    api::ParseLimits limits;
+    limits.max_bytes = kMaxResponse;
+    return api::parse_json(body, limits);
+  }
+
+ protected:
+  http::Response response_;
+  bool responded_ = false;
+  bool aborted_ = false;
+};
+
+// Ends the response once it contains a complete line.
+class FirstLinesExchange final : public BufferedExchange {
+ public:
+  Task<Result<void>> start(http::Response response) override {
+    respond(std::move(response));
+    co_return stop_after_line();
+  }
+  Task<Result<void>> write(http::Buffers part) override {
+    SKIFF_CO_CHECK(co_await BufferedExchange::write(std::move(part)));
+    co_return stop_after_line();
+  }
+  Result<std::string> lines() const {
+    if (!responded_) return Error{Code::unavailable, "no response received"};
+    std::string body = http::join(response_.body);
+    if (response_.status != 200) return client::error_from_response(response_.status, body);
+    return body;
+  }
+
+ private:
+  // Returning an error ends the response.
+  Result<void> stop_after_line() const {
+    const bool has_line = response_.status == 200 && http::join(response_.body).ends_with('\n');
+    return has_line ? Result<void>(Error{Code::canceled, "canceled by the receiver"})
+                    : Result<void>();
+  }
+};
+
+}  // namespace
+
+LoopbackClient::LoopbackClient(http::Handler& handler, std::string user,
+                               std::vector<std::string> groups)
+    : handler_(handler) {
+  auto connection = std::make_shared<http::ConnectionInfo>();
+  connection->peer_address = "127.0.0.1";
+  http::ClientCertificate certificate;
+  certificate.der = "of this process: " + user;  // only compared with others
+  certificate.common_name = std::move(user);
+  certificate.organizations = std::move(groups);
+  certificate.not_after = WallTime::max();
+  connection->client_certificate = std::move(certificate);
+  connection_ = std::move(connection);
+}
+
+Task<Result<api::Value>> LoopbackClient::get(
+    std::string path, std::vector<std::pair<std::string, std::string>> query) const {
+  http::Request request;
+  request.method_name = "GET";
+  for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
+  return send_request(std::move(request), std::move(path));
+}
+
+Task<Result<api::Value>> LoopbackClient::create(std::string path, api::Value document) const {
+  return send(http::Method::post, "POST", std::move(path), std::move(document));
+}
+
+Task<Result<api::Value>> LoopbackClient::update(std::string path, api::Value document) const {
+  return send(http::Method::put, "PUT", std::move(path), std::move(document));
+}
+
+Task<Result<api::Value>> LoopbackClient::remove(std::string path, api::Value options) const {
+  return send(http::Method::delete_, "DELETE", std::move(path), std::move(options));
+}
+
+Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string method_name,
+                                              std::string path, api::Value body) const {
+  http::Request request;
+  request.method = method;
+  request.method_name = std::move(method_name);
+  request.headers.add("Content-Type", "application/json");
+  request.body = api::to_json(body);
+  return send_request(std::move(request), std::move(path));
+}
+
+Task<Result<std::string>> LoopbackClient::first_lines(
+    std::string path, std::vector<std::pair<std::string, std::string>> query) const {
+  http::Request request;
+  request.method_name = "GET";
+  for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
+  request = complete_request(std::move(request), std::move(path));
+  FirstLinesExchange exchange;
+  co_await handler_.handle(std::move(request), exchange);
+  co_return exchange.lines();
+}
+
+http::Request LoopbackClient::complete_request(http::Request request, std::string path) const {
+  request.target = http::percent_encode(path, "/");
+  if (!request.query.empty()) request.target += "?" + request.query.to_string();
+  request.path = std::move(path);
+  request.headers.add("Accept", "application/json");
+  request.headers.add("User-Agent", "skiff");
+  request.connection = connection_;
+  return request;
+}
+
+Task<Result<api::Value>> LoopbackClient::send_request(http::Request request,
+                                                      std::string path) const {
+  request = complete_request(std::move(request), std::move(path));
+  BufferedExchange exchange;
+  co_await handler_.handle(std::move(request), exchange);
+  co_return exchange.document();
+}
+
+}  // namespace skiff::server

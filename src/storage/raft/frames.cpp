@@ -1,0 +1,212 @@
+#include "frames.hpp"
+
+#include "skiff/storage/store/checksum.hpp"
+
+namespace skiff::raft {
+namespace {
+
+constexpr std::uint32_t kFrameMagic = 0x72666b73;  // "skfr"
+constexpr std::uint8_t kVersion = 2;
+constexpr std::size_t kFixedHeaderBytes = 4 + 1 + 1 + 8;  // magic, version, type, checksum
+// A core message's flags hold the sender's disk latency above their first three bits.
+constexpr unsigned kLatencyShift = 3;
+constexpr std::uint64_t kMaxLatencyMs = 3'600'000;
+// Above the core's own 16 feature bits, where earlier builds ignore it.
+constexpr std::uint64_t kComparesState = 1U << 16U;
+
+}  // namespace
+
+std::string make_frame(const FrameHeader& header, std::string_view payload) {
+  std::string out;
+  out.reserve(kFixedHeaderBytes + 40 + header.address.size() + payload.size());
+  put_fixed32(out, kFrameMagic);
+  out.push_back(static_cast<char>(kVersion));
+  out.push_back(static_cast<char>(header.type));
+  out.append(8, '\0');
+  put_fixed64(out, header.cluster);
+  put_fixed64(out, header.from);
+  put_fixed64(out, header.to);
+  put_bytes(out, header.address);
+  out.append(payload);
+  const std::uint64_t sum = store::checksum(std::string_view(out).substr(kFixedHeaderBytes),
+                                            static_cast<std::uint64_t>(header.type));
+  for (std::size_t i = 0; i < 8; ++i) out[6 + i] = static_cast<char>(sum >> (8 * i));
+  return out;
+}
+
+Result<Frame> parse_frame(std::string_view bytes) {
+  if (bytes.size() < kFixedHeaderBytes || get_fixed(bytes.data(), 4) != kFrameMagic) {
+    return bad_request("not a skiff Raft frame");
+  }
+  const auto version = static_cast<unsigned char>(bytes[4]);
+  const auto type = static_cast<unsigned char>(bytes[5]);
+  if (version != kVersion) {
+    return bad_request("frame of version " + std::to_string(version) +
+                       ", but this server supports version " + std::to_string(kVersion) +
+                       "; see skiff upgrade status");
+  }
+  if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixedHeaderBytes), type)) {
+    return bad_request("a frame is corrupt");
+  }
+  if (type < 1 || type > static_cast<unsigned>(FrameType::verdict)) {
+    return bad_request("a frame is of an unknown type");
+  }
+  WireReader in(bytes.substr(kFixedHeaderBytes));
+  Frame frame;
+  frame.header.type = static_cast<FrameType>(type);
+  frame.header.cluster = in.fixed(8);
+  frame.header.from = in.fixed(8);
+  frame.header.to = in.fixed(8);
+  frame.header.address = in.bytes();
+  if (!in.ok() || frame.header.from == 0 || frame.header.address.size() > 255) {
+    return bad_request("a frame's header is corrupt");
+  }
+  frame.payload = in.rest();
+  return frame;
+}
+
+std::string encode_core(const skiff_message& m, std::span<const Entry> entries,
+                        Duration disk_latency) {
+  std::string out;
+  std::size_t size = 96;
+  for (const Entry& entry : entries) size += entry.data->size() + 16;
+  out.reserve(size);
+  out.push_back(static_cast<char>(m.type));
+  out.push_back(static_cast<char>(m.version));
+  const auto latency = static_cast<std::uint64_t>(disk_latency / std::chrono::milliseconds(1));
+  put_number(out, (m.disrupt ? 1U : 0U) | (m.pre_vote ? 2U : 0U) | (m.granted ? 4U : 0U) |
+                      latency << kLatencyShift);
+  put_number(out, m.features | kComparesState);
+  put_number(out, m.capacity);
+  put_number(out, m.term);
+  put_number(out, m.index);
+  put_number(out, m.log_term);
+  put_number(out, m.commit);
+  put_number(out, m.rejected);
+  put_number(out, entries.size());
+  for (const Entry& entry : entries) {
+    put_number(out, entry.term);
+    out.push_back(static_cast<char>(entry.kind));
+    put_bytes(out, *entry.data);
+  }
+  return out;
+}
+
+Result<CoreMessage> decode_core(std::string_view payload) {
+  WireReader in(payload);
+  CoreMessage out;
+  skiff_message& m = out.fields;
+  m.type = static_cast<std::uint8_t>(in.fixed(1));
+  m.version = static_cast<std::uint8_t>(in.fixed(1));
+  const std::uint64_t flags = in.number();
+  m.disrupt = (flags & 1U) != 0;
+  m.pre_vote = (flags & 2U) != 0;
+  m.granted = (flags & 4U) != 0;
+  out.disk_latency = std::chrono::milliseconds(std::min(flags >> kLatencyShift, kMaxLatencyMs));
+  const std::uint64_t features = in.number();
+  m.features = static_cast<std::uint16_t>(features);
+  out.compares_state = (features & kComparesState) != 0;
+  m.capacity = static_cast<std::uint16_t>(in.number());
+  m.term = in.number();
+  m.index = in.number();
+  m.log_term = in.number();
+  m.commit = in.number();
+  m.rejected = in.number();
+  const std::size_t n = in.count();
+  constexpr std::uint64_t kMaxIndex = 1ULL << 62U;  // sums of these do not wrap
+  if (m.term > kMaxIndex || m.index > kMaxIndex || m.commit > kMaxIndex || m.rejected > kMaxIndex)
+    in.fail();
+  for (std::size_t i = 0; i < n && in.ok(); ++i) {
+    Entry entry;
+    entry.term = in.number();
+    const std::uint64_t kind = in.fixed(1);
+    entry.data = std::make_shared<const std::string>(std::string(in.bytes()));
+    if (kind < 1 || kind > 3) in.fail();
+    entry.kind = static_cast<Entry::Kind>(kind);
+    if (entry.kind == Entry::Kind::servers) SKIFF_CHECK(decode_servers(*entry.data));
+    out.entries.push_back(std::move(entry));
+  }
+  // Snapshots are transferred in chunks, never as a single message.
+  if (!in.done() || m.type < 1 || m.type > SKIFF_TIMEOUT_NOW || m.type == SKIFF_SNAPSHOT) {
+    return bad_request("a message is corrupt");
+  }
+  if (n > 0 && m.type != SKIFF_APPEND) return bad_request("a message contains unexpected entries");
+  return out;
+}
+
+std::string encode_report(Index index, const StateReport& report) {
+  std::string out;
+  put_number(out, index);
+  put_fixed64(out, report.nonce);
+  put_number(out, (report.digest ? 1U : 0U) | (report.verified ? 2U : 0U));
+  if (report.digest) {
+    put_signed(out, report.digest->revision);
+    put_number(out, report.digest->keys);
+    put_fixed64(out, report.digest->hash);
+  }
+  return out;
+}
+
+StateReport get_report(WireReader& in) {
+  StateReport report;
+  report.nonce = in.fixed(8);
+  const std::uint64_t flags = in.number();
+  if ((flags & 1U) == 0) return report;
+  report.verified = (flags & 2U) != 0;
+  Digest& digest = report.digest.emplace();
+  digest.revision = in.signed_number();
+  digest.keys = in.number();
+  digest.hash = in.fixed(8);
+  return report;
+}
+
+std::string encode_chunk(const SnapshotChunk& chunk) {
+  std::string out;
+  out.reserve(128 + chunk.records.size());
+  put_fixed64(out, chunk.transfer);
+  put_number(out, chunk.seq);
+  put_number(out, (chunk.last ? 1U : 0U) | (chunk.repair ? 2U : 0U));
+  put_number(out, chunk.term);
+  if (chunk.seq == 0) {
+    put_number(out, chunk.metadata.index);
+    put_number(out, chunk.metadata.term);
+    put_number(out, chunk.metadata.servers_index);
+    put_bytes(out, chunk.metadata.servers);
+    put_signed(out, chunk.at.revision);
+    put_signed(out, chunk.at.compacted);
+    put_signed(out, chunk.at.resumable);
+  }
+  out.append(chunk.records);
+  return out;
+}
+
+Result<SnapshotChunk> decode_chunk(std::string_view payload) {
+  WireReader in(payload);
+  SnapshotChunk chunk;
+  chunk.transfer = in.fixed(8);
+  chunk.seq = in.number();
+  const std::uint64_t flags = in.number();
+  chunk.last = (flags & 1U) != 0;
+  chunk.repair = (flags & 2U) != 0;
+  chunk.term = in.number();
+  if (chunk.seq == 0) {
+    chunk.metadata.index = in.number();
+    chunk.metadata.term = in.number();
+    chunk.metadata.servers_index = in.number();
+    chunk.metadata.servers = in.bytes();
+    chunk.at.revision = in.signed_number();
+    chunk.at.compacted = in.signed_number();
+    chunk.at.resumable = in.signed_number();
+    if (in.ok()) SKIFF_CHECK(decode_servers(chunk.metadata.servers));
+    if (chunk.metadata.index == 0 || chunk.metadata.term == 0 ||
+        chunk.metadata.index > (1ULL << 62U) ||
+        chunk.metadata.servers_index > chunk.metadata.index || chunk.metadata.term > chunk.term) {
+      in.fail();
+    }
+  }
+  if (!in.ok() || chunk.term == 0) return bad_request("a snapshot chunk is corrupt");
+  chunk.records = in.rest();
+  return chunk;
+}
+
+}  // namespace skiff::raft

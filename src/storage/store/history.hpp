@@ -1,0 +1,72 @@
+// The in-memory window of recent changes (the watch cache), in revision order: serves reads at
+// older revisions and watches that resume.
+#pragma once
+
+#include <deque>
+
+#include "index.hpp"
+#include "skiff/storage/store/store.hpp"
+
+namespace skiff::store {
+
+// One published Op.
+struct Change {
+  ItemPtr item;
+  Slot replaced;  // previous value; its item is null for a new key
+  bool erase = false;
+  bool is_volatile = false;
+  WallTime time{};
+  Author author;
+
+  Revision revision() const { return item->modified; }
+  const ItemPtr* previous() const {
+    return replaced.item && !replaced.erased ? &replaced.item : nullptr;
+  }
+  Event event() const {
+    return {erase ? Event::Type::erase : Event::Type::put, item,
+            replaced.erased ? nullptr : replaced.item};
+  }
+  Record record() const {
+    const ItemPtr* before = previous();
+    return {item, before != nullptr ? (*before)->modified : 0, erase, is_volatile, time, author};
+  }
+};
+
+// Version chains need no storage of their own: a version's revision locates the change that created
+// it, and that change holds the previous version.
+class History {
+ public:
+  void push(Change change);
+  // Prepends an older change that was read back from the log.
+  void push_front(Change change);
+  // The oldest change, which must exist.
+  const Change& front() const { return changes_.front(); }
+  void pop_front();
+
+  bool empty() const noexcept { return changes_.empty(); }
+  std::size_t size() const noexcept { return changes_.size(); }
+  const Change& operator[](std::size_t i) const { return changes_[i]; }
+  // The index of the first change with a greater revision; size() if there is none.
+  std::size_t first_after(Revision revision) const;
+
+  // The version that the key of `newest` had at revision `at`; null when it had none.
+  ItemPtr version_at(const Slot& newest, Revision at) const;
+  // Makes `older` the oldest version of the key of `newest`, unless its chain leaves the window.
+  void prepend_version(const Slot& newest, Slot older);
+
+  // Memory used by superseded versions.
+  std::size_t bytes() const noexcept { return bytes_; }
+  static std::size_t cost(const Change& change);
+  static std::size_t size_of(const Item& item) {
+    return sizeof(Item) + item.key.capacity() + item.value.capacity() + 64 * item.attributes.size();
+  }
+
+ private:
+  // The index of the change that created `item`; size() if it is not in the window.
+  std::size_t change_index_of(const Item& item) const;
+
+  std::deque<Change> changes_;
+  std::size_t bytes_ = 0;
+};
+
+}  // namespace skiff::store

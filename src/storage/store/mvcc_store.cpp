@@ -1,0 +1,476 @@
+#include "mvcc_store.hpp"
+
+#include <algorithm>
+#include <charconv>
+
+#include "skiff/storage/store/history_fork.hpp"
+
+namespace skiff::store {
+namespace {
+
+Error closed_error() { return {Code::unavailable, "the store is closed"}; }
+
+// Inserts `revision` into `value` at `slot`. The result is long-lived, so it has little spare
+// capacity.
+std::string insert_revision(std::string value, std::uint32_t slot, Revision revision) {
+  char digits[24];
+  std::string_view text;
+  if (slot != kNoSlot) {
+    const char* end = std::to_chars(digits, digits + sizeof digits, revision).ptr;
+    text = {digits, static_cast<std::size_t>(end - digits)};
+  }
+  const std::size_t size = value.size() + text.size();
+  if (value.capacity() >= size && value.capacity() <= size + size / 8 + 32) {
+    if (!text.empty()) value.insert(slot, text);
+    return value;
+  }
+  const std::string_view whole = value;
+  const std::size_t cut = text.empty() ? whole.size() : slot;
+  std::string out;
+  out.reserve(size);
+  out.append(whole.substr(0, cut)).append(text).append(whole.substr(cut));
+  return out;
+}
+
+}  // namespace
+
+StoreMetrics::StoreMetrics(metrics::Registry& r)
+    : commits(r.counter("skiff_store_commits_total", "Write operations committed.")),
+      appends(r.counter("skiff_store_appends_total", "Write batches appended to the log.")),
+      failures(r.counter("skiff_store_append_failures_total",
+                         "Write batches that failed to be appended to the log.")),
+      events(r.counter("skiff_store_watch_events_total", "Events delivered to watches.")),
+      expired(r.counter("skiff_store_watch_expired_total", "Watches dropped for falling behind.")),
+      revision(r.gauge("skiff_store_revision", "Newest durable revision.")),
+      compacted(r.gauge("skiff_store_compacted_revision", "Oldest readable revision.")),
+      window(r.gauge("skiff_store_window_revision", "Oldest revision that is kept in memory.")),
+      keys(r.gauge("skiff_store_keys", "Number of keys in the store.")),
+      watchers(r.gauge("skiff_store_watchers", "Open watches.")),
+      history_bytes(
+          r.gauge("skiff_store_history_bytes", "Memory used by superseded versions, in bytes.")) {}
+
+MvccStore::MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options)
+    : env_(env),
+      log_(std::move(log)),
+      options_(options),
+      metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
+      dispatcher_(std::make_shared<WatchDispatcher>(env.executor, history_)),
+      leader_signal_(env.executor),
+      accept_signal_(env.executor),
+      tasks_(env.executor) {}
+
+MvccStore::~MvccStore() {
+  if (!closed_) dispatcher_->close(closed_error());
+}
+
+Task<Result<void>> MvccStore::replay() {
+  log_->attach(listener_);
+  const int generation = generation_;
+  // A snapshot installed during replay makes the remaining records obsolete.
+  const auto recovered = co_await log_->replay([this, generation](Record record) {
+    if (generation_ == generation) load_record(std::move(record));
+  });
+  if (!recovered) co_return recovered.error();
+  if (generation_ == generation) {
+    revision_ = std::max(revision_, recovered->revision);
+    last_assigned_ = std::max(last_assigned_, revision_);
+    resumable_ = recovered->resumable;
+    window_ = recovered->revision;
+    backfill_from_ = window_;
+  }
+  opened_ = true;
+  publish_deferred();
+  record_time();
+  // At every start, because a log need not persist a compaction.
+  SKIFF_CO_TRY(const Page forks, range(Range::prefix(kForkRecords), 0, 0));
+  const Revision fork = forks.items.empty() ? 0 : forks.items.back()->created;
+  resumable_ = std::max(resumable_, fork);
+  if (fork > log_->compacted()) {
+    // A full disk must not prevent the start.
+    const Result<void> done = co_await log_->compact(fork);
+    if (!done) log::warn("store", "failed to compact the history", {{"error", done.error()}});
+  }
+  update_metrics();
+  co_return Result<void>();
+}
+
+void MvccStore::load_record(Record record) {
+  const Slot* known = index_.find(record.item->key);
+  if (known != nullptr && known->item->modified > record.item->modified) return;
+  if (known != nullptr) live_bytes_ -= History::size_of(*known->item);
+  if (record.erase) {
+    index_.remove(record.item->key);
+    return;
+  }
+  live_bytes_ += History::size_of(*record.item);
+  index_.replace(Slot{std::move(record.item), false});
+}
+
+Error MvccStore::too_old_error(Revision at, Revision oldest) const {
+  return {Code::expired, "revision " + std::to_string(at) +
+                             " is too old: the oldest retained revision is " +
+                             std::to_string(oldest)};
+}
+
+Error MvccStore::future_revision_error(Revision at) const {
+  return {Code::bad_request, "revision " + std::to_string(at) +
+                                 " is in the future: the newest is " + std::to_string(revision_)};
+}
+
+Result<void> MvccStore::check_readable(Revision at) const {
+  if (at > revision_) return future_revision_error(at);
+  if (at != 0 && at < window_) return too_old_error(at, window_);
+  return {};
+}
+
+Result<ItemPtr> MvccStore::get(std::string_view key, Revision at) const {
+  SKIFF_CHECK(check_readable(at));
+  const Slot* slot = index_.find(key);
+  ItemPtr item;
+  if (slot != nullptr) item = history_.version_at(*slot, at == 0 ? revision_ : at);
+  if (!item) return Error{Code::not_found, "\"" + std::string(key) + "\" not found"};
+  return item;
+}
+
+Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at) const {
+  SKIFF_CHECK(check_readable(at));
+  Page page;
+  page.revision = at == 0 ? revision_ : at;
+  const Index::Position from = index_.lower_bound(range.begin);
+  const Index::Position to = range.end.empty() ? index_.end() : index_.lower_bound(range.end);
+  const bool newest = page.revision == revision_;
+  const std::size_t live = newest || limit == 0 ? index_.count_live(from, to) : limit;
+  page.items.reserve(limit == 0 ? live : std::min(limit, live));
+  index_.scan(from, to, [&](const Slot& slot) {
+    const bool is_current = slot.item->modified <= page.revision;
+    ItemPtr old;
+    if (!is_current) old = history_.version_at(slot, page.revision);
+    if (is_current ? slot.erased : !old) return true;
+    if (limit != 0 && page.items.size() == limit) {
+      page.more = true;
+      return false;
+    }
+    if (is_current) {
+      page.items.push_back(slot.item);
+    } else {
+      page.items.push_back(std::move(old));
+    }
+    return true;
+  });
+  if (page.more && newest) page.remaining = live - page.items.size();
+  return page;
+}
+
+const Slot* MvccStore::newest(std::string_view key) const {
+  if (!pending_.empty()) {
+    const auto it = pending_.find(key);
+    if (it != pending_.end()) return &it->second;
+  }
+  return index_.find(key);
+}
+
+bool MvccStore::guard_holds(const Guard& guard) const {
+  if (guard.modified == 0) {
+    const Result<Page> page = range(guard.range, 1, 0);
+    return page && page->items.empty();
+  }
+  const Slot* slot = newest(guard.range.begin);
+  return slot != nullptr && !slot->erased && slot->item->modified == guard.modified;
+}
+
+// Returns the slot that the Op supersedes (null or erased if none), or the reason for rejection.
+Result<const Slot*> MvccStore::check(const Op& op) const {
+  const auto quoted = [&] { return "\"" + op.key + "\""; };
+  if (op.value.size() > options_.max_value_bytes) {
+    return Error{Code::too_large, quoted() + " would have " + std::to_string(op.value.size()) +
+                                      " bytes; at most " +
+                                      std::to_string(options_.max_value_bytes) + " are allowed"};
+  }
+  if (op.key.empty() || (op.revision_slot != kNoSlot && op.revision_slot > op.value.size())) {
+    return Error{Code::bad_request, quoted() + ": empty key, or revision slot beyond the value"};
+  }
+  const Slot* slot = newest(op.key);
+  const bool exists = slot != nullptr && !slot->erased;
+  const bool must_exist = op.expect ? *op.expect != 0 : op.type == Op::Type::erase;
+  if (!exists && must_exist) return Error{Code::not_found, quoted() + " not found"};
+  if (op.expect && exists) {
+    if (*op.expect == 0) return Error{Code::already_exists, quoted() + " already exists"};
+    if (*op.expect != slot->item->modified) {
+      return Error{Code::conflict, quoted() + " is at revision " +
+                                       std::to_string(slot->item->modified) + ", not at " +
+                                       std::to_string(*op.expect)};
+    }
+  }
+  if (op.type == Op::Type::erase && !exists) {
+    return Error{Code::not_found, quoted() + " not found"};  // expect 0: nothing there to erase
+  }
+  for (const Guard& guard : op.guards) {
+    if (guard_holds(guard)) continue;
+    return Error{Code::conflict,
+                 quoted() + " depends on \"" + guard.range.begin + "\", which has changed"};
+  }
+  return slot;
+}
+
+Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
+  SKIFF_TRY(const Slot* slot, check(op));
+  const Item* before = slot != nullptr && !slot->erased ? slot->item.get() : nullptr;
+  const bool erase = op.type == Op::Type::erase;
+  auto item = std::make_shared<Item>();
+  item->modified = ++last_assigned_;
+  item->created = before != nullptr ? before->created : item->modified;
+  item->key = std::move(op.key);
+  if (erase && op.value.empty()) {
+    item->value = before->value;
+  } else {
+    item->value = insert_revision(std::move(op.value), op.revision_slot, item->modified);
+  }
+  if (erase && op.attributes.empty()) {
+    item->attributes = before->attributes;
+  } else {
+    item->attributes = std::move(op.attributes);
+  }
+  batch.bytes += item->value.size() + item->key.size();
+  Record record;
+  record.item = item;
+  record.previous = before != nullptr ? before->modified : 0;
+  record.erase = erase;
+  record.is_volatile = op.is_volatile;
+  record.time = env_.clock->wall();
+  record.author = std::move(op.author);
+  batch.records->push_back(std::move(record));
+  pending_.erase(item->key);  // its node holds a view of the older item's key
+  pending_.emplace(item->key, Slot{item, erase});
+  return ItemPtr(std::move(item));
+}
+
+// Not a coroutine itself: every write passes here, and a frame is an allocation.
+Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
+  if (log_->leader_role() == LeaderRole::follower && !closed_) return forward(std::move(ops));
+  return commit_locally(std::move(ops));
+}
+
+std::optional<Error> MvccStore::write_rejection() const {
+  if (closed_) return closed_error();
+  if (waiting_bytes_ > options_.max_waiting_bytes) {
+    return Error{Code::too_many_requests,
+                 "the disk cannot keep up with the writes; try again later"};
+  }
+  switch (log_->leader_role()) {
+    case LeaderRole::leader:
+      return std::nullopt;
+    case LeaderRole::follower:
+      return Error{Code::unavailable, "another server has become the leader: nothing was written"};
+    case LeaderRole::none:
+      break;
+  }
+  return Error{Code::unavailable,
+               "nothing was written: there is no leader, because a majority of the servers (or the "
+               "datastore) cannot be reached"};
+}
+
+Task<std::vector<Result<ItemPtr>>> MvccStore::commit_locally(std::vector<Op> ops) {
+  std::vector<Result<ItemPtr>> results;
+  results.reserve(ops.size());
+  std::optional<Error> rejection = write_rejection();
+  while (!rejection && !can_accept_writes()) {
+    co_await accept_signal_.wait();
+    rejection = write_rejection();
+  }
+  if (rejection) {
+    results.assign(ops.size(), *rejection);
+    co_return results;
+  }
+  if (!next_batch_) next_batch_ = std::make_shared<Batch>(env_.executor);
+  std::shared_ptr<Batch> batch = next_batch_;
+  const std::size_t records_before = batch->records->size();
+  const std::size_t bytes_before = batch->bytes;
+  Revision conflicting_revision = 0;  // the newest pending version that caused a rejection
+  for (Op& op : ops) {
+    results.push_back(accept(std::move(op), *batch));
+    if (results.back()) continue;
+    // A refused Op is not moved from. NOLINTNEXTLINE(bugprone-use-after-move)
+    const auto it = pending_.find(op.key);
+    if (it != pending_.end())
+      conflicting_revision = std::max(conflicting_revision, it->second.item->modified);
+  }
+  waiting_bytes_ += batch->bytes - bytes_before;
+  if (batch->records->size() == records_before) {
+    // A rejection must not expose an uncommitted write, and the caller will reread immediately, so
+    // wait for the conflicting write.
+    if (conflicting_revision == 0)
+      co_return co_await confirm_rejections(std::move(ops), std::move(results));
+    if (in_flight_ && conflicting_revision <= in_flight_->records->back().item->modified)
+      batch = in_flight_;
+  } else if (!writing_) {
+    writing_ = true;
+    tasks_.spawn("store writer", write_batches());
+  }
+  while (!batch->done) co_await batch->finished.wait();
+  if (batch->error) {
+    for (auto& result : results) {
+      if (result || conflicting_revision != 0 || log_->leader_role() != LeaderRole::leader)
+        result = *batch->error;
+    }
+  }
+  co_return results;
+}
+
+// All operations were rejected against local state, which is stale if another server has become the
+// leader. Report the rejections only after confirming that the state is current.
+Task<std::vector<Result<ItemPtr>>> MvccStore::confirm_rejections(
+    std::vector<Op> ops, std::vector<Result<ItemPtr>> results) {
+  const Revision known = last_assigned_;
+  const auto barrier_revision = co_await log_->barrier();
+  if (barrier_revision && *barrier_revision <= known) co_return results;
+  if (barrier_revision) co_return co_await commit(std::move(ops));
+  results.assign(ops.size(), barrier_revision.error());
+  co_return results;
+}
+
+Task<void> MvccStore::write_batches() {
+  co_await yield();  // batch the writers of this loop iteration
+  while (next_batch_ && !next_batch_->records->empty()) {
+    const std::shared_ptr<Batch> batch = std::exchange(next_batch_, nullptr);
+    in_flight_ = batch;
+    metrics_.appends.add();
+    const auto outcome = co_await log_->append(batch->records);
+    in_flight_.reset();
+    if (outcome) {
+      append_error_.reset();
+      publish(*batch->records);  // even if it was abandoned: the outcome is now known
+      if (!batch->done) finish(*batch, std::nullopt);
+    } else if (!batch->done) {
+      fail(*batch, outcome.error());
+    }
+    publish_deferred();
+    trim_when_due();
+  }
+  writing_ = false;
+}
+
+void MvccStore::fail(Batch& batch, const Error& error) {
+  const Error client_error{Code::unavailable, error.message, error.details};
+  if (!append_error_) {
+    log::error("store",
+               "failed to write to the datastore; reads continue and the next write retries",
+               {{"error", client_error.message}});
+  }
+  append_error_ = client_error;
+  metrics_.failures.add();
+  pending_.clear();
+  finish(batch, client_error);
+  // The next batch was validated against state that is now rolled back.
+  if (const auto later = std::exchange(next_batch_, nullptr)) finish(*later, client_error);
+}
+
+void MvccStore::finish(Batch& batch, std::optional<Error> error) {
+  waiting_bytes_ -= batch.bytes;
+  batch.error = std::move(error);
+  batch.done = true;
+  batch.finished.notify_all();
+}
+
+void MvccStore::publish(const std::vector<Record>& records) {
+  std::size_t published = 0;
+  for (const Record& record : records) {
+    if (record.item->modified <= revision_) continue;  // duplicate delivery
+    const auto it = pending_.find(record.item->key);
+    if (it != pending_.end() && it->second.item == record.item) pending_.erase(it);
+    apply(record);
+    dispatcher_->publish(history_[history_.size() - 1]);
+    ++published;
+  }
+  if (published == 0) return;
+  revision_ = records.back().item->modified;
+  last_assigned_ = std::max(last_assigned_, revision_);
+  dispatcher_->end_batch(revision_);
+  wake_readers();
+  metrics_.commits.add(static_cast<double>(published));
+  update_metrics();
+}
+
+void MvccStore::apply(const Record& record) {
+  Change change;
+  change.item = record.item;
+  change.erase = record.erase;
+  change.is_volatile = record.is_volatile;
+  change.time = record.time;
+  change.author = record.author;
+  change.replaced = index_.replace(Slot{record.item, record.erase});
+  if (const ItemPtr* previous = change.previous()) live_bytes_ -= History::size_of(**previous);
+  if (!record.erase) live_bytes_ += History::size_of(*record.item);
+  history_.push(std::move(change));
+}
+
+void MvccStore::update_metrics() {
+  metrics_.revision.set(static_cast<double>(revision_));
+  metrics_.compacted.set(static_cast<double>(compacted()));
+  metrics_.window.set(static_cast<double>(window_));
+  metrics_.keys.set(static_cast<double>(index_.live()));
+  metrics_.watchers.set(static_cast<double>(dispatcher_->size()));
+  metrics_.history_bytes.set(static_cast<double>(history_.bytes()));
+  metrics_.events.add(static_cast<double>(dispatcher_->events() - reported_events_));
+  metrics_.expired.add(static_cast<double>(dispatcher_->expired() - reported_expired_));
+  reported_events_ = dispatcher_->events();
+  reported_expired_ = dispatcher_->expired();
+}
+
+Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
+  if (closed_) return closed_error();
+  const Range& range = options.range;
+  if (!range.end.empty() && range.end <= range.begin) {
+    return Error{Code::bad_request, "the range to watch is empty"};
+  }
+  const Revision oldest = std::max(window_, resumable_);
+  bool wait = false;
+  if (options.after != 0 && options.after < oldest) {
+    if (!can_backfill(options.after)) {
+      return Error{Code::expired, "revision " + std::to_string(options.after) +
+                                      " is too old to watch from: the oldest is " +
+                                      std::to_string(oldest)};
+    }
+    wait = true;
+    backfill_to_ = std::min(backfill_to_ == 0 ? options.after : backfill_to_, options.after);
+    if (!backfilling_) {
+      backfilling_ = true;
+      tasks_.spawn("store history", backfill_window());
+    }
+  }
+  options.max_pending = std::max<std::size_t>(options.max_pending, 1);
+  return dispatcher_->add(std::move(options), revision_, wait);
+}
+
+Task<Result<void>> MvccStore::close() {
+  if (closed_) co_return Result<void>();
+  closed_ = true;
+  wake_readers();
+  leader_signal_.notify_all();
+  accept_signal_.notify_all();
+  co_await tasks_.join();
+  dispatcher_->close(closed_error());
+  update_metrics();
+  co_return co_await log_->close();
+}
+
+Task<Result<std::unique_ptr<Store>>> Store::open(Env env, std::unique_ptr<Log> log,
+                                                 StoreOptions options) {
+  auto store = std::make_unique<MvccStore>(env, std::move(log), options);
+  const auto replayed = co_await store->replay();
+  if (!replayed) co_return replayed.error();
+  co_return std::unique_ptr<Store>(std::move(store));
+}
+
+Range Range::prefix(std::string_view p) {
+  // The first key after all that start with p: p with its last byte raised, leaving out 0xff bytes.
+  std::string end(p);
+  while (!end.empty() && end.back() == '\xff') end.pop_back();
+  if (!end.empty()) end.back() = static_cast<char>(static_cast<unsigned char>(end.back()) + 1);
+  return {std::string(p), std::move(end)};
+}
+
+Range Range::key(std::string_view k) { return {std::string(k), std::string(k) + '\0'}; }
+
+bool Range::contains(std::string_view k) const { return k >= begin && (end.empty() || k < end); }
+
+}  // namespace skiff::store

@@ -1,0 +1,195 @@
+// The MVCC implementation of Store, on top of any Log.
+#pragma once
+
+#include <deque>
+#include <map>
+#include <memory>
+#include <optional>
+#include <span>
+#include <unordered_map>
+#include <unordered_set>
+#include <vector>
+
+#include "history.hpp"
+#include "index.hpp"
+#include "skiff/storage/store/store.hpp"
+#include "watch_dispatcher.hpp"
+
+namespace skiff::store {
+
+// The store's metrics.
+struct StoreMetrics {
+  explicit StoreMetrics(metrics::Registry& registry);
+  metrics::Counter& commits;
+  metrics::Counter& appends;
+  metrics::Counter& failures;
+  metrics::Counter& events;
+  metrics::Counter& expired;
+  metrics::Gauge& revision;
+  metrics::Gauge& compacted;
+  metrics::Gauge& window;
+  metrics::Gauge& keys;
+  metrics::Gauge& watchers;
+  metrics::Gauge& history_bytes;
+};
+
+// The write path: accept() checks an Op against `pending_` and the index, assigns its revision and
+// adds it to the next batch. write_batches() appends one batch at a time to the log. publish()
+// applies it to the index and the history, and notifies the watches. Until then only accept() sees
+// the Op, so clearing `pending_` rolls back a failed append. Records committed by other servers
+// arrive through deliver(), which publishes them directly.
+//
+// mvcc_store.cpp has reads and writes, mvcc_store_shared.cpp the support for shared logs, and
+// mvcc_store_history.cpp the window, historical reads and compaction.
+class MvccStore final : public Store {
+ public:
+  MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options);
+  ~MvccStore() override;
+
+  Task<Result<void>> replay();
+
+  Revision revision() const override { return revision_; }
+  Revision compacted() const override { return std::min(window_, log_->compacted()); }
+  Revision window() const override { return window_; }
+  Task<Result<ItemPtr>> get_at(std::string key, Revision at) override;
+  Task<Result<Page>> range_at(Range range, std::size_t limit, Revision at) override;
+  Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
+                                            std::size_t limit) override;
+  Task<Result<Revision>> barrier() override;
+  LeaderRole leader_role() const override { return log_->leader_role(); }
+  Task<void> leader_changed() override;
+  Result<ItemPtr> get(std::string_view key, Revision at) const override;
+  Result<Page> range(const Range& range, std::size_t limit, Revision at) const override;
+  Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) override;
+  std::optional<Error> append_error() const override { return append_error_; }
+  Result<std::unique_ptr<Watch>> watch(WatchOptions options) override;
+  Task<Result<void>> compact(Revision revision) override;
+  Task<Result<void>> close() override;
+
+ private:
+  // Callbacks from a shared log. A separate class, because both interfaces have a
+  // leader_changed().
+  class Listener final : public LogListener {
+   public:
+    explicit Listener(MvccStore& store) : store_(store) {}
+    void deliver(Records records) override { store_.deliver(std::move(records)); }
+    void replace(Recovered at, std::vector<Record> state) override {
+      store_.replace(at, std::move(state));
+    }
+    Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops) override {
+      return store_.commit_forwarded(std::move(ops));
+    }
+    void leader_changed() override { store_.on_leader_changed(); }
+
+   private:
+    MvccStore& store_;
+  };
+
+  // Ops that share an append.
+  struct Batch {
+    explicit Batch(Executor executor)
+        : records(std::make_shared<std::vector<Record>>()), finished(std::move(executor)) {}
+    std::shared_ptr<std::vector<Record>> records;
+    std::size_t bytes = 0;
+    bool done = false;
+    std::optional<Error> error;
+    Signal finished;
+  };
+
+  Error too_old_error(Revision at, Revision oldest) const;
+  Error future_revision_error(Revision at) const;
+  Result<void> check_readable(Revision at) const;
+
+  const Slot* newest(std::string_view key) const;
+  bool guard_holds(const Guard& guard) const;
+  Result<const Slot*> check(const Op& op) const;
+  Result<ItemPtr> accept(Op&& op, Batch& batch);
+  Task<std::vector<Result<ItemPtr>>> commit_locally(std::vector<Op> ops);
+  Task<std::vector<Result<ItemPtr>>> confirm_rejections(std::vector<Op> ops,
+                                                        std::vector<Result<ItemPtr>> results);
+  std::optional<Error> write_rejection() const;
+  Task<void> write_batches();
+  void publish(const std::vector<Record>& records);
+  void apply(const Record& record);
+  void load_record(Record record);  // inserts a current version without history
+  void fail(Batch& batch, const Error& error);
+  void finish(Batch& batch, std::optional<Error> error);
+  void update_metrics();
+
+  // Shared log support.
+  void deliver(Records records);
+  void publish_deferred();
+  void replace(Recovered at, std::vector<Record> state);
+  void on_leader_changed();
+  void abandon_pending();
+  bool can_accept_writes() const { return deferred_.empty() && !(in_flight_ && in_flight_->done); }
+  Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops);
+  Task<std::vector<Result<ItemPtr>>> forward(std::vector<Op> ops);
+  Task<Result<void>> wait_visible(Revision revision);
+  Task<Result<ItemPtr>> find_version(std::string key, Revision revision);
+  void wake_readers();
+
+  // History.
+  std::size_t max_window_bytes() const;
+  void record_time();
+  void trim_when_due();
+  Task<void> trim_by_policy(Revision expired_revision);
+  Task<void> trim(Revision revision);
+  void drop_front();
+  bool can_backfill(Revision after) const;
+  Task<void> backfill_window();
+  Task<bool> backfill_to(Revision target);
+  Task<bool> read_log_history(Revision target, Revision from, std::vector<Record>* out);
+  Task<bool> link_history(std::vector<Record> records, std::vector<Change>* out);
+  // Records what each key's first record replaced. Keys in `seen` are skipped.
+  using Replaced = std::unordered_map<std::string_view, ItemPtr>;
+  Task<Result<void>> find_replaced(std::span<const Record> records,
+                                   std::unordered_set<std::string_view>* seen, Replaced* out);
+  void prepend_change(Change change);
+  void scan_window(const Range& range, Revision& cursor, Revision until, std::size_t limit,
+                   std::vector<Record>& out) const;
+
+  Env env_;
+  Listener listener_{*this};  // before the log, which it outlives
+  std::unique_ptr<Log> log_;
+  StoreOptions options_;
+  metrics::Registry own_metrics_;
+  StoreMetrics metrics_;
+
+  Index index_;
+  History history_;
+  std::shared_ptr<WatchDispatcher> dispatcher_;
+  Revision revision_ = 1;
+  Revision window_ = 0;         // every change after it is in `history_`
+  Revision resumable_ = 0;      // no watch may resume from before it
+  Revision last_assigned_ = 1;  // to an accepted Op; at least `revision_`
+  std::size_t live_bytes_ = 0;
+  std::optional<Error> append_error_;
+  std::uint64_t reported_events_ = 0;
+  std::uint64_t reported_expired_ = 0;
+
+  // The newest accepted version of each key with Ops in flight. The keys point into the items.
+  std::unordered_map<std::string_view, Slot> pending_;
+  std::shared_ptr<Batch> next_batch_;
+  std::shared_ptr<Batch> in_flight_;  // if already done, it was abandoned before the log responded
+  std::size_t waiting_bytes_ = 0;
+  bool writing_ = false;
+  bool trimming_ = false;
+  bool opened_ = false;
+  bool closed_ = false;
+
+  std::deque<Records> deferred_;  // delivered while an older append's outcome is unknown
+  std::map<Revision, std::shared_ptr<Signal>> revision_waiters_;  // waiters by revision
+  Signal leader_signal_;
+  Signal accept_signal_;
+  int generation_ = 0;  // counts replaced states
+
+  Revision backfill_from_ = 0;  // the oldest revision loaded from the log; see can_backfill()
+  Revision backfill_to_ = 0;    // the oldest revision that a watch waits for
+  bool backfilling_ = false;
+
+  std::deque<std::pair<TimePoint, Revision>> revision_times_;  // which revision was newest when
+  TaskGroup tasks_;
+};
+
+}  // namespace skiff::store

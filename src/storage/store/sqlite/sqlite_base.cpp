@@ -1,0 +1,165 @@
+#include "sqlite/sqlite_base.hpp"
+
+#include <cerrno>
+#include <cstring>
+
+#include "record_codec.hpp"
+#include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/format.hpp"
+
+namespace skiff::store {
+namespace {
+
+constexpr std::size_t kMaxAuthors = 1024;
+
+}  // namespace
+
+std::string directory_of(const std::string& path) {
+  const std::size_t slash = path.rfind('/');
+  if (slash == std::string::npos) return ".";
+  return slash == 0 ? "/" : path.substr(0, slash);
+}
+
+std::string durable_revision_path(const std::string& path) { return path + "-mark"; }
+
+Result<void> Connection::open() {
+  constexpr int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX;
+  const int code = sqlite3_open_v2(path().c_str(), &db_, flags, vfs_->name());
+  if (code != SQLITE_OK) return error(code, "open");
+  sqlite3_extended_result_codes(db_, 1);
+  sqlite3_busy_timeout(db_, 0);
+  sqlite3_db_config(db_, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
+  return {};
+}
+
+std::int64_t Connection::query_int(const char* sql, int& code) {
+  Statement statement;
+  code = statement.prepare(db_, sql);
+  if (code != SQLITE_OK) return 0;
+  code = statement.step();
+  const std::int64_t value = code == SQLITE_ROW ? statement.integer(0) : 0;
+  if (code == SQLITE_ROW || code == SQLITE_DONE) code = SQLITE_OK;
+  return value;
+}
+
+Result<Connection::CheckpointResult> Connection::checkpoint() {
+  CheckpointResult m;
+  const int code = sqlite3_wal_checkpoint_v2(db_, nullptr, SQLITE_CHECKPOINT_PASSIVE, &m.wal_pages,
+                                             &m.checkpointed_pages);
+  if (code != SQLITE_OK) return error(code, "write");
+  return m;
+}
+
+Result<void> Connection::sync_wal() {
+  sqlite3_file* wal = nullptr;
+  if (sqlite3_file_control(db_, "main", SQLITE_FCNTL_JOURNAL_POINTER, &wal) != SQLITE_OK) return {};
+  if (wal == nullptr || wal->pMethods == nullptr) return {};
+  const int code = wal->pMethods->xSync(wal, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+  return code == SQLITE_OK ? Result<void>() : error(code, "write");
+}
+
+Error Connection::damaged(std::string_view reason) const {
+  return make_error(
+      Code::internal, kDamagedDatabase,
+      "the database " + path() + " is corrupt (" + std::string(reason) + "); restore a snapshot");
+}
+
+Error Connection::error(int code, std::string_view operation) const {
+  const std::string what = std::string(operation) + " " + path();
+  const int system_errno = db_ != nullptr ? sqlite3_system_errno(db_) : 0;
+  const std::string cause = system_errno != 0 ? std::strerror(system_errno) : sqlite3_errstr(code);
+  const bool full =
+      (code & 0xff) == SQLITE_FULL ||
+      ((code & 0xff) == SQLITE_IOERR && (system_errno == ENOSPC || system_errno == EDQUOT));
+  if (full) {
+    return {Code::unavailable,
+            "failed to " + what + ": the disk is full; writes resume when space is available"};
+  }
+  if (code == SQLITE_IOERR_LOCK || code == SQLITE_IOERR_RDLOCK || code == SQLITE_NOLFS) {
+    return {Code::invalid, "failed to lock " + path() +
+                               ": its filesystem does not support locking (" + cause +
+                               "); choose a data directory on a local disk"};
+  }
+  switch (code & 0xff) {
+    case SQLITE_CORRUPT:
+    case SQLITE_NOTADB:
+      return damaged(sqlite3_errstr(code));
+    case SQLITE_BUSY:
+    case SQLITE_LOCKED:
+      return {Code::unavailable, "another skiff uses " + directory_of(path()) +
+                                     ": stop it, or choose another data directory"};
+    case SQLITE_CANTOPEN:
+      return {Code::unavailable, "failed to open " + path() + ": " + cause +
+                                     "; its directory must exist and be writable"};
+    case SQLITE_READONLY:
+    case SQLITE_PERM:
+    case SQLITE_AUTH:
+      return {Code::forbidden, "failed to " + what + ": no permission to write it (" + cause + ")"};
+    default:
+      return {Code::unavailable, "failed to " + what + ": " + cause + "; check the disk"};
+  }
+}
+
+Author Connection::author_of(std::string_view name) {
+  if (name.empty()) return nullptr;
+  std::string key(name);
+  if (const auto it = authors_.find(key); it != authors_.end()) return it->second;
+  if (authors_.size() >= kMaxAuthors) authors_.clear();
+  auto author = std::make_shared<const std::string>(key);
+  authors_.emplace(std::move(key), author);
+  return author;
+}
+
+RawRecord Connection::raw_record(const Statement& row, int first) {
+  RawRecord raw;
+  raw.revision = row.integer(first);
+  raw.previous = row.integer(first + 1);
+  raw.created = row.integer(first + 2);
+  raw.flags = static_cast<unsigned>(row.integer(first + 3));
+  raw.checksum = static_cast<std::uint64_t>(row.integer(first + 4));
+  raw.key = row.bytes(first + 5);
+  raw.attributes = row.bytes(first + 6);
+  raw.value = row.bytes(first + 7);
+  raw.time = row.integer(first + 8);
+  raw.author = row.bytes(first + 9);
+  return raw;
+}
+
+Result<Record> Connection::decode(const RawRecord& raw) {
+  auto item = std::make_shared<Item>();
+  Record record;
+  item->modified = raw.revision;
+  item->created = raw.created;
+  item->key = raw.key;
+  item->value = raw.value;
+  const bool decoded = decode_attributes(raw.attributes, item->attributes);
+  record.previous = raw.previous;
+  record.erase = (raw.flags & kErase) != 0;
+  record.is_volatile = (raw.flags & kVolatile) != 0;
+  record.time = WallTime{std::chrono::microseconds(raw.time)};
+  if (!decoded || checksum_of(raw) != raw.checksum) {
+    const char* hint = (raw.flags & kXxh3) == 0 ? ", or has an unsupported pre-release format" : "";
+    return damaged("record " + std::to_string(item->modified) + " does not match its checksum" +
+                   hint);
+  }
+  record.author = author_of(raw.author);
+  if ((raw.flags & kEncrypted) != 0) {
+    if (options_->encryptor == nullptr) {
+      return Error{
+          Code::invalid,
+          "values in " + path() +
+              " are encrypted and no key was given; provide the key that was used to write them"};
+    }
+    auto plaintext = options_->encryptor->decrypt(item->key, item->value);
+    if (!plaintext) {
+      Error error = annotate(plaintext.error(), "failed to decrypt " + item->key + " in " + path());
+      if (error.reason != kUnreadableKeys) error.reason = kDamagedDatabase;
+      return error;
+    }
+    item->value = std::move(*plaintext);
+  }
+  record.item = std::move(item);
+  return record;
+}
+
+}  // namespace skiff::store

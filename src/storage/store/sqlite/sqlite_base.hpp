@@ -1,0 +1,86 @@
+// Code shared by the reader and writer connections to the database.
+#pragma once
+
+#include <sqlite3.h>
+
+#include <memory>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+
+#include "history_block.hpp"
+#include "skiff/storage/store/log.hpp"
+#include "sqlite/metered_vfs.hpp"
+#include "sqlite/sqlite_statement.hpp"
+
+namespace skiff::store {
+
+constexpr std::int64_t kApplicationId = 0x736B6966;  // "skif"
+constexpr std::int64_t kFormat = 4;
+constexpr std::int64_t kPageSize = 4096;
+
+// Bits of a row's `flags`.
+constexpr unsigned kErase = 1;
+constexpr unsigned kVolatile = 2;
+constexpr unsigned kEncrypted = 4;  // by SqliteOptions::encryptor
+constexpr unsigned kXxh3 = 16;      // always set
+
+// The columns of a record in `records`, in the order that raw_record() reads them.
+#define SKIFF_RECORD_COLUMNS \
+  "revision, previous, created, flags, checksum, key, attributes, value, time, author"
+
+// The single row of the `mark` table.
+struct Metadata {
+  Revision compacted = 0;          // history() and state() read from here on
+  Revision reserved_revision = 0;  // column `ceiling`: never reused after a crash
+  bool clean = true;               // nothing acknowledged is missing
+  Revision archived_revision = 0;  // column `moved`: `records` is compacted up to here
+  std::int64_t history_bytes = 0;
+  bool open = false;  // in use, or not closed: a write-ahead log must be there
+};
+
+class Connection {
+ public:
+  Connection(std::shared_ptr<const SqliteOptions> options, std::shared_ptr<MeteredVfs> vfs)
+      : options_(std::move(options)), vfs_(std::move(vfs)) {}
+  Connection(const Connection&) = delete;
+  Connection& operator=(const Connection&) = delete;
+  // Closes without checkpointing the write-ahead log: the file looks as after a crash.
+  ~Connection() { sqlite3_close(db_); }
+
+  const std::string& path() const noexcept { return options_->path; }
+
+  Result<void> open();
+  int exec(const char* sql) { return sqlite3_exec(db_, sql, nullptr, nullptr, nullptr); }
+  std::int64_t query_int(const char* sql, int& code);
+  struct CheckpointResult {
+    int wal_pages = 0;
+    int checkpointed_pages = 0;
+  };
+  // Checkpoints the WAL as far as possible without blocking.
+  Result<CheckpointResult> checkpoint();
+  // Waits until the write-ahead log is on disk.
+  Result<void> sync_wal();
+
+  Error error(int code, std::string_view operation) const;
+  Error damaged(std::string_view reason) const;
+  // Verifies the checksum and decrypts the record.
+  Result<Record> decode(const RawRecord& raw);
+  // The record in the current row of `row`; columns begin at `first`. Valid until its next step or
+  // reset.
+  static RawRecord raw_record(const Statement& row, int first = 0);
+
+ protected:
+  sqlite3* db_ = nullptr;
+  std::shared_ptr<const SqliteOptions> options_;
+  std::shared_ptr<MeteredVfs> vfs_;
+
+ private:
+  Author author_of(std::string_view name);
+  std::unordered_map<std::string, Author> authors_;  // few: shared by the records that name them
+};
+
+std::string directory_of(const std::string& path);
+std::string durable_revision_path(const std::string& path);  // see DurableRevisionFile
+
+}  // namespace skiff::store

@@ -1,0 +1,211 @@
+// Compaction: moves superseded versions out of the data read at startup, and eventually deletes
+// them.
+#include <algorithm>
+
+#include "skiff/storage/store/checksum.hpp"
+#include "sqlite/sqlite_file.hpp"
+
+namespace skiff::store {
+namespace {
+
+// Compaction starts once this much has been appended, since each round rewrites pages.
+constexpr std::size_t kRoundRows = 512;
+constexpr std::size_t kRoundBytes = 4U << 20U;
+// A step moves this many records, or twice what the last append wrote: compaction then keeps up
+// with any load, at a cost proportional to the appends.
+constexpr std::size_t kStepRows = 48;
+constexpr std::size_t kMaxStepRows = 4096;
+constexpr std::size_t kStepBytes = 512U << 10U;
+constexpr std::int64_t kTrimBlocks = 2;  // maximum blocks dropped per step
+// A pinned revision survives at least this much history, so that a large state can be read even
+// with a small retention limit.
+constexpr std::int64_t kMinPinnedBytes = 256 << 20;
+// A requested drop is done only if it frees at least this many bytes.
+constexpr std::int64_t kDropThreshold = 256 << 10;
+// Free pages are released only above this number, because fewer are soon reused.
+constexpr std::int64_t kVacuumThresholdPages = 1024;
+// Pages freed per vacuum step. The cost is dominated by freelist lookups (up to a thousand entries
+// per page), so a step frees fewer pages when lookups are slow.
+constexpr int kMinVacuumPages = 2;
+constexpr int kMaxVacuumPages = 16;
+constexpr std::int64_t kFewLookups = 150;
+constexpr std::int64_t kManyLookups = 300;
+// Pages truncated at once. Truncation takes about a millisecond per few megabytes.
+constexpr int kTruncatePages = 64;
+
+}  // namespace
+
+bool SqliteFile::past_retention(WallTime superseded_time, WallTime now) const noexcept {
+  return options_->history > Duration::zero() && superseded_time + options_->history < now;
+}
+
+bool SqliteFile::is_pinned(std::int64_t position, std::int64_t history_bytes) const noexcept {
+  const auto limit =
+      std::max(4 * static_cast<std::int64_t>(options_->history_bytes), kMinPinnedBytes);
+  return pinned_revision_ != 0 && position / 2 > pinned_revision_ && history_bytes <= limit;
+}
+
+bool SqliteFile::truncation_due() const noexcept { return vacuumed_pages_ >= kTruncatePages; }
+
+bool SqliteFile::compaction_due(WallTime now) const noexcept {
+  if ((compacting_ && !truncation_due()) || tail_rows_ >= kRoundRows || tail_bytes_ >= kRoundBytes)
+    return true;
+  if (compaction_target_ > metadata_.compacted && metadata_.history_bytes >= kDropThreshold)
+    return true;
+  // The slack batches expiry: once an hour with a day of retention, instead of on every commit.
+  const auto slack = std::chrono::floor<WallTime::duration>(options_->history / 24);
+  return oldest_block_time_ && past_retention(*oldest_block_time_, now - slack);
+}
+
+int SqliteFile::read_tail(std::int64_t limit, std::vector<TailRow>& tail) {
+  if (!tail_supersedes_) return SQLITE_OK;  // new keys only
+  tail_.bind(1, metadata_.archived_revision).bind(2, limit);
+  int code = SQLITE_ROW;
+  while ((code = tail_.step()) == SQLITE_ROW) {
+    tail.push_back({tail_.integer(0), tail_.integer(1), tail_.integer(2),
+                    static_cast<unsigned>(tail_.integer(3))});
+  }
+  tail_.reset();
+  return code == SQLITE_DONE ? SQLITE_OK : code;
+}
+
+// Deletes a row from `records`, and adds it to the block if it is still retained.
+int SqliteFile::archive_row(Revision revision, std::int64_t position, std::int64_t superseded_time,
+                            Revision compacted, BlockWriter& block) {
+  if (position / 2 > compacted) {
+    const int code = superseded_.bind(1, revision).step();
+    if (code == SQLITE_ROW) block.add(raw_record(superseded_), position, superseded_time);
+    superseded_.reset();
+    if (code != SQLITE_ROW && code != SQLITE_DONE) return code;
+  }
+  return delete_row(revision);
+}
+
+int SqliteFile::archive_superseded(const TailRow& tail, Revision compacted, WallTime now,
+                                   BlockWriter& block) {
+  // A record without a timestamp is retained as if it had been written now.
+  const std::int64_t superseded_time = tail.time != 0 ? tail.time : now.time_since_epoch().count();
+  int code = SQLITE_OK;
+  if (tail.previous != 0) {
+    code = archive_row(tail.previous, tail.revision * 2, superseded_time, compacted, block);
+  }
+  if (code == SQLITE_OK && (tail.flags & kErase) != 0) {
+    code = archive_row(tail.revision, tail.revision * 2 + 1, superseded_time, compacted, block);
+  }
+  return code;
+}
+
+int SqliteFile::insert_block(const BlockWriter& block) {
+  const std::string& directory = block.directory();
+  const auto sum = checksum(directory, static_cast<std::uint64_t>(block.position()));
+  insert_block_.bind(1, block.position()).bind(2, block.superseded_time());
+  insert_block_.bind(3, static_cast<std::int64_t>(block.bytes()));
+  insert_block_.bind(4, static_cast<std::int64_t>(sum));
+  insert_block_.bind_blob(5, directory).bind_blob(6, block.rows());
+  return insert_block_.run();
+}
+
+// Drops whole blocks, oldest first, that are compacted or exceed the size or age limit.
+int SqliteFile::trim(Metadata& metadata, WallTime now, bool& more) {
+  const auto bound = static_cast<std::int64_t>(options_->history_bytes);
+  if (bound != 0 && metadata.history_bytes > bound) trimming_ = true;
+  std::int64_t last = 0;
+  std::int64_t dropped = 0;
+  int code = SQLITE_ROW;
+  oldest_block_time_.reset();
+  trim_blocks_.bind(1, kTrimBlocks);
+  while ((code = trim_blocks_.step()) == SQLITE_ROW) {
+    const std::int64_t position = trim_blocks_.integer(0);
+    const WallTime superseded_time{std::chrono::microseconds(trim_blocks_.integer(1))};
+    if (metadata.history_bytes <= bound / 8 * 7) trimming_ = false;
+    if (is_pinned(position, metadata.history_bytes) && position / 2 > metadata.compacted) break;
+    if (position / 2 > metadata.compacted && !trimming_ && !past_retention(superseded_time, now)) {
+      oldest_block_time_ = superseded_time;
+      break;
+    }
+    last = position;
+    metadata.compacted = std::max(metadata.compacted, position / 2);
+    metadata.history_bytes -= trim_blocks_.integer(2);
+    ++dropped;
+  }
+  trim_blocks_.reset();
+  if (code != SQLITE_ROW && code != SQLITE_DONE) return code;
+  if (dropped < kTrimBlocks && !oldest_block_time_) trimming_ = false;  // nothing is left
+  more = more || dropped == kTrimBlocks;
+  return last == 0 ? SQLITE_OK : trim_.bind(1, last).run();
+}
+
+std::int64_t SqliteFile::page_lookups() {
+  int hits = 0;
+  int misses = 0;
+  int unused = 0;
+  sqlite3_db_status(db_, SQLITE_DBSTATUS_CACHE_HIT, &hits, &unused, 0);
+  sqlite3_db_status(db_, SQLITE_DBSTATUS_CACHE_MISS, &misses, &unused, 0);
+  return std::int64_t{hits} + misses;
+}
+
+int SqliteFile::vacuum(RemainingWork& remaining) {
+  free_pages_.step();
+  const std::int64_t free = free_pages_.integer(0);
+  free_pages_.reset();
+  if (free <= kVacuumThresholdPages || free * 4 * kPageSize <= size_in_bytes()) {
+    vacuum_pages_ = 0;
+    return SQLITE_OK;
+  }
+  remaining = RemainingWork::space;
+  vacuum_pages_ = std::clamp(vacuum_pages_, kMinVacuumPages, kMaxVacuumPages);
+  vacuumed_pages_ += vacuum_pages_;
+  const std::int64_t before = page_lookups();
+  const int code =
+      exec(("PRAGMA incremental_vacuum(" + std::to_string(vacuum_pages_) + ")").c_str());
+  const std::int64_t lookups = page_lookups() - before;
+  if (lookups < kFewLookups) vacuum_pages_ *= 2;
+  if (lookups > kManyLookups) vacuum_pages_ /= 2;
+  return code;
+}
+
+Result<SqliteFile::RemainingWork> SqliteFile::compact_step(WallTime now) {
+  // Losing this to a power cut costs nothing, so it need not wait for the disk.
+  set_synchronous(false);
+  const auto limit =
+      static_cast<std::int64_t>(std::clamp(last_append_rows_ * 2, kStepRows, kMaxStepRows));
+  std::vector<TailRow> tail;
+  bool more = false;
+  int code = read_tail(limit, tail);
+  if (code != SQLITE_OK) return error(code, "read");
+  Metadata metadata = metadata_;
+  metadata.compacted = std::max(metadata.compacted, compaction_target_);
+  BlockWriter block;
+  const auto done = transaction([&] {
+    std::size_t n = 0;
+    for (; n < tail.size() && block.bytes() < kStepBytes; ++n) {
+      const int status = archive_superseded(tail[n], metadata.compacted, now, block);
+      if (status != SQLITE_OK) return status;
+      metadata.archived_revision = tail[n].revision;
+    }
+    if (!tail_supersedes_) metadata.archived_revision = last_revision_;
+    more = n < tail.size() || n == static_cast<std::size_t>(limit);
+    if (!block.empty()) {
+      if (const int status = insert_block(block); status != SQLITE_OK) return status;
+      metadata.history_bytes += static_cast<std::int64_t>(block.bytes());
+    }
+    if (const int status = trim(metadata, now, more); status != SQLITE_OK) return status;
+    const bool same = metadata.compacted == metadata_.compacted &&
+                      metadata.archived_revision == metadata_.archived_revision;
+    return same ? SQLITE_OK : write_metadata(metadata);
+  });
+  if (!done) return done.error();
+  metadata_ = metadata;
+  RemainingWork remaining = more ? RemainingWork::versions : RemainingWork::nothing;
+  if (!more) {
+    tail_rows_ = 0;
+    tail_bytes_ = 0;
+    tail_supersedes_ = false;
+    if (!truncation_due()) code = vacuum(remaining);
+    if (code != SQLITE_OK) return error(code, "write");
+  }
+  compacting_ = remaining != RemainingWork::nothing || truncation_due();
+  return remaining;
+}
+
+}  // namespace skiff::store

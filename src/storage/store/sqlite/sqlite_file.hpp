@@ -1,0 +1,203 @@
+// The database file behind the SQLite log, as its writer sees it: synchronous, one thread at a
+// time. docs/internals/store.md describes the tables and why they look like this.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+#include <vector>
+
+#include "skiff/storage/store/data_keys.hpp"
+#include "sqlite/sqlite_base.hpp"
+#include "sqlite/sqlite_reader.hpp"
+#include "sqlite/write_meter.hpp"
+
+namespace skiff::store {
+
+// PATH-mark: the newest revision that was known to be on disk, written after every durable append
+// and never synced. A write-ahead log that recovers less than this has lost something.
+class DurableRevisionFile {
+ public:
+  DurableRevisionFile(std::shared_ptr<MeteredVfs> vfs, std::string path);
+  DurableRevisionFile(const DurableRevisionFile&) = delete;
+  DurableRevisionFile& operator=(const DurableRevisionFile&) = delete;
+  ~DurableRevisionFile();
+
+  std::optional<Revision> read();
+  void write(Revision revision);  // best effort
+  void remove();
+
+ private:
+  bool open();
+  std::shared_ptr<MeteredVfs> vfs_;
+  std::string path_;
+  std::unique_ptr<char[]> memory_;
+  sqlite3_file* file_ = nullptr;  // null: not open
+  bool failed_ = false;
+};
+
+class SqliteFile final : private Connection {
+ public:
+  static Result<std::unique_ptr<SqliteFile>> open(SqliteOptions options,
+                                                  std::shared_ptr<DiskState> disk,
+                                                  WriteMeter* meter = nullptr);
+  ~SqliteFile();
+
+  Log::Recovered recovered() const noexcept { return recovered_; }
+  // A connection for another thread; destroyed before this is closed.
+  Result<std::unique_ptr<SqliteReader>> reader();
+
+  // Reads the record of the data keys. Call it before other records are read or appended.
+  Result<void> load_keys();
+
+  // One transaction, durable on return. With `flush`, volatile records that have waited long enough
+  // begin to be written too.
+  Result<void> append(const std::vector<Record>& records, bool flush);
+  // Writes buffered records and syncs.
+  Result<void> sync();
+
+  // Replaces all contents with `state`, in which the data keys come first; durable on return.
+  Result<void> replace(const Log::Recovered& at, const std::vector<Record>& state);
+
+  // history() and state() need not read before `target` any more.
+  void set_compaction_target(Revision target) noexcept {
+    compaction_target_ = std::max(compaction_target_, target);
+  }
+  Revision compacted() const noexcept { return std::max(metadata_.compacted, compaction_target_); }
+  // Sets a function that gets the compacted revision of a transaction before it commits, and so
+  // before another connection can miss the versions that it drops. The commit may still fail.
+  void before_compaction(std::function<void(Revision)> notify) {
+    before_compaction_ = std::move(notify);
+  }
+  // Pins `revision` for a reader: retention keeps it until the history reaches four times the
+  // limit. 0 releases the pin.
+  void pin(Revision revision) noexcept { pinned_revision_ = revision; }
+  // Returns true if there are enough superseded versions to archive or drop.
+  bool compaction_due(WallTime now) const noexcept;
+  // The compaction work that remains: releasing free pages, or archiving and dropping versions.
+  enum class RemainingWork { nothing, space, versions };
+  // Runs one bounded step, which becomes durable with the next append.
+  Result<RemainingWork> compact_step(WallTime now);
+
+  int wal_pages() const noexcept { return wal_pages_; }
+  // Returns true once vacuuming has freed enough pages for a checkpoint to truncate the file.
+  bool truncation_due() const noexcept;
+  Result<CheckpointResult> checkpoint();
+  // Call when the reader has checkpointed the whole WAL.
+  void checkpoint_completed() noexcept { wal_pages_ = vacuumed_pages_ = 0; }
+
+  // Writes buffered records and closes. The destructor does not, and leaves the same state as a
+  // crash.
+  Result<void> close();
+
+  std::int64_t size_in_bytes();
+
+ private:
+  // A volatile record that is not on disk.
+  struct BufferedRecord {
+    Record record;
+    Revision on_disk = 0;  // the key's version on disk; 0: none
+    bool renewed = false;  // superseded another one since the last flush
+  };
+  // A transaction's changes to `buffered_`, applied when it commits. An empty value removes the
+  // key.
+  using BufferChanges = std::unordered_map<std::string_view, std::optional<BufferedRecord>>;
+  struct Row {
+    const Record* record;
+    Revision previous;
+  };
+  // A record in the tail of `records`, which may supersede another.
+  struct TailRow {
+    Revision revision;
+    Revision previous;
+    std::int64_t time;
+    unsigned flags;
+  };
+  // Rolled back with a failed transaction.
+  struct DigestState {
+    RowDigest current;               // of all rows
+    RowDigest stored;                // as it is on disk
+    Revision archived_revision = 0;  // Metadata's, which the table repeats
+    std::size_t uncovered = 0;       // rows and pages appended after `stored`
+    bool due = false;                // `stored` is no longer true
+    bool has_table = false;
+  };
+
+  SqliteFile(std::shared_ptr<const SqliteOptions> options, std::shared_ptr<MeteredVfs> vfs,
+             WriteMeter* meter);
+  Result<void> connect();
+  Result<void> check_format(std::int64_t& format);
+  Result<void> create();
+  Result<void> run_script(const std::string& sql, std::string_view operation);
+  Result<void> prepare();
+  Result<void> load_metadata();
+  Result<void> check_durable_revision(Revision newest);
+
+  Result<void> load_digest();
+  void add_to_digest(const RowLinks& row, std::size_t bytes);
+  int delete_row(Revision revision);
+  int write_digest();
+
+  const BufferedRecord* find_buffered(const BufferChanges& changes, std::string_view key) const;
+  void plan_write(const Record& record, BufferChanges& changes, std::vector<Row>& rows) const;
+  void queue_flush();
+  std::vector<ItemPtr> take_flush(std::size_t limit);
+  void apply(BufferChanges changes);
+  Result<void> flush_all();
+  Result<void> mark_open();
+  Result<void> recover_from_failed_sync();
+  void set_synchronous(bool wait);
+
+  int insert(const Record& record, Revision previous);
+  int write_buffered(const BufferedRecord& buffered);
+  int write_metadata(const Metadata& metadata);
+  int write_all(const std::vector<Row>& rows, const std::vector<ItemPtr>& flush,
+                BufferChanges& changes);
+  Result<void> transaction(const std::function<int()>& body);
+
+  int read_tail(std::int64_t limit, std::vector<TailRow>& tail);
+  int archive_superseded(const TailRow& tail, Revision compacted, WallTime now, BlockWriter& block);
+  int archive_row(Revision revision, std::int64_t position, std::int64_t superseded_time,
+                  Revision compacted, BlockWriter& block);
+  int insert_block(const BlockWriter& block);
+  int trim(Metadata& metadata, WallTime now, bool& more);
+  bool past_retention(WallTime superseded_time, WallTime now) const noexcept;
+  bool is_pinned(std::int64_t position, std::int64_t history_bytes) const noexcept;
+  int vacuum(RemainingWork& remaining);
+  std::int64_t page_lookups();  // this connection's page cache hits and misses
+
+  bool syncs_every_commit() const noexcept { return options_->durability == Durability::full; }
+
+  Statement begin_, commit_, insert_, delete_, previous_of_, write_metadata_;
+  Statement tail_, superseded_, insert_block_, trim_blocks_, trim_, page_count_, free_pages_;
+
+  DurableRevisionFile durable_revision_;
+  WriteMeter* meter_;                                // may be null
+  std::function<void(Revision)> before_compaction_;  // may be empty
+  Log::Recovered recovered_;
+  DigestState digest_;
+  EncryptorPtr encryptor_ = options_->encryptor;  // with the newest data keys in this file
+  Revision last_revision_ = 0;                    // newest revision seen
+  Metadata metadata_;                             // as it is on disk
+  Revision compaction_target_ = 0;
+  Revision pinned_revision_ = 0;  // 0: none
+  bool synchronous_ = true;       // a commit waits for the disk
+  bool compacting_ = false;       // a round of steps is under way
+  bool trimming_ = false;         // history is over its bound and not yet well below
+  std::optional<WallTime>
+      oldest_block_time_;  // when the last version in the oldest block was superseded
+  std::unordered_map<std::string_view, BufferedRecord> buffered_;  // by the item's key
+  std::vector<ItemPtr> flush_queue_;  // keys due to be written, if still buffered
+  std::size_t tail_rows_ = 0;         // appended since the last round
+  bool tail_supersedes_ = true;       // the tail may supersede some row
+  std::size_t tail_bytes_ = 0;
+  std::size_t last_append_rows_ = 0;  // of the last append
+  int wal_pages_ = 0;
+  int vacuum_pages_ = 0;    // released per step
+  int vacuumed_pages_ = 0;  // free pages at the end of the file since it was truncated
+};
+
+}  // namespace skiff::store

@@ -1,0 +1,443 @@
+#include "sqlite/sqlite_log.hpp"
+
+#include <unistd.h>
+
+#include <atomic>
+#include <set>
+#include <span>
+#include <thread>
+
+#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/storage/store/history_fork.hpp"
+#include "sqlite/sqlite_file.hpp"
+#include "sqlite/sqlite_open.hpp"
+
+namespace skiff::store {
+namespace {
+
+constexpr int kCheckpointPages = 400;        // WAL size at which a checkpoint starts
+constexpr int kPauseCompactionPages = 4000;  // compaction waits for the checkpoint
+constexpr int kMaxWalPages = 16'000;         // appends wait for it
+constexpr int kFinalPassPages = 64;          // few enough to be checkpointed while appends wait
+constexpr int kMaxPasses = 4;                // checkpoint passes concurrent with writers
+// Maintenance bytes left for the next append's sync.
+constexpr std::uint64_t kMaxUnsyncedBytes = 256U << 10U;
+// The pause between background steps that free disk space. It leaves the CPUs mostly to other work
+// and lets one truncation finish before the next.
+constexpr Duration kVacuumPause = 500us;
+constexpr std::size_t kRecordsPerLookup = 500;
+
+// Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
+// thread. Members belong to the writer thread unless marked otherwise.
+class SqliteLog final : public Log {
+ public:
+  SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk)
+      : env_(env),
+        fork_marker_(options.path + kForkMarkerSuffix),
+        volatile_interval_(options.volatile_interval),
+        keys_per_scan_(options.keys_per_scan),
+        disk_(std::move(disk)),
+        last_flush_(env.clock->now()) {}
+  ~SqliteLog() override {
+    stopping_ = true;
+    writer_thread_.join();
+    reader_thread_.join();
+  }
+
+  Result<void> open(SqliteOptions options) {
+    metrics::Registry* registry = env_.metrics;
+    if (registry != nullptr) {
+      disk_->bytes_counter = &registry->counter("skiff_store_bytes_written_total",
+                                                "Bytes written to the database and its log.");
+      disk_->sync_counter =
+          &registry->counter("skiff_store_fsyncs_total", "Number of fsync calls on the database.");
+      size_ = &registry->gauge("skiff_store_db_bytes", "Size of the database file in bytes.");
+      const auto now = std::chrono::duration<double>(env_.clock->wall().time_since_epoch());
+      registry
+          ->gauge("skiff_store_opened_timestamp_seconds",
+                  "Unix time at which the database was opened.")
+          .set(now.count());
+      meter_ = std::make_unique<WriteMeter>(*registry);
+    }
+    SKIFF_TRY(file_, SqliteFile::open(std::move(options), disk_, meter_.get()));
+    SKIFF_TRY(reader_, file_->reader());
+    compacted_ = file_->compacted();
+    // Reads check `compacted_` when they end, to detect that their results are incomplete.
+    file_->before_compaction([this](Revision revision) { compacted_ = revision; });
+    update_size_metric();
+    return {};
+  }
+
+  Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
+    SKIFF_CO_CHECK(co_await writer_thread_.run([this] { return file_->load_keys(); }));
+    // The next batch is read and verified while the store loads this one.
+    using Batch = Result<std::vector<Record>>;
+    Channel<Batch> batches(env_.executor, 2);
+    TaskGroup reading(env_.executor);
+    reading.spawn("store replay", read_ahead(&batches));
+    std::optional<Error> failure;
+    while (auto records = co_await batches.pop()) {
+      if (!*records) failure = records->error();
+      if (failure) continue;
+      for (Record& record : **records) each(std::move(record));
+    }
+    co_await reading.join();
+    if (failure) co_return *failure;
+    Recovered recovered = file_->recovered();
+    if (::access(fork_marker_.c_str(), F_OK) != 0) co_return recovered;
+    const Record fork = make_fork_record(recovered.revision, env_.clock->wall());
+    const Records appended = std::make_shared<const std::vector<Record>>(1, fork);
+    SKIFF_CO_CHECK(co_await append(appended));
+    SKIFF_CO_CHECK(co_await sync());
+    if (::unlink(fork_marker_.c_str()) != 0)
+      co_return errno_error(errno, "failed to delete " + fork_marker_);
+    each(fork);
+    recovered.revision = fork.item->modified;
+    co_return recovered;
+  }
+
+  Task<Result<void>> append(Records records) override {
+    const TimePoint now = env_.clock->now();
+    const bool flush = now - last_flush_ >= volatile_interval_;
+    if (flush) last_flush_ = now;
+    auto job = [this, records = std::move(records), flush, wall = env_.clock->wall()] {
+      now_ = wall;
+      auto outcome = file_->append(*records, flush);
+      // Maintenance is queued after this job, so that it does not delay the append.
+      if (outcome) run_maintenance();
+      return outcome;
+    };
+    co_return co_await writer_thread_.run(std::move(job));
+  }
+
+  Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
+                                            std::size_t limit) override {
+    auto search = std::make_shared<SqliteReader::Search>();
+    search->range = std::move(range);
+    search->after = after;
+    search->until = until;
+    if (limit != 0) search->max_results = limit;
+    std::vector<Record> all;
+    if (after < compacted_) co_return expired_error(after);
+    SKIFF_CO_CHECK(co_await run_search(search));
+    search->truncate(limit);
+    SKIFF_CO_CHECK(co_await fetch(search, 0, &all));
+    if (after < compacted_) co_return expired_error(after);
+    co_return all;
+  }
+  Task<Result<std::vector<Record>>> state(Range range, Revision at, std::size_t limit) override {
+    PagedStateReader pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : keys_per_scan_);
+    co_return co_await pages.next(limit);
+  }
+  std::unique_ptr<StateReader> read_state(Range range, Revision at) override {
+    return std::make_unique<PagedStateReader>(*this, std::move(range), at, keys_per_scan_);
+  }
+  Task<Result<std::vector<Record>>> superseded_by(std::vector<Record> records) override {
+    std::vector<Record> all;
+    for (std::size_t from = 0; from < records.size(); from += kRecordsPerLookup) {
+      const std::span<const Record> chunk =
+          std::span(records).subspan(from, std::min(kRecordsPerLookup, records.size() - from));
+      auto found =
+          co_await reader_thread_.run([this, chunk] { return reader_->superseded_by(chunk); });
+      if (!found) co_return found.error();
+      std::move(found->begin(), found->end(), std::back_inserter(all));
+    }
+    co_return all;
+  }
+  Revision compacted() const override { return compacted_; }
+
+  Task<Result<void>> replace(Recovered at, std::vector<Record> state) override {
+    auto job = [this, at, state = std::move(state), wall = env_.clock->wall()] {
+      now_ = wall;
+      auto outcome = file_->replace(at, state);
+      compacted_ = file_->compacted();
+      if (outcome) run_maintenance();
+      return outcome;
+    };
+    co_return co_await writer_thread_.run(std::move(job));
+  }
+
+  Task<Result<void>> sync() override {
+    co_return co_await writer_thread_.run([this] { return file_->sync(); });
+  }
+
+  Task<Result<void>> compact(Revision revision) override {
+    auto begin = [this, revision, wall = env_.clock->wall()] {
+      now_ = wall;
+      file_->set_compaction_target(revision);
+      compacted_ = file_->compacted();
+      ++compact_calls_;
+    };
+    co_await writer_thread_.run(std::move(begin));
+    // Background steps pause meanwhile, so that an append waits for at most one step.
+    const ScopeExit resume_maintenance([this] {
+      writer_thread_.post([this] {
+        --compact_calls_;
+        run_maintenance();
+      });
+    });
+    for (bool more = true; more;) {
+      const auto done = co_await writer_thread_.run([this]() -> Result<bool> {
+        if (!file_->compaction_due(now_)) return false;
+        SKIFF_TRY(const auto remaining, step());
+        return remaining == SqliteFile::RemainingWork::versions;
+      });
+      if (!done) co_return done.error();
+      more = *done;
+      if (more && disk_->unsynced_bytes > kMaxUnsyncedBytes) {
+        SKIFF_CO_CHECK(co_await reader_thread_.run([this] { return reader_->sync_wal(); }));
+      }
+    }
+    co_return Result<void>();
+  }
+
+  Task<Result<void>> close() override {
+    stopping_ = true;
+    co_await reader_thread_.run([this] { reader_.reset(); });
+    co_return co_await writer_thread_.run([this] {
+      auto outcome = file_->close();
+      file_.reset();
+      return outcome;
+    });
+  }
+
+ private:
+  Task<void> read_ahead(Channel<Result<std::vector<Record>>>* out) {
+    for (bool more = true; more;) {
+      auto records = co_await reader_thread_.run([this] { return reader_->read(); });
+      more = records && !records->empty();
+      if (more || !records) co_await out->push(std::move(records));
+    }
+    out->close();
+  }
+
+  Error expired_error(Revision revision) const {
+    return {Code::expired, "revision " + std::to_string(revision) +
+                               " is too old: the oldest retained revision is " +
+                               std::to_string(compacted_.load())};
+  }
+
+  using SearchPtr = std::shared_ptr<SqliteReader::Search>;
+
+  Task<Result<void>> run_search(SearchPtr search) {
+    for (;;) {
+      const auto done =
+          co_await reader_thread_.run([this, search] { return reader_->search(*search); });
+      if (!done) co_return done.error();
+      if (*done) co_return Result<void>();
+    }
+  }
+  // Appends the search results to `out` until it has `limit` records (0: no limit).
+  Task<Result<void>> fetch(SearchPtr search, std::size_t limit, std::vector<Record>* out) {
+    while (!search->newest.empty() || !search->found.empty()) {
+      const std::size_t maximum = limit == 0 ? SIZE_MAX : limit - out->size();
+      if (maximum == 0) break;
+      auto chunk = co_await reader_thread_.run(
+          [this, search, maximum] { return reader_->fetch(*search, maximum); });
+      if (!chunk) co_return chunk.error();
+      std::move(chunk->begin(), chunk->end(), std::back_inserter(*out));
+    }
+    co_return Result<void>();
+  }
+
+  // Searches one subrange at a time, and serves pages from its results.
+  class PagedStateReader final : public StateReader {
+   public:
+    PagedStateReader(SqliteLog& log, Range range, Revision at, std::size_t limit)
+        : log_(log),
+          rest_(std::move(range)),
+          at_(at),
+          max_results_(limit),
+          registration_(log.reader_revisions_.insert(at)) {
+      log_.pin();
+    }
+    ~PagedStateReader() override {
+      log_.reader_revisions_.erase(registration_);
+      log_.pin();
+    }
+    PagedStateReader(const PagedStateReader&) = delete;
+    PagedStateReader& operator=(const PagedStateReader&) = delete;
+
+    Task<Result<std::vector<Record>>> next(std::size_t limit) override {
+      std::vector<Record> all;
+      if (at_ < log_.compacted_) co_return log_.expired_error(at_);
+      while (!done_ && (limit == 0 || all.size() < limit)) {
+        if (!search_) {
+          search_ = std::make_shared<SqliteReader::Search>();
+          search_->range = rest_;
+          search_->until = at_;
+          search_->state = true;
+          search_->max_results = max_results_;
+          SKIFF_CO_CHECK(co_await log_.run_search(search_));
+          search_->truncate(0);
+        }
+        SKIFF_CO_CHECK(co_await log_.fetch(search_, limit, &all));
+        if (!search_->newest.empty()) continue;
+        done_ = search_->range.end == rest_.end;
+        rest_.begin = search_->range.end;
+        search_.reset();
+      }
+      // Records compacted during the read may be missing.
+      if (at_ < log_.compacted_) co_return log_.expired_error(at_);
+      co_return all;
+    }
+
+   private:
+    SqliteLog& log_;
+    Range rest_;
+    Revision at_;
+    std::size_t max_results_;
+    std::multiset<Revision>::iterator registration_;
+    SearchPtr search_;
+    bool done_ = false;
+  };
+
+  void pin() {
+    const Revision oldest = reader_revisions_.empty() ? 0 : *reader_revisions_.begin();
+    writer_thread_.post([this, oldest] {
+      if (file_) file_->pin(oldest);
+    });
+  }
+
+  void run_maintenance() {
+    if (!file_ || stopping_) return;
+    checkpoint_when_due();
+    if (!step_posted_ && compact_calls_ == 0 && file_->compaction_due(now_)) post_step();
+  }
+
+  void post_step() {
+    step_posted_ = true;
+    writer_thread_.post([this] { background_step(); });
+  }
+  Result<SqliteFile::RemainingWork> step() {
+    // Steps keep a CPU busy, and an event loop that was just notified of its append may be queued
+    // on it.
+    std::this_thread::yield();
+    auto remaining = file_->compact_step(now_);
+    compacted_ = file_->compacted();
+    checkpoint_when_due();
+    return remaining;
+  }
+  void background_step() {
+    step_posted_ = false;
+    if (!file_ || stopping_ || compact_calls_ > 0) return;
+    const auto remaining = step();
+    if (!remaining) {
+      report_error("failed to archive superseded versions; retrying", remaining.error());
+      return;  // until the next append
+    }
+    const bool wal_too_long = checkpointing_ && file_->wal_pages() > kPauseCompactionPages;
+    if (*remaining == SqliteFile::RemainingWork::nothing || wal_too_long) return;
+    const bool syncs = disk_->unsynced_bytes > kMaxUnsyncedBytes;
+    const bool pauses = *remaining == SqliteFile::RemainingWork::space;
+    if (!syncs && !pauses) return post_step();
+    step_posted_ = true;
+    auto resume = [this, syncs] {
+      // Sync now, so that the next append does not have to flush maintenance writes.
+      if (syncs && reader_) (void)reader_->sync_wal();  // a failure shows at the next append
+      writer_thread_.post([this] { background_step(); });
+    };
+    reader_thread_.post_after(pauses ? kVacuumPause : Duration::zero(), std::move(resume));
+  }
+
+  void checkpoint_when_due() {
+    if (file_->wal_pages() < kCheckpointPages && !file_->truncation_due()) return;
+    if (file_->wal_pages() >= kMaxWalPages) {
+      finish_checkpoint();
+    } else if (!checkpointing_) {
+      passes_ = 0;
+      start_background_checkpoint();
+    }
+  }
+  void start_background_checkpoint() {
+    checkpointing_ = true;
+    set_reader_checkpointing(true);
+    ++passes_;
+    reader_thread_.post([this] {
+      if (!reader_) return set_reader_checkpointing(false);
+      auto result = reader_->checkpoint();
+      set_reader_checkpointing(false);
+      writer_thread_.post([this, result = std::move(result)] { on_background_checkpoint(result); });
+    });
+  }
+  void set_reader_checkpointing(bool value) {
+    reader_checkpointing_ = value;
+    reader_checkpointing_.notify_all();
+  }
+  void on_background_checkpoint(const Result<Connection::CheckpointResult>& result) {
+    checkpointing_ = false;
+    if (!file_ || stopping_) return;
+    if (!result) return report_error(kCheckpointFailed, result.error());
+    // The WAL restarts only when fully checkpointed, and writers may have appended more.
+    const int remaining = file_->wal_pages() - result->checkpointed_pages;
+    if (remaining > kFinalPassPages && passes_ < kMaxPasses) return start_background_checkpoint();
+    if (remaining > 0) {
+      finish_checkpoint();
+    } else {
+      file_->checkpoint_completed();
+    }
+    error_logged_ = false;
+    update_size_metric();
+    run_maintenance();
+  }
+  void finish_checkpoint() {
+    reader_checkpointing_.wait(true);  // SQLite runs one checkpoint at a time
+    const auto result = file_->checkpoint();
+    if (!result) report_error(kCheckpointFailed, result.error());
+  }
+
+  // Logs only the first error since the last successful checkpoint.
+  void report_error(const char* what, const Error& error) {
+    if (!std::exchange(error_logged_, true)) log::warn("store", what, {{"error", error}});
+  }
+  void update_size_metric() {
+    if (size_ != nullptr) size_->set(static_cast<double>(file_->size_in_bytes()));
+  }
+
+  static constexpr const char* kCheckpointFailed =
+      "failed to checkpoint the write-ahead log; retrying";
+
+  Env env_;
+  std::string fork_marker_;
+  Duration volatile_interval_;
+  std::size_t keys_per_scan_;
+  std::shared_ptr<DiskState> disk_;
+  TimePoint last_flush_;                      // event loop only
+  std::multiset<Revision> reader_revisions_;  // event loop only: revisions being read
+  std::unique_ptr<WriteMeter> meter_;
+  std::unique_ptr<SqliteFile> file_;
+  std::unique_ptr<SqliteReader> reader_;  // reader thread only
+  metrics::Gauge* size_ = nullptr;
+  WallTime now_{};  // time of the last append(), replace() or compact()
+  bool step_posted_ = false;
+  int compact_calls_ = 0;  // compact() calls in progress
+  bool checkpointing_ = false;
+  bool error_logged_ = false;
+  int passes_ = 0;
+  std::atomic<Revision> compacted_{0};             // any thread
+  std::atomic<bool> stopping_{false};              // any thread
+  std::atomic<bool> reader_checkpointing_{false};  // any thread: running or queued
+  BlockingPool reader_thread_{1};
+  BlockingPool writer_thread_{1};
+};
+
+}  // namespace
+
+Result<std::unique_ptr<Log>> open_sqlite_log_on(Env env, SqliteOptions options,
+                                                std::shared_ptr<DiskState> disk) {
+  if (const auto network = network_filesystem_of(options.path); !network.empty()) {
+    log::warn("store",
+              "the database is on a network filesystem: locking may be unreliable, and a lost "
+              "connection stops writes; use a local disk",
+              {{"path", options.path}, {"filesystem", network}});
+  }
+  auto log = std::make_unique<SqliteLog>(env, options, std::move(disk));
+  SKIFF_CHECK(log->open(std::move(options)));
+  return std::unique_ptr<Log>(std::move(log));
+}
+
+Result<std::unique_ptr<Log>> open_sqlite_log(Env env, SqliteOptions options) {
+  return open_sqlite_log_on(env, std::move(options), std::make_shared<DiskState>());
+}
+
+}  // namespace skiff::store

@@ -1,0 +1,147 @@
+#include "autoscaling/hpa_plan.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "../documents.hpp"
+#include "skiff/lib/base/random.hpp"
+
+namespace hpa_plan_test {
+
+using namespace skiff;
+using namespace skiff::controllers;
+
+namespace {
+
+const WallTime kNow = parse_time("2026-01-01T12:00:00Z").value();
+
+// Ready pods "a", "b", ... that request one CPU each; "P" makes one pending.
+std::vector<PodPtr> pods(std::string_view kinds) {
+  std::vector<PodPtr> out;
+  char name = 'a';
+  for (const char kind : kinds) {
+    const std::string phase = kind == 'P' ? "Pending" : "Running";
+    const std::string text =
+        "{metadata: {name: " + std::string(1, name++) + "}, spec: {containers: [{name: c, " +
+        "resources: {requests: {cpu: '1'}}}]}, status: {phase: " + phase +
+        ", startTime: '2026-01-01T00:00:00Z', conditions: [{type: Ready, status: 'True', "
+        "lastTransitionTime: '2026-01-01T00:00:00Z'}]}}";
+    out.push_back(parse_object<corev1::Pod>(text));
+  }
+  return out;
+}
+
+Samples samples(std::initializer_list<std::int64_t> values) {
+  Samples out;
+  char name = 'a';
+  for (const std::int64_t v : values) out[std::string(1, name++)] = {v, kNow, 15s};
+  return out;
+}
+
+std::int64_t proposed(std::string_view kinds, std::initializer_list<std::int64_t> used,
+                      std::int64_t target) {
+  PodTarget goal;
+  goal.resource = "cpu";
+  goal.utilization = target;
+  const auto there = pods(kinds);
+  return replicas_for_pods(there, samples(used), static_cast<std::int64_t>(kinds.size()), goal, {},
+                           kNow)
+      .value()
+      .replicas;
+}
+
+auto spec(std::string_view text) {
+  return Document<autoscalingv2::HorizontalPodAutoscalerSpec>(api::parse_yaml(text).value());
+}
+
+}  // namespace
+
+TEST_CASE("the HPA computes replicas from the load") {
+  CHECK(proposed("RR", {500, 500}, 50) == 2);
+  CHECK(proposed("RR", {540, 540}, 50) == 2);  // within the tolerance
+  CHECK(proposed("RR", {1000, 1000}, 50) == 4);
+  CHECK(proposed("RRRR", {100, 100, 100, 100}, 50) == 1);
+  // Pods without metrics dampen the change in both directions.
+  CHECK(proposed("RRR", {1000, 1000}, 50) == 4);
+  CHECK(proposed("RRR", {100, 100}, 50) == 3);
+  CHECK(proposed("RRP", {1000, 1000}, 50) == 4);
+}
+
+TEST_CASE("reasons why the HPA cannot compute a replica count") {
+  PodTarget goal;
+  goal.resource = "cpu";
+  goal.utilization = 50;
+  goal.container = "other";
+  const auto there = pods("R");
+  CHECK(replicas_for_pods({}, {}, 1, goal, {}, kNow).error().message ==
+        "no pods returned by selector while calculating replica count");
+  CHECK(replicas_for_pods(there, {}, 1, goal, {}, kNow).error().message ==
+        "did not receive metrics for targeted pods (pods might be unready)");
+  CHECK(replicas_for_pods(there, samples({1}), 1, goal, {}, kNow).error().message ==
+        "container other not found in Pod a");
+}
+
+TEST_CASE("the HPA handles metrics with one value for all pods") {
+  CHECK(replicas_for_value(200, 100, 3, 3, {}).replicas == 6);
+  CHECK(replicas_for_value(105, 100, 3, 3, {}).replicas == 3);
+  CHECK(replicas_for_value(250, 100, 0, 0, {}).replicas == 3);
+  CHECK(replicas_for_average(250, 100, 1, {}).replicas == 3);
+  CHECK(replicas_for_average(210, 100, 2, {}).replicas == 2);
+}
+
+TEST_CASE("HPA scaling policies limit the rate of change") {
+  ScaleHistory none;
+  const auto plain = spec("{minReplicas: 2, maxReplicas: 100}");
+  CHECK(limit_scaling(*plain, 2, 50, none, kNow).replicas == 4);
+  CHECK(limit_scaling(*plain, 20, 50, none, kNow).replicas == 40);
+
+  const auto ruled = spec("{minReplicas: 2, maxReplicas: 100, behavior: {}}");
+  ScaleHistory history;
+  // Four more or twice as many in 15 s, whichever is more.
+  CHECK(limit_scaling(*ruled, 2, 50, history, kNow).replicas == 6);
+  history.added.push_back({kNow, 4});
+  CHECK(limit_scaling(*ruled, 6, 50, history, kNow + 5s).replicas == 6);
+  CHECK(limit_scaling(*ruled, 6, 50, history, kNow + 16s).replicas == 12);
+  // Scales down only if no recommendation of the last five minutes was higher.
+  CHECK(limit_scaling(*ruled, 12, 1, history, kNow + 1min).replicas == 12);
+  CHECK(limit_scaling(*ruled, 12, 1, history, kNow + 10min).replicas == 2);
+
+  ScaleHistory fresh;
+  const auto slow = spec(
+      "{minReplicas: 1, maxReplicas: 100, behavior: {scaleDown: {stabilizationWindowSeconds: 0,"
+      " policies: [{type: Pods, value: 1, periodSeconds: 60}]}, scaleUp: {selectPolicy: "
+      "Disabled}}}");
+  const LimitedReplicas down = limit_scaling(*slow, 10, 2, fresh, kNow);
+  CHECK(down.replicas == 9);
+  CHECK(down.scaling_limited.reason == "ScaleDownLimit");
+  CHECK(limit_scaling(*slow, 10, 20, fresh, kNow).replicas == 10);
+}
+
+// The result is within the bounds and never moves away from the desired count.
+TEST_CASE("HPA limits never reverse the direction of scaling") {
+  SeededRandom random(5);
+  const auto below = [&](std::uint64_t n) { return static_cast<std::int64_t>(random.next() % n); };
+  for (int run = 0; run < 200; ++run) {
+    auto s = spec(run % 2 == 0 ? "{}" : "{behavior: {}}");
+    s.edit().set_min_replicas(1 + below(5));
+    s.edit().set_max_replicas(s->min_replicas() + below(30));
+    ScaleHistory history;
+    std::int64_t current = s->min_replicas();
+    WallTime now = kNow;
+    for (int step = 0; step < 40; ++step) {
+      const std::int64_t desired = below(50);
+      const std::int64_t next = limit_scaling(*s, current, desired, history, now).replicas;
+      REQUIRE(next >= s->min_replicas());
+      REQUIRE(next <= s->max_replicas());
+      if (desired >= current) REQUIRE(next >= current);
+      if (desired <= current) REQUIRE(next <= current);
+      if (next != current) {
+        auto& changes = next > current ? history.added : history.removed;
+        changes.push_back({now, std::abs(next - current)});
+      }
+      current = next;
+      now += std::chrono::seconds(below(60));
+    }
+  }
+}
+
+}  // namespace hpa_plan_test

@@ -1,0 +1,37 @@
+#include <catch2/catch_test_macros.hpp>
+
+#include "skiff/api/codec.hpp"
+#include "unit/controlplane/controllers/manager.hpp"
+
+namespace garbage_collector_test {
+
+using namespace skiff;
+
+TEST_CASE("an owner is found after its kind is recreated with another plural") {
+  test::Loop loop;
+  test::FakeClient server(loop.env);
+  const test::Manager manager(loop, server, {"garbagecollector"});
+  const auto create = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(server.create_now(at, api::parse_yaml(text).value()).has_value());
+    loop.run(1s);
+  };
+  const client::Ref definitions{"apiextensions.k8s.io", "v1", "customresourcedefinitions"};
+  const auto define = [&](const std::string& plural) {
+    create(definitions,
+           "{metadata: {name: " + plural + ".a.test}, spec: {names: {plural: " + plural +
+               ", kind: Index}, group: a.test, scope: Cluster, versions: [{name: v1, served: "
+               "true}]}, status: {conditions: [{type: Established, status: 'True'}]}}");
+  };
+  define("indexes");
+  REQUIRE(server.remove_now(definitions.at("", "indexes.a.test")).has_value());
+  define("indices");
+  const client::Ref indices{"a.test", "v1", "indices"};
+  create(indices, "{metadata: {name: owner, uid: u1}}");
+  const client::Ref dependent = client::resources::kConfigMaps.at("a", "dependent");
+  create(dependent,
+         "{metadata: {name: dependent, ownerReferences: [{apiVersion: a.test/v1, kind: Index, "
+         "name: owner, uid: u1}]}}");
+  CHECK(server.find(dependent));
+}
+
+}  // namespace garbage_collector_test

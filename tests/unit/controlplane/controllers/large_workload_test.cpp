@@ -1,0 +1,182 @@
+// Controllers that act on the pods and volumes of a large workload must not scan all of them for
+// each change.
+#include <catch2/catch_test_macros.hpp>
+
+#include "manager.hpp"
+#include "objects.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/lib/base/log.hpp"
+
+namespace large_workload_test {
+
+using namespace skiff;
+using namespace skiff::controllers;
+namespace resources = client::resources;
+
+namespace {
+
+const client::Ref kPods = resources::kPods.in("a");
+const client::Ref kClaims = resources::kPersistentVolumeClaims.in("a");
+const client::Ref kSet = resources::kStatefulSets.at("a", "web");
+
+struct Cluster {
+  Cluster() { log::set_level(log::Level::off); }
+
+  ObjectPtr create(const client::Ref& kind, const std::string& text) {
+    return api.create_now(kind, api::parse_yaml(text).value()).value();
+  }
+  void patch(const client::Ref& at, const std::string& text) {
+    REQUIRE(api.patch_now(at, api::parse_yaml(text).value()).has_value());
+  }
+  ObjectPtr create_set(int replicas, const std::string& finalizers) {
+    return create(resources::kStatefulSets.in("a"),
+                  fmt::format("{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: web, "
+                              "finalizers: [{}]}}, spec: {{replicas: {}, podManagementPolicy: "
+                              "Parallel, selector: {{matchLabels: {{app: web}}}}, template: "
+                              "{{metadata: {{labels: {{app: web}}}}, spec: {{}}}}}}}}",
+                              finalizers, replicas));
+  }
+  void create_volume(int i, const std::string& spec) {
+    create(resources::kPersistentVolumes,
+           fmt::format("{{metadata: {{name: v{}}}, spec: {{{}}}}}", i, spec));
+  }
+
+  test::Loop loop;
+  test::FakeClient api{loop.env};
+};
+
+client::Ref pod(int ordinal) { return kPods.at("a", fmt::format("web-{}", ordinal)); }
+
+}  // namespace
+
+TEST_CASE("PodGC examines only the finished pods that it deletes, the oldest first") {
+  Cluster c;
+  const int limit = static_cast<int>(Options().terminated_pods);
+  c.create(resources::kNodes, "metadata: {name: node}");
+  const auto finish = [&c](int i) {
+    c.create(kPods, fmt::format("{{metadata: {{name: web-{}}}, spec: {{nodeName: node}}}}", i));
+    c.patch(pod(i).sub("status"), "status: {phase: Succeeded}");
+  };
+  finish(limit);  // the oldest, but not the first by name
+  c.loop.run(2s);
+  for (int i = 1; i < limit; ++i) finish(i);
+  const test::Manager manager(c.loop, c.api, {"podgc"});
+  c.loop.run(2s);
+  REQUIRE(c.api.find(pod(limit)));
+
+  finish(0);
+  c.loop.run(2s);
+  CHECK_FALSE(c.api.find(pod(limit)));
+  CHECK(std::ssize(c.api.all(kPods)) == limit);
+  CHECK(test::examined_objects(c.loop, "podgc") == 1);
+}
+
+TEST_CASE("the PVC binder does not examine bound volumes") {
+  Cluster c;
+  for (int i = 0; i < 100; ++i) c.create_volume(i, "claimRef: {namespace: b, name: other}");
+  c.create_volume(100, "");
+  c.create(kClaims, "metadata: {name: data}");
+  const test::Manager manager(c.loop, c.api, {"persistentvolume-binder"});
+  c.loop.run(5s);
+  CHECK((*c.api.find(kClaims.at("a", "data")))["spec"]["volumeName"].as_string() == "v100");
+  CHECK(test::examined_objects(c.loop, "persistentvolume-binder") == 1);
+}
+
+TEST_CASE("a PVC gets its pre-bound volume, or else the smallest that is large enough") {
+  Cluster c;
+  for (const int size : {1, 10, 2, 3}) {
+    c.create_volume(size, fmt::format("capacity: {{storage: {}Gi}}", size));
+  }
+  c.create_volume(9, "capacity: {storage: 9Gi}, claimRef: {namespace: a, name: pre-bound}");
+  const test::Manager manager(c.loop, c.api, {"persistentvolume-binder"});
+  for (const auto& [name, volume] :
+       {std::pair("pre-bound", "v9"), {"exact", "v2"}, {"next", "v3"}}) {
+    c.create(kClaims,
+             fmt::format(
+                 "{{metadata: {{name: {}}}, spec: {{resources: {{requests: {{storage: 2Gi}}}}}}}}",
+                 name));
+    c.loop.run(5s);
+    CHECK((*c.api.find(kClaims.at("a", name)))["spec"]["volumeName"].as_string() == volume);
+  }
+}
+
+TEST_CASE("PVCs that are bound at the same time choose different volumes") {
+  constexpr int kCount = 100;
+  Cluster c;
+  for (int i = 0; i < kCount; ++i) {
+    c.create_volume(i, "");
+    c.create(kClaims, fmt::format("metadata: {{name: data-{}}}", i));
+  }
+  int attempts = 0;
+  c.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    if (at.resource == "persistentvolumes") ++attempts;
+    return std::nullopt;
+  };
+  const test::Manager manager(c.loop, c.api, {"persistentvolume-binder"});
+  c.loop.run(1h);
+  for (const ObjectPtr& claim : c.api.all(kClaims)) {
+    REQUIRE((*claim)["status"]["phase"].as_string() == "Bound");
+  }
+  CHECK(attempts == kCount);
+}
+
+TEST_CASE("a workload adopts many pods in small batches, even if one of them is refused") {
+  constexpr int kCount = 1000;
+  Cluster c;
+  for (int i = 0; i < kCount; ++i) {
+    c.create(kPods, fmt::format("metadata: {{name: web-{}, labels: {{app: web}}}}", i));
+  }
+  c.create_set(kCount, "");
+  std::map<std::size_t, int> batch_sizes;
+  c.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    if (at.resource == "pods") ++batch_sizes[c.api.batches];
+    if (at.name == "web-0") return Error{Code::forbidden, "injected"};
+    return std::nullopt;
+  };
+  const test::Manager manager(c.loop, c.api, {"statefulset"});
+  c.loop.run(1ms);
+  const auto is_adopted = [](const ObjectPtr& p) { return api::controller_of(p->root()); };
+  CHECK(std::ranges::count_if(c.api.all(kPods), is_adopted) == kCount - 1);
+  for (const auto& [batch, size] : batch_sizes) CHECK(size <= 50);
+}
+
+TEST_CASE("pods that are orphaned one by one do not each cause a status update") {
+  constexpr int kCount = 1000;
+  Cluster c;
+  c.create_set(kCount, "orphan");
+  const test::Manager manager(c.loop, c.api, {"statefulset"});
+  c.loop.run(5s);
+  REQUIRE(c.api.remove_now(kSet).has_value());
+  c.loop.run(5s);
+  const std::size_t before = c.api.writes;
+  for (int i = 0; i < 200; ++i) {
+    c.patch(pod(i), "metadata: {ownerReferences: null}");
+    c.loop.run(1ms);
+  }
+  c.loop.run(5s);
+  CHECK((*c.api.find(kSet))["status"]["replicas"].as_int() == kCount - 200);
+  CHECK(c.api.writes - before - 200 < 20);
+}
+
+TEST_CASE("a foreground deletion does not scan all dependents whenever one is deleted") {
+  constexpr int kCount = 1000;
+  Cluster c;
+  const ObjectPtr set = c.create_set(kCount, "foregroundDeletion");
+  for (int i = 0; i < kCount; ++i) {
+    c.create(kPods, fmt::format("metadata: {{name: web-{}, finalizers: [test/hold], "
+                                "ownerReferences: [{}]}}",
+                                i, api::to_json(controller_reference(*set))));
+  }
+  const test::Manager manager(c.loop, c.api, {"garbagecollector"});
+  REQUIRE(c.api.remove_now(kSet).has_value());
+  c.loop.run(5s);
+  for (int i = 0; i < kCount; ++i) {
+    REQUIRE(c.api.find(kSet));
+    c.patch(pod(i), "metadata: {finalizers: null}");
+    c.loop.run(1ms);
+  }
+  CHECK_FALSE(c.api.find(kSet));
+  CHECK(test::examined_objects(c.loop, "garbagecollector") < 100 * kCount);
+}
+
+}  // namespace large_workload_test

@@ -1,0 +1,211 @@
+// Writes whose objects, budgets or quotas change while they are admitted or committed.
+#include <catch2/catch_test_macros.hpp>
+#include <catch2/generators/catch_generators.hpp>
+
+#include "skiff/controlplane/registry/admission.hpp"
+#include "unit/controlplane/registry/fixture.hpp"
+
+namespace skiff::test::races_test {
+namespace {
+
+using Type = client::Write::Type;
+using Codes = std::multiset<Code>;
+
+const client::Ref kPods = client::resources::kPods.in("default");
+const client::Ref kMaps = client::resources::kConfigMaps.in("default");
+const client::Ref kServices = client::resources::kServices.in("default");
+const client::Ref kBudgets{"policy", "v1", "poddisruptionbudgets", "default", "", ""};
+
+Value yaml(const std::string& text) { return api::parse_yaml(text).value(); }
+
+// The writes that start() begins wait in a validating hook until finish().
+struct Server final : Fixture, registry::Admission, registry::AdmissionPlugin {
+  explicit Server(bool shared) : Fixture({.shared = shared}) {
+    add(client::resources::kServiceAccounts.in("default"), "metadata: {name: default}");
+    registry->set_admission(this);
+  }
+  ~Server() override { registry->set_admission(nullptr); }
+
+  Task<Result<void>> authorize(const registry::User*, std::string_view, const registry::Target*,
+                               const registry::ListOptions*) override {
+    co_return Result<void>();
+  }
+  std::vector<registry::PluginEntry> plugins() override {
+    return {{registry::Plugin::extensions, {std::shared_ptr<void>(), this}}};
+  }
+  Task<Result<std::vector<Value>>> convert(api::ResourcePtr, std::vector<Value> docs) override {
+    co_return docs;
+  }
+  bool has_hooks(registry::Operation, const registry::Target&) override { return hooked; }
+  Task<Result<void>> validate_async(const registry::AdmissionRequest*) override {
+    ++calls;
+    co_await clock.sleep_for(1s);
+    co_return Result<void>();
+  }
+
+  void start(Type type, const client::Ref& ref, const std::string& body, std::string uid = "") {
+    std::vector<client::Write> writes(1);
+    writes[0].type = type;
+    writes[0].ref = ref;
+    writes[0].object = yaml(body);
+    writes[0].delete_options.uid = std::move(uid);
+    ++running;
+    hooked = true;
+    asio::co_spawn(io, client->batch(std::move(writes)),
+                   [this](const std::exception_ptr&, const std::vector<Result<ObjectPtr>>& done) {
+                     if (!done.at(0)) errors.insert(done[0].error().code);
+                     --running;
+                   });
+    settle();
+    hooked = false;
+  }
+  // Returns the errors.
+  Codes finish() {
+    hooked = true;
+    while (running > 0) step();
+    hooked = false;
+    return std::exchange(errors, {});
+  }
+
+  ObjectPtr add(const client::Ref& ref, const std::string& body) {
+    return run(client->create(ref, yaml(body), {})).value();
+  }
+  void patch(const client::Ref& ref, const std::string& body) {
+    run(client->patch(ref, api::PatchType::merge, yaml(body), {})).value();
+  }
+  void remove(const client::Ref& ref) { run(client->remove(ref, {})).value(); }
+  std::string add_pod(const std::string& name) {
+    const ObjectPtr pod =
+        add(kPods, "{metadata: {name: " + name + "}, spec: {containers: [{name: c, image: i}]}}");
+    patch(kPods.at("default", name).sub("status"),
+          "status: {phase: Running, conditions: [{type: Ready, status: 'True'}]}");
+    return pod->uid();
+  }
+  void add_budget(const std::string& allowed) {
+    add(kBudgets, "{metadata: {name: b}, spec: {selector: {}, minAvailable: 1}}");
+    patch(kBudgets.at("default", "b").sub("status"),
+          "status: {observedGeneration: 1, disruptionsAllowed: " + allowed + "}");
+  }
+  void evict(const std::string& name) {
+    start(Type::create, kPods.at("default", name).sub("eviction"),
+          "metadata: {name: " + name + "}");
+  }
+
+  bool hooked = false;
+  int calls = 0;
+  int running = 0;
+  Codes errors;
+};
+
+}  // namespace
+
+TEST_CASE("race: an eviction uses the budget as it is after admission") {
+  Server s(GENERATE(false, true));
+  for (const char* name : {"a", "b", "c"}) s.add_pod(name);
+  SECTION("concurrent evictions") {
+    s.add_budget("1");
+    for (const char* name : {"a", "b", "c"}) s.evict(name);
+    CHECK(s.finish() == Codes{Code::too_many_requests, Code::too_many_requests});
+    CHECK(s.calls == 3);
+  }
+  SECTION("a new budget") {
+    s.evict("a");
+    s.add_budget("0");
+    CHECK(s.finish() == Codes{Code::too_many_requests});
+  }
+  SECTION("a webhook sees an eviction that the budget refuses") {
+    s.add_budget("0");
+    s.evict("a");
+    CHECK(s.finish() == Codes{Code::too_many_requests});
+    CHECK(s.calls == 1);
+  }
+  SECTION("a deleted pod is not charged") {
+    s.add_budget("1");
+    s.evict("a");
+    s.evict("b");
+    s.remove(kPods.at("default", "a"));
+    CHECK(s.finish() == Codes{Code::not_found});
+  }
+}
+
+TEST_CASE("race: a write that names a UID does not change another object of that name") {
+  Server s(GENERATE(false, true));
+  const client::Ref pod = kPods.at("default", "a");
+  const std::string uid = s.add_pod("a");
+  const std::string metadata = "metadata: {name: a, labels: {a: b}, uid: " + uid + "}\n";
+  const std::string spec = "spec: " + api::to_json((*s.get(pod).value())["spec"]);
+  s.start(Type::update, pod, metadata + spec);
+  s.start(Type::update, pod.sub("status"), metadata + "status: {phase: Failed}");
+  s.start(Type::create, pod.sub("binding"), metadata + "target: {name: node}");
+  s.start(Type::create, pod.sub("eviction"),
+          metadata + "deleteOptions: {preconditions: {uid: " + uid + "}}");
+  s.start(Type::remove, pod, "{}", uid);
+  s.start(Type::patch, pod, metadata);
+  REQUIRE(s.running == 6);
+  s.remove(pod);
+  s.add_pod("a");
+  const store::Revision revision = s.store->revision();
+  const Codes errors = s.finish();
+  CHECK(errors.count(Code::conflict) == 5);
+  CHECK(errors.count(Code::invalid) == 1);
+  CHECK(s.store->revision() == revision);
+}
+
+TEST_CASE("race: a write is repeated from the request") {
+  Server s(GENERATE(false, true));
+  const client::Ref service = kServices.at("default", "a");
+  const std::string body = "{metadata: {name: a}, spec: {type: NodePort, ports: [{port: 80}]}}";
+  s.add(kServices, "{metadata: {name: a}, spec: {ports: [{port: 80}]}}");
+  s.start(Type::update, service, body);
+  s.remove(service);
+  const ObjectPtr recreated = s.add(kServices, body);
+  CHECK(s.finish().empty());
+  CHECK((*s.get(service).value())["spec"] == (*recreated)["spec"]);
+}
+
+TEST_CASE("race: nothing is created in a namespace that is deleted during admission") {
+  Server s(GENERATE(false, true));
+  s.add(client::resources::kNamespaces, "metadata: {name: other}");
+  s.start(Type::create, kMaps.in("other"), "metadata: {name: a}");
+  s.remove(client::resources::kNamespaces.at("", "other"));
+  CHECK(s.finish() == Codes{Code::forbidden});
+}
+
+TEST_CASE("race: a write does not release the quota of another with the same name") {
+  Server s(GENERATE(false, true));
+  s.add(client::resources::kResourceQuotas.in("default"),
+        "{metadata: {name: q}, spec: {hard: {requests.storage: 10}}}");
+  int created = 0, ended = 0;
+  for (const auto& [name, size] : {std::pair("a", "8"), {"a", "1"}, {"b", "8"}}) {
+    Value claim = yaml("spec: {accessModes: [ReadWriteOnce]}");
+    claim.member("metadata").set("name", name);
+    claim.member("spec").member("resources").member("requests").set("storage", size);
+    const client::Ref claims = client::resources::kPersistentVolumeClaims.in("default");
+    asio::co_spawn(s.io, s.client->create(claims, claim, {}),
+                   [&](const std::exception_ptr&, const Result<ObjectPtr>& result) {
+                     created += result ? 1 : 0;
+                     ++ended;
+                   });
+  }
+  while (ended < 3) s.step();
+  CHECK(created == 1);
+}
+
+TEST_CASE("race: a burst of writes fills a quota exactly") {
+  Server s(GENERATE(false, true));
+  s.add(client::resources::kResourceQuotas.in("default"),
+        "{metadata: {name: q}, spec: {hard: {configmaps: 60}}}");
+  int ended = 0;
+  for (int i = 0; i < 100; ++i) {
+    asio::co_spawn(s.io, s.client->create(kMaps, yaml("metadata: {generateName: a}"), {}),
+                   [&](const std::exception_ptr&, const Result<ObjectPtr>& result) {
+                     if (!result) s.errors.insert(result.error().code);
+                     ++ended;
+                   });
+  }
+  while (ended < 100) s.step();
+  CHECK(s.errors.size() == 40);
+  CHECK(s.errors.count(Code::forbidden) == 40);
+}
+
+}  // namespace skiff::test::races_test

@@ -1,0 +1,79 @@
+#include "skiff/lib/base/shares.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+namespace shares_test {
+
+using namespace skiff;
+
+namespace {
+
+using Leases = std::vector<Shares::Lease>;
+
+// Acquires `count` times, and returns the leases, including refused ones.
+Leases take(Shares& shares, std::string_view tenant, int count, std::size_t amount = 1) {
+  Leases leases;
+  while (count-- > 0) leases.push_back(shares.acquire(tenant, amount));
+  return leases;
+}
+
+// "+" for each lease that is held, "-" for the others.
+std::string states(const Leases& leases) {
+  std::string out;
+  for (const Shares::Lease& lease : leases) out += lease ? '+' : '-';
+  return out;
+}
+
+}  // namespace
+
+TEST_CASE("a tenant may use everything until others need their share") {
+  Shares shares(6, Shares::WhenLargest::refuse);
+  Leases first = take(shares, "a", 7);
+  CHECK(states(first) == "++++++-");
+  first[0].touch();
+  Leases second = take(shares, "b", 4);
+  CHECK(states(first) == "+---++-");
+  CHECK(states(second) == "+++-");
+  const Leases third = take(shares, "c", 3);
+  CHECK(states(third) == "++-");
+  CHECK(states(first) + states(second) == "+----+--++-");
+  first.clear();
+  second.clear();
+  CHECK(states(take(shares, "c", 5)) == "++++-");
+}
+
+TEST_CASE("shares are measured by amount") {
+  Shares shares(10, Shares::WhenLargest::refuse);
+  const Leases small = take(shares, "a", 5, 2);
+  CHECK(!shares.acquire("b", 11));
+  CHECK(states(small) == "+++++");
+  CHECK(shares.acquire("b", 3));
+  CHECK(states(small) == "--+++");
+}
+
+TEST_CASE("the largest holder can replace its own oldest lease") {
+  Shares shares(3, Shares::WhenLargest::replace_oldest);
+  const Leases quiet = take(shares, "quiet", 1);
+  CHECK(states(take(shares, "busy", 5)) == "---++");
+  CHECK(states(quiet) == "+");
+  const Leases others[] = {take(shares, "b", 1), take(shares, "c", 1), take(shares, "d", 1)};
+  CHECK(states(others[2]) == "+");
+}
+
+TEST_CASE("the holder of a revoked lease is notified") {
+  asio::io_context io;
+  TaskGroup tasks(io.get_executor());
+  Shares::Lease outliving;
+  Shares shares(2, Shares::WhenLargest::replace_oldest);
+  Leases leases = take(shares, "a", 2);
+  leases[0].on_revoked([&] { leases[0] = {}; });
+  tasks.spawn("holder", leases[1].revoked());
+  outliving = shares.acquire("a");
+  io.poll();
+  CHECK(tasks.size() == 1);
+  CHECK(shares.acquire("a"));
+  io.poll();
+  CHECK(tasks.size() == 0);
+}
+
+}  // namespace shares_test

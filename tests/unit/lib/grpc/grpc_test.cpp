@@ -1,0 +1,103 @@
+#include "skiff/lib/grpc/grpc.hpp"
+
+#include <unistd.h>
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "skiff/lib/grpc/message.hpp"
+
+namespace grpc_test {
+
+using namespace skiff;
+using grpc::Message;
+
+namespace {
+
+struct Fixture {
+  asio::io_context io{1};
+  RealClock clock;
+  SystemRandom random;
+  metrics::Registry metrics;
+  BlockingPool blocking{1};
+  Env env{io.get_executor(), &clock, &random, &metrics, &blocking};
+  std::string socket = "/tmp/skiff-grpc-" + std::to_string(::getpid()) + ".sock";
+
+  void run(Task<void> body) {
+    TaskGroup group(io.get_executor());
+    group.spawn("test", std::move(body));
+    io.run_for(30s);
+    REQUIRE(group.size() == 0);
+  }
+};
+
+Task<Result<std::string>> echo(std::string request) { co_return request; }
+Task<Result<std::string>> reject(std::string /*request*/) {
+  co_return Error{Code::not_found, "no 100% volume: \xC3\xA4"};
+}
+
+}  // namespace
+
+TEST_CASE("gRPC calls return responses and errors") {
+  Fixture fixture;
+  grpc::Server server(fixture.env, {{"/x.Y/Echo", echo}, {"/x.Y/Refuse", reject}});
+  REQUIRE(server.listen(fixture.socket).has_value());
+  const std::vector<std::string> texts = {"hello", "", std::string(1'000'000, 'x')};
+  auto test = [&]() -> Task<void> {
+    for (const std::string& text : texts) {
+      const auto response =
+          co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Echo", text, 10s);
+      REQUIRE(response.has_value());
+      CHECK(*response == text);
+    }
+    const auto refused = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Refuse", "a", 10s);
+    REQUIRE_FALSE(refused.has_value());
+    CHECK(refused.error().code == Code::not_found);
+    CHECK(refused.error().message == "rpc error: code = NotFound desc = no 100% volume: \xC3\xA4");
+    const auto unknown = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Other", "a", 10s);
+    REQUIRE_FALSE(unknown.has_value());
+    CHECK(unknown.error().code == Code::not_acceptable);
+    const auto stream = co_await grpc::open_stream(fixture.env, fixture.socket, "/x.Y/Echo", "one");
+    REQUIRE(stream.has_value());
+    const auto first = co_await (*stream)->next();
+    REQUIRE(first.has_value());
+    CHECK(*first == "one");
+    const auto end = co_await (*stream)->next();
+    REQUIRE(end.has_value());
+    CHECK_FALSE(end->has_value());
+    co_await server.stop();
+    const auto nobody = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Echo", "a", 10s);
+    REQUIRE_FALSE(nobody.has_value());
+    CHECK(nobody.error().code == Code::unavailable);
+  };
+  fixture.run(test());
+}
+
+TEST_CASE("messages round-trip") {
+  const std::string inner = Message().text(1, "a").number(2, 300).take();
+  const std::string bytes = Message()
+                                .text(1, "name")
+                                .text(2, "")
+                                .number(3, 0)
+                                .item(4, inner)
+                                .item(4, "")
+                                .map(5, {{"k", "v"}, {"empty", ""}})
+                                .number(536'870'911, UINT64_MAX)
+                                .take();
+  const auto read = grpc::Fields::read(bytes);
+  REQUIRE(read.has_value());
+  CHECK(read->text(1) == "name");
+  CHECK(read->items(2).empty());
+  CHECK(read->number(3) == 0);
+  REQUIRE(read->items(4).size() == 2);
+  CHECK(grpc::Fields::read(read->items(4)[0])->number(2) == 300);
+  CHECK(*read->map(5) == grpc::Strings{{"k", "v"}, {"empty", ""}});
+  CHECK(read->number(536'870'911) == UINT64_MAX);
+  for (std::size_t cut = 1; cut < inner.size(); ++cut) {
+    INFO(cut);
+    const auto part = grpc::Fields::read(std::string_view(inner).substr(0, cut));
+    CHECK(part.has_value() == (cut == 3));  // between the two fields
+  }
+  CHECK_FALSE(grpc::Fields::read(std::string(20, '\xff')).has_value());
+}
+
+}  // namespace grpc_test

@@ -1,0 +1,235 @@
+// Containers and pods that are stopped, or lose something, in the middle of another step.
+#include "skiff/api/client/resource.hpp"
+#include "skiff/api/emulation.hpp"
+#include "skiff/api/views/certificates.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "unit/node/kubelet/pod/worker_fixture.hpp"
+
+namespace interruption_test {
+
+using namespace skiff;
+using namespace skiff::kubelet;
+using builders::kDemo;
+using builders::kPod;
+using builders::Node;
+using builders::yaml;
+using History = std::vector<std::string>;
+
+namespace {
+
+const std::string kProbe = ": {exec: {command: [check]}, failureThreshold: 1}";
+const std::string kHook = ", lifecycle: {preStop: {exec: {command: [bye]}}}";
+
+std::string app(const std::string& fields = "") {
+  return "containers: [{name: a, " + kDemo + fields + "}]";
+}
+
+void fail_probe_until_stopping(Node& node) {
+  node.runtime.exec_exit_code = 1;
+  node.start();
+  for (int i = 0; i < 60 && node.runtime.grace_periods.empty(); ++i) node.loop.run(1s);
+  REQUIRE(node.runtime.grace_periods.size() == 1);
+  node.runtime.exec_exit_code = 0;
+}
+
+void force_delete(Node& node) {
+  client::DeleteOptions now;
+  now.grace_period_seconds = 0;
+  REQUIRE(node.api.remove_now(kPod, now).has_value());
+}
+
+void change_image(Node& node, const char* list) {
+  Value pod = node.api.find(kPod)->root();
+  pod.member("spec").member(list).mutable_items()[0].set("image", "other:1");
+  node.images.register_builtin("other:1", node.directory.path + "/program", {});
+  REQUIRE(node.api.update_now(kPod, pod).has_value());
+  node.loop.run(1s);
+}
+
+// Each "#" in `source` becomes its number.
+std::string projecting(int count, const std::string& source) {
+  std::string sources;
+  for (int i = 0; i < count; ++i) {
+    sources += std::string(source).replace(source.find('#'), 1, std::to_string(i)) + ",";
+  }
+  return "{serviceAccountName: sa, " + app(", volumeMounts: [{name: v, mountPath: /v}]") +
+         ", volumes: [{name: v, projected: {sources: [" + sources + "]}}]}";
+}
+
+template <class T>
+Task<void> expect_success(Task<Result<T>> task) {
+  const Result<T> result = co_await std::move(task);
+  CHECK((result ? "" : result.error().message) == "");
+}
+
+}  // namespace
+
+TEST_CASE("a container that a probe kills restarts even if it exits with 0") {
+  for (const std::string probe : {", livenessProbe", ", startupProbe"}) {
+    for (const std::string_view restart : {"never", "before the exit", "after the exit"}) {
+      CAPTURE(probe, restart);
+      Node node("{restartPolicy: OnFailure, " + app(probe + kProbe) + "}");
+      node.runtime.stop_duration = 5s;
+      fail_probe_until_stopping(node);
+      if (restart == "after the exit") node.runtime.exit("a", 0);
+      if (restart != "never") node.restart_kubelet();
+      node.loop.run(1min);
+      CHECK(node.status()["phase"].as_string() == "Running");
+      CHECK(node.container()["restartCount"].as_int() == 1);
+      node.exit("a", 0);
+      CHECK(node.status()["phase"].as_string() == "Succeeded");
+    }
+  }
+}
+
+TEST_CASE("a container that a probe has killed restarts after a reboot") {
+  Node node("{restartPolicy: OnFailure, " + app(", livenessProbe" + kProbe) + "}");
+  node.runtime.stop_duration = 2s;
+  fail_probe_until_stopping(node);
+  node.runtime.create_failures = 1;
+  node.loop.run(3s);
+  node.runtime.sandboxes.clear();
+  node.runtime.containers.clear();
+  node.restart_kubelet();
+  CHECK(node.runtime.running() == 1);
+}
+
+TEST_CASE("a container's own restart policy decides after a failed probe") {
+  for (const auto& [pod, own] : {std::pair("Never", "OnFailure"), {"OnFailure", "Never"}}) {
+    Node node(fmt::format("{{restartPolicy: {}, {}}}", pod,
+                          app(", livenessProbe" + kProbe + ", restartPolicy: " + own)));
+    node.runtime.stop_duration = 5s;
+    fail_probe_until_stopping(node);
+    node.loop.run(1min);
+    CHECK(node.runtime.running() == (std::string_view(own) == "Never" ? 0 : 1));
+  }
+}
+
+TEST_CASE("a new kubelet starts the container that was stopped for a new image") {
+  Node node("{restartPolicy: Never, " + app() + "}");
+  node.runtime.stop_duration = 5s;
+  node.start();
+  change_image(node, "containers");
+  node.runtime.exit("a", 0);
+  node.restart_kubelet();
+  CHECK(node.runtime.history == History{"run a", "stop a", "run a"});
+}
+
+TEST_CASE("a new image does not interrupt an init container") {
+  Node node("{" + app() + ", initContainers: [{name: i, " + kDemo + "}]}");
+  node.start();
+  change_image(node, "initContainers");
+  CHECK(node.runtime.history == History{"run i"});
+}
+
+TEST_CASE("a probe's initial delay counts from the start of the container") {
+  Node node("{" + app(", livenessProbe: {exec: {command: [check]}, initialDelaySeconds: 60}") +
+            "}");
+  node.start();
+  node.loop.run(50s);
+  node.restart_kubelet();
+  node.loop.run(15s);
+  CHECK(node.runtime.history == History{"run a", "exec a check"});
+}
+
+TEST_CASE("a deletion starts a sidecar's hook at once, and ends liveness probes") {
+  Node node("{" + app(", livenessProbe" + kProbe) +
+            ", initContainers: [{name: s, restartPolicy: Always, " + kDemo + kHook + "}]}");
+  node.start();
+  node.runtime.history.clear();
+  node.runtime.stop_duration = 20s;
+  REQUIRE(node.api.remove_now(kPod).has_value());
+  node.loop.run(19s);
+  CHECK(node.runtime.history == History{"stop a", "exec s bye"});
+  node.loop.run(2s);
+  CHECK(node.runtime.grace_periods == std::vector<Duration>{30s, 10s});
+}
+
+TEST_CASE("a forced deletion shortens the grace period after a failed probe") {
+  Node node("{" + app(", livenessProbe" + kProbe) + "}");
+  node.runtime.stop_duration = 1h;
+  fail_probe_until_stopping(node);
+  force_delete(node);
+  node.loop.run(3s);
+  CHECK(node.runtime.running() == 0);
+}
+
+TEST_CASE("an eviction interrupts a postStart hook, and sends the stop signal") {
+  Node node("{" + app(", lifecycle: {postStart: {sleep: {seconds: 1000}}}") + "}");
+  node.start();
+  node.worker->evict("low on memory");
+  node.loop.run(5s);
+  CHECK(node.runtime.grace_periods == std::vector<Duration>{2s});
+}
+
+TEST_CASE("the preStop hook runs after a failed postStart hook") {
+  Node node(
+      "{restartPolicy: Never, " +
+      app(", lifecycle: {postStart: {exec: {command: [hi]}}, preStop: {exec: {command: [bye]}}}") +
+      "}");
+  node.runtime.exec_exit_code = 1;
+  node.start();
+  CHECK(node.runtime.history == History{"run a", "exec a hi", "exec a bye", "stop a"});
+}
+
+TEST_CASE("a container does not start if its image was removed during its creation") {
+  Node node("{containers: [{name: a, image: 'empty:1', imagePullPolicy: Never}]}");
+  const std::string& directory = node.directory.path;
+  std::ofstream(directory + "/manifest.json")
+      << R"([{"Config":"c.json","RepoTags":["empty:1"],"Layers":[]}])";
+  std::ofstream(directory + "/c.json")
+      << R"({"config":{"Cmd":["x"]},"rootfs":{"type":"layers","diff_ids":[]}})";
+  REQUIRE(std::system(("cd " + directory + " && tar cf i.tar manifest.json c.json").c_str()) == 0);
+  node.tasks.group.spawn("import",
+                         expect_success(node.images.import_archive(directory + "/i.tar")));
+  node.loop.run();
+  node.runtime.create_duration = 1s;
+  node.start();
+  node.tasks.group.spawn("remove", expect_success(node.images.remove("empty:1")));
+  node.loop.run(1min);
+  CHECK(node.runtime.containers.empty());
+  CHECK(node.waiting() == "ErrImageNeverPull");
+}
+
+TEST_CASE("a deleted pod requests no more certificates") {
+  REQUIRE(api::emulate({.release = {37}}).has_value());
+  const ScopeExit restore([] { CHECK(api::emulate({}).has_value()); });
+  Node node(
+      projecting(50, "{podCertificate: {signerName: a.io/s, keyType: ED25519, keyPath: k#}}"));
+  for (const client::Ref& ref : {client::resources::kServiceAccounts.at("default", "sa"),
+                                 client::resources::kNodes.at("", "n1")}) {
+    REQUIRE(node.api.create_now(ref, yaml("{metadata: {name: " + ref.name + "}}")).has_value());
+  }
+  node.start();
+  force_delete(node);
+  node.loop.run(1min);
+  CHECK(node.ended);
+  CHECK(node.api.all(client::ref_of<api::certificatesv1::PodCertificateRequest>()).size() == 1);
+}
+
+TEST_CASE("objects beyond the limit of watches are polled, and other namespaces get watches") {
+  Node node(projecting(1100, "{configMap: {name: c#, optional: true}}"));
+  node.start();
+  CHECK(node.runtime.running() == 1);
+  const std::size_t lists = node.api.lists;
+  CHECK(lists < 1010);
+  node.objects.use("u2", client::resources::kSecrets.at("other", "s"));
+  node.loop.run();
+  CHECK(node.api.lists == lists + 1);
+  for (const std::string name : {"c0", "c1099"}) {  // lost its watch; never had one
+    const Value map = yaml("{metadata: {name: " + name + "}, data: {" + name + ": x}}");
+    REQUIRE(node.api.create_now(client::resources::kConfigMaps.in("default"), map).has_value());
+    node.loop.run(61s);
+    CHECK(std::filesystem::exists(node.options.memory_dir +
+                                  "/pods/u1/volumes/kubernetes.io~projected/v/" + name));
+  }
+}
+
+TEST_CASE("a pod with too many projected sources is not set up") {
+  Node node(projecting(2001, "{secret: {name: s#, optional: true}}"));
+  node.start();
+  CHECK(node.events_of("FailedMount") > 0);
+  CHECK(node.api.lists < 10);
+}
+
+}  // namespace interruption_test
