@@ -84,4 +84,4 @@ Result<WallTime> parse_time(std::string_view text);
 
 }  // namespace skiff
 
-#include "skiff/base/with_timeout.ipp"
+#include "skiff/lib/base/with_timeout.ipp"
