@@ -124,6 +124,16 @@ def start_csi_driver(agent):
     return subprocess.Popen(["nsenter", "-t", str(agent.process.pid), "-m", sys.executable, *driver])
 
 
+def skip_first_addresses(api, node):
+    """Addresses are allocated in turn. A reboot starts again with these, so that no pod gets its old one back."""
+    names = [f"filler-{i}" for i in range(10)]
+    api.create(*(pod(name, node, "true", restartPolicy="Never") for name in names))
+    for name in names:
+        api.wait_phase(name, "Succeeded")
+        api.delete("pod", name)
+        api.wait_gone("pod", name)
+
+
 def run_pods(api):
     fetch = "echo $(cat /v/password) $(busybox timeout 2 wget -qO- http://web.default.svc.cluster.local) >/host/fetched"
     impatient = [{**NOT_READY, "operator": "Exists", "tolerationSeconds": 0}]
@@ -147,7 +157,6 @@ def run_pods(api):
     api.patch("volumeattachment", attachment, {"status": {"attached": True}}, subresource="status")
     for name in api.names("pod"):
         api.wait_ready(name)
-    # It gets the last address, which no pod has after the reboot.
     api.create(pod("web", "b", "exec httpd -f -p 8080 -h /v", {"configMap": {"name": "page"}}))
     wait_for_page("hello")
     wait_for_starts(csi=1, stateful=1, ordinary=1, deleted=1, optional=1, always=1, early=1)
@@ -221,6 +230,7 @@ def test_agents_reboot_without_the_server_and_reconcile_later(cluster, tmp_path)
     driver, registry = start_csi_driver(b), images.Registry(tmp_path, host=BRIDGE_IP)
     registry.push("app", "latest", ["true"])
     add_static_pod(c, "early")
+    skip_first_addresses(api, "b")
     run_pods(api)
     check_that_a_mirror_pod_is_only_a_view(api)
     check_that_only_ordinary_nodes_lose_their_pods(api)
