@@ -16,10 +16,10 @@ namespace skiff {
 // clang-format off
 namespace api { class Value; }
 namespace apiserver { struct Options; }
-namespace cli { class Flags; }
+namespace cmdutil { class Flags; }
 namespace controllers { struct ControllerDescriptor; }
 namespace membership { class Encryption; struct Identity; }
-namespace process { struct ServerOptions; }
+namespace daemon { struct ServerOptions; }
 namespace registry { class AdmissionPlugin; class Registry; struct Extensions; }
 namespace scheduler { struct Options; }
 // clang-format on
