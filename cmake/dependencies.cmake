@@ -83,6 +83,7 @@ skiff_dependency(zlib LIBS z)
 skiff_dependency(seccomp LIBS seccomp)
 skiff_dependency(rapidjson DEFINITIONS RAPIDJSON_HAS_STDSTRING=1)
 skiff_dependency(yaml LIBS yaml)
+skiff_dependency(expat LIBS expat)
 skiff_dependency(re2 LIBS re2)
 if(SKIFF_STATIC)
   # Since 2023, RE2 depends on Abseil, whose CMake package lists only the shared libraries.

@@ -19,7 +19,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   SKIFF_ASSERT(read || !read.error().message.empty(), "an error says what is wrong");
   std::string back;
   const XmlVisitor take = [&](std::string_view, const std::string& inside) { back = inside; };
-  SKIFF_ASSERT(read_xml("<a>" + xml_escape(text) + "</a>", take) && back == text,
+  std::string printable(text);  // XML cannot hold arbitrary bytes
+  std::erase_if(printable, [](char c) { return c < ' ' || c > '~'; });
+  SKIFF_ASSERT(read_xml("<a>" + xml_escape(printable) + "</a>", take) && back == printable,
                "what is escaped comes back");
   const Error error = error_from_response(403, std::string(text), "s3://bucket");
   for (const char c : error.message) {

@@ -1,5 +1,5 @@
-// A minimal XML reader for S3 responses: elements and text only. Attributes are skipped, DTDs are
-// rejected and no tree is built, so the cost is bounded by the input length.
+// Reads the XML of S3 responses with expat: elements and text in UTF-8. Attributes are skipped,
+// DTDs are rejected and no tree is built, so the cost is bounded by the input length.
 #pragma once
 
 #include <functional>

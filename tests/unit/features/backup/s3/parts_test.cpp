@@ -63,6 +63,9 @@ TEST_CASE("S3 responses are parsed strictly") {
        "a/b=1;a/b=;a/c=2;a=;"},
       {"<a>&lt;&amp;&#34;&#x2713;&apos;</a>", "a=<&\"\xE2\x9C\x93';"},
       {"<a><!-- <b> --><![CDATA[<b>]]></a>", "a=<b>;"},
+      {" \n<?xml version=\"1.0\"?> <a/>", "a=;"},
+      {"<!DOCTYPE a SYSTEM \"file:///etc/passwd\"><a/>", "refused"},
+      {std::string("<\0a\0/\0>\0", 8), "refused"},
       {"<a>one</b>", "refused"},
       {"<a><b></a></b>", "refused"},
       {"<a>", "refused"},
@@ -81,6 +84,7 @@ TEST_CASE("S3 responses are parsed strictly") {
   }
   std::string deep;
   for (int i = 0; i < 100'000; ++i) deep += "<a>";
+  for (int i = 0; i < 100'000; ++i) deep += "</a>";
   CHECK(read(deep) == "refused");
   CHECK(read("<a>" + xml_escape("<&\">") + "</a>") == "a=<&\">;");
 }
