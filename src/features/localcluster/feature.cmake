@@ -1,1 +1,1 @@
-skiff_module(features/localcluster COLD MODULES backup commands LIBS skiff::archive skiff::xxhash)
+skiff_module(features/localcluster COLD MODULES backup commands LIBS skiff::archive skiff::fuse skiff::xxhash)
