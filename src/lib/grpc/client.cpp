@@ -1,10 +1,13 @@
 // The gRPC client.
-#include <charconv>
 
+#include <fmt/format.h>
+#include <boost/asio/generic/stream_protocol.hpp>
+#include "framing.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/status.hpp"
+#include "skiff/lib/http/h2c_client.hpp"
 #include "socket_path.hpp"
-#include "transport.hpp"
 
 namespace skiff::grpc {
 namespace {
@@ -46,122 +49,74 @@ Error error_of(int status, const std::string& message) {
                     "rpc error: code = " + std::string(s.reason.name()) + " desc = " + message);
 }
 
-// "no%20such volume" -> "no such volume"
-std::string decode_percent(std::string_view text) {
-  std::string out;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    unsigned byte = 0;
-    const char* digits = text.data() + i + 1;
-    if (text[i] == '%' && i + 2 < text.size() &&
-        std::from_chars(digits, digits + 2, byte, 16).ptr == digits + 2) {
-      out += static_cast<char>(byte);
-      i += 2;
-    } else {
-      out += text[i];
-    }
-  }
+http::ClientRequest request_header(const std::string& method, const CallHeaders& headers = {}) {
+  http::ClientRequest out{.method = http::Method::post, .url = "http://localhost" + method};
+  out.headers.add("host", headers.authority);
+  out.headers.add("content-type", kContentType);
+  out.headers.add("user-agent", headers.user_agent);
   return out;
 }
 
-std::string timeout_text(Duration timeout) {
-  return std::to_string(std::chrono::duration_cast<std::chrono::milliseconds>(timeout).count()) +
-         "m";
-}
-
-class ClientCall final : public Stream, private StreamEvents {
+class ClientCall final : public Stream {
  public:
-  ClientCall(Transport::Socket socket, std::string request)
-      : request_(frame_message(request)),
-        transport_(std::move(socket), Transport::Side::client, *this) {}
-
-  Result<void> begin(const std::string& method, Duration timeout, const CallHeaders& call_headers) {
-    const std::string limit = timeout_text(timeout);
-    std::vector<Header> headers = {{":method", "POST"},
-                                   {":scheme", "http"},
-                                   {":path", method},
-                                   {":authority", call_headers.authority},
-                                   {"te", "trailers"},
-                                   {"content-type", "application/grpc"},
-                                   {"user-agent", call_headers.user_agent}};
-    if (timeout > Duration::zero()) headers.push_back({"grpc-timeout", limit});
-    const auto stream = transport_.request(headers, &request_);
-    return stream ? Result<void>() : stream.error();
-  }
-
-  void set_max_response(std::size_t bytes) { max_response_ = bytes; }
+  ClientCall(std::unique_ptr<http::RequestStream> stream, std::size_t max_response)
+      : stream_(std::move(stream)), max_response_(max_response) {}
 
   Task<Result<std::optional<std::string>>> next() override {
-    for (;;) {
+    if (const auto responded = co_await stream_->responded(); !responded)
+      co_return error_of(kUnavailable, responded.error().message);
+    while (stream_->status() == 200) {
       SKIFF_CO_TRY(auto message, take_message(input_, max_response_));
       if (message) co_return message;
-      if (ended_) co_return final_status();
-      SKIFF_CO_CHECK(co_await transport_.flush());
-      SKIFF_CO_TRY(const bool more, co_await transport_.receive());
-      if (!more && !ended_) {
-        ended_ = true;
-        if (status_ < 0) failure_reason_ = "the connection was closed";
-      }
+      const Result<std::string> part = co_await stream_->read();
+      if (!part) co_return error_of(kUnavailable, part.error().message);
+      if (part->empty()) break;
+      input_ += *part;
     }
+    SKIFF_CO_CHECK(final_status());
+    co_return std::optional<std::string>();
   }
 
  private:
-  Result<std::optional<std::string>> final_status() const {
-    if (status_ == 0) return std::optional<std::string>();
-    if (status_ > 0) return error_of(status_, message_);
-    if (http_status_ == "200" || http_status_.empty())
-      return error_of(kUnavailable, failure_reason_);
-    return error_of(kUnknown, "unexpected HTTP status code received from server: " + http_status_);
-  }
-
-  void on_header(std::int32_t /*stream*/, std::string_view name, std::string_view value) override {
-    if (name == ":status") http_status_ = value;
-    if (name == "grpc-message") message_ = decode_percent(value);
-    if (name == "grpc-status") {
-      status_ = kUnknown;
-      std::from_chars(value.data(), value.data() + value.size(), status_);
+  Result<void> final_status() const {
+    const http::Headers fields = stream_->header_only() ? stream_->headers() : stream_->trailers();
+    if (!fields.has("grpc-status")) {
+      if (stream_->status() == 200) return error_of(kUnavailable, "no gRPC status received");
+      return error_of(kUnknown, fmt::format("unexpected HTTP status code received from server: {}",
+                                            stream_->status()));
     }
-  }
-  bool on_data(std::int32_t /*stream*/, std::string_view bytes) override {
-    input_ += bytes;
-    return input_.size() <= max_response_ + 64;
-  }
-  void on_end(std::int32_t /*stream*/) override { ended_ = true; }
-  void on_close(std::int32_t /*stream*/, std::uint32_t error) override {
-    ended_ = true;
-    if (error != 0)
-      failure_reason_ = "the stream was reset: " + std::string(nghttp2_http2_strerror(error));
+    const int code = parse_integer<int>(fields.get("grpc-status")).value_or(kUnknown);
+    if (code == 0) return {};
+    const std::string message(fields.get("grpc-message"));
+    const Result<std::string> decoded = http::percent_decode(message);
+    return error_of(code, decoded ? *decoded : message);
   }
 
-  std::string request_;
+  std::unique_ptr<http::RequestStream> stream_;
+  std::size_t max_response_;
   std::string input_;
-  std::size_t max_response_ = kMaxMessage;
-  std::string http_status_;
-  int status_ = -1;
-  std::string message_;
-  std::string failure_reason_ = "no gRPC status received";
-  bool ended_ = false;
-  Transport transport_;
 };
 
-Task<Result<void>> connect_unix(asio::local::stream_protocol::socket* socket, std::string path) {
+Task<Result<std::unique_ptr<Stream>>> begin(asio::generic::stream_protocol::socket socket,
+                                            http::ClientRequest header, std::string request,
+                                            std::size_t max_response = kMaxMessage) {
+  SKIFF_CO_TRY(auto stream,
+               http::begin_h2c_request(socket.get_executor(), UniqueFd(socket.release()), header));
+  // If the server stops reading, next() reports its status or the loss of the connection.
+  if (co_await stream->write(frame_message(request))) (void)co_await stream->finish();
+  co_return std::unique_ptr<Stream>(std::make_unique<ClientCall>(std::move(stream), max_response));
+}
+
+Task<Result<asio::local::stream_protocol::socket>> connect_unix(Env env, std::string path) {
   SKIFF_CO_TRY(const SocketAddress address, socket_address(path));
-  boost::system::error_code ec;
-  co_await socket->async_connect(address.endpoint, asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return error_of(kUnavailable, "connect to " + path + ": " + ec.message());
-  co_return Result<void>();
-}
-
-Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::string method,
-                                                std::string request, Duration timeout) {
   asio::local::stream_protocol::socket socket(env.executor);
-  SKIFF_CO_CHECK(co_await connect_unix(&socket, std::move(path)));
-  auto call = std::make_unique<ClientCall>(std::move(socket), std::move(request));
-  const CallHeaders headers;
-  SKIFF_CO_CHECK(call->begin(method, timeout, headers));
-  co_return call;
+  boost::system::error_code ec;
+  co_await socket.async_connect(address.endpoint, asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return error_of(kUnavailable, "connect to " + path + ": " + ec.message());
+  co_return socket;
 }
 
-Task<Result<std::string>> unary_response(ClientCall* call) {
+Task<Result<std::string>> unary_response(Stream* call) {
   SKIFF_CO_TRY(auto response, co_await call->next());
   if (!response) co_return error_of(kInternal, "no response message received before the status");
   // The status follows the message, in the trailers.
@@ -173,9 +128,12 @@ Task<Result<std::string>> unary_response(ClientCall* call) {
 Task<Result<std::string>> call_once(Env env, std::string socket, std::string method,
                                     std::string request, Duration timeout,
                                     std::size_t max_response) {
-  SKIFF_CO_TRY(const auto call, co_await begin(env, std::move(socket), std::move(method),
-                                               std::move(request), timeout));
-  call->set_max_response(max_response);
+  SKIFF_CO_TRY(auto connection, co_await connect_unix(env, std::move(socket)));
+  http::ClientRequest header = request_header(method);
+  if (timeout > Duration::zero())
+    header.headers.add("grpc-timeout", fmt::format("{}m", timeout / 1ms));
+  SKIFF_CO_TRY(const auto call, co_await begin(std::move(connection), std::move(header),
+                                               std::move(request), max_response));
   co_return co_await unary_response(call.get());
 }
 
@@ -194,26 +152,24 @@ Task<Result<std::string>> call(Env env, std::string socket, std::string method, 
 }
 
 Task<bool> is_listening(Env env, std::string socket) {
-  asio::local::stream_protocol::socket connection(env.executor);
-  const Result<void> connected = co_await connect_unix(&connection, std::move(socket));
+  const auto connected = co_await connect_unix(env, std::move(socket));
   co_return connected.has_value();
 }
 
 Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,
                                         std::string method, std::string request) {
-  // Each frame is a separate write, which Nagle's algorithm would delay.
+  // A call takes several small writes, which Nagle's algorithm would delay.
   boost::system::error_code ignored;
   socket.set_option(asio::ip::tcp::no_delay(true), ignored);
-  ClientCall call(std::move(socket), std::move(request));
-  SKIFF_CO_CHECK(call.begin(method, Duration::zero(), headers));
-  co_return co_await unary_response(&call);
+  SKIFF_CO_TRY(const auto call, co_await begin(std::move(socket), request_header(method, headers),
+                                               std::move(request)));
+  co_return co_await unary_response(call.get());
 }
 
 Task<Result<std::unique_ptr<Stream>>> open_stream(Env env, std::string socket, std::string method,
                                                   std::string request) {
-  SKIFF_CO_TRY(auto call, co_await begin(env, std::move(socket), std::move(method),
-                                         std::move(request), Duration::zero()));
-  co_return std::unique_ptr<Stream>(std::move(call));
+  SKIFF_CO_TRY(auto connection, co_await connect_unix(env, std::move(socket)));
+  co_return co_await begin(std::move(connection), request_header(method), std::move(request));
 }
 
 }  // namespace skiff::grpc

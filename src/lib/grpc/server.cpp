@@ -2,16 +2,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <deque>
-
+#include <sys/socket.h>
+#include "framing.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
+#include "skiff/lib/http/bodies.hpp"
 #include "socket_path.hpp"
-#include "transport.hpp"
 
 namespace skiff::grpc {
 namespace {
-
-constexpr std::size_t kMaxQueuedCalls = 100;  // calls of one connection
 
 // Returns the closest gRPC status code.
 const char* status_of(Code code) {
@@ -25,6 +23,8 @@ const char* status_of(Code code) {
       return "6";
     case Code::forbidden:
       return "7";
+    case Code::too_large:
+      return "8";
     case Code::conflict:
       return "9";
     case Code::not_acceptable:
@@ -36,123 +36,44 @@ const char* status_of(Code code) {
   }
 }
 
-std::string encode_percent(std::string_view text) {
-  constexpr const char* kDigits = "0123456789ABCDEF";
-  std::string out;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (byte >= 32 && byte < 127 && byte != '%') {
-      out += c;
-    } else {
-      out += {'%', kDigits[byte >> 4U], kDigits[byte & 15U]};
-    }
-  }
-  return out;
+http::Response error_response(const Error& error) {
+  http::Response response = http::Response::make(200, kContentType, {});
+  response.headers.add("grpc-status", status_of(error.code));
+  response.headers.add("grpc-message", http::percent_encode(error.message));
+  return response;
 }
-
-// Serves the calls of one connection sequentially.
-class ServerConnection final : private StreamEvents {
- public:
-  ServerConnection(Transport::Socket socket, const std::map<std::string, Server::Method>& methods)
-      : methods_(methods), transport_(std::move(socket), Transport::Side::server, *this) {}
-
-  Task<void> run() {
-    for (;;) {
-      while (!ready_.empty()) {
-        const std::int32_t stream = ready_.front();
-        ready_.pop_front();
-        const Result<void> responded = co_await handle_stream(stream);
-        if (!responded) co_return;
-      }
-      const Result<void> sent = co_await transport_.flush();
-      if (!sent) co_return;
-      const Result<bool> more = co_await transport_.receive();
-      if (!more || !*more) co_return;
-    }
-  }
-
- private:
-  struct Call {
-    std::string method;
-    std::string input;
-    std::string output;
-  };
-
-  Task<Result<std::string>> perform(Call* call) {
-    const auto method = methods_.find(call->method);
-    if (method == methods_.end()) {
-      co_return Error{Code::not_acceptable, "unknown method " + call->method};
-    }
-    SKIFF_CO_TRY(auto request, take_message(call->input, kMaxMessage));
-    if (!request) co_return Error{Code::bad_request, "the request message is missing"};
-    co_return co_await method->second(std::move(*request));
-  }
-
-  Task<Result<void>> handle_stream(std::int32_t stream) {
-    const auto found = calls_.find(stream);
-    if (found == calls_.end()) co_return Result<void>();
-    Call& call = found->second;
-    const Result<std::string> result = co_await perform(&call);
-    const std::string reason = result ? "" : encode_percent(result.error().message);
-    std::vector<Header> headers = {{":status", "200"}, {"content-type", "application/grpc"}};
-    if (result) {
-      call.output = frame_message(*result);
-      co_return transport_.respond(stream, headers, &call.output, {{"grpc-status", "0"}});
-    }
-    headers.push_back({"grpc-status", status_of(result.error().code)});
-    headers.push_back({"grpc-message", reason});
-    co_return transport_.respond(stream, headers, nullptr, {});
-  }
-
-  void on_header(std::int32_t stream, std::string_view name, std::string_view value) override {
-    if (name == ":path") calls_[stream].method = value;
-  }
-  bool on_data(std::int32_t stream, std::string_view bytes) override {
-    std::string& input = calls_[stream].input;
-    input += bytes;
-    return input.size() <= kMaxMessage + 64;
-  }
-  void on_end(std::int32_t stream) override {
-    if (ready_.size() < kMaxQueuedCalls) ready_.push_back(stream);
-  }
-  void on_close(std::int32_t stream, std::uint32_t /*error*/) override { calls_.erase(stream); }
-
-  const std::map<std::string, Server::Method>& methods_;
-  std::map<std::int32_t, Call> calls_;
-  std::deque<std::int32_t> ready_;
-  Transport transport_;
-};
 
 }  // namespace
 
-struct Server::Impl {
-  using Acceptor = asio::local::stream_protocol::acceptor;
-  Impl(Env e, std::map<std::string, Method> m)
-      : env(e), methods(std::move(m)), acceptor(env.executor), tasks(env.executor) {}
+struct Server::Impl final : http::Handler {
+  Impl(Env e, std::map<std::string, Method> m) : env(std::move(e)), methods(std::move(m)) {}
 
-  Task<void> serve_connection(Transport::Socket socket) {
-    ServerConnection connection(std::move(socket), methods);
-    co_await connection.run();
+  Task<Result<std::string>> perform(http::Request request) {
+    const auto method = methods.find(request.path);
+    if (method == methods.end())
+      co_return Error{Code::not_acceptable, "unknown method " + request.path};
+    SKIFF_CO_TRY(auto message, take_message(request.body, kMaxMessage));
+    if (!message) co_return bad_request("the request message is missing");
+    co_return co_await method->second(std::move(*message));
   }
-  Task<void> accept_all() {
-    for (;;) {
-      boost::system::error_code ec;
-      asio::local::stream_protocol::socket socket(env.executor);
-      co_await acceptor.async_accept(socket, asio::redirect_error(asio::use_awaitable, ec));
-      if (ec) {
-        co_await env.clock->sleep_for(100ms);
-        continue;
-      }
-      auto connection = serve_connection(std::move(socket));
-      tasks.spawn("grpc connection", std::move(connection));
-    }
+
+  Task<void> handle(http::Request request, http::Exchange& exchange) override {
+    auto* stream = dynamic_cast<http::Http2Stream*>(&exchange);
+    if (stream == nullptr)
+      co_return exchange.respond(http::Response::text(505, "gRPC needs HTTP/2\n"));
+    const Result<std::string> result = co_await perform(std::move(request));
+    if (!result) co_return exchange.respond(error_response(result.error()));
+    http::Response response = http::Response::make(200, kContentType, {frame_message(*result)});
+    if (!co_await exchange.start(std::move(response))) co_return;  // the client has left
+    http::Headers trailers;
+    trailers.add("grpc-status", "0");
+    stream->set_trailers(std::move(trailers));
   }
 
   Env env;
   std::map<std::string, Method> methods;
-  Acceptor acceptor;
   std::string path;
-  TaskGroup tasks;
+  std::optional<http::Server> server;  // while it listens
 };
 
 Server::Server(Env env, std::map<std::string, Method> methods)
@@ -160,25 +81,31 @@ Server::Server(Env env, std::map<std::string, Method> methods)
 Server::~Server() = default;
 
 Result<void> Server::listen(const std::string& path) {
+  SKIFF_ENSURE(!impl_->server, "the gRPC server already listens");
   ::unlink(path.c_str());
-  boost::system::error_code ec;
   SKIFF_TRY(const SocketAddress address, socket_address(path));
-  const auto& endpoint = address.endpoint;
-  impl_->acceptor.open(endpoint.protocol(), ec);
-  if (!ec) impl_->acceptor.bind(endpoint, ec);
-  if (!ec) impl_->acceptor.listen(asio::socket_base::max_listen_connections, ec);
-  if (ec) return errno_error(ec.value(), "listen on " + path);
-  ::chmod(path.c_str(), 0600);
+  UniqueFd socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const auto size = static_cast<socklen_t>(address.endpoint.size());
+  if (!socket || ::bind(socket.get(), address.endpoint.data(), size) != 0 ||
+      ::chmod(path.c_str(), 0600) != 0 || ::listen(socket.get(), SOMAXCONN) != 0) {
+    return errno_error(errno, "listen on " + path);
+  }
   impl_->path = path;
-  impl_->tasks.spawn("grpc accept", impl_->accept_all());
-  return {};
+  http::ServerOptions options{.socket = socket.release(), .h2c = true, .name = "grpc"};
+  // Also the response to a call that stop() cancels, which the client may then repeat.
+  options.format_rejection = [](const http::Rejection& rejection) {
+    return error_response(
+        {rejection.status == 413 ? Code::too_large : Code::unavailable, rejection.message});
+  };
+  options.limits.body_bytes = kLengthPrefixBytes + kMaxMessage;
+  return impl_->server.emplace(impl_->env, *impl_, std::move(options)).listen();
 }
 
 Task<void> Server::stop() {
-  Impl& impl = *impl_;
-  impl.tasks.cancel();
-  co_await impl.tasks.join();
-  if (!impl.path.empty()) ::unlink(impl.path.c_str());
+  if (!impl_->server) co_return;
+  co_await impl_->server->stop(Duration::zero());
+  impl_->server.reset();
+  ::unlink(impl_->path.c_str());
 }
 
 }  // namespace skiff::grpc

@@ -104,6 +104,8 @@ void Outgoing::consume(std::size_t bytes) noexcept {
 
 Stream::Stream(const Executor& executor, int fd, Scratch& scratch)
     : socket_(executor, fd), scratch_(scratch) {
+  constexpr std::size_t kInputBytes = 32 * 1024;
+  scratch.input.resize(kInputBytes);
   socket_.native_non_blocking(true);
 }
 

@@ -18,9 +18,9 @@ namespace skiff::http {
 // Working memory shared by the streams of one server or client that run on the same thread. Its
 // contents are invalid after a suspension.
 struct Scratch {
-  std::vector<char> input = std::vector<char>(32 * 1024);
-  std::string plain;   // small pieces joined into one TLS record
-  std::string cipher;  // TLS records on their way to the socket
+  std::vector<char> input;  // allocated by the first Stream
+  std::string plain;        // small pieces joined into one TLS record
+  std::string cipher;       // TLS records on their way to the socket
 };
 
 // Frees the string's buffer, which clear() and assigning an empty string both keep.

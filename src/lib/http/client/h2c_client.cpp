@@ -6,6 +6,7 @@
 
 #include <map>
 
+#include <fmt/format.h>
 #include "server/http2_messages.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -36,11 +37,12 @@ struct StreamState {
   bool header_only = false;
   bool complete = false;  // the whole response has arrived
   bool closed = false;
+  std::uint32_t reset_code = NGHTTP2_NO_ERROR;
 };
 
 class H2cConnection {
  public:
-  H2cConnection(const Env& env, const ClientOptions& options, int fd, Scratch& scratch);
+  H2cConnection(const Executor& executor, const ClientOptions& options, int fd, Scratch& scratch);
   H2cConnection(const H2cConnection&) = delete;
   H2cConnection& operator=(const H2cConnection&) = delete;
   ~H2cConnection() { nghttp2_session_del(session_); }
@@ -68,16 +70,22 @@ class H2cConnection {
 
   void set_tls(SslPtr session) { stream_.set_tls(std::move(session)); }
   // Runs until the connection fails or is idle.
-  Task<void> run();
+  Task<void> run(Clock* clock);
+  // In place of run(): sends pending frames, or else waits for input. Closes on failure.
+  Task<void> step();
   void close();
 
  private:
   struct Callbacks;
+  // These return false when the connection has failed or ended.
+  bool take_frames(Outgoing& out);
+  Task<bool> send(Outgoing out);
+  Task<bool> receive();
+
   Task<void> read();
   Task<void> write();
-  Task<void> close_when_idle();
+  Task<void> close_when_idle(Clock* clock);
 
-  Env env_;
   const ClientOptions& options_;
   Scratch& scratch_;
   Stream stream_;
@@ -141,8 +149,11 @@ struct H2cConnection::Callbacks {
     return 0;
   }
 
-  static int closed(nghttp2_session*, std::int32_t stream, std::uint32_t, void* connection) {
-    if (StreamState* state = notify_stream(connection, stream)) state->closed = true;
+  static int closed(nghttp2_session*, std::int32_t stream, std::uint32_t code, void* connection) {
+    if (StreamState* state = notify_stream(connection, stream)) {
+      state->closed = true;
+      state->reset_code = code;
+    }
     static_cast<H2cConnection*>(connection)->streams_.erase(stream);
     return 0;
   }
@@ -164,12 +175,12 @@ struct H2cConnection::Callbacks {
   }
 };
 
-H2cConnection::H2cConnection(const Env& env, const ClientOptions& options, int fd, Scratch& scratch)
-    : env_(env),
-      options_(options),
+H2cConnection::H2cConnection(const Executor& executor, const ClientOptions& options, int fd,
+                             Scratch& scratch)
+    : options_(options),
       scratch_(scratch),
-      stream_(env.executor, fd, scratch),
-      pending_output_(env.executor) {
+      stream_(executor, fd, scratch),
+      pending_output_(executor) {
   ::setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &kTcpUserTimeoutMs, sizeof kTcpUserTimeoutMs);
   nghttp2_session_callbacks* c = nullptr;
   nghttp2_option* o = nullptr;
@@ -202,15 +213,15 @@ std::int32_t H2cConnection::submit(OutgoingFields fields, StreamState& state) {
   return stream;
 }
 
-Task<void> H2cConnection::run() {
-  const TimePoint limit = env_.clock->now() + options_.connect_timeout;
-  co_await race(stream_.writable(), env_.clock->sleep_until(limit));
-  if (env_.clock->now() >= limit || connect_error(stream_.native()) != 0) co_return;
+Task<void> H2cConnection::run(Clock* clock) {
+  const TimePoint limit = clock->now() + options_.connect_timeout;
+  co_await race(stream_.writable(), clock->sleep_until(limit));
+  if (clock->now() >= limit || connect_error(stream_.native()) != 0) co_return;
   if (stream_.tls() != nullptr) {
-    const auto handshake = co_await race_for(stream_.handshake(), env_.clock->sleep_until(limit));
+    const auto handshake = co_await race_for(stream_.handshake(), clock->sleep_until(limit));
     if (!handshake || !*handshake || !speaks_http2(*stream_.tls())) co_return;
   }
-  co_await race(race(read(), write()), close_when_idle());
+  co_await race(race(read(), write()), close_when_idle(clock));
 }
 
 void H2cConnection::close() {
@@ -218,47 +229,63 @@ void H2cConnection::close() {
   while (!streams_.empty()) Callbacks::closed(session_, streams_.begin()->first, 0, this);
 }
 
+bool H2cConnection::take_frames(Outgoing& out) {
+  while (out.head.size() < kClientWriteBatchBytes) {
+    const std::uint8_t* frames = nullptr;
+    const ssize_t size = nghttp2_session_mem_send(session_, &frames);
+    if (size < 0) return false;
+    if (size == 0) break;
+    out.head.append(reinterpret_cast<const char*>(frames), static_cast<std::size_t>(size));
+  }
+  return !out.head.empty() || nghttp2_session_want_read(session_) != 0;
+}
+
+Task<bool> H2cConnection::send(Outgoing out) {
+  IoStatus status = stream_.write_now(out);
+  for (; status == IoStatus::would_block; status = stream_.write_now(out)) {
+    co_await stream_.writable();
+  }
+  co_return status == IoStatus::ok;
+}
+
+Task<bool> H2cConnection::receive() {
+  const IoResult got = co_await stream_.read_some(scratch_.input);
+  const auto* bytes = reinterpret_cast<const std::uint8_t*>(scratch_.input.data());
+  co_return got.status == IoStatus::ok&& nghttp2_session_mem_recv(session_, bytes, got.bytes) >= 0;
+}
+
 Task<void> H2cConnection::read() {
   while (nghttp2_session_want_read(session_) != 0) {
-    const IoResult got = co_await stream_.read_some(scratch_.input);
-    const auto* bytes = reinterpret_cast<const std::uint8_t*>(scratch_.input.data());
-    if (got.status != IoStatus::ok || nghttp2_session_mem_recv(session_, bytes, got.bytes) < 0)
-      break;
+    if (!co_await receive()) co_return;
     pending_output_.notify_all();
   }
 }
 
 Task<void> H2cConnection::write() {
-  for (;;) {
-    Outgoing out;
-    for (ssize_t size = 1; size > 0 && out.head.size() < kClientWriteBatchBytes;) {
-      const std::uint8_t* frames = nullptr;
-      size = nghttp2_session_mem_send(session_, &frames);
-      if (size < 0) co_return;
-      if (size > 0)
-        out.head.append(reinterpret_cast<const char*>(frames), static_cast<std::size_t>(size));
-    }
+  for (Outgoing out; take_frames(out); out = Outgoing()) {
     if (out.head.empty()) {
-      if (nghttp2_session_want_read(session_) == 0) co_return;
       co_await pending_output_.wait();
-      continue;
+    } else if (!co_await send(std::move(out))) {
+      co_return;
     }
-    IoStatus status = stream_.write_now(out);
-    for (; status == IoStatus::would_block; status = stream_.write_now(out)) {
-      co_await stream_.writable();
-    }
-    if (status != IoStatus::ok) co_return;
   }
 }
 
-Task<void> H2cConnection::close_when_idle() {
+Task<void> H2cConnection::step() {
+  Outgoing out;
+  if (!take_frames(out) || streams_.empty()) co_return close();
+  Task<bool> transfer = out.head.empty() ? receive() : send(std::move(out));
+  if (!co_await std::move(transfer)) close();
+}
+
+Task<void> H2cConnection::close_when_idle(Clock* clock) {
   do {
-    co_await env_.clock->sleep_for(options_.idle_timeout);
+    co_await clock->sleep_for(options_.idle_timeout);
   } while (!streams_.empty());
   close();  // at once: no request may choose it while the other tasks end
 }
 
-class Call final : public RequestStream {
+class Call : public RequestStream {
  public:
   Call(const Executor& executor, std::shared_ptr<H2cConnection> connection, OutgoingFields fields,
        bool bodiless)
@@ -274,8 +301,7 @@ class Call final : public RequestStream {
   Task<Result<void>> write(std::string part) override {
     stream_state_.unsent = std::move(part);
     connection_->resume(stream_);
-    while (!stream_state_.unsent.empty() && !stream_state_.closed)
-      co_await stream_state_.changed.wait();
+    while (!stream_state_.unsent.empty() && !stream_state_.closed) co_await progress();
     co_return stream_state_.unsent.empty() ? Result<void>() : stream_error();
   }
   Task<Result<void>> finish() override {
@@ -292,7 +318,7 @@ class Call final : public RequestStream {
   Task<Result<std::string>> read() override {
     while (stream_state_.unread.empty() && !stream_state_.complete) {
       if (stream_state_.closed) co_return stream_error();
-      co_await stream_state_.changed.wait();
+      co_await progress();
     }
     connection_->consume(stream_, stream_state_.unread.size());
     co_return std::exchange(stream_state_.unread, std::string());
@@ -307,18 +333,43 @@ class Call final : public RequestStream {
     co_return Error{Code::too_large, "the response is too long"};
   }
 
+ protected:
+  H2cConnection& connection() { return *connection_; }
+
  private:
-  static Error stream_error() {
+  // Returns when the stream's state may have changed.
+  virtual Task<void> progress() { return stream_state_.changed.wait(); }
+
+  Error stream_error() const {
+    if (const std::uint32_t code = stream_state_.reset_code; code != NGHTTP2_NO_ERROR)
+      return unavailable(fmt::format("the stream was reset: {}", nghttp2_http2_strerror(code)));
     return {Code::unavailable, "the server has ended the stream, or cannot be reached"};
   }
   Task<Result<void>> wait_until(const bool* flag) {
-    while (!*flag && !stream_state_.closed) co_await stream_state_.changed.wait();
+    while (!*flag && !stream_state_.closed) co_await progress();
     co_return *flag ? Result<void>() : stream_error();
   }
 
   std::shared_ptr<H2cConnection> connection_;
   StreamState stream_state_;
   std::int32_t stream_ = 0;
+};
+
+// A connection for a single request, which therefore needs no task of its own.
+struct DedicatedConnection {
+  DedicatedConnection(const Executor& executor, int fd)
+      : connection(executor, options, fd, scratch) {}
+  ClientOptions options;
+  Scratch scratch;
+  H2cConnection connection;
+};
+
+class DedicatedCall final : public Call {
+ public:
+  using Call::Call;
+
+ private:
+  Task<void> progress() override { return connection().step(); }
 };
 
 OutgoingFields request_fields(const Url& url, const ClientRequest& request,
@@ -356,7 +407,7 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
     SKIFF_TRY(const auto endpoints, resolve(url.host, url.port));
     SKIFF_TRY(SslPtr session, tls_session(url));
     SKIFF_TRY(const int fd, start_connect(endpoints.front()));
-    auto connection = std::make_shared<H2cConnection>(env, options, fd, scratch);
+    auto connection = std::make_shared<H2cConnection>(env.executor, options, fd, scratch);
     if (session) connection->set_tls(std::move(session));
     group.spawn("h2c connection", run(shared_from_this(), connections.emplace(origin, connection)));
     return connection;
@@ -378,7 +429,7 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
       at->second->close();
       self->connections.erase(at);
     });
-    co_await at->second->run();
+    co_await at->second->run(self->env.clock);
   }
 
   Env env;
@@ -407,6 +458,15 @@ Task<Result<std::unique_ptr<RequestStream>>> H2cClient::begin(ClientRequest requ
     co_return Error{Code::unavailable, url.authority() + " did not accept the request"};
   if (request.sent != nullptr) *request.sent = true;
   co_return std::unique_ptr<RequestStream>(std::move(call));
+}
+
+Result<std::unique_ptr<RequestStream>> begin_h2c_request(const Executor& executor, UniqueFd socket,
+                                                         const ClientRequest& request) {
+  SKIFF_TRY(const Url url, Url::parse(request.url));
+  const auto owner = std::make_shared<DedicatedConnection>(executor, socket.release());
+  std::shared_ptr<H2cConnection> connection(owner, &owner->connection);
+  return std::unique_ptr<RequestStream>(std::make_unique<DedicatedCall>(
+      executor, std::move(connection), request_fields(url, request, std::nullopt), false));
 }
 
 }  // namespace skiff::http

@@ -41,7 +41,7 @@ TEST_CASE("gRPC calls return responses and errors") {
   Fixture fixture;
   grpc::Server server(fixture.env, {{"/x.Y/Echo", echo}, {"/x.Y/Refuse", reject}});
   REQUIRE(server.listen(fixture.socket).has_value());
-  const std::vector<std::string> texts = {"hello", "", std::string(1'000'000, 'x')};
+  const std::vector<std::string> texts = {"hello", "", std::string(grpc::kMaxMessage, 'x')};
   auto test = [&]() -> Task<void> {
     for (const std::string& text : texts) {
       const auto response =
@@ -49,6 +49,14 @@ TEST_CASE("gRPC calls return responses and errors") {
       REQUIRE(response.has_value());
       CHECK(*response == text);
     }
+    const auto long_request =
+        co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Refuse", texts.back() + "x", 10s);
+    REQUIRE_FALSE(long_request.has_value());
+    CHECK(long_request.error().message.starts_with("rpc error: code = ResourceExhausted"));
+    const auto long_response =
+        co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Echo", "hello", 10s, 4);
+    REQUIRE_FALSE(long_response.has_value());
+    CHECK(long_response.error().code == Code::bad_request);
     const auto refused = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Refuse", "a", 10s);
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().code == Code::not_found);
@@ -68,6 +76,32 @@ TEST_CASE("gRPC calls return responses and errors") {
     const auto nobody = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Echo", "a", 10s);
     REQUIRE_FALSE(nobody.has_value());
     CHECK(nobody.error().code == Code::unavailable);
+  };
+  fixture.run(test());
+}
+
+TEST_CASE("a gRPC call without a response ends at its deadline or with the server") {
+  Fixture fixture;
+  Channel<std::string> requests(fixture.env.executor, 2);
+  const auto hang = [&](std::string request) -> Task<Result<std::string>> {
+    requests.try_push(request);
+    co_await fixture.clock.sleep_for(1h);
+    co_return request;
+  };
+  grpc::Server server(fixture.env, {{"/x.Y/Hang", hang}});
+  REQUIRE(server.listen(fixture.socket).has_value());
+  auto test = [&]() -> Task<void> {
+    const auto stream = co_await grpc::open_stream(fixture.env, fixture.socket, "/x.Y/Hang", "a");
+    REQUIRE(stream.has_value());
+    co_await race_for((*stream)->next(),
+                      [](auto* received) -> Task<void> { co_await received->pop(); }(&requests));
+    const auto late = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Hang", "b", 10ms);
+    REQUIRE_FALSE(late.has_value());
+    CHECK(late.error().code == Code::timeout);
+    co_await server.stop();
+    const auto lost = co_await (*stream)->next();
+    REQUIRE_FALSE(lost.has_value());
+    CHECK(lost.error().code == Code::unavailable);
   };
   fixture.run(test());
 }
