@@ -84,7 +84,7 @@ class FakeS3 final : public http::Handler {
     const auto found = objects.find(key);
     if (found == objects.end()) {
       exchange->respond(http::Response::text(
-          404, "<Error><Code>NoSuchKey</Code><Message>gone\x1b[31m</Message></Error>"));
+          404, "<Error><Code>NoSuchKey</Code><Message>gone&#13;here</Message></Error>"));
       co_return;
     }
     const std::string range(r->headers.get("Range"));
@@ -229,7 +229,7 @@ TEST_CASE("files are uploaded and downloaded intact") {
   CHECK((fs::status(b.directory + "/down").permissions() & fs::perms(077)) == fs::perms::none);
   CHECK(b.error_of(b.bucket->remove("a/b c")).empty());
   const std::string gone = b.error_of(b.bucket->get("a/b c", b.directory + "/none"));
-  CHECK((has(gone, "s3://bucket/a/b c: NoSuchKey: gone") && !has(gone, "\x1b")));
+  CHECK((has(gone, "s3://bucket/a/b c: NoSuchKey: gone") && !has(gone, "\r")));
   CHECK_FALSE(fs::exists(b.directory + "/none"));
 }
 
