@@ -6,23 +6,12 @@
 #include <boost/algorithm/string/replace.hpp>
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
 
 #include "service_manager.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
-namespace {
-
-std::string read_block(std::ifstream& file) {
-  std::string block(std::size_t{1} << 16U, '\0');
-  file.read(block.data(), static_cast<std::streamsize>(block.size()));
-  block.resize(static_cast<std::size_t>(file.gcount()));
-  return block;
-}
-
-}  // namespace
 
 Result<void> enter_host(const std::string& root) {
   // systemctl works only with the root directory and the process IDs of systemd.
@@ -76,12 +65,8 @@ Result<void> install_in_transient_unit(std::vector<std::string> args) {
 }
 
 bool is_own_binary_installed() {
-  std::ifstream own("/proc/self/exe", std::ios::binary);
-  std::ifstream installed(kInstalledProgram, std::ios::binary);
-  while (own && installed) {
-    if (read_block(own) != read_block(installed)) return false;
-  }
-  return own.eof() && installed.eof();
+  return ::access(kInstalledProgram, R_OK) == 0 &&
+         have_equal_contents("/proc/self/exe", kInstalledProgram);
 }
 
 }  // namespace skiff::install

@@ -62,14 +62,6 @@ Result<void> replace_with_link(const std::string& from, const std::string& to) {
   return {};
 }
 
-// A missing file counts as empty.
-bool have_equal_contents(const std::string& one, const std::string& other) {
-  using Bytes = std::istreambuf_iterator<char>;
-  std::ifstream a(one, std::ios::binary);
-  std::ifstream b(other, std::ios::binary);
-  return std::equal(Bytes(a), Bytes(), Bytes(b), Bytes());
-}
-
 // Links instead of renames, so that both names exist after a power failure.
 Result<void> keep_previous_binary(const std::string& program) {
   const std::string previous = previous_program(program);
@@ -192,6 +184,13 @@ void confirm_upgrade(const std::string& data_dir) {
   const Result<void> done =
       files::rename_durably(directory + kPendingMarker, directory + kConfirmedMarker);
   if (!done) log::error("install", "failed to confirm the upgrade", {{"error", done.error()}});
+}
+
+bool have_equal_contents(const std::string& one, const std::string& other) {
+  using Bytes = std::istreambuf_iterator<char>;
+  std::ifstream a(one, std::ios::binary);
+  std::ifstream b(other, std::ios::binary);
+  return std::equal(Bytes(a), Bytes(), Bytes(b), Bytes());
 }
 
 }  // namespace skiff::install

@@ -69,4 +69,7 @@ class Upgrade {
 // started, so that no later start discards what it writes.
 void confirm_upgrade(const std::string& data_dir);
 
+// Compares two files. A missing file counts as empty.
+bool have_equal_contents(const std::string& one, const std::string& other);
+
 }  // namespace skiff::install

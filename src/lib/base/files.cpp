@@ -10,6 +10,7 @@
 
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::files {
@@ -67,6 +68,33 @@ Result<std::string> read(const std::string& path, std::size_t max_bytes) {
       return Error{Code::too_large,
                    path + " is larger than " + std::to_string(max_bytes) + " bytes"};
     }
+  }
+}
+
+Result<std::string> read_at(int fd, std::uint64_t offset, std::size_t count,
+                            const std::string& name) {
+  std::string out(count, '\0');
+  std::size_t done = 0;
+  while (done < count) {
+    const ssize_t n = ::pread(fd, &out[done], count - done, static_cast<off_t>(offset + done));
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return errno_error(errno, "failed to read " + name);
+    if (n == 0) break;
+    done += static_cast<std::size_t>(n);
+  }
+  out.resize(done);
+  return out;
+}
+
+Result<void> copy_all(int from, int to, const std::string& name) {
+  const std::string copy = "a copy of " + name;
+  std::string buffer(64 * 1024, '\0');
+  for (;;) {
+    const ssize_t n = ::read(from, buffer.data(), buffer.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return errno_error(errno, "failed to read " + name);
+    if (n == 0) return {};
+    SKIFF_CHECK(write_all(to, {buffer.data(), static_cast<std::size_t>(n)}, copy));
   }
 }
 

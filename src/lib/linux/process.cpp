@@ -9,6 +9,7 @@
 
 #include <cerrno>
 
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/embedded_program.hpp"
 #include "skiff/lib/linux/mount_attributes.hpp"
@@ -142,12 +143,7 @@ Result<void> write_program(int directory, std::string_view image) {
   const UniqueFd file(
       ::openat(directory, kEmbeddedProgramName, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0500));
   if (!file) return errno_error(errno, "failed to create the program's file");
-  while (!image.empty()) {
-    const ssize_t written = ::write(file.get(), image.data(), image.size());
-    if (written < 0) return errno_error(errno, "failed to write the program's file");
-    image.remove_prefix(static_cast<std::size_t>(written));
-  }
-  return {};
+  return files::write_all(file.get(), image, "the program's file");
 }
 
 }  // namespace

@@ -6,7 +6,7 @@
 #include <filesystem>
 
 #include "skiff/api/value.hpp"
-#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -68,13 +68,8 @@ Result<void> ImageSpool::create(std::string directory) {
 
 Result<std::string> ImageSpool::copy(int fd, const std::string& directory) {
   SKIFF_CHECK(create(directory));
-  std::string buffer(1U << 20U, '\0');
-  for (;;) {
-    const ssize_t n = ::read(fd, buffer.data(), buffer.size());
-    if (n == 0) return path_;
-    if (n < 0) return errno_error(errno, "failed to read the archive");
-    SKIFF_CHECK(files::write_all(file_.get(), {buffer.data(), static_cast<std::size_t>(n)}, path_));
-  }
+  SKIFF_CHECK(files::copy_all(fd, file_.get(), "the archive for " + path_));
+  return path_;
 }
 
 Result<std::string> ImageSpool::save_from_engine(const std::string& image,

@@ -6,6 +6,7 @@
 #include <cerrno>
 
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 
 namespace skiff::s3 {
 
@@ -29,16 +30,8 @@ Result<void> File::resume(const std::string& path, std::uint64_t from) {
 }
 
 Result<std::string> File::read(std::uint64_t from, std::size_t bytes) const {
-  std::string out(bytes, '\0');
-  std::size_t received = 0;
-  while (received < bytes) {
-    const ssize_t n = ::pread(fd_.get(), out.data() + received, bytes - received,
-                              static_cast<off_t>(from + received));
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "failed to read " + path_);
-    if (n == 0) return Error{Code::conflict, path_ + " was truncated while being read"};
-    received += static_cast<std::size_t>(n);
-  }
+  SKIFF_TRY(std::string out, files::read_at(fd_.get(), from, bytes, path_));
+  if (out.size() < bytes) return Error{Code::conflict, path_ + " was truncated while being read"};
   return out;
 }
 

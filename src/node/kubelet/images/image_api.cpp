@@ -5,6 +5,7 @@
 #include <cerrno>
 
 #include "skiff/api/value.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::kubelet {
@@ -15,11 +16,7 @@ constexpr std::size_t kChunkBytes = 1U << 20U;
 
 // Empty at the end.
 Result<std::string> read_chunk(int fd, off_t from) {
-  std::string chunk(kChunkBytes, '\0');
-  const ssize_t n = ::pread(fd, chunk.data(), chunk.size(), from);
-  if (n < 0) return errno_error(errno, "failed to read a layer");
-  chunk.resize(static_cast<std::size_t>(n));
-  return chunk;
+  return files::read_at(fd, static_cast<std::uint64_t>(from), kChunkBytes, "a layer");
 }
 
 http::Response image_response(const api::Value& value) {

@@ -9,6 +9,7 @@
 #include <set>
 
 #include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
@@ -52,11 +53,7 @@ Result<std::string> read_log_chunk(const NodeLog& log, std::size_t offset, std::
   const std::string path = "/proc/self/fd/" + std::to_string(log.file.get());
   const UniqueFd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to open the log");
-  std::string chunk(count, '\0');
-  const ssize_t read = ::pread(file.get(), chunk.data(), count, static_cast<off_t>(offset));
-  if (read < 0) return errno_error(errno, "failed to read the log");
-  chunk.resize(static_cast<std::size_t>(read));
-  return chunk;
+  return files::read_at(file.get(), offset, count, "the log");
 }
 
 Result<NodeLog> open_node_log(const std::string& root, const std::string& path) {

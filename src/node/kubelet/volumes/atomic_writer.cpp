@@ -11,6 +11,7 @@
 #include <set>
 
 #include "common/pod_files.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -148,31 +149,24 @@ bool source_is_directory(const runtime::Mount& mount) {
 }  // namespace
 
 Result<void> write_in_place(const std::string& path, const VolumeFile& file, std::int64_t group) {
-  const std::string& content = file.content;
   SKIFF_TRY(const CString name, CString::from(path, "the path"));
-  const int fd = ::open(name.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NONBLOCK | O_CLOEXEC, 0600);
-  if (fd < 0) return errno_error(errno, "open " + path);
-  std::size_t done = 0;
-  int error = 0;
-  while (done < content.size() && error == 0) {
-    const ssize_t n = ::write(fd, content.data() + done, content.size() - done);
-    if (n < 0 && errno != EINTR) error = errno;
-    if (n > 0) done += static_cast<std::size_t>(n);
-  }
-  if (error == 0 && ::fchown(fd, static_cast<uid_t>(file.owner), static_cast<gid_t>(group)) != 0) {
-    error = errno;
-  }
+  const UniqueFd fd(
+      ::open(name.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NONBLOCK | O_CLOEXEC, 0600));
+  if (!fd) return errno_error(errno, "open " + path);
+  SKIFF_CHECK(files::write_all(fd.get(), file.content, path));
   // The group gets read access only, because databases reject a group-writable key.
   const int mode = group >= 0 ? file.mode | 0440 : file.mode;
-  if (error == 0 && ::fchmod(fd, static_cast<mode_t>(mode)) != 0) error = errno;
-  ::close(fd);
+  if (::fchown(fd.get(), static_cast<uid_t>(file.owner), static_cast<gid_t>(group)) == 0 &&
+      ::fchmod(fd.get(), static_cast<mode_t>(mode)) == 0) {
+    return {};
+  }
+  const int error = errno;
   if (error == EINVAL && !sys::user_range().maps_all_uids) {
     return invalid(
         "the pod's runAsUser or fsGroup is outside the ID range of this rootless node; install "
         "uidmap and give the node's user a large enough range in /etc/subuid and /etc/subgid");
   }
-  if (error != 0) return errno_error(error, "write " + path);
-  return {};
+  return errno_error(error, "write " + path);
 }
 
 std::uint64_t tmpfs_bytes(const VolumeFiles& files) {

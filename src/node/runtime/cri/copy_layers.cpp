@@ -10,6 +10,7 @@
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
 #include "image/layer_stack.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -31,13 +32,7 @@ Result<void> copy_file(const std::string& from, const std::string& to, const str
     }
     break;
   }
-  char buffer[65536];
-  ssize_t n = 0;
-  while ((n = ::read(in.get(), buffer, sizeof buffer)) > 0) {
-    if (::write(out.get(), buffer, static_cast<std::size_t>(n)) != n) return copy_error(from);
-  }
-  if (n < 0) return copy_error(from);
-  return {};
+  return files::copy_all(in.get(), out.get(), from);
 }
 
 Result<void> copy_entry(const std::string& from, const std::string& to);

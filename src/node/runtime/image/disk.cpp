@@ -18,6 +18,7 @@
 #include "image/digest.hpp"
 #include "image/layer_stack.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -444,15 +445,7 @@ Result<int> ImageDisk::spool(int fd) const {
   UniqueFd file(::mkostemp(path.data(), O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to create a temporary file in " + root_ + "/ingest");
   ::unlink(path.c_str());
-  std::vector<char> buffer(256U << 10U);
-  for (;;) {
-    const ssize_t n = ::read(fd, buffer.data(), buffer.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "failed to read the archive");
-    if (n == 0) break;
-    SKIFF_CHECK(files::write_all(file.get(), {buffer.data(), static_cast<std::size_t>(n)},
-                                 "the archive's copy"));
-  }
+  SKIFF_CHECK(files::copy_all(fd, file.get(), "the archive"));
   return file.release();
 }
 

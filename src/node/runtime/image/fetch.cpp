@@ -8,6 +8,7 @@
 #include <cerrno>
 
 #include "image/digest.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -26,22 +27,10 @@ std::uint64_t size_of(const std::string& path) {
 
 // Appends to the file, or overwrites it if `truncate` is set.
 Result<void> write_chunk(const std::string& path, const std::string& data, bool truncate) {
-  const int fd =
-      ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (truncate ? O_TRUNC : O_APPEND), 0600);
-  if (fd < 0) return errno_error(errno, "failed to write " + path);
-  std::string_view rest = data;
-  Result<void> result;
-  while (!rest.empty()) {
-    const ssize_t n = ::write(fd, rest.data(), rest.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) {
-      result = errno_error(errno, "failed to write " + path);
-      break;
-    }
-    rest.remove_prefix(static_cast<std::size_t>(n));
-  }
-  ::close(fd);
-  return result;
+  const UniqueFd file(
+      ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (truncate ? O_TRUNC : O_APPEND), 0600));
+  if (!file) return errno_error(errno, "failed to write " + path);
+  return files::write_all(file.get(), data, path);
 }
 
 bool is_retryable(const Error& e) {

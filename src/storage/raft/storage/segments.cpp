@@ -11,6 +11,7 @@
 #include <cstdio>
 #include <cstring>
 
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/storage/store/checksum.hpp"
 #include "skiff/storage/store/format.hpp"
 #include "skiff/storage/store/rejoin_advice.hpp"
@@ -144,26 +145,10 @@ Result<void> Segments::list() {
 }
 
 Result<std::string> Segments::read_file(const std::string& path) const {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return errno_error(errno, path);
+  const UniqueFd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   struct stat info {};
-  std::string out;
-  if (::fstat(fd, &info) == 0) out.resize(static_cast<std::size_t>(info.st_size));
-  std::size_t at = 0;
-  while (at < out.size()) {
-    const ssize_t n = ::pread(fd, out.data() + at, out.size() - at, static_cast<off_t>(at));
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) {
-      const int number = errno;
-      ::close(fd);
-      return errno_error(number, path);
-    }
-    if (n == 0) break;
-    at += static_cast<std::size_t>(n);
-  }
-  ::close(fd);
-  out.resize(at);
-  return out;
+  if (!file || ::fstat(file.get(), &info) != 0) return errno_error(errno, path);
+  return files::read_at(file.get(), 0, static_cast<std::size_t>(info.st_size), path);
 }
 
 // Returns false if the newest file was created but never used. `expected_end` is this file's end
