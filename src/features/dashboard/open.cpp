@@ -1,5 +1,4 @@
 // `skiff open`: opens the dashboard in a browser, with the kubeconfig user's credentials.
-#include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -16,6 +15,8 @@
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/history/undo.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
@@ -256,15 +257,10 @@ class Dashboards {
 // Opens the link in the default browser. Does nothing without a graphical session.
 void start_browser(std::string link) {
   if (std::getenv("DISPLAY") == nullptr && std::getenv("WAYLAND_DISPLAY") == nullptr) return;
-  char program[] = "xdg-open";
-  char* argv[] = {program, link.data(), nullptr};
-  posix_spawn_file_actions_t files;
-  posix_spawn_file_actions_init(&files);
-  posix_spawn_file_actions_addopen(&files, 1, "/dev/null", O_WRONLY, 0);
-  posix_spawn_file_actions_adddup2(&files, 1, 2);
-  pid_t pid = 0;
-  ::posix_spawnp(&pid, program, &files, nullptr, argv, environ);
-  posix_spawn_file_actions_destroy(&files);
+  const UniqueFd null(::open("/dev/null", O_WRONLY | O_CLOEXEC));
+  // The link is also printed, for hosts without xdg-open.
+  (void)sys::spawn_program({"xdg-open", std::move(link)},
+                           {.streams = {-1, null.get(), null.get()}});
 }
 
 // Each Enter makes another link: for a second browser, or when the first was used up.

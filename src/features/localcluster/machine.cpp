@@ -1,7 +1,6 @@
 #include "machine.hpp"
 
 #include <fcntl.h>
-#include <spawn.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -13,6 +12,7 @@
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/linux/nftables.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/daemon/process.hpp"
 
@@ -90,21 +90,10 @@ Result<void> set_up(const MachineStart& start) {
 }
 
 pid_t start_command(std::vector<std::string> command) {
-  std::vector<char*> argv;
-  for (std::string& argument : command) argv.push_back(argument.data());
-  argv.push_back(nullptr);
-  posix_spawnattr_t attributes;
-  posix_spawnattr_init(&attributes);
-  sigset_t none;
-  sigemptyset(&none);
-  posix_spawnattr_setsigmask(&attributes, &none);
-  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSID);
-  pid_t pid = -1;
-  const int error = ::posix_spawn(&pid, argv[0], nullptr, &attributes, argv.data(), environ);
-  posix_spawnattr_destroy(&attributes);
-  if (error == 0) return pid;
-  std::fprintf(stderr, "skiff: cannot run %s: %s\n", argv[0], sys::error_text(error));
-  return -1;
+  const auto pid =
+      sys::spawn_program(std::move(command), {.group = sys::SpawnOptions::Group::new_session});
+  if (!pid) std::fprintf(stderr, "skiff: %s\n", pid.error().message.c_str());
+  return pid ? *pid : -1;
 }
 
 // The node's process, and whether the machine is shutting down. Shared with the signal handler.

@@ -1,6 +1,4 @@
 // `skiff tour`: a guided demonstration on a cluster, using commands that the user can repeat.
-#include <spawn.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -12,6 +10,7 @@
 #include "operations.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
@@ -92,17 +91,9 @@ class Tour {
     std::vector<std::string> all = {program_};
     std::istringstream in(arguments);
     for (std::string argument; in >> argument;) all.push_back(argument);
-    std::vector<char*> argv;
-    for (std::string& argument : all) argv.push_back(argument.data());
-    argv.push_back(nullptr);
     ::setenv("KUBECONFIG", cluster_.kubeconfig().c_str(), 1);
-    pid_t pid = 0;
-    if (::posix_spawn(&pid, program_.c_str(), nullptr, nullptr, argv.data(), environ) != 0)
-      return 1;
-    int status = 0;
-    while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return WIFEXITED(status) ? WEXITSTATUS(status) : 1;
+    const Result<pid_t> pid = sys::spawn_program(std::move(all));
+    return pid ? sys::wait_for_child(*pid) : 1;
   }
 
   // Where the Service's node port is on this machine.

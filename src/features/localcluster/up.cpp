@@ -1,6 +1,5 @@
 // skiff up: creates, starts or updates a local cluster.
 #include <fcntl.h>
-#include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -31,6 +30,7 @@
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -70,8 +70,6 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   directories.insert(fs::path(cluster.directory()).parent_path());
   command.insert(command.end(), directories.begin(), directories.end());
   for (const std::string& flag : start.ports.to_flags()) command.push_back(flag);
-  std::vector<char*> argv(command.size() + 1);
-  for (std::size_t i = 0; i < command.size(); ++i) argv[i] = command[i].data();
   // The cluster inherits only the proxy settings and login_variables() from this shell.
   if (const auto saved = daemon::save_proxy_environment(cluster.file("proxy.env")); !saved) {
     std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
@@ -82,24 +80,12 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
   std::ranges::move(login_variables(), std::back_inserter(variables));
   variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
-  std::vector<char*> environment(variables.size() + 1);
-  for (std::size_t i = 0; i < variables.size(); ++i) environment[i] = variables[i].data();
-  const std::string log = cluster.file("log");
-  posix_spawn_file_actions_t files;
-  posix_spawn_file_actions_init(&files);
-  posix_spawn_file_actions_adddup2(&files, start.lock->fd(), 0);
-  posix_spawn_file_actions_addopen(&files, 1, log.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
-  posix_spawn_file_actions_adddup2(&files, 1, 2);
-  posix_spawnattr_t attributes;
-  posix_spawnattr_init(&attributes);
-  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
-  pid_t pid = 0;
-  const int error =
-      ::posix_spawn(&pid, argv[0], &files, &attributes, argv.data(), environment.data());
-  posix_spawnattr_destroy(&attributes);
-  posix_spawn_file_actions_destroy(&files);
-  if (error != 0) return errno_error(error, "failed to start " + program);
-  return pid;
+  const std::string path = cluster.file("log");
+  const UniqueFd log(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
+  if (!log) return errno_error(errno, "failed to open " + path);
+  return sys::spawn_program(command, {.environment = variables,
+                                      .streams = {start.lock->fd(), log.get(), log.get()},
+                                      .group = sys::SpawnOptions::Group::new_session});
 }
 
 // Returns the last fatal error in the log.

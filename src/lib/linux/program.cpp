@@ -15,6 +15,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 
 namespace skiff::sys {
 namespace {
@@ -61,35 +62,6 @@ std::vector<std::string> environment_with(const std::vector<std::string>& overri
   return out;
 }
 
-Result<pid_t> spawn(const Program& program, int input, int output, int errors) {
-  std::vector<std::string> argv = program.argv;
-  std::vector<std::string> environment = environment_with(program.environment);
-  SKIFF_TRY(const std::vector<char*> arguments, to_c_strings(argv));
-  SKIFF_TRY(const std::vector<char*> variables, to_c_strings(environment));
-  posix_spawn_file_actions_t files;
-  ::posix_spawn_file_actions_init(&files);
-  ::posix_spawn_file_actions_adddup2(&files, input, STDIN_FILENO);
-  ::posix_spawn_file_actions_adddup2(&files, output, STDOUT_FILENO);
-  ::posix_spawn_file_actions_adddup2(&files, errors, STDERR_FILENO);
-  posix_spawnattr_t attributes;
-  ::posix_spawnattr_init(&attributes);
-  // Use a new process group, so that children can be killed too, and reset signal handling.
-  ::posix_spawnattr_setflags(
-      &attributes, POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK);
-  sigset_t signals;
-  ::sigemptyset(&signals);
-  ::posix_spawnattr_setsigmask(&attributes, &signals);
-  ::sigaddset(&signals, SIGPIPE);
-  ::posix_spawnattr_setsigdefault(&attributes, &signals);
-  pid_t pid = -1;
-  const int error = ::posix_spawnp(&pid, argv[0].c_str(), &files, &attributes, arguments.data(),
-                                   variables.data());
-  ::posix_spawnattr_destroy(&attributes);
-  ::posix_spawn_file_actions_destroy(&files);
-  if (error == 0) return pid;
-  return errno_error(error, "failed to run " + argv[0]);
-}
-
 // Reads both pipes until EOF. After an error, the caller must kill the program.
 Result<void> read_output(const Program& program, const Pipe& output, const Pipe& errors,
                          ProgramResult* result) {
@@ -119,22 +91,59 @@ Result<void> read_output(const Program& program, const Pipe& output, const Pipe&
 
 }  // namespace
 
+Result<pid_t> spawn_program(std::vector<std::string> argv, SpawnOptions options) {
+  if (!options.environment) options.environment = environment_with({});
+  SKIFF_TRY(const std::vector<char*> arguments, to_c_strings(argv));
+  SKIFF_TRY(const std::vector<char*> variables, to_c_strings(*options.environment));
+  posix_spawn_file_actions_t files;
+  ::posix_spawn_file_actions_init(&files);
+  for (int target = 0; const int fd : options.streams) {
+    if (fd >= 0) ::posix_spawn_file_actions_adddup2(&files, fd, target);
+    ++target;
+  }
+  posix_spawnattr_t attributes;
+  ::posix_spawnattr_init(&attributes);
+  short flags = POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK;
+  if (options.group == SpawnOptions::Group::new_group) flags |= POSIX_SPAWN_SETPGROUP;
+  if (options.group == SpawnOptions::Group::new_session) flags |= POSIX_SPAWN_SETSID;
+  ::posix_spawnattr_setflags(&attributes, flags);
+  sigset_t signals;
+  ::sigemptyset(&signals);
+  ::posix_spawnattr_setsigmask(&attributes, &signals);
+  ::sigaddset(&signals, SIGPIPE);
+  ::posix_spawnattr_setsigdefault(&attributes, &signals);
+  pid_t pid = -1;
+  const int error = ::posix_spawnp(&pid, argv[0].c_str(), &files, &attributes, arguments.data(),
+                                   variables.data());
+  ::posix_spawnattr_destroy(&attributes);
+  ::posix_spawn_file_actions_destroy(&files);
+  if (error == 0) return pid;
+  return errno_error(error, "failed to run " + argv[0]);
+}
+
+int wait_for_child(pid_t pid) {
+  int status = 0;
+  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  return WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+}
+
 Result<ProgramResult> run_program(const Program& program) {
   SKIFF_TRY(const UniqueFd input, make_input_file(program.input));
   SKIFF_TRY(Pipe output, make_pipe());
   SKIFF_TRY(Pipe errors, make_pipe());
-  SKIFF_TRY(const pid_t pid,
-            spawn(program, input.get(), output.write_end.get(), errors.write_end.get()));
+  const SpawnOptions options{
+      .environment = environment_with(program.environment),
+      .streams = {input.get(), output.write_end.get(), errors.write_end.get()},
+      .group = SpawnOptions::Group::new_group};  // so that its children can be killed too
+  SKIFF_TRY(const pid_t pid, spawn_program(program.argv, options));
   output.write_end.reset();
   errors.write_end.reset();
   ProgramResult result;
   const Result<void> collected = read_output(program, output, errors, &result);
   if (!collected) ::kill(-pid, SIGKILL);
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
+  result.status = wait_for_child(pid);
   if (!collected) return collected.error();
-  result.status = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
   while (result.errors.ends_with('\n')) result.errors.pop_back();
   return result;
 }
