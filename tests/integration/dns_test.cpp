@@ -81,7 +81,7 @@ class UpstreamServer {
   static std::string answer(const std::string& packet, std::size_t limit) {
     Message m = parse_message(packet).value();
     m.response = m.recursion_available = true;
-    const bool known = same_name(m.question.name, name_from_text("big.example").value());
+    const bool known = iequals(m.question.name, name_from_text("big.example").value());
     m.rcode = known ? Rcode::ok : Rcode::no_such_name;
     for (int i = 0; known && i < 50; ++i) {
       m.answer.push_back({m.question.name, type::a, kClassIn, 60,

@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -439,36 +440,8 @@ std::string type_name(const Data& d) {
 }
 
 std::optional<DurationValue> parse_cel_duration(std::string_view text) {
-  struct Unit {
-    std::string_view name;
-    double nanos;
-  };
-  static constexpr Unit kUnits[] = {{"ns", 1},  {"us", 1e3}, {"µs", 1e3},  {"ms", 1e6},
-                                    {"s", 1e9}, {"m", 60e9}, {"h", 3600e9}};
-  if (text.empty()) return std::nullopt;
-  double sign = 1;
-  if (text.front() == '-' || text.front() == '+') {
-    sign = text.front() == '-' ? -1 : 1;
-    text.remove_prefix(1);
-  }
-  if (text == "0") return DurationValue{};
-  double total = 0;
-  while (!text.empty()) {
-    double n = 0;
-    const auto [end, error] =
-        std::from_chars(text.data(), text.data() + text.size(), n, std::chars_format::fixed);
-    if (error != std::errc() || n < 0) return std::nullopt;
-    text.remove_prefix(static_cast<std::size_t>(end - text.data()));
-    const Unit* unit = nullptr;
-    for (const Unit& u : kUnits) {
-      if (text.starts_with(u.name) && (!unit || u.name.size() > unit->name.size())) unit = &u;
-    }
-    if (!unit) return std::nullopt;
-    text.remove_prefix(unit->name.size());
-    total += n * unit->nanos;
-  }
-  if (total > 9.2e18) return std::nullopt;
-  return DurationValue{std::chrono::nanoseconds(static_cast<std::int64_t>(sign * total))};
+  const Result<Duration> parsed = parse_go_duration(text);
+  return parsed ? std::optional(DurationValue{*parsed}) : std::nullopt;
 }
 
 std::string format_cel_duration(DurationValue duration) {

@@ -71,13 +71,4 @@ std::string_view token_of(const http::Headers& headers) {
   return rest.substr(0, rest.find_first_of(", "));
 }
 
-bool secrets_equal(std::string_view one, std::string_view other) noexcept {
-  if (one.size() != other.size()) return false;
-  unsigned difference = 0;
-  for (std::size_t i = 0; i < one.size(); ++i) {
-    difference |= static_cast<unsigned char>(one[i]) ^ static_cast<unsigned char>(other[i]);
-  }
-  return difference == 0;
-}
-
 }  // namespace skiff::dashboard

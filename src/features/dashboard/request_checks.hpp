@@ -19,7 +19,4 @@ Result<void> check_api_path(std::string_view path);
 // such header, `Sec-WebSocket-Protocol: skiff.token.T`. "" for none.
 std::string_view token_of(const http::Headers& headers);
 
-// Constant-time comparison.
-bool secrets_equal(std::string_view one, std::string_view other) noexcept;
-
 }  // namespace skiff::dashboard

@@ -1,20 +1,12 @@
 #include "sessions.hpp"
 
-#include "request_checks.hpp"
+#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::dashboard {
 
 std::string Sessions::random_secret() {
   constexpr std::size_t kBytes = 32;
-  constexpr std::string_view kDigits = "0123456789abcdef";
-  std::array<std::uint8_t, kBytes> bytes{};
-  env_.random->fill(bytes);
-  std::string out;
-  for (const std::uint8_t byte : bytes) {
-    out += kDigits[byte >> 4U];
-    out += kDigits[byte & 15U];
-  }
-  return out;
+  return pki::random_token(*env_.random, kBytes);
 }
 
 std::string Sessions::new_key(bool owner_only) {
@@ -27,7 +19,7 @@ std::string Sessions::new_key(bool owner_only) {
 Result<std::string> Sessions::begin(std::string_view key, bool from_owner) {
   const TimePoint now = env_.clock->now();
   const auto found = std::find_if(keys_.begin(), keys_.end(), [&](const Key& known) {
-    return known.expiry > now && secrets_equal(known.text, key);
+    return known.expiry > now && pki::constant_time_equal(known.text, key);
   });
   if (found == keys_.end()) {
     return Error{Code::unauthorized,
@@ -44,7 +36,7 @@ Result<std::string> Sessions::begin(std::string_view key, bool from_owner) {
 
 bool Sessions::is_valid(std::string_view token) const noexcept {
   bool known = false;
-  for (const std::string& issued : tokens_) known |= secrets_equal(issued, token);
+  for (const std::string& issued : tokens_) known |= pki::constant_time_equal(issued, token);
   return known;
 }
 

@@ -5,6 +5,7 @@
 
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
 
 namespace skiff::simulated {
@@ -16,12 +17,6 @@ using Kind = SimEvent::Kind;
 Result<std::string> read_manifest(const std::filesystem::path& directory, const Value& name) {
   if (name.as_string().empty()) return bad_request("expected the name of a file with manifests");
   return files::read(directory / name.as_string());
-}
-
-std::string join_names(const std::vector<std::string>& nodes) {
-  std::string out;
-  for (const std::string& n : nodes) out += (out.empty() ? "" : ", ") + n;
-  return out;
 }
 
 Result<SimEvent> parse_event(const Value& document, const std::filesystem::path& directory) {
@@ -38,7 +33,7 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
     } else if (name == "silent" || name == "back") {
       out.kind = name == "silent" ? Kind::node_failure : Kind::node_recovery;
       for (const Value& node : m.value.items()) out.nodes.push_back(node.as_string());
-      out.text = join_names(out.nodes) + (name == "silent" ? " become unreachable" : " recover");
+      out.text = join(out.nodes, ", ") + (name == "silent" ? " become unreachable" : " recover");
     } else if (name == "restart") {
       out.kind = Kind::restart;
       out.text = "the control plane is killed and starts again";

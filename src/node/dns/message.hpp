@@ -1,7 +1,8 @@
 // Parses and encodes DNS messages (RFC 1035, RFC 6891).
 //
 // Names are stored in uncompressed wire format: length-prefixed labels and a terminating zero, 255
-// bytes at most. They may contain any byte and preserve case.
+// bytes at most. They may contain any byte and preserve case. Lengths are below 'A', so lower() and
+// iequals() apply to whole names.
 #pragma once
 
 #include <cstdint>
@@ -11,6 +12,7 @@
 #include <vector>
 
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::dns {
 
@@ -21,8 +23,6 @@ using Name = std::string;
 Result<Name> name_from_text(std::string_view text);
 // For logs and tests: "web.default.svc."; dots and unprintable bytes within a label as \DDD.
 std::string text_of(std::string_view name);
-Name lower(Name name);
-bool same_name(std::string_view a, std::string_view b) noexcept;  // case-insensitive
 // Whether `name` is `zone` or below it.
 bool is_subdomain(std::string_view name, std::string_view zone) noexcept;
 // Views into `name`, from the left.

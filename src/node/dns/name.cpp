@@ -10,9 +10,6 @@ namespace {
 
 constexpr std::size_t kMaxLabel = 63, kMaxName = 255;
 
-// Lengths are below 'A', so that whole names can be folded byte by byte.
-char fold(char c) noexcept { return c >= 'A' && c <= 'Z' ? static_cast<char>(c + 32) : c; }
-
 }  // namespace
 
 Result<Name> name_from_text(std::string_view text) {
@@ -47,21 +44,11 @@ std::string text_of(std::string_view name) {
   return text.empty() ? "." : text;
 }
 
-Name lower(Name name) {
-  for (char& c : name) c = fold(c);
-  return name;
-}
-
-bool same_name(std::string_view a, std::string_view b) noexcept {
-  return std::equal(a.begin(), a.end(), b.begin(), b.end(),
-                    [](char x, char y) { return fold(x) == fold(y); });
-}
-
 bool is_subdomain(std::string_view name, std::string_view zone) noexcept {
   while (name.size() > zone.size()) {
     name.remove_prefix(static_cast<std::size_t>(static_cast<unsigned char>(name[0])) + 1);
   }
-  return same_name(name, zone);
+  return iequals(name, zone);
 }
 
 std::vector<std::string_view> labels_of(std::string_view name) {

@@ -75,7 +75,7 @@ Resolver::Resolution Resolver::begin(const Message& query) {
 Message Resolver::take_reply(Resolution& r) {
   if (r.rewritten.empty()) return std::move(r.reply);
   for (Record& record : r.reply.answer) {
-    if (same_name(record.name, r.rewritten)) record.name = r.reply.question.name;
+    if (iequals(record.name, r.rewritten)) record.name = r.reply.question.name;
   }
   r.reply.authentic_data = false;
   return std::move(r.reply);

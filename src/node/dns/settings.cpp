@@ -129,7 +129,7 @@ const std::vector<Nameserver>* Settings::stub_for(const Name& name) const {
   if (stubs.empty()) return nullptr;
   std::string_view rest = name;
   for (;;) {
-    const auto found = stubs.find(lower(Name(rest)));
+    const auto found = stubs.find(lower(rest));
     if (found != stubs.end()) return &found->second;
     if (rest.size() <= 1) return nullptr;
     rest.remove_prefix(static_cast<std::size_t>(static_cast<unsigned char>(rest[0])) + 1);

@@ -32,7 +32,7 @@ Error socket_error(const error_code& ec) { return {Code::unavailable, "DNS: " + 
 // Datagrams can be spoofed, so accept only a response that matches the query.
 bool matches_query(const Message& m, const QueryKey& key, std::uint16_t id) {
   return m.response && m.id == id && m.question.type == key.question.type &&
-         m.question.klass == key.question.klass && same_name(m.question.name, key.question.name);
+         m.question.klass == key.question.klass && iequals(m.question.name, key.question.name);
 }
 
 // Each query uses a new socket, so that its source port is unpredictable (RFC 5452).

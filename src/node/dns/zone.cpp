@@ -318,7 +318,7 @@ class Zone::Lookup {
 Zone::Zone(client::InformerFactory& informers, Name domain, const Options& options)
     : services_(informers),
       slices_(informers),
-      domain_(lower(std::move(domain))),
+      domain_(lower(domain)),
       addresses_(options.addresses),
       cluster_cidr_(options.cluster_cidr),
       service_cidr_(options.service_cidr) {

@@ -1,12 +1,12 @@
 #include "image/digest.hpp"
 
-#include <fmt/format.h>
 #include <openssl/evp.h>
 
 #include <algorithm>
 #include <array>
 
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::runtime {
 
@@ -28,9 +28,7 @@ std::string Sha256::finish() {
   std::array<unsigned char, EVP_MAX_MD_SIZE> out{};
   unsigned length = 0;
   EVP_DigestFinal_ex(context_->md, out.data(), &length);
-  std::string hex;
-  for (unsigned i = 0; i < length; ++i) fmt::format_to(std::back_inserter(hex), "{:02x}", out[i]);
-  return hex;
+  return to_hex({reinterpret_cast<const char*>(out.data()), length});
 }
 
 std::string sha256_hex(std::string_view data) {

@@ -63,9 +63,6 @@ TEST_CASE("a token comes in a header, or in a WebSocket's protocols") {
   CHECK(dashboard::token_of(headers) == "abc");
   headers.add("Authorization", "Bearer def");
   CHECK(dashboard::token_of(headers) == "def");
-  CHECK(dashboard::secrets_equal("abc", "abc"));
-  CHECK_FALSE(dashboard::secrets_equal("abc", "abd"));
-  CHECK_FALSE(dashboard::secrets_equal("abc", "abcd"));
 }
 
 }  // namespace request_checks_test

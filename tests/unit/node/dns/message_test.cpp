@@ -34,7 +34,7 @@ TEST_CASE("DNS name encoding") {
   CHECK_FALSE(name_from_text(".a").has_value());
   CHECK_FALSE(name_from_text(std::string(64, 'a')).has_value());
   CHECK_FALSE(name_from_text(std::string(250, 'a').replace(63, 1, ".")).has_value());
-  CHECK(same_name(name("Web.Example"), name("wEB.eXAMPLE")));
+  CHECK(iequals(name("Web.Example"), name("wEB.eXAMPLE")));
   CHECK(is_subdomain(name("a.b.c"), name("b.c")));
   CHECK(is_subdomain(name("b.c"), name("b.c")));
   CHECK_FALSE(is_subdomain(name("xb.c"), name("b.c")));
