@@ -1,13 +1,11 @@
 // Kubernetes' CEL libraries for quantities, URLs, IP addresses and versions.
-#include <arpa/inet.h>
 
 #include <charconv>
-#include <cstring>
 
 #include "cel/functions.hpp"
 #include "formats/formats.hpp"
 #include "formats/openapi.hpp"
-#include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -203,54 +201,15 @@ Result<Data> is_greater_than(EvalContext&, Arguments a) {
 
 // Addresses
 
-struct Address {
-  unsigned char bytes[16] = {};
-  int size = 0;  // 4 or 16
-};
-
-std::optional<Address> parse_address(const std::string& text) {
-  const Result<CString> ip = CString::from(text, "the address");
-  if (!ip) return std::nullopt;
-  Address out;
-  if (inet_pton(AF_INET, ip->c_str(), out.bytes) == 1) {
-    out.size = 4;
-  } else if (inet_pton(AF_INET6, ip->c_str(), out.bytes) == 1) {
-    out.size = 16;
-    // Reject IPv4-mapped IPv6 addresses.
-    static constexpr unsigned char kMapped[12] = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
-    if (std::memcmp(out.bytes, kMapped, sizeof kMapped) == 0) return std::nullopt;
-  } else {
-    return std::nullopt;
-  }
-  return out;
+// As upstream, these two reject IPv4-mapped IPv6 addresses.
+std::optional<IpAddress> parse_address(const std::string& text) {
+  const Result<IpAddress> address = IpAddress::parse(text);
+  return address && !address->v4_mapped() ? std::optional(*address) : std::nullopt;
 }
 
-std::string address_text(const Address& a) {
-  char text[INET6_ADDRSTRLEN];
-  inet_ntop(a.size == 4 ? AF_INET : AF_INET6, a.bytes, text, sizeof text);
-  return text;
-}
-
-std::optional<std::pair<Address, int>> parse_cidr(const std::string& text) {
-  const auto slash = text.find('/');
-  if (slash == std::string::npos) return std::nullopt;
-  const auto address = parse_address(text.substr(0, slash));
-  int length = 0;
-  const char* end = text.data() + text.size();
-  const auto [stop, error] = std::from_chars(text.data() + slash + 1, end, length);
-  if (!address || error != std::errc() || stop != end || length < 0 || length > address->size * 8) {
-    return std::nullopt;
-  }
-  return std::pair(*address, length);
-}
-
-bool covers(const std::pair<Address, int>& range, const Address& a) {
-  if (range.first.size != a.size) return false;
-  for (int bit = 0; bit < range.second; ++bit) {
-    const unsigned mask = 0x80U >> static_cast<unsigned>(bit % 8);
-    if (((range.first.bytes[bit / 8] ^ a.bytes[bit / 8]) & mask) != 0) return false;
-  }
-  return true;
+std::optional<Prefix> parse_cidr(const std::string& text) {
+  const Result<Prefix> prefix = Prefix::parse(text);
+  return prefix && !prefix->address.v4_mapped() ? std::optional(*prefix) : std::nullopt;
 }
 
 Result<Data> ip(EvalContext&, Arguments a) {
@@ -262,7 +221,7 @@ Result<Data> ip(EvalContext&, Arguments a) {
   const auto address = parse_address(*s);
   if (!address)
     return evaluation_error("IP Address \"" + *s + "\" parse error during conversion from string");
-  return make_opaque({Opaque::Kind::ip, address_text(*address), {}});
+  return make_opaque({Opaque::Kind::ip, address->to_string(), {}});
 }
 
 Result<Data> is_ip(EvalContext&, Arguments a) {
@@ -277,13 +236,13 @@ Result<Data> is_canonical(EvalContext&, Arguments a) {
   const auto address = parse_address(*s);
   if (!address)
     return evaluation_error("IP Address \"" + *s + "\" parse error during conversion from string");
-  return Data(address_text(*address) == *s);
+  return Data(address->to_string() == *s);
 }
 
 Result<Data> family(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
   if (!t) return no_overload();
-  return Data(std::int64_t{parse_address(t->text)->size == 4 ? 4 : 6});
+  return Data(std::int64_t{parse_address(t->text)->v6 ? 6 : 4});
 }
 
 enum class AddressScope : std::uint8_t {
@@ -294,8 +253,8 @@ enum class AddressScope : std::uint8_t {
   global
 };
 
-AddressScope address_scope(const Address& a) {
-  const auto in = [&](const char* range) { return covers(*parse_cidr(range), a); };
+AddressScope address_scope(const IpAddress& a) {
+  const auto in = [&](const char* range) { return parse_cidr(range)->contains(a); };
   if (in("0.0.0.0/32") || in("::/128")) return AddressScope::unspecified;
   if (in("127.0.0.0/8") || in("::1/128")) return AddressScope::loopback;
   if (in("224.0.0.0/24") || in("ff02::/16")) return AddressScope::link_multicast;
@@ -307,9 +266,9 @@ template <AddressScope expected>
 Result<Data> has_scope(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
   if (!t) return no_overload();
-  const Address address = *parse_address(t->text);
+  const IpAddress address = *parse_address(t->text);
   const bool multicast =
-      address.size == 4 ? (address.bytes[0] & 0xf0U) == 0xe0 : address.bytes[0] == 0xff;
+      !address.v6 ? (address.bytes[0] & 0xf0U) == 0xe0 : address.bytes[0] == 0xff;
   if (expected == AddressScope::global && (multicast || t->text == "255.255.255.255"))
     return Data(false);
   return Data(address_scope(address) == expected);
@@ -339,7 +298,7 @@ Result<Data> contains_ip(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   const auto address = parse_address(string_or_opaque_text(a[1], Opaque::Kind::ip));
   if (!range || !address) return no_overload();
-  return Data(covers(*parse_cidr(range->text), *address));
+  return Data(parse_cidr(range->text)->contains(*address));
 }
 
 Result<Data> contains_cidr(EvalContext&, Arguments a) {
@@ -347,25 +306,19 @@ Result<Data> contains_cidr(EvalContext&, Arguments a) {
   const auto inner = parse_cidr(string_or_opaque_text(a[1], Opaque::Kind::cidr));
   if (!range || !inner) return no_overload();
   const auto outer = *parse_cidr(range->text);
-  return Data(outer.second <= inner->second && covers(outer, inner->first));
+  return Data(outer.length <= inner->length && outer.contains(inner->address));
 }
 
 Result<Data> prefix_length(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   if (!range) return no_overload();
-  return Data(std::int64_t{parse_cidr(range->text)->second});
+  return Data(std::int64_t{parse_cidr(range->text)->length});
 }
 
 Result<Data> masked(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   if (!range) return no_overload();
-  auto [address, length] = *parse_cidr(range->text);
-  for (int bit = length; bit < address.size * 8; ++bit) {
-    address.bytes[bit / 8] &=
-        static_cast<unsigned char>(~(0x80U >> static_cast<unsigned>(bit % 8)));
-  }
-  return make_opaque(
-      {Opaque::Kind::cidr, address_text(address) + "/" + std::to_string(length), {}});
+  return make_opaque({Opaque::Kind::cidr, network_of(*parse_cidr(range->text)).to_string(), {}});
 }
 
 // URLs

@@ -1,12 +1,11 @@
 #include "formats/formats.hpp"
 
-#include <arpa/inet.h>
-
 #include <algorithm>
 #include <array>
 #include <optional>
 
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
@@ -88,44 +87,6 @@ bool is_name(std::string_view s) noexcept {
 
 std::string too_long(std::size_t max) {
   return "must be no more than " + std::to_string(max) + " bytes";
-}
-
-struct ParsedNetwork {
-  AddressFamily family = AddressFamily::none;
-  std::array<unsigned char, 16> bytes{};  // in network order; IPv4 uses the first four
-  unsigned bits = 0;
-
-  ParsedNetwork masked(unsigned length) const {
-    ParsedNetwork out = *this;
-    for (unsigned bit = length; bit < 128; ++bit)
-      out.bytes[bit / 8] &= static_cast<unsigned char>(~(0x80U >> (bit % 8)));
-    return out;
-  }
-  bool is_mapped_ipv4() const {
-    return family == AddressFamily::v6 && masked(80).bytes == ParsedNetwork().bytes &&
-           bytes[10] == 0xff && bytes[11] == 0xff;
-  }
-};
-
-ParsedNetwork parse_address(std::string_view ip) noexcept {
-  ParsedNetwork out;
-  char text[INET6_ADDRSTRLEN] = {};
-  if (ip.size() >= sizeof(text) || ip.find('\0') != std::string_view::npos) return out;
-  std::copy(ip.begin(), ip.end(), text);
-  if (inet_pton(AF_INET, text, out.bytes.data()) == 1)
-    out.family = AddressFamily::v4;
-  else if (inet_pton(AF_INET6, text, out.bytes.data()) == 1)
-    out.family = AddressFamily::v6;
-  return out;
-}
-
-std::optional<ParsedNetwork> parse_network(std::string_view text) {
-  ParsedNetwork out = parse_address(next_token(text, '/'));
-  const auto bits = parse_integer<unsigned>(text);
-  if (out.family == AddressFamily::none || !bits) return std::nullopt;
-  if (*bits > (out.family == AddressFamily::v4 ? 32U : 128U)) return std::nullopt;
-  out.bits = *bits;
-  return out;
 }
 
 }  // namespace
@@ -216,23 +177,26 @@ ErrorMessages path_segment_errors(std::string_view s) {
   return out;
 }
 
-AddressFamily address_family(std::string_view ip) noexcept { return parse_address(ip).family; }
+AddressFamily address_family(std::string_view ip) noexcept {
+  const auto address = IpAddress::parse(ip);
+  if (!address) return AddressFamily::none;
+  return address->v6 ? AddressFamily::v6 : AddressFamily::v4;
+}
 
 ErrorMessages ip_errors(std::string_view s) {
-  const ParsedNetwork ip = parse_address(s);
-  if (ip.is_mapped_ipv4()) return {"must not be an IPv4-mapped IPv6 address"};
-  if (ip.family != AddressFamily::none) return {};
+  const auto ip = IpAddress::parse(s);
+  if (ip && ip->v4_mapped()) return {"must not be an IPv4-mapped IPv6 address"};
+  if (ip) return {};
   return {"must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"};
 }
 
 ErrorMessages endpoint_ip_errors(std::string_view s) {
   if (ErrorMessages errors = ip_errors(s); !errors.empty()) return errors;
-  const ParsedNetwork ip = parse_address(s);
+  const IpAddress ip = *IpAddress::parse(s);
   const auto& b = ip.bytes;
-  const bool v4 = ip.family == AddressFamily::v4;
-  if (b == ParsedNetwork().bytes) return {"may not be unspecified (" + std::string(s) + ")"};
-  if (v4 ? b[0] == 127 : b == parse_address("::1").bytes)
-    return {"may not be in the loopback range (127.0.0.0/8, ::1/128)"};
+  const bool v4 = !ip.v6;
+  if (ip.unspecified()) return {"may not be unspecified (" + std::string(s) + ")"};
+  if (ip.loopback()) return {"may not be in the loopback range (127.0.0.0/8, ::1/128)"};
   if (v4 ? b[0] == 169 && b[1] == 254 : b[0] == 0xfe && (b[1] & 0xc0U) == 0x80)
     return {"may not be in the link-local range (169.254.0.0/16, fe80::/10)"};
   if (v4 ? b[0] == 224 && b[1] == 0 && b[2] == 0 : b[0] == 0xff && (b[1] & 0x0fU) == 2)
@@ -241,21 +205,21 @@ ErrorMessages endpoint_ip_errors(std::string_view s) {
 }
 
 ErrorMessages cidr_errors(std::string_view s) {
-  if (parse_network(s)) return {};
+  if (Prefix::parse(s)) return {};
   return {"must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"};
 }
 
 ErrorMessages network_errors(std::string_view s) {
-  const auto network = parse_network(s);
+  const auto network = Prefix::parse(s);
   if (!network) return cidr_errors(s);
-  if (network->is_mapped_ipv4()) return {"must not have an IPv4-mapped IPv6 address"};
-  if (network->masked(network->bits).bytes == network->bytes) return {};
+  if (network->address.v4_mapped()) return {"must not have an IPv4-mapped IPv6 address"};
+  if (network_of(*network) == *network) return {};
   return {"must not have bits set beyond the prefix length"};
 }
 
 ErrorMessages legacy_network_errors(std::string_view s) {
-  const auto network = parse_network(s);
-  if (network && !network->is_mapped_ipv4() && !feature_enabled("StrictIPCIDRValidation"))
+  const auto network = Prefix::parse(s);
+  if (network && !network->address.v4_mapped() && !feature_enabled("StrictIPCIDRValidation"))
     return {};
   return network_errors(s);
 }
@@ -266,9 +230,8 @@ ErrorMessages service_name_errors(std::string_view s) {
 }
 
 bool is_strict_subnet(std::string_view inner, std::string_view outer) {
-  const auto small = parse_network(inner), large = parse_network(outer);
-  return small && large && small->family == large->family && small->bits > large->bits &&
-         small->masked(large->bits).bytes == large->masked(large->bits).bytes;
+  const auto small = Prefix::parse(inner), large = Prefix::parse(outer);
+  return small && large && small->length > large->length && large->contains(small->address);
 }
 
 ErrorMessages host_name_errors(std::string_view s) {

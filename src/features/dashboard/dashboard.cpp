@@ -8,6 +8,7 @@
 #include "request_checks.hpp"
 #include "sessions.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/http/websocket.hpp"
 #include "skiff/program/cmdutil/peer_uid.hpp"
 
@@ -154,10 +155,9 @@ Result<void> Dashboard::listen() {
 
 std::string Dashboard::new_link(bool owner_only) {
   const std::string& address = impl_->options.address;
-  const bool v6 = address.find(':') != std::string::npos;
   // The URL fragment stays in the browser: it appears in no request, log or Referer.
-  return "http://" + (v6 ? "[" + address + "]" : address) + ":" +
-         std::to_string(impl_->server->port()) + "/#key=" + impl_->sessions.new_key(owner_only);
+  return "http://" + join_host_port(address, impl_->server->port()) +
+         "/#key=" + impl_->sessions.new_key(owner_only);
 }
 
 Task<void> Dashboard::stop() { co_await impl_->server->stop(0s); }

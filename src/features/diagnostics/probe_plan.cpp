@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::diagnostics {
@@ -133,9 +134,7 @@ class PlanBuilder {
     if (!has_family(pod_, probe.address)) return;
     truncated_ = plan_.request.probes.size() == agent::kMaxProbes;
     if (truncated_) return;
-    const std::string host = probe.address.to_string();
-    if (name.empty())
-      name = fmt::format("{}:{}", probe.address.v6 ? "[" + host + "]" : host, probe.port);
+    if (name.empty()) name = join_host_port(probe.address.to_string(), probe.port);
     plan_.request.probes.push_back(probe);
     plan_.subjects.push_back({target, std::move(name)});
   }

@@ -4,6 +4,7 @@
 #include "skiff/lib/http/query_flag.hpp"
 
 #include <algorithm>
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::http {
 
@@ -303,7 +304,7 @@ Result<Url> Url::parse(std::string_view text) {
 }
 
 std::string Url::authority() const {
-  std::string out = host.find(':') != std::string::npos ? "[" + host + "]" : host;
+  std::string out = bracket_host(host);
   if (port != (tls ? 443 : 80)) out += ":" + std::to_string(port);
   return out;
 }

@@ -1,6 +1,5 @@
 #include "tls_context.hpp"
 
-#include <arpa/inet.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -11,6 +10,7 @@
 
 #include "pem.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "sockets.hpp"
 
 namespace skiff::http {
 namespace {
@@ -164,12 +164,6 @@ Result<void> trust_system(SSL_CTX* context) {
   return {};
 }
 
-bool is_address(const std::string& host) {
-  unsigned char bytes[16];
-  return ::inet_pton(AF_INET, host.c_str(), bytes) == 1 ||
-         ::inet_pton(AF_INET6, host.c_str(), bytes) == 1;
-}
-
 std::vector<std::string> name_entries(X509_NAME* name, int nid) {
   std::vector<std::string> values;
   for (int i = -1; (i = X509_NAME_get_index_by_NID(name, nid, i)) >= 0;) {
@@ -290,7 +284,7 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host,
   SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_connect_state(ssl.get());
   const std::string& name = expected_name_.empty() ? host : expected_name_;
-  const bool address = is_address(name);
+  const bool address = is_numeric(name);
   if (!address) SSL_set_tlsext_host_name(ssl.get(), name.c_str());
   if (verify_) {
     X509_VERIFY_PARAM* param = SSL_get0_param(ssl.get());

@@ -13,6 +13,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -264,8 +265,7 @@ class Prober {
     http::Client client(env_, std::move(options));
     const std::string host = probe_.address.to_string();
     http::ClientRequest request;
-    request.url = fmt::format("https://{}:{}/livez/ping",
-                              probe_.address.v6 ? "[" + host + "]" : host, probe_.port);
+    request.url = fmt::format("https://{}:{}/livez/ping", bracket_host(host), probe_.port);
     request.timeout = Duration::zero();
     SKIFF_CO_CHECK(co_await client.request(request));
     result_ = {ProbeResult::Outcome::only_small_packets, "no answer to a large request"};

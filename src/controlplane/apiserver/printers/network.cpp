@@ -3,6 +3,7 @@
 
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/api/views/networking.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver::print {
@@ -43,7 +44,7 @@ std::vector<std::string> host_ports(Status status, std::vector<std::string> port
 
 std::string with_port(const std::string& ip, const std::string& port) {
   if (port.empty()) return ip;
-  return ip.find(':') == std::string::npos ? ip + ":" + port : "[" + ip + "]:" + port;
+  return bracket_host(ip) + ":" + port;
 }
 
 std::string external_ip(corev1::Service service) {

@@ -2,6 +2,7 @@
 
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::apiserver {
 
@@ -37,7 +38,7 @@ Result<std::string> node_address(Node node) {
     for (const auto a : node.status().addresses()) {
       const std::string& address = a.address();
       if (a.type() != type || address.empty()) continue;
-      return address.find(':') == std::string::npos ? address : "[" + address + "]";
+      return bracket_host(address);
     }
   }
   return Error{Code::unavailable, "node " + node.name() + " has no address yet"};
@@ -62,9 +63,7 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
   }
   const std::string port = std::to_string(kubelet_port(*node));
   if (node_name == own_node_ && !own_node_address_.empty()) {
-    const std::string& own = own_node_address_;
-    const std::string host = own.find(':') == std::string::npos ? own : "[" + own + "]";
-    return "https://" + host + ":" + port;
+    return "https://" + bracket_host(own_node_address_) + ":" + port;
   }
   const std::string tunnel = tunnel_endpoint(node_name, "");
   if (!tunnel.empty()) return "https://" + tunnel;

@@ -7,6 +7,7 @@
 #include "proxy/upgrade.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/controlplane/apiserver/bodies.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/http/websocket.hpp"
@@ -46,9 +47,7 @@ struct ProxyTarget {
     return out;
   }
   std::string url(const std::string& address) const {
-    const bool bare = address.find(':') != std::string::npos && !address.starts_with('[');
-    return scheme + "://" + (bare ? "[" + address + "]" : address) + (port.empty() ? "" : ":") +
-           port;
+    return scheme + "://" + bracket_host(address) + (port.empty() ? "" : ":") + port;
   }
 };
 

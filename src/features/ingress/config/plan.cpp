@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/addresses.hpp"
 
@@ -31,8 +32,7 @@ std::string_view scheme_of(corev1::Service service, api::discoveryv1::EndpointPo
 }  // namespace
 
 std::string authority_of(const std::string& address, std::string_view port) {
-  const bool v6 = address.find(':') != std::string::npos;
-  return (v6 ? "[" + address + "]" : address) + ":" + std::string(port);
+  return bracket_host(address) + ":" + std::string(port);
 }
 
 PoolSource PoolSource::parse(const std::string& name) {

@@ -6,6 +6,7 @@
 #include "describe/description.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/common.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -37,13 +38,12 @@ std::string endpoint_text(const EndpointSlices& slices, const std::string& port_
   if (slices.empty()) return "<none>";
   std::vector<std::string> found;
   for (const auto& slice : slices) {
-    const bool ipv6 = slice->address_type() == api::discoveryv1::AddressType::kIPv6;
     for (const auto port : slice->ports()) {
       if (port.name() != port_name) continue;
       for (const auto endpoint : slice->endpoints()) {
         if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
         for (const std::string& address : endpoint.addresses()) {
-          found.push_back(fmt::format("{}:{}", ipv6 ? "[" + address + "]" : address, port.port()));
+          found.push_back(join_host_port(address, port.port()));
         }
       }
     }

@@ -1,12 +1,10 @@
 #include "skiff/lib/http/proxy.hpp"
 
-#include <arpa/inet.h>
-
 #include <algorithm>
-#include <array>
 #include <cstdlib>
 
 #include "client/response_reader.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::http {
@@ -14,45 +12,31 @@ namespace {
 
 thread_local std::string thread_proxy_exceptions;
 
-// IPv4 addresses are in their IPv4-mapped form.
-using AddressBytes = std::array<std::uint8_t, 16>;
-constexpr unsigned kMappedPrefixBits = 96;
-
-std::optional<AddressBytes> address_bytes(std::string_view text) {
-  const bool v6 = text.find(':') != std::string_view::npos;
-  const std::string full = (v6 ? "" : "::ffff:") + std::string(text);
-  AddressBytes bytes{};
-  if (!v6 && text.find('.') == std::string_view::npos) return std::nullopt;
-  if (::inet_pton(AF_INET6, full.c_str(), bytes.data()) != 1) return std::nullopt;
-  return bytes;
+// An IPv4-mapped address counts as the IPv4 address.
+std::optional<IpAddress> unmapped_address(std::string_view text) {
+  const Result<IpAddress> address = IpAddress::parse(text);
+  if (!address) return std::nullopt;
+  const auto& b = address->bytes;
+  return address->v4_mapped() ? IpAddress{false, {b[12], b[13], b[14], b[15]}} : *address;
 }
 
-bool in_cidr(const AddressBytes& address, std::string_view cidr) {
-  const std::string_view text = next_token(cidr, '/');
-  const auto network = address_bytes(text);
-  const auto length = parse_integer<std::uint8_t>(cidr);
-  if (!network || !length) return false;
-  const bool v4 = text.find(':') == std::string_view::npos;
-  const unsigned bits = *length + (v4 ? kMappedPrefixBits : 0U);
-  if (bits > 128 || (!v4 && in_cidr(address, "0.0.0.0/0"))) return false;
-  for (unsigned bit = 0; bit < bits; ++bit) {
-    if (((address[bit / 8] ^ (*network)[bit / 8]) & (0x80 >> bit % 8)) != 0) return false;
-  }
-  return true;
+bool in_cidr(const IpAddress& address, std::string_view cidr) {
+  const Result<Prefix> prefix = Prefix::parse(cidr);
+  return prefix && prefix->contains(address);
 }
 
 // `host` and `entry` are in lower case.
 bool matches_entry(std::string_view entry, std::string_view host, std::uint16_t port) {
   if (entry == "*") return true;
-  const auto address = address_bytes(host);
+  const auto address = unmapped_address(host);
   if (entry.find('/') != std::string_view::npos) return address && in_cidr(*address, entry);
-  if (const auto entry_address = address_bytes(entry)) return entry_address == address;
+  if (const auto entry_address = unmapped_address(entry)) return entry_address == address;
   const std::size_t colon = entry.rfind(':');
   if (colon != std::string_view::npos && !entry.ends_with(']')) {
     if (entry.substr(colon + 1) != std::to_string(port)) return false;
     entry = entry.substr(0, colon);
   }
-  if (address) return address_bytes(trim(entry, "[]")) == address;
+  if (address) return unmapped_address(trim(entry, "[]")) == address;
   if (entry.starts_with("*.")) entry.remove_prefix(1);
   if (entry.empty() || !host.ends_with(entry)) return false;
   return entry.front() == '.' || host == entry || host[host.size() - entry.size() - 1] == '.';

@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::kubelet {
 
@@ -37,8 +38,7 @@ std::string url_of(corev1::Node node) {
     const std::string& ip = address.address();
     const auto endpoint = node.status().daemon_endpoints().kubelet_endpoint();
     const std::int64_t port = endpoint.is_set() ? endpoint.port() : 10250;
-    const std::string host = ip.find(':') == std::string::npos ? ip : "[" + ip + "]";
-    return "https://" + host + ":" + std::to_string(port);
+    return "https://" + join_host_port(ip, port);
   }
   return "";
 }

@@ -6,6 +6,7 @@
 
 #include "skiff/api/version.hpp"
 #include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/message.hpp"
@@ -109,11 +110,6 @@ bool follow_redirect(const http::ResponseStream& response, http::ClientRequest& 
 
 Error inconclusive(std::string message) {
   return {Code::unavailable, std::move(message), nullptr, kInconclusive};
-}
-
-std::string join_host_port(const std::string& host, std::int64_t port) {
-  const bool v6 = host.find(':') != std::string::npos;
-  return (v6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
 }
 
 Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,

@@ -10,9 +10,6 @@
 
 namespace skiff::kubelet {
 
-// "10.0.0.1:80", "[fd00::1]:80".
-std::string join_host_port(const std::string& host, std::int64_t port);
-
 // The reason of errors that say nothing about the container's health, such as an unknown port name.
 inline constexpr ErrorReason kInconclusive{"Inconclusive"};
 Error inconclusive(std::string message);

@@ -6,6 +6,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "spec/environment.hpp"
 
 namespace skiff::kubelet {

@@ -6,6 +6,7 @@
 
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -31,7 +32,7 @@ void add_service(Environment& env, corev1::Service service) {
     if (p.name().empty()) continue;
     env.put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), std::to_string(p.port()));
   }
-  const std::string host = ip.find(':') == std::string::npos ? ip : "[" + ip + "]";
+  const std::string host = bracket_host(ip);
   for (std::size_t i = 0; i < ports.size(); ++i) {
     const std::string protocol = ports[i].protocol().empty() ? "TCP" : ports[i].protocol().str();
     const std::string scheme = lower(protocol);

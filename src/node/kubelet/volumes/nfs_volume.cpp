@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "volumes/mount_points.hpp"
@@ -37,7 +38,6 @@ Result<std::string> address_of(const std::string& host) {
 Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
                              const std::string& mount_point) {
   SKIFF_TRY(const std::string address, address_of(share.server));
-  const bool ipv6 = address.find(':') != std::string::npos;
   std::vector<std::string> options = share.options;
   unsigned long flags = 0;
   if (std::erase(options, "ro") > 0) flags |= MS_RDONLY;
@@ -75,8 +75,7 @@ Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point) {
   std::error_code ec;
   std::filesystem::create_directories(mount_point, ec);
   if (ec) return errno_error(ec.value(), "mkdir " + mount_point);
-  const bool ipv6 = share.server.find(':') != std::string::npos && !share.server.starts_with('[');
-  const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
+  const std::string source = bracket_host(share.server) + ":" + share.path;
   if (source.starts_with('-')) return invalid("the NFS server's name starts with a hyphen");
   // run_program() also refuses NUL characters if there is no helper.
   sys::Program helper{.argv = {"mount.nfs", source, mount_point}, .timeout = kNfsMountTimeout};
