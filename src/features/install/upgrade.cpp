@@ -187,10 +187,18 @@ void confirm_upgrade(const std::string& data_dir) {
 }
 
 bool have_equal_contents(const std::string& one, const std::string& other) {
-  using Bytes = std::istreambuf_iterator<char>;
+  const auto next_block = [](std::ifstream& file) {
+    std::string block(64 * 1024, '\0');
+    file.read(block.data(), static_cast<std::streamsize>(block.size()));
+    block.resize(static_cast<std::size_t>(file.gcount()));
+    return block;
+  };
   std::ifstream a(one, std::ios::binary);
   std::ifstream b(other, std::ios::binary);
-  return std::equal(Bytes(a), Bytes(), Bytes(b), Bytes());
+  while (a || b) {
+    if (next_block(a) != next_block(b)) return false;
+  }
+  return !a.bad() && !b.bad();
 }
 
 }  // namespace skiff::install

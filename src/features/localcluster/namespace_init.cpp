@@ -23,6 +23,7 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "supervisor.hpp"
@@ -457,10 +458,7 @@ Result<InitProcess> start_init(const IdMappings& mappings) {
 Result<int> run_as_namespace_root(const IdMappings& mappings, std::uint64_t namespaces,
                                   const std::function<int()>& function) {
   SKIFF_TRY(const pid_t pid, fork_into_namespaces(mappings, namespaces, function));
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
+  return sys::wait_for_child(pid);
 }
 
 Result<void> remove_cluster_files(const std::string& directory) {

@@ -54,13 +54,11 @@ std::string IpAddress::to_string() const {
 }
 
 Result<Prefix> Prefix::parse(std::string_view text) {
-  const auto slash = text.find('/');
-  const Error bad{Code::invalid, fmt::format("\"{}\" is not a CIDR such as 10.42.0.0/24", text)};
-  if (slash == std::string_view::npos) return bad;
-  auto address = IpAddress::parse(text.substr(0, slash));
-  if (!address) return bad;
-  const auto length = parse_integer<std::uint8_t>(text.substr(slash + 1));
-  if (!length || *length > address->view().size() * 8) return bad;
+  std::string_view rest = text;
+  const auto address = IpAddress::parse(next_token(rest, '/'));
+  const auto length = parse_integer<std::uint8_t>(rest);
+  if (!address || !length || *length > address->view().size() * 8)
+    return invalid(fmt::format("\"{}\" is not a CIDR such as 10.42.0.0/24", text));
   return Prefix{*address, *length};
 }
 
