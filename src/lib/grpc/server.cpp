@@ -98,6 +98,8 @@ Result<void> Server::listen(const std::string& path) {
         {rejection.status == 413 ? Code::too_large : Code::unavailable, rejection.message});
   };
   options.limits.body_bytes = kLengthPrefixBytes + kMaxMessage;
+  // One connection may use a quarter, and a growing body takes up to twice its size.
+  options.budget = http::make_memory_budget(16 * kMaxMessage);
   return impl_->server.emplace(impl_->env, *impl_, std::move(options)).listen();
 }
 
