@@ -38,6 +38,7 @@ Result<std::string> address_of(const std::string& host) {
 Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
                              const std::string& mount_point) {
   SKIFF_TRY(const std::string address, address_of(share.server));
+  const bool ipv6 = address.find(':') != std::string::npos;
   std::vector<std::string> options = share.options;
   unsigned long flags = 0;
   if (std::erase(options, "ro") > 0) flags |= MS_RDONLY;
