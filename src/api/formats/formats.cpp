@@ -177,7 +177,7 @@ ErrorMessages path_segment_errors(std::string_view s) {
   return out;
 }
 
-AddressFamily address_family(std::string_view ip) noexcept {
+AddressFamily address_family(std::string_view ip) {
   const auto address = IpAddress::parse(ip);
   if (!address) return AddressFamily::none;
   return address->v6 ? AddressFamily::v6 : AddressFamily::v4;

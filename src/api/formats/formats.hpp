@@ -40,7 +40,7 @@ ErrorMessages percent_errors(std::string_view text);
 ErrorMessages format_errors(std::string_view format, std::string_view text);
 
 enum class AddressFamily : std::uint8_t { none, v4, v6 };
-AddressFamily address_family(std::string_view ip) noexcept;
+AddressFamily address_family(std::string_view ip);
 
 std::string range_text(std::int64_t low,
                        std::int64_t high);  // "must be between 1 and 9, inclusive"

@@ -36,15 +36,6 @@ std::string Ranges::to_string() const {
   return out;
 }
 
-Prefix network_of(const Prefix& range) noexcept {
-  Prefix out = range;
-  for (std::size_t i = 0; i < range.address.view().size(); ++i) {
-    const int bits = std::clamp(static_cast<int>(range.length) - static_cast<int>(i) * 8, 0, 8);
-    out.address.bytes[i] &= static_cast<std::uint8_t>(0xff00U >> static_cast<unsigned>(bits));
-  }
-  return out;
-}
-
 IpAddress nth_address(const Prefix& range, std::uint64_t n) noexcept {
   IpAddress out = network_of(range).address;
   std::uint64_t carry = n;

@@ -22,7 +22,7 @@ Result<AddressPool> AddressPool::create(const netlink::Prefix& prefix) {
   }
   const int bits = std::min<int>((v6 ? 128 : 32) - prefix.length, kMaxBits);
   const std::uint64_t count = std::uint64_t{1} << static_cast<unsigned>(bits);
-  return AddressPool(netlink::network_of(prefix), count - (v6 ? 1 : 2));
+  return AddressPool(network_of(prefix), count - (v6 ? 1 : 2));
 }
 
 Result<IpAddress> AddressPool::allocate(const std::set<IpAddress>& avoid) {

@@ -83,7 +83,7 @@ std::vector<Prefix> wanted_addresses(const Options& options, const Ranges& pod_c
 
 bool has_route(const std::vector<RouteEntry>& routes, const Prefix& range) {
   return std::ranges::any_of(
-      routes, [&](const RouteEntry& r) { return r.destination == netlink::network_of(range); });
+      routes, [&](const RouteEntry& r) { return r.destination == network_of(range); });
 }
 
 bool is_link_local(const IpAddress& a) {
@@ -268,7 +268,7 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
       SKIFF_CHECK(sys::set_host_sysctl(s));
     }
     const IpAddress gateway = netlink::nth_address(range, 1);
-    SKIFF_CHECK(route_to_bridge(route, link.index, netlink::network_of(range), gateway));
+    SKIFF_CHECK(route_to_bridge(route, link.index, network_of(range), gateway));
     if (const Prefix* services = options.service_cidr.of(v6)) {
       SKIFF_CHECK(route_to_bridge(route, link.index, *services, gateway));
     }

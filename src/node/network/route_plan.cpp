@@ -24,7 +24,7 @@ netlink::Ranges pod_cidrs_of(Node node) {
   for (const std::string& text : node.spec().pod_cidrs()) {
     const auto range = Prefix::parse(text);
     if (range && out.of(range->address.v6) == nullptr) {
-      out.list.push_back(netlink::network_of(*range));
+      out.list.push_back(network_of(*range));
     }
   }
   return out;
@@ -323,7 +323,7 @@ RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link,
     // This node's pod CIDR covers the whole cluster CIDR, so nothing needs a route.
     if (local_cidr != nullptr && local_cidr->length <= range.length) continue;
     RouteEntry route;
-    route.destination = netlink::network_of(range);
+    route.destination = network_of(range);
     route.interface = link;
     route.protocol = kRouteProtocol;
     // NetworkPolicies on other nodes identify this node by its bridge's address.

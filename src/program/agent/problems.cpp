@@ -102,7 +102,7 @@ NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,
                                           const netlink::Ranges& cluster) {
   const netlink::Prefix* range = cluster.of(gateway.v6);
   const netlink::Prefix first_four{gateway, static_cast<std::uint8_t>(gateway.v6 ? 126 : 30)};
-  const netlink::IpAddress pod = netlink::nth_address(netlink::network_of(first_four), 2);
+  const netlink::IpAddress pod = netlink::nth_address(network_of(first_four), 2);
   const std::string source = source_address_for(pod.to_string());
   if (range == nullptr || source.empty() || source == gateway.to_string()) return {};
   return {"a routing rule, such as a VPN's, sends traffic for pods to the interface with " + source,

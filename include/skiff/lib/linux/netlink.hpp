@@ -1,4 +1,4 @@
-// Netlink without a library: addresses, a message builder, a socket interface, rtnetlink (links,
+// Netlink without a library: a message builder, a socket interface, rtnetlink (links,
 // addresses, routes) and conntrack. See also nftables.hpp and wireguard.hpp.
 //
 // Threading: every call but RouteMonitor::next() is synchronous. The kernel handles a netlink
@@ -24,6 +24,7 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/base/task.hpp"
 
@@ -32,33 +33,8 @@ namespace skiff::netlink {
 using Bytes = std::vector<std::uint8_t>;
 using ByteView = std::span<const std::uint8_t>;
 
-// An IPv4 or IPv6 address in network order.
-struct IpAddress {
-  bool v6 = false;
-  std::array<std::uint8_t, 16> bytes{};  // IPv4 uses the first four
-
-  // Dotted quad or RFC 4291 text; Code::invalid otherwise.
-  static Result<IpAddress> parse(std::string_view text);
-  static IpAddress v4(std::uint32_t host_order) noexcept;
-  std::uint32_t v4_value() const noexcept;  // host order; IPv4 only
-  ByteView view() const noexcept { return {bytes.data(), v6 ? std::size_t{16} : std::size_t{4}}; }
-  bool loopback() const noexcept;
-  bool unspecified() const noexcept;
-  std::string to_string() const;
-  auto operator<=>(const IpAddress&) const = default;
-};
-
-// An address with a prefix length: "10.42.0.0/24".
-struct Prefix {
-  IpAddress address;
-  std::uint8_t length = 0;
-
-  static Result<Prefix> parse(std::string_view text);
-  bool contains(const IpAddress& a) const noexcept;
-  Bytes mask() const;  // as many bytes as the address has
-  std::string to_string() const;
-  auto operator<=>(const Prefix&) const = default;
-};
+using skiff::IpAddress;
+using skiff::Prefix;
 
 // Builds netlink messages: headers, attributes and nests, each padded to four bytes.
 class Writer {

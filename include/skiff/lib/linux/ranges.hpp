@@ -27,8 +27,6 @@ struct Ranges {
   bool operator==(const Ranges&) const = default;
 };
 
-// Returns the prefix with its host bits cleared.
-Prefix network_of(const Prefix& range) noexcept;
 // Returns the n-th address of a range; 0 is the network address.
 IpAddress nth_address(const Prefix& range, std::uint64_t n) noexcept;
 

@@ -36,7 +36,7 @@ std::optional<Cidr> Cidr::parse(std::string_view text) {
   } else {
     const auto parsed = netlink::Prefix::parse(text);
     if (!parsed) return std::nullopt;
-    address = netlink::network_of(*parsed).address;
+    address = network_of(*parsed).address;
     out.length = parsed->length;
   }
   out.v6 = address.v6;

@@ -50,7 +50,7 @@ Prefix host_prefix(const netlink::IpAddress& address) {
 
 // As `iptables -S` prints them. Other machines reach pods only through Services and host ports.
 std::vector<std::string> forward_rules(const PodTraffic& traffic, const Prefix& cidr) {
-  const std::string pods = netlink::network_of(cidr).to_string();
+  const std::string pods = network_of(cidr).to_string();
   // The last two are for external clients of endpoints outside the pod CIDR. The proxy's mark for
   // masquerading is only on the first packet of such a connection.
   std::vector<std::string> rules = {
@@ -192,7 +192,7 @@ bool is_ufw_table(const HostTable& table, bool v6) {
 // Returns the commands that make `chain` accept the traffic of `range`.
 std::vector<std::string> commands_for(const HostTable& table, const std::string& chain, Hook hook,
                                       const Prefix& range) {
-  const std::string cidr = netlink::network_of(range).to_string();
+  const std::string cidr = network_of(range).to_string();
   const bool v6 = range.address.v6;
   if (table.name == "firewalld") {
     return {"firewall-cmd --permanent --zone=trusted --add-source=" + cidr};
