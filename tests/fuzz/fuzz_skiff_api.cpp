@@ -7,8 +7,8 @@
 #include "seeded_signatures.hpp"
 #include "shared_cluster.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/shared_tokens.hpp"
 #include "skiff/program/server/cluster_api.hpp"
 
 using namespace skiff;
@@ -52,9 +52,9 @@ struct Server {
     api.emplace(env, options, identity, cluster.registry(), *encryption, membership);
     for (const std::string_view path : server::ClusterApi::kAuthorizedPaths) mount(path);
     for (const std::string_view path : server::ClusterApi::kBootstrapPaths) mount(path);
-    const membership::JoinToken token{"", "abcdef", "0123456789abcdef"};
+    const joining::JoinToken token{"", "abcdef", "0123456789abcdef"};
     cluster.send("POST", "/api/v1/namespaces/kube-system/secrets",
-                 api::to_json(membership::token_secret(token, env.clock->wall() + 24h, "")));
+                 api::to_json(joining::token_secret(token, env.clock->wall() + 24h, "")));
     cluster.send("POST", "/api/v1/nodes", R"({"metadata":{"name":"a"}})");
   }
   ~Server() { std::filesystem::remove_all(directory); }

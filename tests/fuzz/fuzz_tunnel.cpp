@@ -5,7 +5,7 @@
 #include "fuzz.hpp"
 #include "scripted_server.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/program/membership/tunnel_client.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 
 using namespace skiff;
 using namespace skiff::membership;
@@ -13,11 +13,11 @@ using namespace skiff::membership;
 namespace {
 
 // The scripted server also has the pods' addresses and the kubelet's.
-const TunnelOptions kOptions{test::ScriptedServer::kUrl, "127.0.0.1", 5000,
-                             netlink::Prefix::parse("127.42.0.0/16").value()};
+const joining::TunnelOptions kOptions{test::ScriptedServer::kUrl, "127.0.0.1", 5000,
+                                      netlink::Prefix::parse("127.42.0.0/16").value()};
 
 Task<void> run_agent(Env env) {
-  TunnelClient client(env, kOptions, {.insecure_skip_verify = true});
+  joining::TunnelClient client(env, kOptions, {.insecure_skip_verify = true});
   TaskGroup tasks(env.executor);
   client.start(tasks);
   co_await env.clock->sleep_for(20s);
@@ -32,7 +32,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   log::set_sink([](std::string_view) {});  // each refused destination is logged
   const std::string text(reinterpret_cast<const char*>(data), size);
   const std::string line = text.substr(0, text.find('\n'));
-  if (const auto target = TunnelTarget::parse(line, kOptions); target && !line.empty()) {
+  if (const auto target = joining::TunnelTarget::parse(line, kOptions); target && !line.empty()) {
     boost::system::error_code error;
     const auto address = asio::ip::make_address_v4(target->host, error);
     SKIFF_ASSERT(!error && address.to_uint() >> 16U == 0x7f2a && target->port != 0,

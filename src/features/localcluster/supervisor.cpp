@@ -31,7 +31,7 @@
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/daemon/process.hpp"
-#include "skiff/program/membership/join.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -232,9 +232,9 @@ class Supervisor {
 
   Task<Result<std::string>> make_token() {
     SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client_->access().tls.ca_pem));
-    const membership::JoinToken token = membership::make_join_token(random_, ca.fingerprint());
-    api::Value secret = membership::token_secret(token, clock_.wall() + 1h, "skiff up",
-                                                 membership::JoinRole::agent);
+    const joining::JoinToken token = joining::make_join_token(random_, ca.fingerprint());
+    api::Value secret =
+        joining::token_secret(token, clock_.wall() + 1h, "skiff up", joining::JoinRole::agent);
     client::Ref ref = client::resources::kSecrets.in("kube-system");
     SKIFF_CO_CHECK(co_await client_->create(std::move(ref), std::move(secret)));
     co_return token.to_string();

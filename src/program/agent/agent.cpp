@@ -15,9 +15,10 @@
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/process_metrics.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
+#include "skiff/program/daemon/root_keyring.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/supervision.hpp"
-#include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -161,7 +162,7 @@ class Agent {
       client::HttpClient& client = kubeconfig_ ? kubeconfig_->client() : connection_->client();
       group.spawn("cluster release", follow_cluster_release(env_, &client));
     });
-    const membership::Identity identity = worker_identity();
+    const joining::KubeletIdentity identity = worker_identity();
     SKIFF_CO_CHECK(co_await worker_->make(identity));
     // A server reports its own failed components directly.
     worker_->problems().add_source([this]() -> NodeProblems::Problem {
@@ -172,16 +173,16 @@ class Agent {
   }
 
   Result<void> open_offline_cache() {
-    auto encryption = membership::Encryption::open(env_, options_);
-    if (!encryption && options_.encryption_keys_command.empty()) {
-      log::warn("agent", "replacing the key of the offline cache", {{"error", encryption.error()}});
+    auto keyring = daemon::RootKeyring::open(options_);
+    if (!keyring && options_.encryption_keys_command.empty()) {
+      log::warn("agent", "replacing the key of the offline cache", {{"error", keyring.error()}});
       std::error_code ec;
       std::filesystem::remove(options_.data_dir + "/pki/encryption.keys", ec);
-      encryption = membership::Encryption::open(env_, options_);
+      keyring = daemon::RootKeyring::open(options_);
     }
-    if (!encryption) return encryption.error();
-    SKIFF_TRY(const auto encryptor, (*encryption)->root_key_encryptor());
-    offline_store_ = std::make_unique<OfflineStore>(env_, options_.data_dir + "/offline", encryptor,
+    if (!keyring) return keyring.error();
+    SKIFF_TRY(const auto keys, keyring->get_or_generate_root_keys(random_));
+    offline_store_ = std::make_unique<OfflineStore>(env_, options_.data_dir + "/offline", keys,
                                                     options_.autonomous);
     offline_store_->load();
     offline_client_ = std::make_unique<OfflineClient>(env_, connection_->client(), *offline_store_,
@@ -237,13 +238,10 @@ class Agent {
     return {};
   }
 
-  membership::Identity worker_identity() const {
+  joining::KubeletIdentity worker_identity() const {
     if (kubeconfig_) return kubeconfig_->identity();
-    membership::Identity out;
-    out.ca_pem = connection_->identity().ca_pem;
-    out.kubelet = connection_->identity().serving;
-    out.kubelet_client = connection_->identity().client;
-    return out;
+    const auto& node = connection_->identity();
+    return {node.ca_pem, node.serving, node.client};
   }
 
   Task<void> stop() {

@@ -13,8 +13,8 @@
 #include "skiff/program/cmdutil/yaml_file.hpp"
 #include "skiff/program/daemon/imported_node.hpp"
 #include "skiff/program/daemon/tokens.hpp"
-#include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/shared_tokens.hpp"
+#include "skiff/program/joining/shared_token.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -218,7 +218,7 @@ Result<std::string> token_for_joining(const daemon::ServerOptions& options) {
   for (const Result<std::string>& pem :
        {files::read(directory + "/ca.crt"), ca_in_kubeconfig(options)}) {
     const auto ca = pem ? pki::Certificate::from_pem(*pem) : pem.error();
-    if (ca) return membership::pin_shared_token(options.token, ca->fingerprint());
+    if (ca) return joining::pin_shared_token(options.token, ca->fingerprint());
   }
   return invalid(directory +
                  "/ca.crt is unusable, and a pre-shared secret alone does not identify the "
@@ -265,7 +265,7 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, daemon::ServerOptions op
 }
 
 Task<Result<NodeIdentity>> join_as_node(Env env, daemon::ServerOptions options, Value server_info) {
-  SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options.token));
+  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options.token));
   NodeIdentity out;
   out.ca_pem = server_info["ca"].as_string();
   out.settings = server_info["settings"];

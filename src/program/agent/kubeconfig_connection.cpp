@@ -16,7 +16,7 @@
 #include "skiff/program/agent/server_list.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
-#include "skiff/program/membership/renewal_metrics.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -233,7 +233,7 @@ Task<Result<void>> KubeconfigConnection::request_certificate() {
       co_await with_timeout(*env_.clock, kApprovalTimeout, "waiting for a certificate",
                             request_client_certificate(env_, &requester, options_.node_name,
                                                        pki::PrivateKey::generate(*env_.random))));
-  const http::TlsIdentity issued = membership::tls_identity(pair);
+  const http::TlsIdentity issued = joining::tls_identity(pair);
   SKIFF_CO_CHECK(http::check_identity(issued));
   access_.tls.identity = issued;
   co_return Result<void>();
@@ -289,7 +289,7 @@ Result<void> KubeconfigConnection::sign_serving_certificate() {
 
 void KubeconfigConnection::start(TaskGroup& group, std::function<void()> identity_changed) {
   identity_changed_ = std::move(identity_changed);
-  membership::count_renewal_errors(env_, 0);
+  joining::count_renewal_errors(env_, 0);
   supervise(env_, "certificates", group, [this](TaskGroup& tasks) {
     tasks.spawn("client certificate", rotate(&client_rotation_));
     tasks.spawn("serving certificate", rotate(&serving_rotation_));
@@ -311,7 +311,7 @@ Task<void> KubeconfigConnection::rotate(Rotation* rotation) {
       log::error("agent", "failed to renew a certificate; retrying",
                  {{"certificate", rotation->certificate}, {"error", failure}});
     }
-    if (!renewed) membership::count_renewal_errors(env_, 1);
+    if (!renewed) joining::count_renewal_errors(env_, 1);
     rotation->failure = failure;
     // A new certificate is already due if the CA is about to expire or this clock is ahead.
     if (next > env_.clock->wall()) {
@@ -357,17 +357,14 @@ Task<Result<void>> KubeconfigConnection::renew_serving_certificate() {
   SKIFF_CO_TRY(pki::KeyPair pair,
                co_await request_serving_certificate(env_, client_.get(), options_.node_name,
                                                     certified_addresses(options_)));
-  SKIFF_CO_CHECK(http::check_identity(membership::tls_identity(pair)));
+  SKIFF_CO_CHECK(http::check_identity(joining::tls_identity(pair)));
   serving_ = std::move(pair);
   co_return pki::save_key_pair(options_.data_dir + "/pki", "kubelet", serving_);
 }
 
-membership::Identity KubeconfigConnection::identity() const {
-  membership::Identity out;
-  out.ca_pem = client_ca_pem_;
-  out.kubelet = serving_;
-  out.kubelet_client = {access_.tls.identity.certificate_pem, access_.tls.identity.key_pem};
-  return out;
+joining::KubeletIdentity KubeconfigConnection::identity() const {
+  const http::TlsIdentity& client = access_.tls.identity;
+  return {client_ca_pem_, serving_, {client.certificate_pem, client.key_pem}};
 }
 
 NodeProblems::Problem KubeconfigConnection::problem() const {

@@ -13,7 +13,8 @@
 
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/program/agent/problems.hpp"
-#include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 
@@ -37,7 +38,7 @@ class KubeconfigConnection {
   void start(TaskGroup& group, std::function<void()> identity_changed);
 
   // Only what a kubelet needs. `ca_pem` verifies the clients of its API.
-  membership::Identity identity() const;
+  joining::KubeletIdentity identity() const;
   // Always uses the current certificate.
   client::HttpClient& client() noexcept { return *client_; }
   // The address of the Service kube-system/kube-dns, or "" if there is none.

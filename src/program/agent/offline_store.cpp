@@ -20,12 +20,11 @@ constexpr const char* kEncryptionContext = "offline cache";
 
 }  // namespace
 
-OfflineStore::OfflineStore(Env env, std::string directory,
-                           std::shared_ptr<const store::Encryptor> encryptor, bool autonomous,
-                           std::size_t capacity)
+OfflineStore::OfflineStore(Env env, std::string directory, pki::EncryptionKeys keys,
+                           bool autonomous, std::size_t capacity)
     : env_(env),
       directory_(std::move(directory)),
-      encryptor_(std::move(encryptor)),
+      keys_(std::move(keys)),
       autonomous_(autonomous),
       capacity_(capacity),
       changed_(env.executor) {}
@@ -49,7 +48,7 @@ std::string OfflineStore::encode(const CachedResponse& response) const {
 
 Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
   SKIFF_TRY(const std::string encrypted, files::read(path, 2 * kMaxResponseBytes));
-  SKIFF_TRY(const std::string text, encryptor_->decrypt(kEncryptionContext, encrypted));
+  SKIFF_TRY(const std::string text, keys_.decrypt(kEncryptionContext, encrypted));
   const api::ParseLimits limits{.max_bytes = kMaxResponseBytes, .max_depth = 1000};
   SKIFF_TRY(api::Value in, api::parse_json(text, limits));
   auto out = std::make_shared<CachedResponse>();
@@ -139,7 +138,7 @@ Task<void> OfflineStore::save(CachedResponsePtr response) {
     if (text.size() > kMaxResponseBytes) {
       written = Error{Code::too_large, "the response exceeds 32 MiB"};
     } else if (!text.empty()) {
-      written = files::write_private(path, encryptor_->encrypt(kEncryptionContext, text));
+      written = files::write_private(path, keys_.encrypt(*env_.random, kEncryptionContext, text));
     }
     // An outdated file could restart a pod that has been replaced.
     std::error_code ec;

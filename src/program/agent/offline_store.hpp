@@ -9,7 +9,7 @@
 #include "skiff/api/client/client.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/shares.hpp"
-#include "skiff/storage/store/log.hpp"
+#include "skiff/lib/pki/encryption.hpp"
 
 namespace skiff::agent {
 
@@ -38,8 +38,8 @@ class OfflineStore {
  public:
   // Files written with another value of `autonomous` are discarded: their pods were not protected
   // from replacement, or are no longer. Namespaces share the `capacity`, a number of responses.
-  OfflineStore(Env env, std::string directory, std::shared_ptr<const store::Encryptor> encryptor,
-               bool autonomous, std::size_t capacity = 4096);
+  OfflineStore(Env env, std::string directory, pki::EncryptionKeys keys, bool autonomous,
+               std::size_t capacity = 4096);
 
   // Reads all files and deletes those that are unusable. Blocks.
   void load();
@@ -73,7 +73,7 @@ class OfflineStore {
 
   Env env_;
   std::string directory_;
-  std::shared_ptr<const store::Encryptor> encryptor_;
+  pki::EncryptionKeys keys_;
   bool autonomous_;
   std::size_t capacity_;
   Shares shares_{capacity_, Shares::WhenLargest::refuse};

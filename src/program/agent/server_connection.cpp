@@ -5,10 +5,10 @@
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
-#include "skiff/program/membership/certificates.hpp"
-#include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/renewal_metrics.hpp"
-#include "skiff/program/membership/shared_tokens.hpp"
+#include "skiff/program/joining/credentials.hpp"
+#include "skiff/program/joining/shared_token.hpp"
+#include "skiff/program/joining/token.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 
 namespace skiff::agent {
 
@@ -82,9 +82,9 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
   } else {
     SKIFF_CO_TRY(options_.token, token_for_joining(options_));
     SKIFF_CO_TRY(options_.token,
-                 co_await membership::resolve_join_token(env_, options_.servers, options_.token,
-                                                         membership::JoinRole::agent, &wait));
-    SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options_.token));
+                 co_await joining::resolve_join_token(env_, options_.servers, options_.token,
+                                                      joining::JoinRole::agent, &wait));
+    SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options_.token));
     cluster_id = token.cluster_id;
   }
   const Duration timeout = has_settings ? kServerTimeout : Duration(24h);
@@ -111,7 +111,7 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
 
 // Each server opens connections of its own to kubelets.
 void ServerConnection::open_tunnels() {
-  membership::TunnelOptions o;
+  joining::TunnelOptions o;
   o.kubelet_host = options_.binds_one_address() ? options_.bind_address : "127.0.0.1";
   o.kubelet_port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.pods = pod_cidrs_;
@@ -119,7 +119,7 @@ void ServerConnection::open_tunnels() {
     auto& tunnel = tunnels_[server];
     if (tunnel) continue;
     o.server = server;
-    tunnel = std::make_unique<membership::TunnelClient>(env_, o, identity_.access(server).tls);
+    tunnel = std::make_unique<joining::TunnelClient>(env_, o, identity_.access(server).tls);
     supervise(env_, "tunnel " + server, *group_,
               [client = tunnel.get()](TaskGroup& group) { client->start(group); });
   }
@@ -151,7 +151,7 @@ Task<void> ServerConnection::rotate_certificates() {
     return addresses_changed || !identity_.valid_at(clock_.wall()) ||
            identity_.renew_at() <= clock_.wall();
   };
-  membership::count_renewal_errors(env_, 0);
+  joining::count_renewal_errors(env_, 0);
   Backoff backoff(kOutageRetry, kRetry);
   for (std::string last_failure;;) {
     if (!needs_renewal() && !identity_.saved) {
@@ -168,7 +168,7 @@ Task<void> ServerConnection::rotate_certificates() {
     auto renewed = co_await renew_node_identity(env_, options_, identity_, false);
     if (renewed) renewed->ca_pem = identity_.ca_pem;  // it may have changed meanwhile
     const Result<void> applied = renewed ? apply_identity(*renewed) : renewed.error();
-    if (!applied) membership::count_renewal_errors(env_, 1);
+    if (!applied) joining::count_renewal_errors(env_, 1);
     if (applied) {
       addresses_changed = false;
       last_failure.clear();
@@ -195,7 +195,7 @@ Task<void> ServerConnection::rotate_certificates() {
 // must not stop the agent, because only a running kubelet can free space.
 void ServerConnection::write_files() const {
   const std::string kubeconfig =
-      membership::make_kubeconfig(identity_.ca_pem, "node", identity_.client, options_.server);
+      joining::make_kubeconfig(identity_.ca_pem, "node", identity_.client, options_.server);
   const daemon::NodeRecord record{options_.node_name, ""};
   for (const Result<void>& written :
        {record.write(options_.data_dir), files::write_private(options_.kubeconfig(), kubeconfig)}) {

@@ -11,9 +11,8 @@
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/agent/identity.hpp"
 #include "skiff/program/daemon/start_error.hpp"
-#include "skiff/program/membership/apiserver_endpoints.hpp"
-#include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/readiness.hpp"
+#include "skiff/program/joining/readiness.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -42,7 +41,7 @@ class ServerSliceSink final : public client::WatchSink {
   // Waits for a version that was not returned yet, and returns its servers.
   Task<std::vector<std::string>> next() {
     while (!slice_) co_await changed_.wait();
-    co_return membership::endpoint_urls(*std::exchange(slice_, nullptr));
+    co_return joining::endpoint_urls(*std::exchange(slice_, nullptr));
   }
 
  private:
@@ -88,8 +87,8 @@ void ServerList::sync_clock(const api::Value& server_info) {
   const auto cluster_time = parse_clamped_time(server_info["time"].as_string());
   if (!cluster_time) return;
   const WallTime before = clock_.wall();
-  const bool skewed = clock_.observe_time(*cluster_time, membership::kMaxClockSkew);
-  const bool jumped = std::chrono::abs(clock_.wall() - before) > membership::kMaxClockSkew;
+  const bool skewed = clock_.observe_time(*cluster_time, joining::kMaxClockSkew);
+  const bool jumped = std::chrono::abs(clock_.wall() - before) > joining::kMaxClockSkew;
   if (!jumped) return;
   if (skewed) {
     log::warn("agent", "clock skew detected; using the cluster's time",
@@ -102,7 +101,7 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, daemon::J
   bool warned = false;
   for (;;) {
     for (const std::string& url : std::vector<std::string>(all_)) {
-      auto server_info = co_await membership::request_ca(env_, url, cluster_id);
+      auto server_info = co_await joining::request_ca(env_, url, cluster_id);
       if (server_info) {
         current_ = url;
         sync_clock(*server_info);
@@ -138,7 +137,7 @@ Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::s
   const Result<void> requested = co_await refresh_time_and_ca(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;
   const auto server_info = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
-                                                 membership::request_ca(env_, url, cluster_id));
+                                                 joining::request_ca(env_, url, cluster_id));
   if (!server_info) co_return server_info.error();
   sync_clock(*server_info);
   co_return co_await refresh_time_and_ca(http, url);
@@ -167,19 +166,19 @@ Task<bool> ServerList::choose_ready(http::Client* http) {
   std::vector<std::string> others = all_;
   std::erase(others, current_);
   if (others.empty()) co_return true;
-  membership::ReadinessQuery query;
+  joining::ReadinessQuery query;
   query.through_proxy = query.first_ready = true;
   const std::vector<std::string> current_only(1, current_);
-  std::vector<membership::Readiness> current =
-      co_await membership::probe_servers(http, current_only, query);
+  std::vector<joining::Readiness> current =
+      co_await joining::probe_servers(http, current_only, query);
   if (current[0].ready()) co_return true;
-  const bool responds = current[0].state != membership::Readiness::State::unreachable;
-  const std::vector<membership::Readiness> results =
-      co_await membership::probe_servers(http, others, query);
-  const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);
+  const bool responds = current[0].state != joining::Readiness::State::unreachable;
+  const std::vector<joining::Readiness> results =
+      co_await joining::probe_servers(http, others, query);
+  const auto ready = std::ranges::find_if(results, &joining::Readiness::ready);
   if (ready == results.end()) co_return responds;
   // No server is ready during an election, and one may have just ended.
-  if (responds) current = co_await membership::probe_servers(http, current_only, query);
+  if (responds) current = co_await joining::probe_servers(http, current_only, query);
   if (current[0].ready()) co_return true;
   log::warn("agent", "leaving the server", {{"server", current_}, {"error", current[0].cause}});
   switch_to(others[static_cast<std::size_t>(ready - results.begin())]);

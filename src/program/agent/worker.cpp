@@ -10,6 +10,7 @@
 #include "balancer_ports.hpp"
 #include "image_preload.hpp"
 #include "skiff/api/wellknown/autonomous_node.hpp"
+#include "skiff/api/wellknown/cluster_versions.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/supervisor.hpp"
@@ -28,7 +29,7 @@
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/daemon/zpages.hpp"
-#include "skiff/program/membership/cluster_version.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -43,10 +44,10 @@ runtime::ImageConfig demo_image() {
   return config;
 }
 
-http::TlsServerOptions kubelet_tls(const membership::Identity& identity) {
+http::TlsServerOptions kubelet_tls(const joining::KubeletIdentity& identity) {
   http::TlsServerOptions tls;
-  tls.identity = {identity.kubelet.certificate_pem, identity.kubelet.key_pem};
-  tls.client_ca_pem = identity.ca_pem;
+  tls.identity = joining::tls_identity(identity.serving);
+  tls.client_ca_pem = identity.client_ca_pem;
   return tls;
 }
 
@@ -143,7 +144,7 @@ Worker::Worker(Env env, const daemon::ServerOptions& options, WorkerAddresses ad
       problems_(env, client, options.node_name) {}
 Worker::~Worker() = default;
 
-Task<Result<void>> Worker::make(const membership::Identity& identity) {
+Task<Result<void>> Worker::make(const joining::KubeletIdentity& identity) {
   if (options_.disabled("kubelet") && ::geteuid() != 0) {
     log::info("agent", "running without root: the service proxy and the Ingress proxy are off");
     co_return Result<void>();
@@ -343,12 +344,12 @@ Task<void> Worker::stop() {
   if (images_open_) co_await images_->stop();
 }
 
-void Worker::set_identity(const membership::Identity& identity) {
+void Worker::set_identity(const joining::KubeletIdentity& identity) {
   kubelet_options_.tls = kubelet_tls(identity);
-  kubelet_options_.client_identity = membership::tls_identity(identity.kubelet_client);
+  kubelet_options_.client_identity = joining::tls_identity(identity.client);
   if (!kubelet_) return;
-  if (const auto ok = kubelet_->set_tls(kubelet_tls(identity),
-                                        membership::tls_identity(identity.kubelet_client));
+  if (const auto ok =
+          kubelet_->set_tls(kubelet_tls(identity), joining::tls_identity(identity.client));
       !ok) {
     log::error("agent", "failed to reload the kubelet serving certificate",
                {{"error", ok.error()}});
@@ -436,7 +437,7 @@ Task<Result<void>> Worker::make_runtime() {
   co_return Result<void>();
 }
 
-Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
+Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity) {
   SKIFF_CO_CHECK(co_await make_runtime());
   if (!runtime_) co_return Result<void>();
   if (!options_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());
@@ -463,13 +464,13 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.zpages = daemon::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
   o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";
-  o.node_annotations[membership::kClusterVersionsAnnotation] =
-      membership::cluster_versions_annotation();
+  o.node_annotations[wellknown::kClusterVersionsAnnotation] =
+      wellknown::cluster_versions_annotation();
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;
   o.tls = kubelet_tls(identity);
-  o.client_identity = membership::tls_identity(identity.kubelet_client);
+  o.client_identity = joining::tls_identity(identity.client);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = ensure_kubelet_alias(o.root_dir, options_.data_dir == cmdutil::default_data_dir());

@@ -10,6 +10,7 @@
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/options.hpp"
+#include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/shared_tokens.hpp"
 
 namespace skiff::commands {
@@ -44,8 +45,8 @@ Task<Result<void>> rotate_token(Env env, AdminArguments arguments) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   const bool generated = arguments.new_token.empty();
   const std::string secret = generated ? env.random->uuid() : arguments.new_token;
-  const membership::JoinRole role =
-      arguments.agent ? membership::JoinRole::agent : membership::JoinRole::server;
+  const joining::JoinRole role =
+      arguments.agent ? joining::JoinRole::agent : joining::JoinRole::server;
   SKIFF_CO_CHECK(co_await membership::rotate_shared_token(env, client.get(), role, secret));
   if (generated) std::printf("%s\n", secret.c_str());
   std::fputs("The previous token admits no more machines. Replace it in their settings.\n", stderr);
@@ -60,12 +61,12 @@ Task<Result<void>> create_token(Env env, AdminArguments arguments) {
   }
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client->access().tls.ca_pem));
-  const membership::JoinToken token = membership::make_join_token(*env.random, ca.fingerprint());
+  const joining::JoinToken token = joining::make_join_token(*env.random, ca.fingerprint());
   const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(*ttl);
-  const membership::JoinRole role =
-      arguments.agent ? membership::JoinRole::agent : membership::JoinRole::server;
+  const joining::JoinRole role =
+      arguments.agent ? joining::JoinRole::agent : joining::JoinRole::server;
   api::Value secret =
-      membership::token_secret(token, env.clock->wall() + micros, arguments.description, role);
+      joining::token_secret(token, env.clock->wall() + micros, arguments.description, role);
   client::Ref ref = client::resources::kSecrets.in("kube-system");
   SKIFF_CO_CHECK(co_await client->create(std::move(ref), std::move(secret)));
   std::printf("%s\n", token.to_string().c_str());

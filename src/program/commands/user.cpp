@@ -12,7 +12,7 @@
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/options.hpp"
-#include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::commands {
 namespace {
@@ -152,8 +152,8 @@ Task<Result<void>> add_user(Env env, UserArguments arguments) {
                co_await issue_certificate(env, client.get(), arguments, *ttl));
   SKIFF_CO_CHECK(co_await create_binding(client.get(), arguments, role_kind));
   const std::string server = arguments.server.empty() ? client->access().server : arguments.server;
-  std::string text = membership::make_kubeconfig(client->access().tls.ca_pem,
-                                                 arguments.positional[1], pair, server);
+  std::string text =
+      joining::make_kubeconfig(client->access().tls.ca_pem, arguments.positional[1], pair, server);
   if (!arguments.ns.empty()) {
     const std::string before = "  context:\n";
     text.insert(text.find(before) + before.size(), "    namespace: " + arguments.ns + "\n");

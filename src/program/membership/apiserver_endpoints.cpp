@@ -2,14 +2,17 @@
 
 #include <algorithm>
 
-#include "skiff/api/client/endpoints.hpp"
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/controlplane/apiserver/readiness.hpp"
+#include "skiff/program/joining/readiness.hpp"
 #include "skiff/program/membership/membership.hpp"
-#include "skiff/program/membership/readiness.hpp"
 
 namespace skiff::membership {
 namespace {
+
+// A server must have time to report that its own check timed out.
+static_assert(joining::kReadinessTimeout > apiserver::kReadyCheckTimeout);
 
 std::string host_of(const std::string& address) {
   const auto url = http::Url::parse(address);
@@ -88,23 +91,10 @@ std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
   return addresses;
 }
 
-std::vector<std::string> endpoint_urls(const api::Object& slice) {
-  const api::discoveryv1::EndpointSlice view(slice.root());
-  std::vector<std::string> out;
-  for (const auto port : view.ports()) {
-    for (const auto endpoint : view.endpoints()) {
-      for (const std::string& a : endpoint.addresses()) {
-        out.push_back("https://" + client::host_and_port(a, port.port()));
-      }
-    }
-  }
-  return out;
-}
-
 std::vector<std::string> published_servers(registry::Registry& registry) {
   const auto* resource = api::find_resource("discovery.k8s.io", "v1", "endpointslices");
   const auto slice = registry.get({resource, "default", "kubernetes", ""});
-  return slice ? endpoint_urls(*registry::object_of(*slice)) : std::vector<std::string>();
+  return slice ? joining::endpoint_urls(*registry::object_of(*slice)) : std::vector<std::string>();
 }
 
 AdvertisedUrls::AdvertisedUrls(const std::vector<ServerRecord>& records) {
@@ -121,8 +111,9 @@ Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
                                             registry::LeadershipPtr leadership) {
   std::vector<std::string> others = usable_endpoints(std::move(members), own_url_);
   std::erase(others, own_url_);
-  const ReadinessQuery query;
-  const std::vector<Readiness> results = co_await probe_servers(&peers_, others, query);
+  const joining::ReadinessQuery query;
+  const std::vector<joining::Readiness> results =
+      co_await joining::probe_servers(&peers_, others, query);
   const std::vector<std::string> current = published_servers(registry_);
   const std::set<std::string> failed_before = std::exchange(failed_, {});
   std::vector<std::string> wanted(1, advertised.of(own_url_));

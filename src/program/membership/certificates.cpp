@@ -9,7 +9,7 @@
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/lib/pki/key_pairs.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/membership/renewal_metrics.hpp"
+#include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/membership/trust.hpp"
 
 namespace skiff::membership {
@@ -195,7 +195,7 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::ServerOpt
 Task<void> rotate_identity(Env env, daemon::ServerOptions options, std::string service_ip,
                            WallTime renew_at, std::function<void(const Identity&)> renewed) {
   constexpr Duration kRetryDelay = 10min;
-  count_renewal_errors(env, 0);
+  joining::count_renewal_errors(env, 0);
   for (;;) {
     co_await env.clock->sleep_until_wall(renew_at);
     const WallTime now = env.clock->wall();
@@ -204,7 +204,7 @@ Task<void> rotate_identity(Env env, daemon::ServerOptions options, std::string s
     if (!fresh || fresh->renew_at <= now) {
       const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;
-      count_renewal_errors(env, 1);
+      joining::count_renewal_errors(env, 1);
       log::error("membership", "failed to renew certificates; retrying", {{"error", reason}});
       co_await race(env.clock->sleep_for(kRetryDelay), env.clock->wait_for_wall_step());
       continue;
@@ -213,22 +213,6 @@ Task<void> rotate_identity(Env env, daemon::ServerOptions options, std::string s
     renewed(*fresh);
     log::info("membership", "certificates renewed", {{"next_renewal", format_time(renew_at)}});
   }
-}
-
-std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
-                            const pki::KeyPair& pair, const std::string& server) {
-  const auto data = [](const std::string& pem) { return base64_encode(pem); };
-  // A key that was read from a file may be in a format that some clients cannot load.
-  const auto key = pki::PrivateKey::from_pem(pair.key_pem);
-  // Every server's certificate includes the name "kubernetes", regardless of its address.
-  return "apiVersion: v1\nkind: Config\nclusters:\n- name: skiff\n  cluster:\n    server: " +
-         server +
-         "\n    tls-server-name: kubernetes\n    certificate-authority-data: " + data(ca_pem) +
-         "\nusers:\n- name: " + user +
-         "\n  user:\n    client-certificate-data: " + data(pair.certificate_pem) +
-         "\n    client-key-data: " + data(key ? key->to_pem() : pair.key_pem) +
-         "\ncontexts:\n- name: skiff\n  context:\n    cluster: skiff\n    user: " + user +
-         "\ncurrent-context: skiff\n";
 }
 
 }  // namespace skiff::membership

@@ -4,6 +4,7 @@
 
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/api/wellknown/cluster_versions.hpp"
 #include "skiff/api/wellknown/simulated_node.hpp"
 #include "skiff/api/wellknown/upstream_nodes.hpp"
 #include "skiff/controlplane/registry/direct_client.hpp"
@@ -11,9 +12,6 @@
 
 namespace skiff::membership {
 namespace {
-
-using store::ClusterVersion;
-using store::ClusterVersions;
 
 constexpr Duration kVersionRetryDelay = 100ms;
 
@@ -54,8 +52,9 @@ Task<Result<void>> add_agent_versions(registry::Registry* registry,
         std::ranges::count(servers, node->name(), &MemberVersion::name) > 0) {
       continue;
     }
-    members->push_back({MemberVersion::Role::agent, node->name(), release,
-                        ClusterVersions::parse(node->annotations()[kClusterVersionsAnnotation])});
+    members->push_back(
+        {MemberVersion::Role::agent, node->name(), release,
+         ClusterVersions::parse(node->annotations()[wellknown::kClusterVersionsAnnotation])});
   }
   co_return Result<void>();
 }
@@ -65,11 +64,6 @@ const char* role_name(MemberVersion::Role role) {
 }
 
 }  // namespace
-
-std::string cluster_versions_annotation() {
-  const ClusterVersions supported = ClusterVersions::supported();
-  return supported == ClusterVersions() ? "" : supported.to_string();
-}
 
 Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
                                          ClusterMembership* membership) {
@@ -140,7 +134,7 @@ Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peer
 
 Result<ClusterVersion> agreed_cluster_version(std::span<const MemberVersion> members) {
   constexpr std::size_t kMaxNamed = 5;
-  ClusterVersion newest = store::kFirstClusterVersion;
+  ClusterVersion newest = kFirstClusterVersion;
   for (const MemberVersion& member : members) {
     if (member.role != MemberVersion::Role::server || !member.supported) continue;
     newest = std::max(newest, member.supported->newest);

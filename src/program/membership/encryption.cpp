@@ -1,29 +1,15 @@
 #include "skiff/program/membership/encryption.hpp"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <filesystem>
 
 #include "key_record.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/lib/base/atomic_file.hpp"
-#include "skiff/lib/base/files.hpp"
-#include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/lib/linux/program.hpp"
 #include "skiff/storage/store/format.hpp"
 
 namespace skiff::membership {
 namespace {
-
-constexpr Duration kCommandTimeout = 30s;
-
-constexpr std::string_view kFileHeader =
-    "# Root keys for encryption at rest, newest first. Older snapshots need the older ones.\n"
-    "# Anyone with this file and the database can read the Secrets. Keep a copy with your "
-    "backups.\n";
 
 Result<void> check_can_be_encrypted(const std::string& resource) {
   const std::size_t dot = resource.find('.');
@@ -40,36 +26,6 @@ Result<void> check_can_be_encrypted(const std::string& resource) {
                                      : "unknown resource; use plural names with their API group, "
                                        "such as secrets or deployments.apps"));
 }
-
-// A key that the user has just written may be the only one that opens the store a moment later.
-Result<void> sync_key_file(const std::string& path) {
-  std::error_code ec;
-  const std::string target = std::filesystem::canonical(path, ec);
-  if (ec || !std::filesystem::is_regular_file(target, ec)) return {};  // such as a pipe
-  const UniqueFd file(::open(target.c_str(), O_RDONLY | O_CLOEXEC));
-  if (file && ::fsync(file.get()) == 0) return files::sync_parent_directory(target);
-  const int code = errno;
-  if (code == EINVAL || code == EROFS) return {};  // read-only media
-  return errno_error(code, "failed to sync " + path);
-}
-
-class RootKeyEncryptor final : public store::Encryptor {
- public:
-  RootKeyEncryptor(Random& random, pki::EncryptionKeys keys)
-      : random_(random), keys_(std::move(keys)) {}
-
-  bool covers(std::string_view /*key*/) const override { return true; }
-  std::string encrypt(std::string_view key, std::string_view value) const override {
-    return keys_.encrypt(random_, key, value);
-  }
-  Result<std::string> decrypt(std::string_view key, std::string_view encrypted) const override {
-    return keys_.decrypt(key, encrypted);
-  }
-
- private:
-  Random& random_;
-  pki::EncryptionKeys keys_;
-};
 
 }  // namespace
 
@@ -127,7 +83,8 @@ class Encryption::StoreEncryptor final : public store::DataKeyEncryptor {
 
 Result<std::unique_ptr<Encryption>> Encryption::open(Env env,
                                                      const daemon::ServerOptions& options) {
-  Encryption out;
+  SKIFF_TRY(RootKeyring keyring, RootKeyring::open(options));
+  Encryption out(std::move(keyring));
   out.clock_ = env.clock;
   out.random_ = env.random;
   out.node_name_ = options.node_name;
@@ -135,39 +92,20 @@ Result<std::unique_ptr<Encryption>> Encryption::open(Env env,
     out.resources_.insert(options.encrypt.begin(), options.encrypt.end());
   }
   for (const std::string& resource : out.resources_) SKIFF_CHECK(check_can_be_encrypted(resource));
-  if (!options.encryption_keys.empty()) {
-    out.location_ = options.encryption_keys;
-  } else if (!options.encryption_keys_command.empty()) {
-    out.source_ = Source::command;
-    out.location_ = options.encryption_keys_command;
-  } else {
-    out.source_ = Source::generated;
-    out.location_ = options.data_dir + "/pki/encryption.keys";
-  }
-  SKIFF_TRY(pki::EncryptionKeys keys, out.read_root_keys());
-  out.set_root_keys(std::move(keys));
   return std::make_unique<Encryption>(std::move(out));
 }
 
 store::EncryptorPtr Encryption::decryptor(pki::EncryptionKeys root_keys, std::string origin) {
-  Encryption encryption;
-  encryption.location_ = std::move(origin);
-  encryption.set_root_keys(std::move(root_keys));
-  return encryption.encryptor();
+  return Encryption(RootKeyring(std::move(root_keys), std::move(origin))).encryptor();
 }
 
 store::EncryptorPtr Encryption::encryptor() const {
   return std::make_shared<StoreEncryptor>(*this);
 }
 
-Result<store::EncryptorPtr> Encryption::root_key_encryptor() const {
-  SKIFF_TRY(pki::EncryptionKeys keys, get_or_generate_root_keys());
-  return store::EncryptorPtr(std::make_shared<RootKeyEncryptor>(*random_, std::move(keys)));
-}
-
 Result<std::string> Encryption::create_record(std::string_view previous,
                                               const std::string& server) const {
-  SKIFF_TRY(const pki::EncryptionKeys roots, get_or_generate_root_keys());
+  SKIFF_TRY(const pki::EncryptionKeys roots, get_or_generate_root_keys(*random_));
   KeyRecord record;
   if (!previous.empty()) {
     SKIFF_TRY(const KeyRecord old, KeyRecord::parse(previous));
@@ -197,64 +135,12 @@ Task<Result<void>> Encryption::initialize(store::Store* store) const {
   co_return Result<void>();
 }
 
-std::string Encryption::origin() const {
-  return source_ == Source::command ? "--encryption-keys-command" : location_;
-}
-
-void Encryption::set_root_keys(pki::EncryptionKeys keys) const {
-  root_keys_->store(std::make_shared<const pki::EncryptionKeys>(std::move(keys)));
-}
-
-Result<pki::EncryptionKeys> Encryption::read_root_keys() const {
-  const Result<std::string> text = source_ == Source::command
-                                       ? run_key_command(location_, kCommandTimeout)
-                                       : files::read(location_);
-  if (!text && text.error().code == Code::not_found && source_ == Source::generated) {
-    return pki::EncryptionKeys();
-  }
-  if (!text) return annotate(text.error(), "encryption keys");
-  auto keys = pki::EncryptionKeys::parse(*text);
-  if (!keys) return annotate(keys.error(), "encryption keys of " + origin());
-  if (source_ == Source::file) SKIFF_CHECK(sync_key_file(location_));
-  return keys;
-}
-
-Result<void> Encryption::add_root_keys(const pki::EncryptionKeys& keys) const {
-  SKIFF_ENSURE(source_ == Source::generated, "the user's key file must not be written");
-  SKIFF_TRY(const pki::EncryptionKeys stored, read_root_keys());
-  pki::EncryptionKeys all = root_keys().with(stored).with(keys);
-  SKIFF_CHECK(files::write_private(location_, std::string(kFileHeader) + all.to_text()));
-  set_root_keys(std::move(all));
-  return {};
-}
-
-Result<pki::EncryptionKeys> Encryption::get_or_generate_root_keys() const {
-  if (root_keys().size() == 0) SKIFF_CHECK(add_root_keys(pki::EncryptionKeys::generate(*random_)));
-  return root_keys();
-}
-
 std::string Encryption::generated_keys() const {
-  return source_ == Source::generated ? root_keys().to_text() : "";
+  return source() == Source::generated ? root_keys().to_text() : "";
 }
 
 std::string Encryption::keys_for_snapshot() const {
-  return source_ == Source::command ? "" : root_keys().to_text();
-}
-
-Result<std::string> run_key_command(const std::string& command, Duration limit) {
-  const std::string what = "the key command";  // its text may contain credentials
-  auto result = sys::run_program({.argv = {"sh", "-c", command}, .timeout = limit});
-  if (!result && result.error().code == Code::timeout) {
-    return Error{Code::unavailable, what + " timed out"};
-  }
-  if (!result && result.error().code == Code::too_large) {
-    return Error{Code::unavailable, what + " exceeded the output size limit"};
-  }
-  if (!result) return result.error();
-  if (result->status == 0) return std::move(result->output);
-  const std::string output_note =
-      result->errors.empty() ? "" : " printed \"" + result->errors + "\" and";
-  return Error{Code::unavailable, what + output_note + " failed"};
+  return source() == Source::command ? "" : root_keys().to_text();
 }
 
 }  // namespace skiff::membership

@@ -10,9 +10,10 @@
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/version.hpp"
+#include "skiff/program/joining/shared_token.hpp"
+#include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/apiserver_endpoints.hpp"
 #include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/shared_tokens.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -64,12 +65,13 @@ Task<Result<void>> EtcdMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   daemon::JoinWait wait(options_.data_dir);
-  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token,
-                                                           JoinRole::server, &wait));
-  SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
+  SKIFF_CO_TRY(options_.token,
+               co_await joining::resolve_join_token(env_, std::move(servers), options_.token,
+                                                    joining::JoinRole::server, &wait));
+  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options_.token));
   bool same = token.cluster_id == cluster;
   if (!same && !cluster.empty()) {  // the CA may have been rotated
-    const auto server_info = co_await request_ca(env_, options_.server, token.cluster_id);
+    const auto server_info = co_await joining::request_ca(env_, options_.server, token.cluster_id);
     same = server_info && (*server_info)["cluster"].as_string() == cluster;
   }
   if (!same) {

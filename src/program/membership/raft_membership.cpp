@@ -9,9 +9,10 @@
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/version.hpp"
+#include "skiff/program/joining/shared_token.hpp"
+#include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/apiserver_endpoints.hpp"
 #include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/shared_tokens.hpp"
 #include "skiff/storage/store/format.hpp"
 #include "skiff/storage/store/rejoin_advice.hpp"
 
@@ -164,8 +165,9 @@ Task<Result<void>> RaftMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   daemon::JoinWait wait(options_.data_dir);
-  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token,
-                                                           JoinRole::server, &wait));
+  SKIFF_CO_TRY(options_.token,
+               co_await joining::resolve_join_token(env_, std::move(servers), options_.token,
+                                                    joining::JoinRole::server, &wait));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));
   const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));

@@ -65,9 +65,7 @@ class RaftMembership final : public ClusterMembership {
   Task<Result<void>> admit(ServerRecord record) override;
   Task<Result<void>> remove(std::string name) override;
   Result<void> check() const override;
-  void set_cluster_version(store::ClusterVersion version) override {
-    log_->set_cluster_version(version);
-  }
+  void set_cluster_version(ClusterVersion version) override { log_->set_cluster_version(version); }
   api::Value status() const;
   Task<api::Value> report() override;
   bool was_removed() const override { return me_.removed; }

@@ -8,13 +8,14 @@
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/pki/certificate.hpp"
-#include "skiff/lib/pki/kdf.hpp"
-#include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/tokens.hpp"
+#include "skiff/program/joining/shared_token.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::membership {
 namespace {
+
+using joining::JoinRole;
 
 constexpr const char* kSecretField = "skiff-secret";
 constexpr const char* kSaltField = "skiff-salt";
@@ -22,52 +23,21 @@ constexpr const char* kKeyField = "skiff-key";  // too slow to derive for each r
 // Join tokens need an expiration. This one fits in a Duration from any plausible time.
 constexpr WallTime kSharedTokenExpiry{std::chrono::sys_days{std::chrono::year(2200) / 1 / 1}};
 
-// The bootstrap token's ID, which has six characters.
-std::string shared_token_id(JoinRole role) {
-  return role == JoinRole::server ? "server" : "agents";
-}
-
-JoinRole other_role(JoinRole role) {
-  return role == JoinRole::server ? JoinRole::agent : JoinRole::server;
-}
-
-struct DerivedToken {
-  JoinToken token;
-  std::string proof;
-};
-
-DerivedToken derive_token(const std::string& key, const std::string& cluster_id, JoinRole role) {
-  constexpr std::string_view kAlphabet = "abcdefghijklmnopqrstuvwxyz012345";
-  constexpr std::size_t kLength = 16;
-  DerivedToken out;
-  out.token.cluster_id = cluster_id;
-  out.token.id = shared_token_id(role);
-  for (const char byte : pki::hmac(key, "token for " + out.token.id).substr(0, kLength)) {
-    out.token.secret += kAlphabet[static_cast<unsigned char>(byte) % kAlphabet.size()];
-  }
-  out.proof = pki::to_hex(pki::hmac(key, fmt::format("proof for {} {}", out.token.id, cluster_id)));
-  return out;
-}
-
-Task<std::string> derive_cluster_key(Env env, std::string secret, std::string salt) {
-  co_return co_await env.blocking->run(
-      [&] { return pki::derive_key(secret, "skiff join " + salt); });
-}
-
 client::Ref shared_token_ref(JoinRole role) {
-  return client::resources::kSecrets.at("kube-system", "bootstrap-token-" + shared_token_id(role));
+  return client::resources::kSecrets.at("kube-system",
+                                        "bootstrap-token-" + joining::shared_token_id(role));
 }
 
 client::Ref shared_token_record(JoinRole role) {
   return client::resources::kConfigMaps.at(
-      "kube-system", std::string(kSharedTokenRecordPrefix) + shared_token_id(role));
+      "kube-system", std::string(kSharedTokenRecordPrefix) + joining::shared_token_id(role));
 }
 
 // Returns "" if the cluster has no pre-shared token for `role`.
 std::string stored_field(const registry::Registry& registry, JoinRole role, const char* field) {
   const client::Ref ref = shared_token_ref(role);
   const auto item = registry.get({api::find_resource("", "v1", "secrets"), ref.ns, ref.name, ""});
-  return item ? token_field(registry::object_of(*item)->root(), field) : "";
+  return item ? joining::token_field(registry::object_of(*item)->root(), field) : "";
 }
 
 // Returns null if the object does not exist.
@@ -80,18 +50,18 @@ Task<Result<api::ObjectPtr>> get_if_present(client::Client* client, client::Ref 
 // Fails unless the stored Secret is still `replaced`, which is null if there was none.
 Task<Result<void>> write_shared_token(Env env, client::Client* client, JoinRole role,
                                       std::string secret, api::ObjectPtr replaced) {
-  const client::Ref other_ref = shared_token_ref(other_role(role));
+  const client::Ref other_ref = shared_token_ref(joining::other_role(role));
   SKIFF_CO_TRY(const api::ObjectPtr other, co_await get_if_present(client, other_ref));
   if (!daemon::is_shared_token(secret) ||
-      (other && token_field(other->root(), kSecretField) == secret)) {
+      (other && joining::token_field(other->root(), kSecretField) == secret)) {
     co_return bad_request(
         "a pre-shared token must have at least 16 characters, must not start with skiff10::, and "
         "must differ for servers and agents");
   }
   const std::string salt = env.random->uuid();
-  const std::string key = co_await derive_cluster_key(env, secret, salt);
-  api::Value document =
-      token_secret(derive_token(key, "", role).token, kSharedTokenExpiry, "pre-shared token", role);
+  const std::string key = co_await joining::derive_cluster_key(env, secret, salt);
+  api::Value document = joining::token_secret(joining::derive_token(key, "", role).token,
+                                              kSharedTokenExpiry, "pre-shared token", role);
   const auto edit = api::edit<api::corev1::Secret>(document);
   edit.data().set(kSecretField, base64_encode(secret));
   edit.data().set(kSaltField, base64_encode(salt));
@@ -118,78 +88,7 @@ Task<Result<void>> record_shared_token(client::Client* client, JoinRole role) {
   co_return Result<void>();
 }
 
-struct SharedToken {
-  std::string secret;
-  std::string cluster_id;  // "": any CA for which the server proves that it knows the secret
-};
-
-std::optional<SharedToken> parse_shared_token(std::string_view text) {
-  constexpr std::string_view kMarker = "::shared:";
-  constexpr std::size_t kHashLength = 64;
-  if (daemon::is_shared_token(text)) return SharedToken{std::string(text), ""};
-  if (!text.starts_with(daemon::kTokenPrefix)) return std::nullopt;
-  text.remove_prefix(daemon::kTokenPrefix.size());
-  if (text.find_first_not_of("0123456789abcdef") != kHashLength ||
-      !text.substr(kHashLength).starts_with(kMarker)) {
-    return std::nullopt;
-  }
-  const std::string_view secret = text.substr(kHashLength + kMarker.size());
-  if (!daemon::is_shared_token(secret)) return std::nullopt;
-  return SharedToken{std::string(secret), std::string(text.substr(0, kHashLength))};
-}
-
-Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken token,
-                                        JoinRole role) {
-  const std::string context = "cannot join at " + server;
-  SKIFF_CO_TRY(const api::Value proofs,
-               co_await request_unverified(env, server, SharedTokens::kPath));
-  std::string ca_pem = proofs["ca"].as_string();
-  if (!token.cluster_id.empty()) {
-    // After a CA rotation, the proofs are for a newer CA than the token's.
-    SKIFF_CO_TRY(const api::Value verified, co_await request_ca(env, server, token.cluster_id));
-    ca_pem = verified["ca"].as_string();
-  }
-  const auto ca = pki::Certificate::from_pem(ca_pem);
-  if (!ca) co_return annotate(ca.error(), context);
-  for (const JoinRole offered : {role, other_role(role)}) {
-    const api::Value offer = proofs[shared_token_id(offered)];
-    if (!offer.is_object()) continue;
-    const std::string key =
-        co_await derive_cluster_key(env, token.secret, offer["salt"].as_string());
-    const DerivedToken derived = derive_token(key, ca->fingerprint(), offered);
-    if (!pki::constant_time_equal(derived.proof, offer["proof"].as_string())) continue;
-    if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
-    co_return Error{Code::unauthorized, context + ": this token admits only agents"};
-  }
-  co_return Error{Code::unauthorized, context +
-                                          ": the server did not prove that it knows this token; it "
-                                          "is wrong, or was replaced with skiff token rotate"};
-}
-
 }  // namespace
-
-std::string pin_shared_token(const std::string& secret, const std::string& cluster_id) {
-  return std::string(daemon::kTokenPrefix) + cluster_id + "::shared:" + secret;
-}
-
-Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
-                                             std::string token, JoinRole role,
-                                             daemon::JoinWait* wait) {
-  const std::optional<SharedToken> shared = parse_shared_token(token);
-  if (!shared) co_return token;
-  for (std::size_t attempt = 0;; ++attempt) {
-    Result<std::string> resolved =
-        co_await verify_proofs(env, servers[attempt % servers.size()], *shared, role);
-    const Code code = resolved ? Code::internal : resolved.error().code;
-    if (code != Code::unavailable && code != Code::timeout && code != Code::too_many_requests) {
-      co_return resolved;
-    }
-    wait->report_unreachable(servers[attempt % servers.size()], resolved.error());
-    if (attempt < servers.size())
-      log::warn("membership", "waiting for the server", {{"error", resolved.error()}});
-    co_await env.clock->sleep_for(1s);
-  }
-}
 
 Task<Result<void>> rotate_shared_token(Env env, client::Client* client, JoinRole role,
                                        std::string secret) {
@@ -255,8 +154,8 @@ void SharedTokens::append_warnings(api::Value& warnings) const {
   for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
     const bool agent = role == JoinRole::agent;
     const std::string& flag = agent ? options_.agent_token : options_.token;
-    const std::optional<SharedToken> shared = parse_shared_token(flag);
-    if (flag.empty() || (!options_.server.empty() && JoinToken::parse(flag))) continue;
+    const std::optional<joining::SharedToken> shared = joining::parse_shared_token(flag);
+    if (flag.empty() || (!options_.server.empty() && joining::JoinToken::parse(flag))) continue;
     if (shared && shared->secret == stored_field(registry_, role, kSecretField)) continue;
     const std::string what = fmt::format(
         "--{}token of server {} is not the cluster's pre-shared token, and has no effect",
@@ -270,7 +169,7 @@ void SharedTokens::append_warnings(api::Value& warnings) const {
 }
 
 Task<void> SharedTokens::handle(http::Request request, http::Exchange& exchange) {
-  if (request.path != kPath || request.method != http::Method::get) {
+  if (request.path != joining::kTokenProofsPath || request.method != http::Method::get) {
     exchange.respond(apiserver::status_response({Code::not_found, "unknown skiff API path"}));
     co_return;
   }
@@ -284,9 +183,9 @@ Task<void> SharedTokens::handle(http::Request request, http::Exchange& exchange)
   for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
     const std::string key = stored_field(registry_, role, kKeyField);
     if (key.empty()) continue;
-    api::Value& offer = out.member(shared_token_id(role));
+    api::Value& offer = out.member(joining::shared_token_id(role));
     offer.set("salt", stored_field(registry_, role, kSaltField));
-    offer.set("proof", derive_token(key, cluster_id_, role).proof);
+    offer.set("proof", joining::derive_token(key, cluster_id_, role).proof);
   }
   http::Buffers body;
   body.emplace_back(api::to_json(out) + "\n");

@@ -98,13 +98,4 @@ Result<void> import_trust_files(const std::string& pki_directory, const api::Val
   return {};
 }
 
-Result<pki::Certificate> find_certificate(const std::string& bundle_pem,
-                                          const std::string& fingerprint) {
-  SKIFF_TRY(const auto all, pki::Certificate::all_from_pem(bundle_pem));
-  for (const pki::Certificate& certificate : all) {
-    if (certificate.fingerprint() == fingerprint) return certificate;
-  }
-  return Error{Code::not_found, "no certificate has the fingerprint " + fingerprint};
-}
-
 }  // namespace skiff::membership

@@ -8,7 +8,8 @@
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
-#include "tcp_stream.hpp"
+#include "skiff/program/joining/tcp_stream.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -57,7 +58,7 @@ struct TunnelServer::Connection {
     listener->changed.notify_all();
   }
   std::shared_ptr<Listener> listener;
-  TcpStream stream;
+  joining::TcpStream stream;
 };
 
 // A connection that waits to be used.
@@ -119,8 +120,8 @@ Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   if (internal_ip_of(*node) != peer) co_return false;
   const auto endpoint = node->status().daemon_endpoints().kubelet_endpoint();
   const std::int64_t port = endpoint.is_set() ? endpoint.port() : 10250;
-  const auto connected = co_await TcpStream::connect(env_, peer, static_cast<std::uint16_t>(port),
-                                                     kDirectConnectTimeout);
+  const auto connected = co_await joining::TcpStream::connect(
+      env_, peer, static_cast<std::uint16_t>(port), kDirectConnectTimeout);
   co_return connected.has_value();
 }
 
@@ -146,7 +147,7 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode>
 }
 
 Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange) {
-  if (request.path != kTunnelPath || request.method != http::Method::get) {
+  if (request.path != joining::kTunnelPath || request.method != http::Method::get) {
     exchange.respond(apiserver::status_response({Code::not_found, "unknown skiff API path"}));
     co_return;
   }
@@ -167,7 +168,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   }
   request = http::Request();  // this may last for days
   http::Headers headers;
-  headers.add("Upgrade", kTunnelProtocol);
+  headers.add("Upgrade", joining::kTunnelProtocol);
   const auto stream = co_await exchange.upgrade(std::move(headers));
   if (!stream || stopped_) co_return;
   if (!nodes_.contains(name)) {

@@ -11,9 +11,10 @@
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/joining/readiness.hpp"
+#include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/cluster_version.hpp"
 #include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/readiness.hpp"
 #include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/store/rejoin_advice.hpp"
@@ -123,15 +124,15 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const auto secret = registry_.get(target);
   const std::string presented_secret = dot == std::string::npos ? "" : token.substr(dot + 1);
   const api::Value none;
-  SKIFF_CO_CHECK(membership::check_token(secret ? registry::object_of(*secret)->root() : none,
-                                         presented_secret, env_.clock->wall()));
+  SKIFF_CO_CHECK(joining::check_token(secret ? registry::object_of(*secret)->root() : none,
+                                      presented_secret, env_.clock->wall()));
   const auto theirs = parse_clamped_time((*body)["time"].as_string());
   if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
-  SKIFF_CO_CHECK(membership::check_clocks(*theirs, env_.clock->wall()));
+  SKIFF_CO_CHECK(joining::check_clocks(*theirs, env_.clock->wall()));
   SKIFF_CO_CHECK(
       membership::check_settings((*body)["settings"], membership::cluster_settings(options_)));
   SKIFF_CO_TRY(const auto supported,
-               store::ClusterVersions::parse((*body)["clusterVersions"].as_string()));
+               ClusterVersions::parse((*body)["clusterVersions"].as_string()));
   SKIFF_CO_TRY(const auto cluster_version, store::read_cluster_version(registry_.store()));
   SKIFF_CO_CHECK(supported.check(cluster_version));
   membership::ServerRecord record;
@@ -205,12 +206,12 @@ Task<ClusterApi::Response> ClusterApi::upgrade(bool finalize) {
   http::Client peers(env_, std::move(options));
   SKIFF_CO_TRY(const std::vector<membership::MemberVersion> members,
                co_await membership::list_member_versions(&peers, &registry_, &membership_));
-  const Result<store::ClusterVersion> agreed = membership::agreed_cluster_version(members);
+  const Result<ClusterVersion> agreed = membership::agreed_cluster_version(members);
   if (finalize) {
     if (!agreed) co_return agreed.error();
     SKIFF_CO_CHECK(co_await membership::raise_cluster_version(&registry_.store(), *agreed));
   }
-  SKIFF_CO_TRY(const store::ClusterVersion version, store::read_cluster_version(registry_.store()));
+  SKIFF_CO_TRY(const ClusterVersion version, store::read_cluster_version(registry_.store()));
   api::Value out = api::Value::object();
   out.set("clusterVersion", version);
   if (agreed) out.set("agreedVersion", *agreed);
@@ -260,7 +261,7 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   out.set("revision", registry_.store().revision());
   out.set("compacted", registry_.store().compacted());
   out.set("servedBy", options_.node_name);
-  out.set("clusterVersions", store::ClusterVersions::supported().to_string());
+  out.set("clusterVersions", ClusterVersions::supported().to_string());
   const auto longest_iteration =
       std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
   out.set("longestTurnMs", static_cast<std::int64_t>(longest_iteration.count()));
@@ -304,14 +305,14 @@ Task<void> ClusterApi::measure_readiness(api::Value* report) {
   http::ClientOptions options;
   options.tls = membership::peer_tls(identity_);
   http::Client client(env_, std::move(options));
-  membership::ReadinessQuery query;
+  joining::ReadinessQuery query;
   query.components = true;
-  const std::vector<membership::Readiness> results =
-      co_await membership::probe_servers(&client, std::move(addresses), query);
+  const std::vector<joining::Readiness> results =
+      co_await joining::probe_servers(&client, std::move(addresses), query);
   for (std::size_t i = 0; i < others.size(); ++i) {
     if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
   }
-  if (!own && std::ranges::none_of(results, &membership::Readiness::ready))
+  if (!own && std::ranges::none_of(results, &joining::Readiness::ready))
     report->set("quorum", false);
 }
 

@@ -1,9 +1,9 @@
 #include "failover_client.hpp"
 
 #include "skiff/lib/base/log.hpp"
+#include "skiff/program/joining/readiness.hpp"
 #include "skiff/program/membership/apiserver_endpoints.hpp"
 #include "skiff/program/membership/membership.hpp"
-#include "skiff/program/membership/readiness.hpp"
 
 namespace skiff::server {
 namespace {
@@ -84,11 +84,11 @@ Task<bool> FailoverClient::is_own_server_ready() {
 }
 
 Task<std::optional<std::string>> FailoverClient::first_ready(std::vector<std::string> servers) {
-  membership::ReadinessQuery query;
+  joining::ReadinessQuery query;
   query.through_proxy = query.first_ready = true;
-  const std::vector<membership::Readiness> results =
-      co_await membership::probe_servers(&probes_, servers, query);
-  const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);
+  const std::vector<joining::Readiness> results =
+      co_await joining::probe_servers(&probes_, servers, query);
+  const auto ready = std::ranges::find_if(results, &joining::Readiness::ready);
   if (ready == results.end()) co_return std::nullopt;
   co_return servers[static_cast<std::size_t>(ready - results.begin())];
 }

@@ -5,6 +5,7 @@
 #include "aggregated_client.hpp"
 #include "builtins.hpp"
 #include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/membership/membership.hpp"
 
 namespace skiff::server {
@@ -136,7 +137,7 @@ Names retained_controllers() {
 controllers::Options Leader::controller_options() const {
   controllers::Options o;
   o.ca_pem = identity_.published_ca_pem;
-  o.front_proxy = [this] { return membership::tls_identity(identity_.front_proxy); };
+  o.front_proxy = [this] { return joining::tls_identity(identity_.front_proxy); };
   o.cluster_cidr = cluster_cidr_;
   o.cluster_dns = cluster_dns_;
   o.autoscaler_period = autoscaler_period_;

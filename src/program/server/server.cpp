@@ -29,6 +29,9 @@
 #include "skiff/program/daemon/token_file.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/daemon/zpages.hpp"
+#include "skiff/program/joining/credentials.hpp"
+#include "skiff/program/joining/shared_token.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/cluster_version.hpp"
 #include "skiff/program/membership/encryption.hpp"
@@ -274,7 +277,7 @@ class Server {
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
     SKIFF_CO_CHECK(daemon::add_token_file(options_.access->token_file, api_options.static_tokens));
     api_options.client_ca_pem = identity_.client_ca_pem;
-    api_options.front_proxy = membership::tls_identity(identity_.front_proxy);
+    api_options.front_proxy = joining::tls_identity(identity_.front_proxy);
     api_options.front_proxy_ca_pem = identity_.front_proxy_ca_pem;
     SKIFF_CO_TRY(auto access, daemon::access_settings(*options_.access, options_.data_dir));
     SKIFF_CO_TRY(access_, co_await apiserver::Access::make(api_env_, std::move(access)));
@@ -300,11 +303,11 @@ class Server {
     }
     shared_tokens_ = std::make_unique<membership::SharedTokens>(
         env_, options_, *registry_, identity_.ca_pem, identity_.cluster_id);
-    mux_.mount(membership::SharedTokens::kPath, shared_tokens_.get());
+    mux_.mount(joining::kTokenProofsPath, shared_tokens_.get());
     supervise(env_, "shared-tokens", core_tasks_, [this](TaskGroup& group) {
       group.spawn("pre-shared tokens", shared_tokens_->initialize());
     });
-    api_->mount(membership::kTunnelPath, tunnels_.get());
+    api_->mount(joining::kTunnelPath, tunnels_.get());
     zpages_ = daemon::apiserver_zpages(&clock_, &options_);
     for (const char* path : {"/flagz", "/statusz"}) api_->mount(path, zpages_.get());
     mux_.mount("/", api_.get());
@@ -333,8 +336,8 @@ class Server {
   }
 
   Result<void> write_kubeconfigs() {
-    const std::string text = membership::make_kubeconfig(identity_.published_ca_pem, "skiff-admin",
-                                                         identity_.admin, server_url());
+    const std::string text = joining::make_kubeconfig(identity_.published_ca_pem, "skiff-admin",
+                                                      identity_.admin, server_url());
     SKIFF_CHECK(files::write_private(options_.kubeconfig(), text));
     if (!options_.write_kubeconfig.empty()) {
       SKIFF_CHECK(cmdutil::export_kubeconfig(options_.write_kubeconfig, text));
@@ -353,7 +356,7 @@ class Server {
     node_client_ = std::make_unique<AggregatedClient>(
         *registry_, *api_, registry::node_user(options_.node_name), own_node);
     worker_ = std::make_unique<agent::Worker>(env_, options_, addresses_, start_node_client());
-    SKIFF_CO_CHECK(co_await worker_->make(identity_));
+    SKIFF_CO_CHECK(co_await worker_->make(identity_.for_kubelet()));
     SKIFF_CO_CHECK(co_await worker_->start(component_tasks_));
     start_maintenance();
     for (const auto& feature : options_.features) {
@@ -419,10 +422,10 @@ class Server {
     log_failure("API server", https_->set_tls(api_tls(fresh)));
     api_->set_kubelet_tls(kubelet_client_tls(fresh));
     log_failure("the kubeconfig", write_kubeconfigs());
-    api_->set_front_proxy(membership::tls_identity(fresh.front_proxy));
+    api_->set_front_proxy(joining::tls_identity(fresh.front_proxy));
     log_failure("connections to other servers", membership_->set_identity(fresh));
     if (failover_) log_failure("the node's failover", failover_->set_identity(fresh));
-    worker_->set_identity(fresh);
+    worker_->set_identity(fresh.for_kubelet());
   }
 
   void request_stop() {

@@ -1,13 +1,14 @@
 // The TLS settings of a server's own port, and of its connections to kubelets.
 #pragma once
 
+#include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/membership/certificates.hpp"
 
 namespace skiff::server {
 
 inline http::TlsServerOptions api_tls(const membership::Identity& identity) {
   http::TlsServerOptions tls;
-  tls.identity = membership::tls_identity(identity.server);
+  tls.identity = joining::tls_identity(identity.server);
   tls.client_ca_pem = identity.client_ca_pem;
   return tls;
 }
@@ -15,7 +16,7 @@ inline http::TlsServerOptions api_tls(const membership::Identity& identity) {
 inline http::TlsClientOptions kubelet_client_tls(const membership::Identity& identity) {
   http::TlsClientOptions tls;
   tls.ca_pem = identity.ca_pem;
-  tls.identity = membership::tls_identity(identity.kubelet_client);
+  tls.identity = joining::tls_identity(identity.kubelet_client);
   return tls;
 }
 

@@ -61,7 +61,7 @@ class RaftLogImpl final : public RaftLog {
 
   // RaftLog
   RaftStatus status() const override;
-  void set_cluster_version(store::ClusterVersion version) override { cluster_version_ = version; }
+  void set_cluster_version(ClusterVersion version) override { cluster_version_ = version; }
   Task<Result<void>> add(Server server) override;
   Task<Result<void>> promote(Id id) override;
   Task<Result<void>> remove(Id id) override;
@@ -209,7 +209,7 @@ class RaftLogImpl final : public RaftLog {
   Env env_;
   RaftOptions options_;
   store::EncryptorPtr encryptor_ = options_.encryptor;  // with the data keys that were applied last
-  store::ClusterVersion cluster_version_ = store::ClusterVersions::supported().oldest;
+  ClusterVersion cluster_version_ = ClusterVersions::supported().oldest;
   store::LogListener* listener_ = nullptr;
   Signal apply_signal_;   // an entry may be ready to apply
   Signal change_signal_;  // the core's state may have changed

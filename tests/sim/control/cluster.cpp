@@ -6,7 +6,8 @@
 #include "skiff/controlplane/scheduler/scheduler.hpp"
 #include "skiff/features/simulated/nodes.hpp"
 #include "skiff/program/daemon/process.hpp"
-#include "skiff/program/membership/join.hpp"
+#include "skiff/program/joining/credentials.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::sim {
 namespace {
@@ -140,7 +141,7 @@ class ControllerProcess final : public Process {
 http::TlsClientOptions client_tls(const membership::Identity& identity, const pki::KeyPair& pair) {
   http::TlsClientOptions tls;
   tls.ca_pem = identity.ca_pem;
-  tls.identity = membership::tls_identity(pair);
+  tls.identity = joining::tls_identity(pair);
   return tls;
 }
 
@@ -177,10 +178,10 @@ SimCluster::SimCluster(std::uint64_t seed, std::string root, membership::Identit
     machines.push_back(std::make_unique<Machine>(*this, i));
   }
   start(*api_server);
-  const membership::JoinToken token = membership::make_join_token(random, identity.cluster_id);
+  const joining::JoinToken token = joining::make_join_token(random, identity.cluster_id);
   join_token = token.to_string();
   const Value secret =
-      membership::token_secret(token, env.clock->wall() + 30s, "", membership::JoinRole::agent);
+      joining::token_secret(token, env.clock->wall() + 30s, "", joining::JoinRole::agent);
   run(admin->create(client::resources::kSecrets.in("kube-system"), secret)).value();
   start_all();
 }

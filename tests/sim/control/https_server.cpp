@@ -1,4 +1,6 @@
 #include "https_server.hpp"
+#include "skiff/program/joining/credentials.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 
 namespace skiff::sim {
 namespace {
@@ -15,7 +17,7 @@ daemon::ServerOptions server_options(const std::string& directory) {
 
 http::TlsServerOptions serving_tls(const membership::Identity& identity) {
   http::TlsServerOptions tls;
-  tls.identity = membership::tls_identity(identity.server);
+  tls.identity = joining::tls_identity(identity.server);
   tls.client_ca_pem = identity.client_ca_pem;
   return tls;
 }
@@ -41,7 +43,7 @@ HttpsServer::HttpsServer(Env env, SimCluster& cluster, TaskGroup& tasks)
   for (const std::string_view path : server::ClusterApi::kBootstrapPaths) {
     mux_.mount(std::string(path), &cluster_api_);
   }
-  api_.mount(membership::kTunnelPath, &tunnels_);
+  api_.mount(joining::kTunnelPath, &tunnels_);
   mux_.mount("/", &api_);
   api_.start(tasks);
   server_.listen().value();

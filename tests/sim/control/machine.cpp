@@ -10,6 +10,7 @@
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "skiff/program/agent/server_connection.hpp"
 #include "skiff/program/daemon/process.hpp"
+#include "skiff/program/joining/credentials.hpp"
 #include "sockets.hpp"
 
 namespace skiff::sim {
@@ -38,7 +39,7 @@ daemon::ServerOptions agent_options(const Machine& machine, const std::string& t
 
 http::TlsServerOptions kubelet_tls(const agent::NodeIdentity& identity) {
   http::TlsServerOptions tls;
-  tls.identity = membership::tls_identity(identity.serving);
+  tls.identity = joining::tls_identity(identity.serving);
   tls.client_ca_pem = identity.ca_pem;
   return tls;
 }

@@ -9,7 +9,7 @@
 
 #include "skiff/program/agent/identity.hpp"
 #include "skiff/program/agent/server_list.hpp"
-#include "skiff/program/membership/tunnel_client.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 
 namespace skiff::agent {
 
@@ -46,7 +46,7 @@ class ServerConnection {
   Signal changed_;  // the wall clock or the CA changed
   NodeIdentity identity_;
   std::unique_ptr<client::HttpClient> client_;
-  std::map<std::string, std::unique_ptr<membership::TunnelClient>> tunnels_;  // by server
+  std::map<std::string, std::unique_ptr<joining::TunnelClient>> tunnels_;  // by server
   TaskGroup* group_ = nullptr;
   netlink::Ranges pod_cidrs_;
   std::function<void()> identity_changed_;

@@ -20,7 +20,7 @@
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/agent/test_pods.hpp"
 #include "skiff/program/daemon/options.hpp"
-#include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 
@@ -43,7 +43,7 @@ class Worker {
   ~Worker();
 
   // Creates the enabled components that the host supports, and logs those it does not.
-  Task<Result<void>> make(const membership::Identity& identity);
+  Task<Result<void>> make(const joining::KubeletIdentity& identity);
   Task<Result<void>> start(TaskGroup& group);
   // Gracefully terminates pods, or does so if the host is shutting down. Call before
   // stop_kubelet().
@@ -53,7 +53,7 @@ class Worker {
   Task<void> stop_kubelet();
   // Destroys the components and closes the runtime. Call after the group was joined.
   Task<void> stop();
-  void set_identity(const membership::Identity& identity);
+  void set_identity(const joining::KubeletIdentity& identity);
   NodeProblems& problems() noexcept { return problems_; }
 
  private:
@@ -80,7 +80,7 @@ class Worker {
   network::PodNetwork* pod_network() const;  // null: there is none
   std::set<std::string> sandbox_ids() const;
   Task<Result<void>> open_network(netlink::Ranges ranges);
-  Task<Result<void>> make_kubelet(const membership::Identity& identity);
+  Task<Result<void>> make_kubelet(const joining::KubeletIdentity& identity);
   Task<Result<void>> open_images();
   Task<Result<void>> make_runtime();  // leaves runtime_ null if the host cannot run containers
   bool uses_cri() const { return !options_.container_runtime_socket.empty(); }

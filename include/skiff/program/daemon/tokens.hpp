@@ -1,4 +1,4 @@
-// Tells the two kinds of --token apart: join tokens (membership/join.hpp) and pre-shared ones.
+// Tells the two kinds of --token apart: join tokens (joining/token.hpp) and pre-shared ones.
 #pragma once
 
 #include <string_view>

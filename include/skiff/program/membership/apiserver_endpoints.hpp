@@ -17,9 +17,7 @@ namespace skiff::membership {
 std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
                                           const std::string& own_url);
 
-// Returns the servers in an EndpointSlice of default/kubernetes as https://HOST:PORT.
-std::vector<std::string> endpoint_urls(const api::Object& slice);
-// The same for the EndpointSlice in this server's local copy; empty if there is none.
+// The servers (https://HOST:PORT) that this server's local copy of default/kubernetes lists.
 std::vector<std::string> published_servers(registry::Registry& registry);
 
 struct ServerRecord;  // membership.hpp

@@ -9,6 +9,7 @@
 #include "skiff/lib/http/tls.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/daemon/options.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::membership {
 
@@ -30,11 +31,9 @@ struct Identity {
   std::string permanent_id;                                // see read_permanent_id()
   std::string cluster_id;  // hex SHA-256 of the CA certificate, as in join tokens
   WallTime renew_at{};     // when the first of the certificates is to be replaced
-};
 
-inline http::TlsIdentity tls_identity(const pki::KeyPair& pair) {
-  return {pair.certificate_pem, pair.key_pem};
-}
+  joining::KubeletIdentity for_kubelet() const { return {ca_pem, kubelet, kubelet_client}; }
+};
 
 // Loads or creates the certificates. One is reissued if it lacks an address or name of the API, is
 // due for renewal, is corrupt, or does not match its key (an interrupted renewal). Blocks.
@@ -45,9 +44,5 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::ServerOpt
 // cancelled.
 Task<void> rotate_identity(Env env, daemon::ServerOptions options, std::string service_ip,
                            WallTime renew_at, std::function<void(const Identity&)> renewed);
-
-// Returns a kubeconfig for `server`, with the client certificate `pair` under the name `user`.
-std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
-                            const pki::KeyPair& pair, const std::string& server);
 
 }  // namespace skiff::membership

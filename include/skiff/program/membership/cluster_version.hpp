@@ -1,4 +1,4 @@
-// Agreement on the cluster version (store/cluster_version.hpp) among servers and agents. Use only
+// Agreement on the cluster version (base/cluster_version.hpp) among servers and agents. Use only
 // on the event loop. Pointer arguments outlive the tasks.
 #pragma once
 
@@ -10,11 +10,6 @@
 #include "skiff/program/membership/membership.hpp"
 
 namespace skiff::membership {
-
-// On a Node that skiff runs: the cluster versions that it supports, unless that is only the first.
-inline constexpr const char* kClusterVersionsAnnotation = "skiff.io/cluster-versions";
-// This build's value of it; "" for none.
-std::string cluster_versions_annotation();
 
 // Call before anything is written to the store. Gives an empty store the newest version. Fails if
 // this build does not support the store's version.
@@ -30,7 +25,7 @@ struct MemberVersion {
   Role role = Role::server;
   std::string name;
   std::string release;
-  Result<store::ClusterVersions> supported;  // or why that is unknown
+  Result<ClusterVersions> supported;  // or why that is unknown
 
   api::Value to_value() const;
 };
@@ -43,9 +38,9 @@ Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peer
 
 // The newest version that any server supports. Fails with conflict, naming the members, unless all
 // are known to support it.
-Result<store::ClusterVersion> agreed_cluster_version(std::span<const MemberVersion> members);
+Result<ClusterVersion> agreed_cluster_version(std::span<const MemberVersion> members);
 
 // Does nothing if the cluster has `version` or a later one.
-Task<Result<void>> raise_cluster_version(store::Store* store, store::ClusterVersion version);
+Task<Result<void>> raise_cluster_version(store::Store* store, ClusterVersion version);
 
 }  // namespace skiff::membership

@@ -88,7 +88,7 @@ class ClusterMembership {
   // Applies renewed certificates to connections between servers.
   virtual Result<void> set_identity(const Identity& /*identity*/) { return {}; }
   // Lets the datastore use the formats of `version`, which this build supports.
-  virtual void set_cluster_version(store::ClusterVersion /*version*/) {}
+  virtual void set_cluster_version(ClusterVersion /*version*/) {}
   virtual Task<Result<void>> admit(ServerRecord record) = 0;
   virtual Task<Result<void>> remove(std::string name) = 0;
   // {"quorum": BOOL, "servers": [...], "datastore": TEXT}, as seen by this server.

@@ -31,8 +31,4 @@ Result<std::string> load_or_create_permanent_id(const std::string& pki_directory
 Result<api::Value> export_trust_files(const std::string& pki_directory);
 Result<void> import_trust_files(const std::string& pki_directory, const api::Value& contents);
 
-// The certificate in `bundle_pem` that has this SHA-256. Fails with not_found.
-Result<pki::Certificate> find_certificate(const std::string& bundle_pem,
-                                          const std::string& fingerprint);
-
 }  // namespace skiff::membership

@@ -24,9 +24,6 @@
 
 namespace skiff::membership {
 
-inline constexpr const char* kTunnelPath = "/skiff/v1/tunnel";
-inline constexpr const char* kTunnelProtocol = "skiff-tunnel";
-
 class TunnelServer final : public http::Handler {
  public:
   // `registry` outlives this.

@@ -245,7 +245,7 @@ class RaftLog : public store::Log {
   virtual RaftStatus status() const = 0;
   // Selects the formats of what is written and sent from now on. Until the first call, they are
   // those of the oldest supported version.
-  virtual void set_cluster_version(store::ClusterVersion version) = 0;
+  virtual void set_cluster_version(ClusterVersion version) = 0;
 
   // Membership changes may be requested on any server and are forwarded to the leader. They fail
   // with conflict while another is in progress, and with unavailable if there is no leader or the

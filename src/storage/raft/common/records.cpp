@@ -90,8 +90,8 @@ Result<Record> get_record(WireReader& in, const store::Encryptor* encryptor) {
 }  // namespace
 
 std::string encode_records(std::span<const Record> records, const store::Encryptor* encryptor,
-                           store::ClusterVersion cluster_version) {
-  const auto index = static_cast<std::size_t>(cluster_version - store::kFirstClusterVersion);
+                           ClusterVersion cluster_version) {
+  const auto index = static_cast<std::size_t>(cluster_version - kFirstClusterVersion);
   SKIFF_ASSERT(index < std::size(kRecordsVersions), "the cluster version has no record format");
   std::string body;
   std::size_t size = 16;

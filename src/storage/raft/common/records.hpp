@@ -13,7 +13,7 @@ namespace skiff::raft {
 // that of `cluster_version`, which this build must support.
 std::string encode_records(std::span<const store::Record> records,
                            const store::Encryptor* encryptor,
-                           store::ClusterVersion cluster_version = store::kFirstClusterVersion);
+                           ClusterVersion cluster_version = kFirstClusterVersion);
 // Fails with internal if corrupt, with method_not_allowed for a later release's format, or with the
 // `Encryptor`'s error if a value cannot be decrypted.
 Result<std::vector<store::Record>> decode_records(std::string_view bytes,

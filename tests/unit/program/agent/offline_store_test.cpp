@@ -5,25 +5,12 @@
 #include "support/fixture.hpp"
 
 namespace skiff::agent::offline_store_test {
-namespace {
-
-struct NoEncryption final : store::Encryptor {
-  bool covers(std::string_view) const override { return true; }
-  std::string encrypt(std::string_view, std::string_view value) const override {
-    return std::string(value);
-  }
-  Result<std::string> decrypt(std::string_view, std::string_view value) const override {
-    return std::string(value);
-  }
-};
-
-}  // namespace
 
 TEST_CASE("a namespace that fills the offline cache does not keep others out") {
   test::Loop loop;
   const test::Directory directory;
-  const auto encryptor = std::make_shared<NoEncryption>();
-  OfflineStore store(loop.env, directory.path, encryptor, true, 4);
+  const auto root_key = pki::EncryptionKeys::generate(*loop.env.random);
+  OfflineStore store(loop.env, directory.path, root_key, true, 4);
   test::Tasks tasks(loop);
   tasks.group.spawn("write", store.run());
   const auto add = [&](const std::string& ns, const std::string& name) {
@@ -45,7 +32,7 @@ TEST_CASE("a namespace that fills the offline cache does not keep others out") {
   CHECK(keys(store) == kept);
 
   // The displaced response is gone from the disk too.
-  OfflineStore restarted(loop.env, directory.path, encryptor, true, 100);
+  OfflineStore restarted(loop.env, directory.path, root_key, true, 100);
   restarted.load();
   CHECK(keys(restarted) == kept);
 }

@@ -4,7 +4,7 @@
 
 #include "skiff/lib/http/server.hpp"
 #include "skiff/lib/pki/certificate.hpp"
-#include "skiff/program/membership/tunnel_client.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 #include "support/fake_client.hpp"
 #include "support/fixture.hpp"
 
@@ -180,20 +180,20 @@ TEST_CASE("a clock offset applies only while the system clock is wrong") {
 }
 
 TEST_CASE("a tunnel leads to the kubelet and to pods") {
-  membership::TunnelOptions options;
+  joining::TunnelOptions options;
   options.kubelet_host = "127.0.0.1";
   options.kubelet_port = 10250;
   options.pods = netlink::Prefix::parse("10.42.0.0/16").value();
-  const auto kubelet = membership::TunnelTarget::parse("", options);
+  const auto kubelet = joining::TunnelTarget::parse("", options);
   REQUIRE(ok(kubelet));
   CHECK((kubelet->host == "127.0.0.1" && kubelet->port == 10250));
-  const auto pod = membership::TunnelTarget::parse("10.42.3.7:8080", options);
+  const auto pod = joining::TunnelTarget::parse("10.42.3.7:8080", options);
   REQUIRE(ok(pod));
   CHECK((pod->host == "10.42.3.7" && pod->port == 8080));
   for (const char* text : {"10.43.0.1:443", "127.0.0.1:22", "10.42.3.7", "10.42.3.7:0", ":", "x:1",
                            "10.42.3.7:99999", "10.42.3.7:80x", "[::1]:80"}) {
     INFO(text);
-    CHECK_FALSE(membership::TunnelTarget::parse(text, options).has_value());
+    CHECK_FALSE(joining::TunnelTarget::parse(text, options).has_value());
   }
 }
 

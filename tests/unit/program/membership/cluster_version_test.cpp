@@ -7,8 +7,6 @@
 namespace skiff::membership::cluster_version_test {
 namespace {
 
-using store::ClusterVersions;
-
 Task<void> follow_version(Clock* clock, store::Store* store, ClusterMembership* membership,
                           std::optional<Error>* result) {
   *result = co_await follow_cluster_version(clock, store, membership);
@@ -50,7 +48,7 @@ TEST_CASE("cluster versions: a server neither starts nor continues at an unsuppo
   const auto adopt = [&] {
     return test::finish(loop, adopt_cluster_version(&loop.clock, store.get(), membership.get()));
   };
-  const store::ClusterVersion newest = ClusterVersions::supported().newest;
+  const ClusterVersion newest = ClusterVersions::supported().newest;
   REQUIRE(test::ok(adopt()));
   CHECK(store::read_cluster_version(*store).value() == newest);
 

@@ -158,20 +158,21 @@ TEST_CASE("encryption: missing or invalid keys produce a one-line error") {
 }
 
 TEST_CASE("keys are read from a command, with a timeout") {
-  CHECK(run_key_command("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
-  CHECK(run_key_command("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
-  CHECK(run_key_command("TOKEN=canary false", 10s).error().message == "the key command failed");
-  CHECK(run_key_command("sleep 60", 50ms).error().message == "the key command timed out");
+  CHECK(daemon::run_key_command("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
+  CHECK(daemon::run_key_command("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
+  CHECK(daemon::run_key_command("TOKEN=canary false", 10s).error().message ==
+        "the key command failed");
+  CHECK(daemon::run_key_command("sleep 60", 50ms).error().message == "the key command timed out");
   // The shell's children exit too, which closes their end of this pipe.
   int ends[2];
   REQUIRE(::pipe(ends) == 0);
   const std::string holder = "sleep 60 3>&" + std::to_string(ends[1]) + "; true";
-  CHECK(!run_key_command(holder, 50ms));
+  CHECK(!daemon::run_key_command(holder, 50ms));
   ::close(ends[1]);
   pollfd closed{ends[0], POLLIN, 0};
   CHECK(::poll(&closed, 1, 10'000) == 1);
   ::close(ends[0]);
-  CHECK(run_key_command("yes", 10s).error().message ==
+  CHECK(daemon::run_key_command("yes", 10s).error().message ==
         "the key command exceeded the output size limit");
 }
 

@@ -1,4 +1,4 @@
-#include "skiff/program/membership/tunnel_client.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
 
 #include <algorithm>
 
@@ -6,10 +6,9 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
-#include "skiff/program/membership/tunnel_server.hpp"
-#include "tcp_stream.hpp"
+#include "skiff/program/joining/tcp_stream.hpp"
 
-namespace skiff::membership {
+namespace skiff::joining {
 namespace {
 
 constexpr int kIdleConnections = 2;    // kept open for the server
@@ -118,4 +117,4 @@ Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::st
   if (connection) co_await http::join(env_.clock, server.get(), connection->get());
 }
 
-}  // namespace skiff::membership
+}  // namespace skiff::joining

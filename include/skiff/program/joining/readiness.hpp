@@ -5,9 +5,15 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/object.hpp"
 #include "skiff/lib/http/client.hpp"
 
-namespace skiff::membership {
+namespace skiff::joining {
+
+// Returns the servers in an EndpointSlice of default/kubernetes as https://HOST:PORT.
+std::vector<std::string> endpoint_urls(const api::Object& slice);
+
+inline constexpr Duration kReadinessTimeout = std::chrono::milliseconds(2500);
 
 struct Readiness {
   enum class State : std::uint8_t { unreachable, not_ready, ready };
@@ -27,8 +33,8 @@ struct ReadinessQuery {
 };
 
 // Requests /readyz from all `servers` (https://HOST:PORT) concurrently, and returns a result for
-// each within 2.5 seconds. `client` outlives the task.
+// each within kReadinessTimeout. `client` outlives the task.
 Task<std::vector<Readiness>> probe_servers(http::Client* client, std::vector<std::string> servers,
                                            ReadinessQuery query);
 
-}  // namespace skiff::membership
+}  // namespace skiff::joining

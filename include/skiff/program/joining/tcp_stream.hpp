@@ -6,7 +6,7 @@
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/http/byte_stream.hpp"
 
-namespace skiff::membership {
+namespace skiff::joining {
 
 class TcpStream final : public http::ByteStream {
  public:
@@ -26,4 +26,4 @@ class TcpStream final : public http::ByteStream {
   asio::ip::tcp::socket socket_;
 };
 
-}  // namespace skiff::membership
+}  // namespace skiff::joining

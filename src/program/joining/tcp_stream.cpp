@@ -1,8 +1,8 @@
-#include "tcp_stream.hpp"
+#include "skiff/program/joining/tcp_stream.hpp"
 
 #include <boost/asio/write.hpp>
 
-namespace skiff::membership {
+namespace skiff::joining {
 namespace {
 
 using asio::ip::tcp;
@@ -76,4 +76,4 @@ void TcpStream::close() noexcept {
   socket_.close(ignored);
 }
 
-}  // namespace skiff::membership
+}  // namespace skiff::joining

@@ -1,14 +1,12 @@
-#include "skiff/program/membership/readiness.hpp"
+#include "skiff/program/joining/readiness.hpp"
 
-#include "skiff/controlplane/apiserver/readiness.hpp"
+#include "skiff/api/client/endpoints.hpp"
+#include "skiff/api/views/discovery.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 
-namespace skiff::membership {
+namespace skiff::joining {
 namespace {
-
-// Long enough for a server to report that its own check timed out.
-constexpr Duration kProbeTimeout = apiserver::kReadyCheckTimeout + 500ms;
 
 Readiness readiness_of(const Result<http::ClientResponse>& response) {
   using enum Readiness::State;
@@ -38,7 +36,7 @@ Task<void> probe_one(ProbeRound* round, std::size_t index) {
   request.url = round->servers[index] + "/readyz";
   if (!round->query.components) request.url += "?exclude=components";
   if (round->query.through_proxy) http::allow_proxy(request);
-  request.timeout = kProbeTimeout;
+  request.timeout = kReadinessTimeout;
   request.max_body = 16 * 1024;
   const auto response = co_await round->client->request(std::move(request));
   round->results[index] = readiness_of(response);
@@ -54,6 +52,19 @@ Task<void> probe_from(ProbeRound* round, std::size_t index) {
 
 }  // namespace
 
+std::vector<std::string> endpoint_urls(const api::Object& slice) {
+  const api::discoveryv1::EndpointSlice view(slice.root());
+  std::vector<std::string> out;
+  for (const auto port : view.ports()) {
+    for (const auto endpoint : view.endpoints()) {
+      for (const std::string& a : endpoint.addresses()) {
+        out.push_back("https://" + client::host_and_port(a, port.port()));
+      }
+    }
+  }
+  return out;
+}
+
 Task<std::vector<Readiness>> probe_servers(http::Client* client, std::vector<std::string> servers,
                                            ReadinessQuery query) {
   const std::size_t count = servers.size();
@@ -64,4 +75,4 @@ Task<std::vector<Readiness>> probe_servers(http::Client* client, std::vector<std
   co_return std::move(round.results);
 }
 
-}  // namespace skiff::membership
+}  // namespace skiff::joining

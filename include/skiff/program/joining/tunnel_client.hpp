@@ -7,7 +7,10 @@
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 
-namespace skiff::membership {
+namespace skiff::joining {
+
+inline constexpr const char* kTunnelPath = "/skiff/v1/tunnel";
+inline constexpr const char* kTunnelProtocol = "skiff-tunnel";
 
 struct TunnelOptions {
   std::string server;        // "https://host:6443"
@@ -46,4 +49,4 @@ class TunnelClient {
   Signal tls_changed_;
 };
 
-}  // namespace skiff::membership
+}  // namespace skiff::joining
