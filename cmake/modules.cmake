@@ -80,7 +80,7 @@ function(skiff_glob_sources variable top folder)
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${top}/${folder} ${top}/${folder}/*.cpp)
   list(FILTER sources EXCLUDE REGEX "^tool/")  # programs that the build runs
   if(folder STREQUAL "api")
-    list(FILTER sources EXCLUDE REGEX "^(client|wellknown)/")  # modules of their own
+    list(FILTER sources EXCLUDE REGEX "^(client|controller|wellknown)/")  # modules of their own
   endif()
   set(${variable} ${sources} PARENT_SCOPE)
 endfunction()

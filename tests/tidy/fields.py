@@ -10,6 +10,7 @@ PLACES = (
     "apiserver/admission/node_",
     "apiserver/printers",
     "src/controlplane/scheduler/",
+    "controller/",
     "controllers/",
     "dns/",
     "kubelet/",
@@ -120,6 +121,7 @@ TYPED_ONLY = (
     "registry/write/plan_subresources.",
     "kubelet/",
     "src/controlplane/scheduler/",
+    "controller/",
     "controllers/",
 )
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
@@ -191,7 +193,7 @@ def string_keys(path, text):
 def problems(schema, path, text):
     """Yields the lines of `text` with a chain of keys that the schema does not have."""
     yield from string_keys(path, text)
-    below = re.sub(r"^src/(api/(?=client|wellknown)|(?!api/)\w+/)?", "", path)  # from the module's name on
+    below = re.sub(r"^src/(api/(?=client|controller|wellknown)|(?!api/)\w+/)?", "", path)  # from the module's name on
     if below == path or not below.startswith(PLACES) or below.startswith(OTHERS):
         return
     for chain in CHAIN.finditer(text):

@@ -1,6 +1,6 @@
 // A complete server and agent with a scheduler plugin and a controller of its own.
+#include <skiff/api/controller/controller.hpp>
 #include <skiff/api/editors/core.hpp>
-#include <skiff/controlplane/controllers/controller.hpp>
 #include <skiff/controlplane/registry/extensions.hpp>
 #include <skiff/controlplane/scheduler/scheduler.hpp>
 #include <skiff/features/simulated/feature.hpp>

@@ -4,7 +4,8 @@
 #include <memory>
 
 #include "skiff/api/client/cached_resource.hpp"
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
+#include "skiff/api/controller/helpers.hpp"
 #include "skiff/controlplane/controllers/controllers.hpp"
 
 namespace skiff::controllers {
@@ -22,14 +23,6 @@ using client::WorkQueue;
 using client::Write;
 
 namespace resources = client::resources;
-
-// Returns the batching delay for an object whose reconcile visits `parts` others, such as its pods.
-// It is about ten times the reconcile's cost, so that the event loop is never saturated.
-inline Duration batch_period(std::size_t parts) {
-  constexpr std::size_t kFew = 200;
-  return parts < kFew ? Duration{}
-                      : std::chrono::microseconds(40) * static_cast<std::int64_t>(parts);
-}
 
 std::unique_ptr<Controller> make_api_service_registration(Context context, const Options& options);
 std::unique_ptr<Controller> make_api_service_availability(Context context, const Options& options);

@@ -40,23 +40,6 @@ bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,
   return false;
 }
 
-Value controller_reference(const api::Object& owner) {
-  return controller_reference(api::ObjectView(owner.root())).release();
-}
-
-Document<metav1::OwnerReference> controller_reference(api::ObjectView owner) {
-  const metav1::PartialObjectMetadata object(owner.json());
-  Document<metav1::OwnerReference> reference;
-  reference.edit()
-      .set_api_version(object.api_version())
-      .set_kind(object.kind())
-      .set_name(object.name())
-      .set_uid(object.uid())
-      .set_controller(true)
-      .set_block_owner_deletion(true);
-  return reference;
-}
-
 bool controlled_by(api::ObjectView object, std::string_view uid) {
   const metav1::OwnerReference owner = api::controller_of(object);
   return owner.is_set() && owner.uid() == uid;
@@ -72,32 +55,6 @@ std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_u
       parse_integer(std::string_view(text).substr(0, text.size() - 1)).value_or(0);
   const std::int64_t scaled = percent * total;
   return round_up ? (scaled + 99) / 100 : scaled / 100;
-}
-
-void append_canonical_json(std::string& out, const Value& value) {
-  if (value.is_array()) {
-    out += '[';
-    for (const Value& item : value.items()) {
-      append_canonical_json(out, item);
-      out += ',';
-    }
-    out += ']';
-    return;
-  }
-  if (!value.is_object()) return api::append_json(out, value);
-  std::vector<const api::Member*> members;
-  for (const api::Member& m : value.members()) {
-    if (!m.value.is_null()) members.push_back(&m);
-  }
-  std::ranges::sort(members, {}, [](const api::Member* m) -> std::string_view { return m->name; });
-  out += '{';
-  for (const api::Member* m : members) {
-    api::append_json(out, Value(std::string_view(m->name)));
-    out += ':';
-    append_canonical_json(out, m->value);
-    out += ',';
-  }
-  out += '}';
 }
 
 std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions) {

@@ -9,12 +9,12 @@
 #include <vector>
 
 #include "api_types.hpp"
+#include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/object.hpp"
-#include "skiff/controlplane/controllers/helpers.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/seconds.hpp"
 
@@ -58,8 +58,6 @@ std::int64_t replicas_or_default(Spec spec) {
   return spec.has_replicas() ? spec.replicas() : 1;
 }
 
-// An owner reference with controller and blockOwnerDeletion set.
-Document<metav1::OwnerReference> controller_reference(api::ObjectView owner);
 bool controlled_by(api::ObjectView object, std::string_view uid);
 
 // Resolves an IntOrString, with percentages relative to `total`; null gives `fallback`. Text that

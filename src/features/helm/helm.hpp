@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 
 namespace skiff::helm {
 

@@ -4,10 +4,10 @@
 #include <map>
 
 #include "permissions.hpp"
+#include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/wellknown/simulated_node.hpp"
-#include "skiff/controlplane/controllers/helpers.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"

@@ -1,1 +1,1 @@
-skiff_module(features/ingress MODULES controllers daemon)
+skiff_module(features/ingress MODULES controller daemon)

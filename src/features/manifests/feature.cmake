@@ -1,1 +1,1 @@
-skiff_module(features/manifests COLD MODULES controllers daemon)
+skiff_module(features/manifests COLD MODULES controller daemon)

@@ -3,7 +3,7 @@
 
 #include "commands.hpp"
 #include "separation.hpp"
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/controlplane/registry/extensions.hpp"
 #include "skiff/features/simulated/nodes.hpp"
 #include "skiff/program/cmdutil/flags.hpp"

@@ -5,7 +5,7 @@
 // kind of node has no taint.
 #pragma once
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 
 namespace skiff::simulated {
 

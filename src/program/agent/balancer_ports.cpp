@@ -1,8 +1,8 @@
 #include "balancer_ports.hpp"
 
+#include "skiff/api/controller/node_annotator.hpp"
+#include "skiff/api/controller/port_users.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
-#include "skiff/controlplane/controllers/node_annotator.hpp"
-#include "skiff/controlplane/controllers/port_users.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::agent {

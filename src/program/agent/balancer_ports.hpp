@@ -5,7 +5,7 @@
 #include <memory>
 #include <string>
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 
 namespace skiff::agent {
 

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "skiff/api/client/reconcile.hpp"
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/lib/http/tls.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 

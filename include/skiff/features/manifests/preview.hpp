@@ -1,7 +1,7 @@
 // The controller of auto-deploying manifests, for a temporary copy of a cluster.
 #pragma once
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::manifests {

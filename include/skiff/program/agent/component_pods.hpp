@@ -4,7 +4,7 @@
 
 #include <map>
 
-#include "skiff/controlplane/controllers/component_pods.hpp"
+#include "skiff/api/controller/component_pods.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/node/network/pod_network.hpp"
 

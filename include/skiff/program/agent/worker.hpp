@@ -4,7 +4,7 @@
 #include <memory>
 #include <string>
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 #include "skiff/node/dns/dns.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"

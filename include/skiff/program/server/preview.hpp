@@ -1,7 +1,7 @@
 // Finds out what a server would write if it started with a given state.
 #pragma once
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/program/daemon/options.hpp"
 #include "skiff/storage/store/log.hpp"
 

@@ -44,8 +44,6 @@ struct EndpointGroup {
 bool is_headless(corev1::Service service);
 // Whether the endpoint controllers compute the Service's endpoints from its selector.
 bool has_managed_endpoints(corev1::Service service);
-// "IPv4" or "IPv6" for an address.
-std::string family_of(std::string_view ip);
 // The protocol's name, with the default for an absent one.
 std::string_view protocol_or_tcp(corev1::Protocol protocol);
 

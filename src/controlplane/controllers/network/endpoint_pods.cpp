@@ -154,10 +154,6 @@ bool has_managed_endpoints(corev1::Service service) {
          service.spec().type() != corev1::ServiceType::kExternalName;
 }
 
-std::string family_of(std::string_view ip) {
-  return ip.find(':') == std::string_view::npos ? "IPv4" : "IPv6";
-}
-
 std::string_view protocol_or_tcp(corev1::Protocol protocol) {
   return protocol.empty() ? corev1::Protocol::kTCP.text : std::string_view(protocol.str());
 }

@@ -3,7 +3,7 @@
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
 #include "network/load_balancer_plan.hpp"
-#include "skiff/controlplane/controllers/port_users.hpp"
+#include "skiff/api/controller/port_users.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {

@@ -1,7 +1,7 @@
 #include "node/port_publisher.hpp"
 
+#include "skiff/api/controller/port_users.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
-#include "skiff/controlplane/controllers/port_users.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {

@@ -5,7 +5,7 @@
 
 #include <set>
 
-#include "skiff/controlplane/controllers/node_annotator.hpp"
+#include "skiff/api/controller/node_annotator.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {

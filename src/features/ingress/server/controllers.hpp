@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 
 namespace skiff::ingress {
 

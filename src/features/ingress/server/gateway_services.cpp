@@ -1,11 +1,11 @@
 #include "server/gateway_services.hpp"
 
 #include "server/gateway_status.hpp"
+#include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/controlplane/controllers/helpers.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::ingress {

@@ -3,8 +3,8 @@
 #include "config/credentials.hpp"
 #include "server/controllers.hpp"
 #include "server/unsupported_reporter.hpp"
+#include "skiff/api/controller/node_addresses.hpp"
 #include "skiff/api/editors/networking.hpp"
-#include "skiff/controlplane/controllers/node_addresses.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {

@@ -1,4 +1,4 @@
-#include "skiff/controlplane/controllers/node_annotator.hpp"
+#include "skiff/api/controller/node_annotator.hpp"
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/merge_patch.hpp"

@@ -4,11 +4,12 @@
 
 #include <cstdint>
 #include <functional>
+#include <set>
 #include <span>
 #include <string>
 
 #include "skiff/api/client/typed_informer.hpp"
-#include "skiff/api/views/core.hpp"
+#include "skiff/api/editors/core.hpp"
 
 namespace skiff::controllers {
 
@@ -30,5 +31,25 @@ api::Document<api::corev1::LoadBalancerStatus> node_addresses(
 // the one that `serves` reads.
 void watch_node_addresses(client::TypedInformer<api::corev1::Node> nodes, std::string annotation,
                           std::function<void(Duration delay)> changed);
+
+// The maximum number of addresses to publish. Clients need only a few.
+inline constexpr std::size_t kMaxBalancerAddresses = 32;
+
+// The address of the host whose ports the nodes of a local cluster share, according to the server's
+// node; "" in other clusters.
+std::string forwarding_host(std::span<const api::Ptr<api::corev1::Node>> nodes);
+
+// Names the settings that would select the Service's addresses elsewhere, but have no effect here.
+std::vector<std::string> ignored_balancer_settings(
+    api::corev1::Service service, std::span<const api::Ptr<api::corev1::Node>> nodes);
+
+// Whether a change of a node may change the addresses of load balancers. Either may be unset.
+bool affects_balancer_addresses(api::corev1::Node previous, api::corev1::Node current);
+
+// status.loadBalancer. Under externalTrafficPolicy Local only nodes in `with_endpoints` count.
+// `host` is the forwarding_host().
+api::Document<api::corev1::LoadBalancerStatus> balancer_status(
+    api::corev1::Service service, std::span<const api::Ptr<api::corev1::Node>> nodes,
+    const std::set<std::string>& with_endpoints, const std::string& host = "");
 
 }  // namespace skiff::controllers

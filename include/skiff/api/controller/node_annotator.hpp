@@ -7,8 +7,8 @@
 
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/client/typed_informer.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/controlplane/controllers/controller.hpp"
 
 namespace skiff::controllers {
 

@@ -1,4 +1,4 @@
-#include "skiff/controlplane/controllers/port_users.hpp"
+#include "skiff/api/controller/port_users.hpp"
 
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"

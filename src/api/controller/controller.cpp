@@ -1,6 +1,12 @@
-#include "controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 
 namespace skiff::controllers {
+
+using api::ObjectPtr;
+using api::Value;
+using client::Informer;
+using client::Outcome;
+using client::Ref;
 
 Task<Result<ObjectPtr>> LoopController::create(Ref ref, Value object) const {
   return context_.client->create(std::move(ref), std::move(object));

@@ -1,0 +1,168 @@
+#include "skiff/api/controller/node_addresses.hpp"
+
+#include "skiff/api/controller/helpers.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/node_metadata.hpp"
+#include "skiff/api/wellknown/reserved_ports.hpp"
+#include "skiff/api/wellknown/upstream_nodes.hpp"
+
+namespace skiff::controllers {
+
+namespace corev1 = api::corev1;
+using api::Document;
+using api::Editor;
+using api::Ptr;
+using api::Value;
+
+namespace {
+
+constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load-balancers";
+// The labels by which k3s' ServiceLB selects nodes.
+constexpr const char* kK3sEnabled = "svccontroller.k3s.cattle.io/enablelb";
+constexpr const char* kK3sPool = "svccontroller.k3s.cattle.io/lbpool";
+
+bool has_k3s_label(corev1::Node node) { return node.labels().contains(kK3sEnabled); }
+
+bool accepts_traffic(corev1::Node node) {
+  return !node.labels().contains(kExcluded) && !node.deleting() && api::is_ready(node);
+}
+
+// The node's address of a family for clients outside the cluster; "" for none.
+std::string external_address(corev1::Node node, std::string_view family) {
+  for (const char* type : {"ExternalIP", "InternalIP"}) {
+    for (const corev1::NodeAddress a : node.status().addresses()) {
+      if (a.type() == type && family_of(a.address()) == family) return a.address();
+    }
+  }
+  return "";
+}
+
+std::string port_key(corev1::ServicePort port) {
+  return wellknown::port_name(port.protocol().str(), port.port());
+}
+
+// Only the server's node counts: other nodes can write their own annotations.
+std::string_view forwarded_ports(corev1::Node node) {
+  if (!wellknown::is_server_node(node)) return "";
+  return node.annotations()[wellknown::kForwardedPorts];
+}
+
+std::string forwarded_from(corev1::Node node) {
+  return wellknown::is_server_node(node) ? node.labels()[wellknown::kForwardedFrom] : "";
+}
+
+// If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
+// of them, in order, in this element of status.loadBalancer.ingress.
+void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry,
+                         std::span<const ExposedPort> ports,
+                         std::span<const Ptr<corev1::Node>> nodes) {
+  const auto node =
+      std::ranges::find_if(nodes, [](const auto& n) { return !forwarded_ports(*n).empty(); });
+  if (node == nodes.end()) return;
+  const Result<Value> on_host = api::parse_json(forwarded_ports(**node));
+  if (!on_host) return;
+  const auto host_port = [&](const ExposedPort& p) { return (*on_host)[p.key].as_int(p.number); };
+  if (std::ranges::all_of(ports, [&](const auto& p) { return host_port(p) == p.number; })) return;
+  entry.clear_ports();
+  for (const ExposedPort& port : ports) {
+    entry.ports()
+        .add()
+        .set_port(host_port(port))
+        .set_protocol(corev1::Protocol::Constant{port.protocol});
+  }
+}
+
+}  // namespace
+
+std::string forwarding_host(std::span<const Ptr<corev1::Node>> nodes) {
+  for (const auto& node : nodes) {
+    if (std::string host = forwarded_from(*node); !host.empty()) return host;
+  }
+  return "";
+}
+
+std::vector<std::string> ignored_balancer_settings(corev1::Service service,
+                                                   std::span<const Ptr<corev1::Node>> nodes) {
+  std::vector<std::string> out;
+  if (!service.spec().load_balancer_ip().empty()) out.emplace_back("spec.loadBalancerIP");
+  if (service.labels().contains(kK3sPool)) out.push_back(std::string("the label ") + kK3sPool);
+  if (std::ranges::any_of(nodes, [](const auto& node) { return has_k3s_label(*node); })) {
+    out.push_back(std::string("the node label ") + kK3sEnabled);
+  }
+  return out;
+}
+
+bool affects_balancer_addresses(corev1::Node previous, corev1::Node current) {
+  if (has_k3s_label(previous) != has_k3s_label(current)) return true;  // for the warning
+  if (forwarded_ports(previous) != forwarded_ports(current)) return true;
+  if (accepts_traffic(previous) != accepts_traffic(current)) return true;
+  if (forwarded_from(previous) != forwarded_from(current)) return true;
+  return accepts_traffic(current) && previous.status().addresses() != current.status().addresses();
+}
+
+Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
+                                                     std::span<const Ptr<corev1::Node>> nodes,
+                                                     const std::set<std::string>& with_endpoints,
+                                                     const std::string& host) {
+  using corev1::LoadBalancerIPMode;
+  Document<corev1::LoadBalancerStatus> status;
+  const auto ingress = status.edit().ingress();
+  if (!host.empty() &&
+      std::ranges::any_of(nodes, [](const auto& n) { return accepts_traffic(*n); })) {
+    std::vector<ExposedPort> ports;
+    for (const corev1::ServicePort port : service.spec().ports()) {
+      ports.push_back({port_key(port), port.protocol().str(), port.port()});
+    }
+    set_forwarded_ports(ingress.add().set_ip(host).set_ip_mode(LoadBalancerIPMode::kProxy), ports,
+                        nodes);
+    return status;
+  }
+  const bool local =
+      service.spec().external_traffic_policy() == corev1::ServiceExternalTrafficPolicy::kLocal;
+  for (const auto& node : nodes) {
+    if (!accepts_traffic(*node) || (local && !with_endpoints.contains(node->name()))) continue;
+    for (const std::string& family : service.spec().ip_families()) {
+      const std::string address = external_address(*node, family);
+      if (address.empty()) continue;
+      ingress.add().set_ip(address).set_ip_mode(LoadBalancerIPMode::kVIP);
+      if (ingress.view().size() == kMaxBalancerAddresses) return status;
+    }
+  }
+  return status;
+}
+
+Document<corev1::LoadBalancerStatus> node_addresses(
+    client::TypedInformer<corev1::Node> nodes, std::span<const ExposedPort> ports,
+    const std::function<bool(corev1::Node)>& serves) {
+  Document<corev1::Service> dual_stack;
+  dual_stack.edit().spec().set_ip_families(std::vector<std::string>{"IPv4", "IPv6"});
+  const std::vector<Ptr<corev1::Node>> all = nodes.list();
+  std::vector<Ptr<corev1::Node>> serving = all;
+  std::erase_if(serving, [&](const auto& node) {
+    return wellknown::runs_upstream_kubelet(*node) || (serves && !serves(*node));
+  });
+  Document<corev1::LoadBalancerStatus> status =
+      balancer_status(*dual_stack, serving, {}, forwarding_host(all));
+  for (const auto entry : status.edit().ingress().items()) {
+    if (entry.view().ip_mode() == corev1::LoadBalancerIPMode::kProxy) {
+      set_forwarded_ports(entry, ports, all);
+    }
+    entry.clear_ip_mode();
+  }
+  return status;
+}
+
+void watch_node_addresses(client::TypedInformer<corev1::Node> nodes, std::string annotation,
+                          std::function<void(Duration delay)> changed) {
+  nodes.add_handler(
+      [nodes, annotation, changed = std::move(changed)](const auto& before, const auto& now) {
+        if (affects_balancer_addresses(*before, *now) ||
+            wellknown::runs_upstream_kubelet(*before) != wellknown::runs_upstream_kubelet(*now) ||
+            before->annotations()[annotation] != now->annotations()[annotation])
+          changed(batch_period(nodes.size()));
+      });
+}
+
+}  // namespace skiff::controllers
