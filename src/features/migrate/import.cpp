@@ -1,7 +1,5 @@
 #include "import.hpp"
 
-#include <fcntl.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,6 +14,7 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
+#include "skiff/program/daemon/process.hpp"
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/kubernetes_release.hpp"
 #include "skiff/storage/store/history_fork.hpp"
@@ -50,7 +49,8 @@ std::vector<std::string> unfinished_entries(const std::string& data_dir) {
 // The data directory during an import. The destructor removes an import that is not complete.
 class Destination {
  public:
-  explicit Destination(std::string data_dir) : data_dir_(std::move(data_dir)) {}
+  Destination(std::string data_dir, UniqueFd lock)
+      : data_dir_(std::move(data_dir)), lock_(std::move(lock)) {}
   Destination(const Destination&) = delete;
   Destination& operator=(const Destination&) = delete;
   ~Destination() {
@@ -62,11 +62,6 @@ class Destination {
 
   // Discards what an interrupted import has left.
   Result<void> begin(const Request& request) {
-    if (!entry_exists(marker_path(data_dir_))) SKIFF_CHECK(daemon::claim_data_dir(data_dir_));
-    lock_.reset(::open(data_dir_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (!lock_ || ::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0) {
-      return errno_error(errno, "failed to lock " + data_dir_);
-    }
     // Another command may have filled it meanwhile, and the marker would make that unusable.
     SKIFF_CHECK(check_destination(request));
     unfinished_ = true;
@@ -163,7 +158,11 @@ Result<void> check_destination(const Request& request) {
 }
 
 Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan plan) {
-  Destination destination(request.data_dir);
+  if (!entry_exists(marker_path(request.data_dir))) {
+    SKIFF_CO_CHECK(daemon::claim_data_dir(request.data_dir));
+  }
+  SKIFF_CO_TRY(UniqueFd lock, co_await daemon::lock_data_dir(env.clock, request.data_dir));
+  Destination destination(request.data_dir, std::move(lock));
   SKIFF_CO_CHECK(destination.begin(request));
   backup::StagingDirectory stage(request.data_dir);
   SKIFF_CO_CHECK(stage.make());
