@@ -14,6 +14,8 @@ LAYERS = {
     "program": {"lib", "api", "storage", "controlplane", "node"},
     "features": {"lib", "api", "storage", "controlplane", "node", "program"},
 }
+# Modules that may use fewer layers than their own may. A node runs no control plane and has no store.
+EXCLUDED_LAYERS = {"agent": {"storage", "controlplane"}}
 FOLDERS = {}  # module -> its path below src
 DIRECT = {}  # module -> the modules that it declares
 
@@ -42,7 +44,7 @@ def layer_of(module):
 
 def problems():
     for module in FOLDERS:
-        allowed = LAYERS[layer_of(module)] | {layer_of(module)}
+        allowed = (LAYERS[layer_of(module)] | {layer_of(module)}) - EXCLUDED_LAYERS.get(module, set())
         for other in sorted(dependencies(module)):
             if layer_of(other) not in allowed:
                 yield f"{FOLDERS[module]} must not depend on {FOLDERS[other]}"

@@ -1,1 +1,1 @@
-skiff_module(features/diagnostics COLD MODULES agent ingress kubectl localcluster manifests LIBS skiff::archive)
+skiff_module(features/diagnostics COLD MODULES agent ingress kubectl localcluster manifests store LIBS skiff::archive)
