@@ -4,7 +4,6 @@
 #include <optional>
 
 #include "commands.hpp"
-#include "fork_nodes.hpp"
 #include "routes.hpp"
 #include "server_snapshots.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
@@ -29,7 +28,6 @@ class BackupFeature final : public Feature {
   Result<void> check_flags() override { return check_snapshot_flags(settings_); }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
-    api.isolated = server.options.fork;
     ServerContext own = server;
     own.env.blocking = &thread_.emplace(1);
     SKIFF_TRY(snapshots_, ServerSnapshots::make(own, settings_));
@@ -41,17 +39,10 @@ class BackupFeature final : public Feature {
   Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
     supervise(server.env, "snapshots", group,
               [this, server](TaskGroup& tasks) { snapshots_->start(tasks, server.registry); });
-    if (!server.options.fork) return {};
-    fork_client_ = std::make_unique<registry::DirectClient>(server.registry,
-                                                            registry::master_user("skiff:fork"));
-    supervise(server.env, "fork-kubelets", group, [this, env = server.env](TaskGroup& tasks) {
-      tasks.spawn("pods of a fork", simulate_kubelets(env, fork_client_.get()));
-    });
     return {};
   }
 
   void stop_server() override {
-    fork_client_.reset();
     snapshots_.reset();
     thread_.reset();
   }
@@ -81,7 +72,6 @@ class BackupFeature final : public Feature {
   SnapshotSettings settings_;
   std::optional<BlockingPool> thread_;  // for the snapshot directory, which may be a network mount
   std::unique_ptr<ServerSnapshots> snapshots_;
-  std::unique_ptr<registry::DirectClient> fork_client_;  // reports the status of a fork's pods
 };
 
 }  // namespace

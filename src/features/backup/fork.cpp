@@ -7,10 +7,13 @@
 #include <map>
 
 #include "commands.hpp"
+#include "fork_nodes.hpp"
 #include "skiff/api/editors/apiregistration.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
@@ -118,7 +121,7 @@ Task<Result<void>> read_state(Env env, ForkArguments arguments, State* state) {
                   "failed to download cluster state: incomplete response; try again"};
 }
 
-// Warns about what the copy does not call (apiserver::Options::isolated), and marks aggregated
+// Warns about what the copy does not call, and marks aggregated
 // APIServices unavailable.
 void apply_isolation(ClusterState& state, WallTime now) {
   std::map<std::string, std::vector<std::string>> names;  // by consequence
@@ -164,6 +167,30 @@ Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
   co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
 }
 
+// Keeps the copy away from the original's machines, and reports pods in place of their kubelets.
+class ForkFeature final : public Feature {
+ public:
+  void narrow_scope(ServerScope& scope) const override {
+    scope.node = false;
+    scope.addons = false;  // the copy has neither the flags nor the files of the original
+    scope.reaches_cluster = false;
+  }
+
+  Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
+    client_ = std::make_unique<registry::DirectClient>(server.registry,
+                                                       registry::master_user("skiff:fork"));
+    supervise(server.env, "fork-kubelets", group, [this, env = server.env](TaskGroup& tasks) {
+      tasks.spawn("pods of a fork", simulate_kubelets(env, client_.get()));
+    });
+    return {};
+  }
+
+  void stop_server() override { client_.reset(); }
+
+ private:
+  std::unique_ptr<registry::DirectClient> client_;
+};
+
 int run_fork(const ForkArguments& arguments, const std::string& directory) {
   // A fork runs no node lifecycle controller, which would remove the taint from new nodes.
   const std::vector<std::string> flags{"--data-dir=" + directory,
@@ -179,7 +206,7 @@ int run_fork(const ForkArguments& arguments, const std::string& directory) {
     std::fprintf(stderr, "skiff fork: %s\n", options.error().message.c_str());
     return 1;
   }
-  options->fork = true;
+  options->features.push_back(std::make_shared<ForkFeature>());
   State state;
   std::string service_cidr;
   const int code = cmdutil::run_command("fork", [&](Env env) {

@@ -213,6 +213,12 @@ Result<void> link_to(const fs::path& target, const fs::path& link) {
   return {};
 }
 
+class ApiServerOnly final : public Feature {
+  void narrow_scope(ServerScope& scope) const override {
+    scope.node = scope.addons = scope.controllers = false;
+  }
+};
+
 }  // namespace
 
 int envtest_main(std::vector<std::string> args) {
@@ -314,7 +320,7 @@ int kube_apiserver_main(std::vector<std::string> args) {
   o.provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
   if (::access(o.provided.certificate.c_str(), R_OK) != 0)
     o.provided.certificate.clear();  // the server then issues one
-  o.api_only = true;
+  o.features.push_back(std::make_shared<ApiServerOnly>());
   o.disable = {"scheduler", "kubelet", "network", "proxy", "dns", "helm"};
   o.node_name = "envtest";
   o.node_ip = o.bind_address == "0.0.0.0" ? "127.0.0.1" : o.bind_address;

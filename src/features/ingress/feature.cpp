@@ -112,7 +112,7 @@ class IngressFeature final : public Feature {
     if (!server.disabled("ingress")) {
       out.push_back({"gateway-controller", kControllerAccount, make_gateway_controller});
       out.push_back({"ingress-controller", kControllerAccount, make_ingress_controller});
-    } else if (!server.fork) {
+    } else {
       const auto make = [](controllers::Context c) { return std::make_unique<BuiltinCleanup>(c); };
       out.push_back({.name = "ingress-cleanup",
                      .account = "builtin-addons",
@@ -144,7 +144,6 @@ class IngressFeature final : public Feature {
   }
 
   void add_node_controllers(const daemon::ServerOptions& node, Controllers& out) const override {
-    if (node.fork) return;
     const std::string node_name = node.disabled("kubelet") ? "" : node.node_name;
     if (node.disabled("ingress")) {
       const auto make = [node_name](controllers::Context c) {

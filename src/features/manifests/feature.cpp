@@ -21,7 +21,7 @@ class ManifestsFeature final : public Feature {
   }
 
   Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
-    if (server.options.fork) return {};
+    if (!server.scope.addons) return {};
     const Env env = component_env(server.env, "manifests");
     const auto create = [this, env, server]() -> Result<void> {
       ManifestController::Options options;

@@ -67,12 +67,8 @@ class Agent {
     supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods_on_host_shutdown();
     asio::steady_timer timeout(env_.executor);
-    daemon::exit_if_stuck(&timeout, [this] {
-      std::string out;
-      for (const std::string& name : tasks_.names()) out += (out.empty() ? "" : ", ") + name;
-      return out;
-    });
-    co_await stop();
+    daemon::exit_if_stuck(&timeout, [this] { return exits_.waiting_for(); });
+    co_await exits_.unwind();
     timeout.cancel();
   }
 
@@ -118,16 +114,15 @@ class Agent {
     addresses_.server_addresses = co_await resolve_servers(env_, options_.servers);
     choose_node_ip();
     choose_second_node_ip();
-    connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
+    connection_ = &exits_.make<ServerConnection>(env_, clock_, options_);
     SKIFF_CO_CHECK(co_await connection_->open());
     SKIFF_CO_CHECK(apply_settings());
-    supervision_.start(tasks_, connection_->client(), true);
     SKIFF_CO_CHECK(open_offline_cache());
     // Every agent caches what the pod network needs, so that static pods start without a server.
     client::Client* pods_client = &connection_->client();
-    if (options_.autonomous) pods_client = offline_client_.get();
+    if (options_.autonomous) pods_client = offline_client_;
     worker_ =
-        std::make_unique<Worker>(env_, options_, addresses_, *pods_client, offline_client_.get());
+        &exits_.make<Worker>(env_, exits_, options_, addresses_, *pods_client, offline_client_);
     worker_->problems().add_source([this]() -> NodeProblems::Problem {
       if (!offline_store_->failing()) return {};
       return {"failed to write the offline cache, so pods may not start without a server",
@@ -140,7 +135,7 @@ class Agent {
   }
 
   Task<Result<void>> start_with_kubeconfig() {
-    kubeconfig_ = std::make_unique<KubeconfigConnection>(env_, options_);
+    kubeconfig_ = &exits_.make<KubeconfigConnection>(env_, options_);
     SKIFF_CO_TRY(options_.server, co_await kubeconfig_->load());
     addresses_.server_addresses = co_await resolve_servers(env_, {options_.server});
     choose_node_ip();
@@ -149,8 +144,7 @@ class Agent {
     daemon::exempt_cluster_from_proxy(options_);
     SKIFF_CO_CHECK(co_await kubeconfig_->open());
     addresses_.cluster_dns = kubeconfig_->cluster_dns();
-    supervision_.start(tasks_, kubeconfig_->client(), true);
-    worker_ = std::make_unique<Worker>(env_, options_, addresses_, kubeconfig_->client());
+    worker_ = &exits_.make<Worker>(env_, exits_, options_, addresses_, kubeconfig_->client());
     worker_->problems().add_source([this] { return kubeconfig_->problem(); });
     SKIFF_CO_CHECK(co_await start_worker());
     kubeconfig_->start(tasks_, [this] { worker_->set_identity(worker_identity()); });
@@ -158,8 +152,14 @@ class Agent {
   }
 
   Task<Result<void>> start_worker() {
-    supervise(env_, "cluster-release", tasks_, [this](TaskGroup& group) {
-      client::HttpClient& client = kubeconfig_ ? kubeconfig_->client() : connection_->client();
+    client::HttpClient& client = kubeconfig_ ? kubeconfig_->client() : connection_->client();
+    exits_.defer_join("the connection to the cluster", tasks_);
+    supervision_.start(tasks_, client, true);
+    if (offline_client_) {
+      supervise(env_, "offline-cache", tasks_,
+                [this](TaskGroup& group) { offline_client_->start(group); });
+    }
+    supervise(env_, "cluster-release", tasks_, [this, &client](TaskGroup& group) {
       group.spawn("cluster release", follow_cluster_release(env_, &client));
     });
     const joining::KubeletIdentity identity = worker_identity();
@@ -182,13 +182,12 @@ class Agent {
     }
     if (!keyring) return keyring.error();
     SKIFF_TRY(const auto keys, keyring->get_or_generate_root_keys(random_));
-    offline_store_ = std::make_unique<OfflineStore>(env_, options_.data_dir + "/offline", keys,
-                                                    options_.autonomous);
+    offline_store_ =
+        &exits_.make<OfflineStore>(env_, options_.data_dir + "/offline", keys, options_.autonomous);
     offline_store_->load();
-    offline_client_ = std::make_unique<OfflineClient>(env_, connection_->client(), *offline_store_,
-                                                      options_.node_name);
-    supervise(env_, "offline-cache", tasks_,
-              [this](TaskGroup& group) { offline_client_->start(group); });
+    exits_.defer_task("the offline cache", [this] { return offline_store_->flush(); });
+    offline_client_ = &exits_.make<OfflineClient>(env_, connection_->client(), *offline_store_,
+                                                  options_.node_name);
     return {};
   }
 
@@ -244,16 +243,6 @@ class Agent {
     return {node.ca_pem, node.serving, node.client};
   }
 
-  Task<void> stop() {
-    if (worker_) co_await worker_->stop_kubelet();
-    co_await daemon::stop_all(&tasks_, &clock_);
-    if (worker_) co_await worker_->stop();
-    worker_.reset();
-    if (offline_store_) co_await offline_store_->flush();
-    connection_.reset();
-    kubeconfig_.reset();
-  }
-
   UniqueFd data_lock_;
   daemon::ServerOptions options_;
   bool node_ip_detected_ = false;  // the node IP was autodetected
@@ -266,11 +255,12 @@ class Agent {
   Env env_;
   TaskGroup tasks_;
   WorkerAddresses addresses_;
-  std::unique_ptr<ServerConnection> connection_;
-  std::unique_ptr<KubeconfigConnection> kubeconfig_;  // used in place of connection_
-  std::unique_ptr<OfflineStore> offline_store_;
-  std::unique_ptr<OfflineClient> offline_client_;
-  std::unique_ptr<Worker> worker_;
+  daemon::ExitStack exits_{clock_};  // owns the following
+  ServerConnection* connection_ = nullptr;
+  KubeconfigConnection* kubeconfig_ = nullptr;  // used in place of connection_
+  OfflineStore* offline_store_ = nullptr;
+  OfflineClient* offline_client_ = nullptr;
+  Worker* worker_ = nullptr;
 };
 
 }  // namespace

@@ -133,9 +133,10 @@ Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
 
 }  // namespace
 
-Worker::Worker(Env env, const daemon::ServerOptions& options, WorkerAddresses addresses,
-               client::Client& client, client::Client* informer_client)
+Worker::Worker(Env env, daemon::ExitStack& exits, const daemon::ServerOptions& options,
+               WorkerAddresses addresses, client::Client& client, client::Client* informer_client)
     : env_(env),
+      exits_(exits),
       options_(options),
       addresses_(std::move(addresses)),
       client_(client),
@@ -238,6 +239,9 @@ void Worker::add_problem_sources() {
 }
 
 Task<Result<void>> Worker::start(TaskGroup& group) {
+  if (changes_host(options_)) exits_.defer(disable_route_localnet);
+  if (test_pods_) exits_.defer_task("test pods", [this] { return test_pods_->remove_pods(); });
+  exits_.defer_join("node components", group);
   supervise(env_, "node-informers", group, [this](TaskGroup& tasks) { informers_.start(tasks); });
   supervise(component_env(env_, "proxy"), group, &proxy_, [this] {
     make_proxy();
@@ -294,6 +298,7 @@ Task<Result<void>> Worker::start_kubelet(TaskGroup* parent) {
     if (!std::exchange(first, false)) tasks.spawn("start", restart_kubelet(kubelet_.get(), &tasks));
   };
   lifecycle.stop = [this] { return stop_kubelet(); };
+  exits_.defer_task("the kubelet", lifecycle.stop);
   lifecycle.destroy = [this] { kubelet_.reset(); };
   lifecycle.create = [this] {
     create_kubelet();
@@ -327,21 +332,6 @@ Task<void> Worker::kill_pods_on_host_shutdown() {
 
 Task<void> Worker::stop_kubelet() {
   if (kubelet_) co_await kubelet_->stop();
-}
-
-Task<void> Worker::stop() {
-  if (test_pods_) co_await test_pods_->remove_pods();
-  kubelet_.reset();
-  proxy_.reset();
-  if (changes_host(options_)) disable_route_localnet();
-  dns_.reset();
-  feature_controllers_.clear();
-  routes_.reset();
-  policies_.reset();
-  firewall_.reset();
-  pod_cidr_.reset();
-  if (runtime_) co_await runtime_->close();
-  if (images_open_) co_await images_->stop();
 }
 
 void Worker::set_identity(const joining::KubeletIdentity& identity) {
@@ -403,6 +393,7 @@ Task<Result<void>> Worker::open_images() {
   }
   SKIFF_CO_CHECK(co_await images_->open());
   images_open_ = true;
+  exits_.defer_task("the image store", [this] { return images_->stop(); });
   co_return Result<void>();
 }
 
@@ -427,6 +418,7 @@ Task<Result<void>> Worker::make_runtime() {
     co_return Result<void>();
   }
   runtime_ = std::move(*created);
+  exits_.defer_task("the container runtime", [this] { return runtime_->close(); });
   SKIFF_CO_CHECK(co_await runtime_->recover());
   node_images().set_in_use([runtime = runtime_.get()](const std::string& image_id) {
     return std::ranges::any_of(runtime->list_containers(), [&](const runtime::ContainerStatus& c) {
@@ -483,6 +475,7 @@ Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity
   kubelet_options_ = std::move(o);
   if (!options_.kubelet_only()) make_test_pods(kDemoImage);
   create_kubelet();
+  exits_.defer([this] { kubelet_.reset(); });  // before its runtime is closed
   co_return Result<void>();
 }
 

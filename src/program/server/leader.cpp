@@ -47,7 +47,7 @@ struct Leader::Components {
 Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
                const daemon::ServerOptions& options, scheduler::Options scheduler,
                Feature::Controllers feature_controllers, const membership::Identity& identity,
-               etcd::Election* election)
+               etcd::Election* election, Feature::ServerScope scope)
     : env_(env),
       registry_(registry),
       api_(api),
@@ -61,8 +61,7 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       run_scheduler_(!options.disabled("scheduler")),
       scheduler_options_(std::move(scheduler)),
       feature_controllers_(std::move(feature_controllers)),
-      fork_(options.fork),
-      api_only_(options.api_only),
+      scope_(scope),
       identity_(identity),
       pki_directory_(options.data_dir + "/pki"),
       election_(election),
@@ -144,13 +143,13 @@ controllers::Options Leader::controller_options() const {
   o.read_api = [this](std::string path, controllers::ApiQuery query) {
     return autoscaler_api_.get(std::move(path), std::move(query));
   };
-  // A fork's nodes send no heartbeats, which must not cause evictions.
-  // Its aggregated API servers are the original's, and must not be probed.
-  if (fork_) o.disabled = {"nodelifecycle", "taint-eviction", "apiservice-availability"};
   if (!run_controllers_) o.disabled = all_except(retained_controllers());
-  if (api_only_) o.disabled = all_except(apiserver_controllers());
+  if (!scope_.controllers) o.disabled = all_except(apiserver_controllers());
+  if (!scope_.reaches_cluster) {  // missing heartbeats must not cause evictions
+    o.disabled.insert({"nodelifecycle", "taint-eviction", "apiservice-availability"});
+  }
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
-  if (!api_only_) o.additional = feature_controllers_;
+  if (scope_.controllers) o.additional = feature_controllers_;
   const auto pair = pki::load_key_pair(pki_directory_, "ca");
   auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
   if (authority) {
@@ -185,7 +184,7 @@ void Leader::start_components() {
   supervise(env_, "leader-informers", leader_tasks_,
             [this](TaskGroup& group) { components_->informers.start(group); });
   components_->controllers->start(leader_tasks_);
-  if (!api_only_ && !fork_) {
+  if (scope_.addons) {
     supervise(env_, "builtin-addons", leader_tasks_, [this](TaskGroup& group) {
       group.spawn("built-in add-ons",
                   sync_builtins(env_, &components_->builtins_client, &options_));

@@ -24,7 +24,7 @@ class Leader {
   Leader(Env env, registry::Registry& registry, http::Handler& api,
          const daemon::ServerOptions& options, scheduler::Options scheduler,
          Feature::Controllers feature_controllers, const membership::Identity& identity,
-         etcd::Election* election);
+         etcd::Election* election, Feature::ServerScope scope);
   ~Leader();
 
   void start();
@@ -53,8 +53,7 @@ class Leader {
   bool run_scheduler_;
   scheduler::Options scheduler_options_;
   Feature::Controllers feature_controllers_;
-  bool fork_;
-  bool api_only_;
+  Feature::ServerScope scope_;
   const membership::Identity& identity_;
   std::string pki_directory_;
   etcd::Election* election_;

@@ -8,7 +8,7 @@ namespace {
 class NetworkWarnings final : public registry::AdmissionPlugin {
  public:
   explicit NetworkWarnings(const daemon::ServerOptions& options)
-      : serves_dns_(!options.api_only && !options.disabled("dns")) {}
+      : serves_dns_(!options.disabled("dns")) {}
 
   bool handles(const api::Resource& resource) const override {
     return serves_dns_ && resource.is("", "configmaps");

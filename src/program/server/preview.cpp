@@ -31,12 +31,10 @@ Task<Result<void>> run_control_plane(Env env, store::Store* store, const Preview
   apiserver::Options api_options;
   api_options.isolated = true;
   apiserver::ApiServer api(env, registry, nullptr, std::move(api_options));
-  daemon::ServerOptions as_fork = preview->options;
-  as_fork.fork = true;
   membership::Identity identity;
   identity.published_ca_pem = preview->ca_pem;
-  Leader leader(env, registry, api, as_fork, scheduler::Options(), std::move(controllers), identity,
-                nullptr);
+  Leader leader(env, registry, api, preview->options, scheduler::Options(), std::move(controllers),
+                identity, nullptr, {.addons = false, .reaches_cluster = false});
   registry::DirectClient client(registry, registry::master_user("system:builtin-addons"));
   const auto controller = preview->make_controller(env, registry);
   if (started) {

@@ -19,6 +19,7 @@
 #include "skiff/program/agent/pod_cidr.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/agent/test_pods.hpp"
+#include "skiff/program/daemon/exit_stack.hpp"
 #include "skiff/program/daemon/options.hpp"
 #include "skiff/program/joining/credentials.hpp"
 
@@ -38,21 +39,19 @@ class Worker {
  public:
   // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
   // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
-  Worker(Env env, const daemon::ServerOptions& options, WorkerAddresses addresses,
-         client::Client& client, client::Client* informer_client = nullptr);
+  // `exits` owns this, and stops it. Pods then keep running.
+  Worker(Env env, daemon::ExitStack& exits, const daemon::ServerOptions& options,
+         WorkerAddresses addresses, client::Client& client,
+         client::Client* informer_client = nullptr);
   ~Worker();
 
   // Creates the enabled components that the host supports, and logs those it does not.
   Task<Result<void>> make(const joining::KubeletIdentity& identity);
+  // All tasks of `group` are stopped with the components.
   Task<Result<void>> start(TaskGroup& group);
-  // Gracefully terminates pods, or does so if the host is shutting down. Call before
-  // stop_kubelet().
+  // Gracefully terminates pods, or does so if the host is shutting down.
   Task<void> kill_pods();
   Task<void> kill_pods_on_host_shutdown();
-  // Stops managing pods, which keep running. Call before the group is cancelled.
-  Task<void> stop_kubelet();
-  // Destroys the components and closes the runtime. Call after the group was joined.
-  Task<void> stop();
   void set_identity(const joining::KubeletIdentity& identity);
   NodeProblems& problems() noexcept { return problems_; }
 
@@ -89,8 +88,10 @@ class Worker {
   void add_problem_sources();
   void make_test_pods(std::string image);
   Task<Result<void>> start_kubelet(TaskGroup* parent);
+  Task<void> stop_kubelet();
 
   Env env_;
+  daemon::ExitStack& exits_;
   const daemon::ServerOptions& options_;
   WorkerAddresses addresses_;
   client::Client& client_;
@@ -100,9 +101,6 @@ class Worker {
   bool images_open_ = false;
   network::AddressMap server_aliases_;                 // see Proxy::set_apiserver_aliases()
   std::unique_ptr<NodeComponentPods> component_pods_;  // with --pod-network cni
-  std::unique_ptr<proxy::Proxy> proxy_;
-  std::unique_ptr<dns::Server> dns_;
-  std::vector<FeatureController> feature_controllers_;
   std::unique_ptr<runtime::ImageStore> images_;
   std::unique_ptr<runtime::ImageService> cri_images_;  // used in place of images_
   std::unique_ptr<runtime::Runtime> runtime_;
@@ -114,6 +112,9 @@ class Worker {
   std::unique_ptr<network::PolicyController> policies_;
   std::unique_ptr<network::HostFirewall> firewall_;
   std::unique_ptr<PodCidr> pod_cidr_;
+  std::unique_ptr<proxy::Proxy> proxy_;
+  std::unique_ptr<dns::Server> dns_;
+  std::vector<FeatureController> feature_controllers_;
   std::shared_ptr<TestPods> test_pods_;
   kubelet::Options kubelet_options_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;

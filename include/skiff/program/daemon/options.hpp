@@ -102,10 +102,6 @@ struct ServerOptions {
   std::string feature_gates;                // "NAME=BOOL,..."
   std::string autoscaler_period = "15s";
   Duration autoscaler_interval{};  // the same as a duration
-  // Not a flag: set by skiff fork. Pods are reported as running, and node failures are ignored.
-  bool fork = false;
-  // Not a flag: run only the API server, like kube-apiserver (skiff envtest).
-  bool api_only = false;
   ProvidedIdentity provided;
   // Not a flag: run only a node (skiff agent). Few flags apply, and the cluster CIDRs come from the
   // server.

@@ -62,6 +62,15 @@ class Feature {
 
   enum class Role : std::uint8_t { server, agent };
 
+  // What a server runs besides the API server.
+  struct ServerScope {
+    bool node = true;         // it reserves its node name, and runs the node components
+    bool addons = true;       // it creates and deletes add-ons, to match its own flags and files
+    bool controllers = true;  // false: only those that upstream runs inside kube-apiserver
+    // False: it calls no node, pod, webhook or aggregated API server, and marks none as failed.
+    bool reaches_cluster = true;
+  };
+
   // The parts of a server. They are valid until stop_server() has returned.
   struct ServerContext {
     Env env;
@@ -69,6 +78,7 @@ class Feature {
     const membership::Identity& identity;
     const membership::Encryption& encryption;
     registry::Registry& registry;
+    ServerScope scope;
   };
 
   using Controllers = std::vector<controllers::ControllerDescriptor>;
@@ -88,6 +98,9 @@ class Feature {
 
   // A server's startup, in this order.
 
+  // Turns parts of the server off, never on. A command that runs a special server does so with a
+  // feature that it appends to that server's options.
+  virtual void narrow_scope(ServerScope& /*scope*/) const {}
   // Adds plugins that a KubeSchedulerConfiguration can enable. `skiff why` calls this too.
   virtual void add_scheduler_plugins(scheduler::Options& /*scheduler*/) const {}
   // Adds controllers that run on the leader. They are created again for each term and after each
@@ -113,7 +126,7 @@ class Feature {
     return {};
   }
   // Destroys what add_routes() and start_server() have created. Their tasks and all requests have
-  // ended. Also called after a failed start.
+  // ended. Also called if the start fails after add_routes().
   virtual void stop_server() {}
 
   // Servers and agents.

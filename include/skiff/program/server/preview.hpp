@@ -22,7 +22,7 @@ struct StateChange {
 };
 
 // Runs the API server, the controllers and the scheduler in memory, for one minute of virtual time.
-// As in a fork, no node, pod or webhook is called, and nodes do not fail. Returns the changes in
+// No node, pod or webhook is called, and nodes do not fail. Returns the changes in
 // key order. Blocks, on an event loop of its own.
 Result<std::vector<StateChange>> preview_start(const Preview& preview);
 

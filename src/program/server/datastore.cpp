@@ -1,0 +1,75 @@
+#include "datastore.hpp"
+
+#include "connection_threads.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/storage/raft/http_network.hpp"
+#include "tls_options.hpp"
+
+namespace skiff::server {
+
+// Adds the recovery advice to an error that indicates corrupt files.
+template <class T>
+Result<T> Datastore::with_advice(Result<T> result) const {
+  if (result || !has_database()) return result;
+  const Code code = result.error().code;
+  if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
+  return daemon::with_recovery_advice(result.error(), options_);
+}
+
+Task<Result<void>> Datastore::open(daemon::ExitStack* exits, std::string service_ip) {
+  if (has_database()) SKIFF_CO_CHECK(daemon::check_state_is_present(options_));
+  membership = membership::make_membership(critical_component_env(env_, "store"), options_);
+  exits->defer_task("connections to other servers", [this] { return membership->stop(); });
+  SKIFF_CO_CHECK(co_await membership->prepare());
+  SKIFF_CO_TRY(identity,
+               with_advice(membership::load_or_create_identity(env_, options_, service_ip)));
+  SKIFF_CO_TRY(encryption, membership::Encryption::open(env_, options_));
+  exits->defer_task("the store", [this] { return close_store(); });
+  exits->defer_task("open connections", [this] { return disconnect(); });
+  SKIFF_CO_TRY(http::Handler * peers, membership->connect(identity));
+  if (peers) {
+    mux.mount(std::string(raft::kRaftPath), peers);
+    SKIFF_CO_CHECK(listen());
+  }
+  SKIFF_CO_TRY(auto log, with_advice(membership->open_log(encryption->encryptor())));
+  const store::StoreOptions store_options;
+  const Env store_env = critical_component_env(env_, "store");
+  auto opened = co_await store::Store::open(store_env, std::move(log), store_options);
+  SKIFF_CO_TRY(store, with_advice(std::move(opened)));
+  if (!https) SKIFF_CO_CHECK(listen());
+  co_return Result<void>();
+}
+
+Result<void> Datastore::listen() {
+  const Env env = component_env(env_, "apiserver");
+  http::ServerOptions o;
+  o.address = options_.bind_address;
+  o.port = static_cast<std::uint16_t>(options_.https_port);
+  o.tls = api_tls(identity);
+  o.format_rejection = apiserver::ApiServer::format_rejection;
+  o.name = "apiserver";
+  SKIFF_TRY(http::ConnectionThreads threads, connection_threads());
+  SKIFF_TRY(batch_pool_, write_threads(env.executor));
+  auto server = std::make_unique<http::ThreadedServer>(env, mux, std::move(o), std::move(threads));
+  SKIFF_CHECK(server->listen());
+  https = std::move(server);
+  return {};
+}
+
+Task<void> Datastore::disconnect() {
+  if (!https) co_return;
+  if (store) co_await membership->transfer_leadership();
+  co_await https->stop(2s);
+  https.reset();
+}
+
+Task<void> Datastore::close_store() {
+  if (!store) co_return;
+  const Result<void> closed = co_await store->close();
+  if (!closed) log::error("server", "failed to close the datastore", {{"error", closed.error()}});
+  store.reset();
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,44 @@
+// A server's part in the cluster's state: its membership, keys and store. It also has the HTTPS
+// port, because a replicated store cannot open before its peers are connected.
+#pragma once
+
+#include "skiff/lib/base/offload_batch.hpp"
+#include "skiff/lib/http/threaded_server.hpp"
+#include "skiff/program/daemon/exit_stack.hpp"
+#include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/membership/membership.hpp"
+#include "skiff/program/server/mux.hpp"
+
+namespace skiff::server {
+
+// Use on the event loop.
+class Datastore {
+ public:
+  // `options` outlives this.
+  Datastore(Env env, const daemon::ServerOptions& options) : env_(env), options_(options) {}
+
+  // Joins the cluster if need be, and sets the members below. `exits` closes what was opened.
+  Task<Result<void>> open(daemon::ExitStack* exits, std::string service_ip);
+  // Passes the leadership on, and then closes the port. Does nothing if that is not open.
+  Task<void> disconnect();
+  bool has_database() const { return options_.datastore == "sqlite"; }
+
+  membership::Identity identity;
+  std::unique_ptr<membership::Encryption> encryption;
+  std::unique_ptr<membership::ClusterMembership> membership;
+  std::unique_ptr<store::Store> store;
+  Mux mux;
+  std::unique_ptr<http::ThreadedServer> https;  // null unless it listens
+
+ private:
+  template <class T>
+  Result<T> with_advice(Result<T> result) const;
+  Result<void> listen();
+  Task<void> close_store();
+
+  Env env_;
+  const daemon::ServerOptions& options_;
+  std::unique_ptr<BatchPool> batch_pool_;
+};
+
+}  // namespace skiff::server

@@ -1,0 +1,144 @@
+#include "served_api.hpp"
+
+#include "network_warnings.hpp"
+#include "registry_options.hpp"
+#include "skiff/program/agent/problems.hpp"
+#include "skiff/program/daemon/access_options.hpp"
+#include "skiff/program/daemon/token_file.hpp"
+#include "skiff/program/daemon/version.hpp"
+#include "skiff/program/daemon/zpages.hpp"
+#include "skiff/program/joining/shared_token.hpp"
+#include "skiff/program/joining/tunnel_client.hpp"
+#include "skiff/program/membership/server_name.hpp"
+#include "skiff/program/membership/shared_tokens.hpp"
+#include "skiff/program/membership/tunnel_server.hpp"
+#include "tls_options.hpp"
+
+namespace skiff::server {
+namespace {
+
+using membership::TunnelServer;
+
+Result<apiserver::TokenOptions> token_options_of(const daemon::ServerOptions& options,
+                                                 const membership::Identity& identity) {
+  SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity.service_account_key_pem));
+  apiserver::TokenOptions out{std::move(key), {}, "", {}};
+  for (const pki::PublicKey& other : identity.other_service_account_keys) {
+    if (other.id() == out.signing_key.public_key().id()) continue;
+    out.older_keys.push_back(other);
+  }
+  out.issuer = options.provided.service_account_issuer;
+  if (out.issuer.empty()) {
+    out.issuer = "https://kubernetes.default.svc." + options.cluster_domain;
+  }
+  return out;
+}
+
+Result<apiserver::Options> api_options_of(const ApiInputs& in,
+                                          const Feature::ServerContext& context,
+                                          TunnelServer& tunnels) {
+  const daemon::ServerOptions& options = in.options;
+  const membership::Identity& identity = context.identity;
+  apiserver::Options o;
+  o.git_version = daemon::kubernetes_version();
+  o.isolated = !in.scope.reaches_cluster;
+  o.tunnel_endpoint = std::bind_front(&TunnelServer::local_endpoint, &tunnels);
+  o.kubelet_tls = kubelet_client_tls(identity);
+  o.own_node = options.node_name;
+  if (options.binds_one_address()) o.own_node_address = options.bind_address;
+  SKIFF_CHECK(daemon::add_token_file(options.access->token_file, o.static_tokens));
+  o.client_ca_pem = identity.client_ca_pem;
+  o.front_proxy = joining::tls_identity(identity.front_proxy);
+  o.front_proxy_ca_pem = identity.front_proxy_ca_pem;
+  o.checks.push_back({"membership", [in] { return in.datastore.membership->check(); }});
+  o.checks.push_back({"components", [in] { return in.supervision.check(); }});
+  o.admission_plugins.push_back(make_network_warnings(options));
+  for (const auto& feature : options.features) {
+    in.exits.defer([feature] { feature->stop_server(); });
+    feature->add_admission_plugins(context, o.admission_plugins);
+    SKIFF_CHECK(feature->add_routes(context, o));
+  }
+  return o;
+}
+
+void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer& tunnels) {
+  const Env env = served.context.env;
+  const membership::Identity& identity = served.context.identity;
+  Mux& mux = in.datastore.mux;
+  for (const std::string_view path : ClusterApi::kBootstrapPaths) {
+    mux.mount(std::string(path), &served.cluster);
+  }
+  for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
+    served.server.mount(std::string(path), &served.cluster);
+  }
+  auto& tokens = in.exits.make<membership::SharedTokens>(env, in.options, served.context.registry,
+                                                         identity.ca_pem, identity.cluster_id);
+  mux.mount(joining::kTokenProofsPath, &tokens);
+  supervise(env, "shared-tokens", served.tasks,
+            [&tokens](TaskGroup& group) { group.spawn("pre-shared tokens", tokens.initialize()); });
+  served.server.mount(joining::kTunnelPath, &tunnels);
+  auto& zpages = in.exits.own(daemon::apiserver_zpages(env.clock, &in.options));
+  for (const char* path : {"/flagz", "/statusz"}) served.server.mount(path, &zpages);
+  mux.mount("/", &served.server);
+
+  served.cluster.extend_status([in, env, &identity, &tokens, &tunnels](api::Value& status) {
+    api::Value out = in.supervision.warnings();
+    in.append_node_warnings(out);
+    tokens.append_warnings(out);
+    agent::append_ca_expiry(identity.ca_pem, env.clock->wall(), out);
+    for (const api::Value& warning : out.items()) status.member("warnings").push_back(warning);
+    status.erase("tunnels");
+    for (const auto& [node, source] : tunnels.sources()) status.member("tunnels").set(node, source);
+  });
+}
+
+}  // namespace
+
+Task<Result<ServedApi>> serve_api(ApiInputs in) {
+  const daemon::ServerOptions& options = in.options;
+  daemon::ExitStack& exits = in.exits;
+  Datastore& datastore = in.datastore;
+  const Env env = in.supervision.env();
+  const Env api_env = component_env(env, "apiserver");
+
+  SKIFF_CO_TRY(auto token_options, token_options_of(options, datastore.identity));
+  auto& tokens = exits.make<apiserver::ServiceAccountTokens>(env, std::move(token_options));
+  SKIFF_CO_TRY(registry::Options settings, registry_options_of(options));
+  settings.shared = datastore.membership->shared();
+  settings.tokens = &tokens;
+  auto& registry = exits.make<registry::Registry>(api_env, *datastore.store, std::move(settings));
+  auto& tasks = exits.make<TaskGroup>(api_env.executor);
+  exits.defer_join("the registry", tasks);
+  SKIFF_CO_CHECK(co_await registry.start(tasks));
+  if (in.scope.node) {
+    SKIFF_CO_CHECK(
+        co_await membership::reserve_server_name(&registry, &tasks, &options, &datastore.identity));
+  }
+
+  SKIFF_CO_TRY(auto access_settings, daemon::access_settings(*options.access, options.data_dir));
+  SKIFF_CO_TRY(auto made, co_await apiserver::Access::make(api_env, std::move(access_settings)));
+  auto& access = exits.own(std::move(made));
+  auto& tunnels = exits.make<TunnelServer>(component_env(env, "tunnel"), registry);
+  const Feature::ServerContext context{env,      options, datastore.identity, *datastore.encryption,
+                                       registry, in.scope};
+  SKIFF_CO_TRY(apiserver::Options api_options, api_options_of(in, context, tunnels));
+  api_options.access = &access;
+  auto& server =
+      exits.make<apiserver::ApiServer>(api_env, registry, &tokens, std::move(api_options));
+  datastore.membership->set_registry(registry);
+  auto& cluster = exits.make<ClusterApi>(env, options, datastore.identity, registry,
+                                         *datastore.encryption, *datastore.membership);
+  const ServedApi served{context, server, cluster, tasks};
+  mount_endpoints(in, served, tunnels);
+  supervise(env, "apiserver", tasks, [&access, &server](TaskGroup& group) {
+    access.start(group);
+    server.start(group);
+  });
+  exits.defer_join("API server components", tasks);
+  // Requests now use the objects above, so they must end earlier than the datastore requires.
+  exits.defer_task("open connections", [&datastore] { return datastore.disconnect(); });
+  exits.defer_task("tunnels", [&tunnels] { return tunnels.stop(); });
+  co_return served;
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,33 @@
+// The registry, the API server and skiff's own endpoints, on a server's port.
+#pragma once
+
+#include "datastore.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/program/daemon/supervision.hpp"
+#include "skiff/program/server/cluster_api.hpp"
+
+namespace skiff::server {
+
+// Valid until the ExitStack is unwound.
+struct ServedApi {
+  Feature::ServerContext context;
+  apiserver::ApiServer& server;
+  ClusterApi& cluster;
+  TaskGroup& tasks;  // which end after the last request
+};
+
+// All that is referred to outlives the unwinding of `exits`.
+struct ApiInputs {
+  const daemon::ServerOptions& options;
+  Feature::ServerScope scope;
+  daemon::Supervision& supervision;
+  Datastore& datastore;  // open
+  daemon::ExitStack& exits;
+  // Appends {"what", "advice"} for the problems of this server's node.
+  std::function<void(api::Value& warnings)> append_node_warnings;
+};
+
+// The API server does not report ready yet.
+Task<Result<ServedApi>> serve_api(ApiInputs in);
+
+}  // namespace skiff::server
