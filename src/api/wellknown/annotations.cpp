@@ -2,18 +2,12 @@
 #include "skiff/api/view.hpp"
 #include "skiff/api/wellknown/autonomous_node.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::wellknown {
 
 bool is_autonomous(const api::Value& node) {
   return api::ObjectView(node).annotations()[kAutonomousNode] == "true";
-}
-
-bool is_simulated(const api::Value& node) {
-  const auto annotations = api::ObjectView(node).annotations();
-  return annotations[kSimulatedNode] == "true" || annotations["kwok.x-k8s.io/node"] == "fake";
 }
 
 std::vector<ReservedPort> reserved_ports(const api::Value& node) {

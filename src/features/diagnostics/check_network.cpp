@@ -9,7 +9,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/features/diagnostics/measurement.hpp"
 #include "skiff/features/diagnostics/workloads.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
@@ -171,7 +171,7 @@ void report_encryption(const Cluster& cluster, CheckResults& results) {
   };
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
   for (const auto& node : cluster.nodes) {
-    if (wellknown::is_simulated(node->json())) continue;
+    if (wellknown::is_virtual(node->json())) continue;
     results.report(encrypts(node),
                    "node " + node->name() +
                        (encrypts(node) ? " encrypts pod traffic to other nodes"
@@ -203,7 +203,7 @@ void report_name_resolution(const Cluster& cluster, const Ptr<corev1::Pod>& pod,
 
 void report_cluster(const Cluster& cluster, CheckResults& results) {
   for (const auto& node : cluster.nodes) {
-    if (wellknown::is_simulated(node->json())) continue;
+    if (wellknown::is_virtual(node->json())) continue;
     const std::string& range = node->spec().pod_cidr();
     results.report(
         !range.empty(),

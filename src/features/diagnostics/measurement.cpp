@@ -9,7 +9,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/network/routes.hpp"
@@ -215,7 +215,7 @@ std::vector<TestedNode> nodes_to_test(Random& random, const api::Value& server,
                                       const api::Value& nodes, std::vector<Measurement>& untested) {
   std::vector<TestedNode> out;
   for (const auto node : api::corev1::NodeList(nodes).items()) {
-    if (!api::is_ready(node) || wellknown::is_simulated(node.json())) continue;
+    if (!api::is_ready(node) || wellknown::is_virtual(node.json())) continue;
     if (is_unhealthy_server(server, node.name())) {
       untested.push_back({Measurement::Outcome::unknown,
                           "node " + node.name() + " was not tested: its server is unhealthy"});

@@ -7,7 +7,6 @@
 #include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
@@ -291,13 +290,14 @@ void add_proxy(api::ListEditor<corev1::EnvVar> env, const HelmSettings& settings
 
 // On a simulated node, the Job would succeed without running Helm.
 void require_real_node(Editor<corev1::PodSpec> pod) {
-  const auto toleration = pod.tolerations().add().set_key(wellknown::kSimulatedNode);
+  constexpr const char* kSimulatedNode = "skiff.io/simulated";  // docs/guides/simulated-nodes.md
+  const auto toleration = pod.tolerations().add().set_key(kSimulatedNode);
   toleration.set_value("false").set_effect(corev1::TaintEffect::kNoSchedule);
   const auto required =
       pod.affinity().node_affinity().required_during_scheduling_ignored_during_execution();
   if (required.node_selector_terms().view().empty()) required.node_selector_terms().add();
   for (const auto& term : required.node_selector_terms().items()) {
-    const auto requirement = term.match_expressions().add().set_key(wellknown::kSimulatedNode);
+    const auto requirement = term.match_expressions().add().set_key(kSimulatedNode);
     requirement.set_operator("NotIn").values().add("true");
   }
 }

@@ -20,6 +20,8 @@ class SimulatedFeature final : public Feature {
     return {{"sim", sim_main, Command::Section::development, "simulate a cluster in virtual time"}};
   }
 
+  NodePredicate virtual_nodes() const override { return is_simulated; }
+
   void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role != Role::server) return;
     flags.group("Simulation");

@@ -9,7 +9,7 @@
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -57,10 +57,10 @@ api::Document<Node> new_node(const std::string& name, std::int64_t number, const
   labels.set("kubernetes.io/os", "linux");
   labels.set("kubernetes.io/arch", "amd64");
   labels.set(kCreatedAtStart, "true");
-  labels.set(wellknown::kSimulatedNode, "true");
+  labels.set(kSimulatedNode, "true");
   labels.set("topology.kubernetes.io/region", "sim");
   labels.set("topology.kubernetes.io/zone", "sim-" + std::string(1, "abc"[number % kZones]));
-  metadata.annotations().set(wellknown::kSimulatedNode, "true");
+  metadata.annotations().set(kSimulatedNode, "true");
   complete_status(node.edit().status(), now);
   return node;
 }
@@ -94,18 +94,18 @@ struct Nodes::State {
         [this](const Ptr<Pod>& before, const Ptr<Pod>& current) { pod_changed(before, current); });
   }
 
-  bool is_simulated(const std::string& node) const {
+  bool simulates(const std::string& node) const {
     const Ptr<Node> found = node.empty() ? nullptr : nodes.get("", node);
-    return found && wellknown::is_simulated(found->json());
+    return found && is_simulated(found->json());
   }
 
   void node_changed(const Ptr<Node>& before, Node node) {
-    if (!wellknown::is_simulated(node.json())) return;
+    if (!is_simulated(node.json())) return;
     if (!api::is_ready(node)) {
       not_ready.push_back(node.name());
       work_added.notify_all();
     }
-    if (before && wellknown::is_simulated(before->json())) return;
+    if (before && is_simulated(before->json())) return;
     for (const Ptr<Pod>& pod : pods.by_index(kPodsByNode, node.name())) plan(*pod);
   }
 
@@ -113,7 +113,7 @@ struct Nodes::State {
     const Pod pod = current ? *current : *before;
     const std::string& address = pod.status().pod_ip();
     if (!address.empty()) addresses.set(address, current && !api::is_pod_terminal(*current));
-    if (current && is_simulated(pod.spec().node_name())) plan(pod);
+    if (current && simulates(pod.spec().node_name())) plan(pod);
   }
 
   void plan(Pod pod) {
@@ -127,7 +127,7 @@ struct Nodes::State {
   std::optional<Write> write_for_step(const ScheduledStep& next) {
     const Ptr<Pod> pod = pods.get(next.pod);
     if (!pod || pod->resource_version() != next.resource_version) return std::nullopt;
-    if (!is_simulated(pod->spec().node_name())) return std::nullopt;
+    if (!simulates(pod->spec().node_name())) return std::nullopt;
     const bool starts = !pod->status().has_start_time() && !pod->deleting();
     const std::string address = starts ? addresses.take() : "";
     auto step = next_step(*pod, rule_for(options.rules, *pod), address, env.clock->wall());
@@ -179,7 +179,7 @@ struct Nodes::State {
     while (!not_ready.empty() && writes.size() < kBatch) {
       const Ptr<Node> node = nodes.get("", not_ready.back());
       not_ready.pop_back();
-      if (!node || api::is_ready(*node) || !wellknown::is_simulated(node->json())) continue;
+      if (!node || api::is_ready(*node) || !is_simulated(node->json())) continue;
       Write write;
       write.type = Write::Type::patch;
       write.ref = client::resources::kNodes.at("", node->name()).sub("status");
@@ -261,8 +261,19 @@ struct Nodes::State {
   Addresses addresses;
 };
 
+bool is_simulated(const api::Value& node) {
+  const auto annotations = api::ObjectView(node).annotations();
+  return annotations[kSimulatedNode] == "true" || annotations["kwok.x-k8s.io/node"] == "fake";
+}
+
 Nodes::Nodes(Env env, client::Client& client, client::InformerFactory& informers, Options options)
-    : state_(std::make_unique<State>(env, client, informers, std::move(options))) {}
+    : state_(std::make_unique<State>(env, client, informers, std::move(options))) {
+  // An embedded cluster registers no features. The static makes this safe on several threads.
+  [[maybe_unused]] static const bool declared = [] {
+    wellknown::declare_virtual_nodes(is_simulated);
+    return true;
+  }();
+}
 Nodes::~Nodes() = default;
 
 void Nodes::start(TaskGroup& group) {

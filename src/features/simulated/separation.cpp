@@ -1,7 +1,7 @@
 #include "separation.hpp"
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/features/simulated/nodes.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -22,7 +22,7 @@ class NodeSeparation final : public controllers::LoopController {
       if (const auto kind = kind_of(current)) ++counts_[*kind];
       if (was_mixed != is_mixed()) {
         for (const NodePtr& node : nodes_.all()) queue.add(node->key());
-      } else if (current && (is_mixed() || current->labels().contains(wellknown::kSimulatedNode))) {
+      } else if (current && (is_mixed() || current->labels().contains(kSimulatedNode))) {
         queue.add(current->key());
       }
     });
@@ -43,8 +43,8 @@ class NodeSeparation final : public controllers::LoopController {
   // A Node that has neither the annotation nor a kubelet runs no pods of either kind.
   static std::optional<NodeKind> kind_of(const NodePtr& node) {
     if (!node) return std::nullopt;
-    const bool is_silent = node->annotations()[wellknown::kSimulatedNode] == "silent";
-    if (is_silent || wellknown::is_simulated(node->json())) return NodeKind::simulated;
+    const bool is_silent = node->annotations()[kSimulatedNode] == "silent";
+    if (is_silent || is_simulated(node->json())) return NodeKind::simulated;
     if (node->status().node_info().kubelet_version().empty()) return std::nullopt;
     return NodeKind::real;
   }
@@ -54,18 +54,18 @@ class NodeSeparation final : public controllers::LoopController {
   api::Document<api::corev1::Node> separated(api::corev1::Node node, NodeKind kind) {
     const std::string value = kind == NodeKind::simulated ? "true" : "false";
     api::Document<api::corev1::Node> next(node);
-    if (is_mixed()) next.edit().metadata().labels().set(wellknown::kSimulatedNode, value);
+    if (is_mixed()) next.edit().metadata().labels().set(kSimulatedNode, value);
     const bool wanted = is_mixed() && kind != preferred_;
     bool present = false;
     const auto is_obsolete = [&](api::corev1::Taint taint) {
-      if (taint.key() != wellknown::kSimulatedNode) return false;
+      if (taint.key() != kSimulatedNode) return false;
       const bool keep = wanted && taint.value() == value;
       present = present || keep;
       return !keep;
     };
     if (!node.spec().taints().empty()) next.edit().spec().taints().erase_if(is_obsolete);
     if (wanted && !present) {
-      const auto taint = next.edit().spec().taints().add().set_key(wellknown::kSimulatedNode);
+      const auto taint = next.edit().spec().taints().add().set_key(kSimulatedNode);
       taint.set_value(value).set_effect(api::corev1::TaintEffect::kNoSchedule);
     }
     return next;

@@ -121,7 +121,7 @@ Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
   const char* value = event.kind == SimEvent::Kind::node_failure ? "silent" : "true";
   for (const std::string& node : event.nodes) {
     api::Document<Node> patch;
-    patch.edit().metadata().annotations().set("skiff.io/simulated", value);
+    patch.edit().metadata().annotations().set(kSimulatedNode, value);
     const client::Resource<Node> nodes(cluster.client());
     const auto done = cluster.run(nodes.patch({"", node}, api::PatchType::merge, std::move(patch)));
     if (!done) return done.error();

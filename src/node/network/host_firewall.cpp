@@ -5,7 +5,7 @@
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/merge_patch.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/linux/nft_drift.hpp"
 
@@ -24,11 +24,11 @@ struct HostFirewall::State {
   std::optional<firewall::Report> report;
   nft::RulesetWatcher watcher{env};
 
-  // Adds the other nodes' internal IPs. Simulated nodes send no packets.
+  // Adds the other nodes' internal IPs. Virtual nodes send no packets.
   firewall::PodTraffic current_traffic() const {
     std::set<netlink::IpAddress> addresses;
     for (const api::Ptr<Node>& node : nodes.all()) {
-      if (node->name() == node_name || wellknown::is_simulated(node->json())) continue;
+      if (node->name() == node_name || wellknown::is_virtual(node->json())) continue;
       for (const auto entry : node->status().addresses()) {
         const auto address = netlink::IpAddress::parse(entry.address());
         if (address && entry.type() == "InternalIP") addresses.insert(*address);

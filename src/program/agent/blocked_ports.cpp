@@ -1,7 +1,7 @@
 #include "skiff/program/agent/blocked_ports.hpp"
 
 #include "skiff/api/views/core.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/linux/firewall_ports.hpp"
 #include "skiff/program/agent/addresses.hpp"
 
@@ -26,7 +26,7 @@ std::vector<netlink::IpAddress> other_node_ips(client::TypedInformer<api::corev1
   std::vector<netlink::IpAddress> out;
   for (const auto node : nodes.all()) {
     if (out.size() == kMaxNodes) break;
-    if (node->name() == own_name || wellknown::is_simulated(node->json())) continue;
+    if (node->name() == own_name || wellknown::is_virtual(node->json())) continue;
     for (const auto entry : node->status().addresses()) {
       const auto address = netlink::IpAddress::parse(entry.address());
       if (entry.type() != "InternalIP" || !address) continue;

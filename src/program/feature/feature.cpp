@@ -1,4 +1,5 @@
 #include "skiff/program/feature/feature.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff {
 namespace {
@@ -12,6 +13,9 @@ std::vector<FeatureFactory>& registered_factories() {
 
 void register_features(std::span<const FeatureFactory> factories) {
   registered_factories().assign(factories.begin(), factories.end());
+  for (const auto& feature : make_features()) {
+    if (const auto matches = feature->virtual_nodes()) wellknown::declare_virtual_nodes(matches);
+  }
 }
 
 Features make_features() {

@@ -5,8 +5,8 @@
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/wellknown/cluster_versions.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
 #include "skiff/api/wellknown/upstream_nodes.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -48,7 +48,7 @@ Task<Result<void>> add_agent_versions(registry::Registry* registry,
   for (const auto& node : list.items) {
     const std::string& release = node->status().node_info().kubelet_version();
     if (release.find(wellknown::kSkiffVersionMark) == std::string::npos ||
-        wellknown::is_simulated(node->json()) ||
+        wellknown::is_virtual(node->json()) ||
         std::ranges::count(servers, node->name(), &MemberVersion::name) > 0) {
       continue;
     }

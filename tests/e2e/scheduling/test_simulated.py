@@ -35,7 +35,7 @@ def test_a_deployment_spreads_over_them(api):
     container = {"resources": {"requests": {"cpu": "16"}}}
     nodes = nodes_of(api, "big", 100, image="not/there:1", container=container, nodeSelector=REGION)
     assert (len(nodes), len(set(nodes))) == (100, 50)
-    with pytest.raises(ApiError, match="is simulated"):
+    with pytest.raises(ApiError, match="is virtual"):
         api.logs(api.names("pod")[0])
 
 

@@ -18,7 +18,7 @@ inline constexpr std::string_view kSkiffVersionMark = "+skiff";
 // can answer queries while skiff is stopped.
 inline constexpr std::uint16_t kClusterDnsHostPort = 753;
 
-// False until a kubelet has reported the node's status, and for simulated nodes.
+// False until a kubelet has reported the node's status, and for virtual nodes.
 bool runs_upstream_kubelet(api::corev1::Node node);
 
 // The addresses at which `node` serves cluster DNS while any node runs upstream's kubelet: the

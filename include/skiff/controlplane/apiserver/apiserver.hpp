@@ -95,7 +95,7 @@ struct HealthCheck {
 class Access;  // access.hpp
 
 inline Error isolation_error() {
-  return {Code::unavailable, "a fork does not call the nodes, pods or webhooks of the original"};
+  return {Code::unavailable, "a copy of a cluster does not call its nodes, pods or webhooks"};
 }
 
 struct Options {

@@ -16,6 +16,13 @@
 
 namespace skiff::simulated {
 
+inline constexpr const char* kSimulatedNode = "skiff.io/simulated";
+
+// Returns true if a Node has `skiff.io/simulated: "true"` or, for compatibility with kwok
+// manifests, kwok's annotation. With any other value the node is not simulated and its heartbeats
+// stop.
+bool is_simulated(const api::Value& node);
+
 // A range of durations. Each pod gets a deterministic value in it.
 struct DurationRange {
   Duration min{};

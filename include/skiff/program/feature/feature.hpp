@@ -81,6 +81,7 @@ class Feature {
     ServerScope scope;
   };
 
+  using NodePredicate = bool (*)(const api::Value& node);
   using Controllers = std::vector<controllers::ControllerDescriptor>;
   using AdmissionPlugins = std::vector<std::shared_ptr<registry::AdmissionPlugin>>;
 
@@ -131,6 +132,9 @@ class Feature {
 
   // Servers and agents.
 
+  // Selects the Nodes for which this feature stands in (wellknown/virtual_node.hpp); null: none.
+  // Called once, when the feature is registered.
+  virtual NodePredicate virtual_nodes() const { return nullptr; }
   // Adds controllers that run on every node, with the node's credentials. Their `account` is
   // unused, and their Context has no EventRecorder.
   virtual void add_node_controllers(const daemon::ServerOptions& /*options*/,

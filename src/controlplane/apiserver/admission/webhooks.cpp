@@ -145,7 +145,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   const api::ResourcePtr resource = hook.matched_resource(registry_, request);
   if (!resource) co_return Result<void>();
   if (client_.isolated()) {
-    request.context->warn("this fork has skipped the admission webhook \"" + hook.name + "\"");
+    request.context->warn("this copy has skipped the admission webhook \"" + hook.name + "\"");
     co_return Result<void>();
   }
   AdmissionPacer pacer(registry_.pacer());

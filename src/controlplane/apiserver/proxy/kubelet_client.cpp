@@ -1,7 +1,7 @@
 #include "proxy/kubelet_client.hpp"
 
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff::apiserver {
 
@@ -55,9 +55,9 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
   const api::Ptr<Node> node(registry::object_of(item));
-  if (wellknown::is_simulated(node->json())) {
+  if (wellknown::is_virtual(node->json())) {
     return Error{Code::bad_request, "node " + node_name +
-                                        " is simulated: its pods have no processes, and so no "
+                                        " is virtual: its pods have no processes, and so no "
                                         "logs, ports or shells"};
   }
   const std::string port = std::to_string(kubelet_port(*node));

@@ -3,7 +3,7 @@
 #include "node/node_ipam_plan.hpp"
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {
@@ -128,9 +128,9 @@ void NodeIpamController::node_changed(const Ptr<corev1::Node>& previous,
     log::error("controllers", "two nodes have the same pod CIDR",
                {{"node", node->name()}, {"other_node", first->name()}});
   }
-  // The pods of a simulated node need no routable addresses.
+  // The pods of a virtual node need no routable addresses.
   if (current->spec().pod_cidrs().empty() && has_kubelet(*current) &&
-      !wellknown::is_simulated(current->json())) {
+      !wellknown::is_virtual(current->json())) {
     pending_.insert(current->name());
   } else {
     pending_.erase(current->name());

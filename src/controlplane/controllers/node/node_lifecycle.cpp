@@ -4,7 +4,7 @@
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
 #include "skiff/api/views/coordination.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -189,11 +189,11 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   Ptr<corev1::Node> node = nodes_.get(key);
   const auto health = health_.find(key.name);
   if (!node || health == health_.end()) co_return outcome;
-  // A simulated node has neither a kubelet nor a Lease.
-  const bool simulated = wellknown::is_simulated(node->json());
+  // A virtual node has neither a kubelet nor a Lease.
+  const bool has_heartbeats = !wellknown::is_virtual(node->json());
   if (node_readiness(*node) == "True") allow_for_stall(health->second);
-  if (!simulated) outcome.requeue_after = time_left(*node, health->second);
-  if (!simulated && !outcome.requeue_after) {
+  if (has_heartbeats) outcome.requeue_after = time_left(*node, health->second);
+  if (has_heartbeats && !outcome.requeue_after) {
     SKIFF_CO_TRY(node, co_await mark_unknown(node, &outcome));
   }
   const std::string ready = node_readiness(*node);

@@ -6,7 +6,7 @@
 #include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/c_string.hpp"
 
 namespace skiff::controllers {
@@ -31,8 +31,8 @@ void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::
   for (const metav1::OwnerReference owner : claim.metadata().owner_references()) {
     if (owner.kind() == "Pod") annotations.set(kEphemeral, "");
   }
-  // A simulated node has no directory that would have to be removed.
-  if (wellknown::is_simulated(node.json())) return;
+  // A virtual node has no directory that would have to be removed.
+  if (wellknown::is_virtual(node.json())) return;
   metadata.finalizers().add(kLocalFinalizer);
   annotations.set(kDirectory, kUnused);
 }
@@ -124,7 +124,7 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
                                   corev1::Node node) {
   constexpr const char* kHostname = "kubernetes.io/hostname";
   const std::string directory =
-      wellknown::is_simulated(node.json()) ? "/simulated" : node.annotations()[kLocalDirectory];
+      wellknown::is_virtual(node.json()) ? "/virtual" : node.annotations()[kLocalDirectory];
   if (directory.empty()) {
     return Error{Code::unavailable,
                  "node " + node.name() + " has no directory for local-path volumes"};

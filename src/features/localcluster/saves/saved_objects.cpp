@@ -11,7 +11,7 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/pod_security.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -79,7 +79,7 @@ PodNames mark_as_restarted(backup::ClusterState& state,
                            const cmdutil::LocalClusterSettings& settings, WallTime now) {
   std::set<std::string> nodes;
   backup::edit_objects<corev1::Node>(state, [&](api::Document<corev1::Node>& node) {
-    if (cmdutil::node_number(node->name()) == 0 || wellknown::is_simulated(node.json())) return;
+    if (cmdutil::node_number(node->name()) == 0 || wellknown::is_virtual(node.json())) return;
     nodes.insert(node->name());
     // No other key may take the name of a Node whose kubelet has reported.
     node.edit().status().node_info().set_kubelet_version("");

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff::kubelet {
 
@@ -51,7 +51,7 @@ std::vector<std::string> peers_for(const std::string& image,
   std::vector<std::string> with_image;
   std::vector<std::string> others;
   for (const Ptr<corev1::Node>& node : nodes) {
-    if (node->name() == own_name || wellknown::is_simulated(node->json()) || !api::is_ready(*node))
+    if (node->name() == own_name || wellknown::is_virtual(node->json()) || !api::is_ready(*node))
       continue;
     std::string url = url_of(*node);
     if (url.empty()) continue;

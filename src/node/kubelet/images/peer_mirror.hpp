@@ -14,7 +14,7 @@
 
 namespace skiff::kubelet {
 
-// Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than
+// Returns the addresses ("https://10.0.0.2:10250") of ready, non-virtual nodes other than
 // `own_name`, starting with those that report the image. Pure.
 std::vector<std::string> peers_for(const std::string& image,
                                    const std::vector<Ptr<corev1::Node>>& nodes,

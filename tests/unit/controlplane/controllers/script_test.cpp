@@ -4,6 +4,7 @@
 #include <sstream>
 
 #include "script.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "support/source_path.hpp"
 
@@ -38,6 +39,9 @@ std::string first_difference(const std::string& want, const std::string& got) {
 }  // namespace
 
 TEST_CASE("scripted controller scenarios") {
+  skiff::wellknown::declare_virtual_nodes([](const skiff::api::Value& object) {
+    return skiff::api::ObjectView(object).annotations().contains("test/virtual");
+  });
   skiff::log::set_level(std::getenv("SKIFF_LOG") != nullptr ? skiff::log::Level::debug
                                                             : skiff::log::Level::off);
   std::vector<std::filesystem::path> scripts;

@@ -2,7 +2,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "pod_plan.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/features/simulated/nodes.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 

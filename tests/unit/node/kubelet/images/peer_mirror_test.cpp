@@ -2,6 +2,7 @@
 #include "images/peer_mirror.hpp"
 
 #include <catch2/catch_test_macros.hpp>
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace peer_mirror_test {
 
@@ -25,12 +26,15 @@ Ptr<corev1::Node> node(const std::string& name, const std::string& address,
 }  // namespace
 
 TEST_CASE("layers are requested first from nodes that have the image") {
+  skiff::wellknown::declare_virtual_nodes([](const skiff::api::Value& object) {
+    return skiff::api::ObjectView(object).annotations().contains("test/virtual");
+  });
   const std::vector<Ptr<corev1::Node>> nodes = {
       node("own", "10.0.0.1", "hub.test/web:1"),
       node("other", "10.0.0.2", "hub.test/website:1"),
       node("by-digest", "10.0.0.3", "hub.test/web@sha256:0"),
       node("silent", "10.0.0.4", "hub.test/web:1", "Unknown"),
-      node("played", "10.0.0.5", "hub.test/web:1", "True", "{skiff.io/simulated: 'true'}"),
+      node("played", "10.0.0.5", "hub.test/web:1", "True", "{test/virtual: 'true'}"),
       node("six", "fd00::6", "hub.test/web:2"),
   };
   CHECK(peers_for("hub.test/web", nodes, "own") ==
