@@ -34,6 +34,7 @@ class EtcdMembership final : public ClusterMembership {
   // While leader, keeps the endpoints of default/kubernetes set to the ready servers.
   void start(TaskGroup& group, std::function<void()> removed) override;
   Task<void> leave_election() override;
+  Task<void> stop() override { return leave_election(); }  // if the startup has failed before that
 
   // Fails with already_exists if a live server has that name.
   Task<Result<void>> admit(ServerRecord record) override;

@@ -72,7 +72,7 @@ class ClusterMembership {
   // `removed` is called once if this server is removed from the cluster.
   virtual void start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {}
 
-  // Shutdown, in this order, also after a failed startup.
+  // Shutdown, in this order. After a failed startup, only stop() is certain to be called.
 
   virtual Task<void> leave_election();       // after the controllers have stopped
   virtual Task<void> transfer_leadership();  // before the port is closed, if the store is open
