@@ -1,6 +1,5 @@
 // Fuzzes the output templates of `skiff kubectl`.
 #include "fuzz.hpp"
-#include "gotemplate/template.hpp"
 #include "output.hpp"
 
 using namespace skiff;
@@ -11,14 +10,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   static const api::Value object =
       *api::parse_json(R"({"items":[{"metadata":{"name":"a"}},{"b":[1,2]}],"c":"x"})");
   if (size < 4096) (void)execute_jsonpath(std::string(text), object);
-  if (size < 4096) (void)gotemplate::check(text);
   return 0;
 }
 
 std::span<const std::string_view> fuzz_seeds() {
   static const std::string_view kSeeds[] = {
       "{range .items[*]}{.metadata.name}{\"\\n\"}{end}{$.c}{@}",
-      "{{range $i, $e := .items -}} {{if eq (len .) 0x1}}{{printf \"%s\\n\" $e.b}}{{end}}{{end}}",
   };
   return kSeeds;
 }

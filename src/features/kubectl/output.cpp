@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "gotemplate/template.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/api/views/meta.hpp"
@@ -273,22 +272,24 @@ Result<std::string> resolve_format(const std::string& output, const std::string&
   const std::size_t equals = output.find('=');
   std::string name = output.substr(0, equals);
   std::string argument = equals == std::string::npos ? template_flag : output.substr(equals + 1);
-  if (name == "template" || (name.empty() && !argument.empty())) name = "go-template";
-  if (name == "templatefile") name = "go-template-file";
-  if (name == "go-template-file" || name == "jsonpath-file") {
-    name.erase(name.rfind('-'));
+  if (name.starts_with("go-template") || name == "template" || name == "templatefile" ||
+      (name.empty() && !argument.empty())) {
+    return bad_request(
+        "skiff kubectl does not include Go templates; use the real kubectl, or -o jsonpath");
+  }
+  if (name == "jsonpath-file") {
+    name = "jsonpath";
     auto text = files::read(argument);
     if (!text) return bad_request("error reading the template: " + text.error().message);
     argument = std::move(*text);
   }
-  if (name != "go-template" && name != "jsonpath") {
+  if (name != "jsonpath") {
     if (!template_flag.empty()) return bad_request("--template cannot be used with -o " + name);
     if (prints_documents(output)) SKIFF_CHECK(render(output, Value::object()));
     return output;
   }
   if (argument.empty()) return bad_request("template format specified but no template given");
-  if (name == "go-template") SKIFF_CHECK(gotemplate::check(argument));
-  if (name == "jsonpath") SKIFF_CHECK(JsonPathParser(argument).parse());
+  SKIFF_CHECK(JsonPathParser(argument).parse());
   return name + "=" + argument;
 }
 
@@ -327,11 +328,10 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
                            : "custom-columns format specified but no custom columns given");
   }
   if (name == "jsonpath") return execute_jsonpath(argument, document);
-  if (name == "go-template") return gotemplate::execute(argument, document);
   if (name == "custom-columns") return custom_columns(argument, document, headers);
   return bad_request("unable to match a printer suitable for the output format \"" + name +
-                     "\", allowed formats are: custom-columns,go-template,"
-                     "go-template-file,json,jsonpath,jsonpath-file,name,wide,yaml");
+                     "\", allowed formats are: custom-columns,"
+                     "json,jsonpath,jsonpath-file,name,wide,yaml");
 }
 
 }  // namespace skiff::kubectl

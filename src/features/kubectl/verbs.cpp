@@ -175,8 +175,7 @@ constexpr VerbFlag kVerbFlags[] = {
     {"port-forward proxy ", "address", FlagType::text, "ADDR",
      "address to listen on (default localhost)"},
     {"get apply create run expose autoscale label annotate patch replace scale set config ",
-     "template", FlagType::text, "TEMPLATE",
-     "template for -o go-template (the default) or -o jsonpath"},
+     "template", FlagType::text, "TEMPLATE", "template for -o jsonpath"},
     {"diff ", "show-secrets", FlagType::boolean, "", "do not mask the data of Secrets"},
     {"debug ", "image", FlagType::text, "IMAGE", "image of the debug container"},
     {"debug ", "target", FlagType::text, "NAME",
@@ -290,7 +289,7 @@ void add_flags(cmdutil::Flags& f, Request& r, bool* show_help) {
   f.add("context", &r.context, "NAME", "kubeconfig context to use");
   f.add("namespace", &r.ns, "NS", "namespace to use (default: from the kubeconfig context)", 'n');
   f.add("output", &r.output, "FORMAT",
-        "output format: json, yaml, name, wide, jsonpath=..., go-template=..., "
+        "output format: json, yaml, name, wide, jsonpath=..., "
         "custom-columns=...",
         'o');
   add_verb_flags(f, r);

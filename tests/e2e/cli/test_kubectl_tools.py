@@ -1,4 +1,4 @@
-"""Compares diff, describe, Go templates, debug and proxy of `skiff kubectl` with those of kubectl."""
+"""Compares diff, describe, debug and proxy of `skiff kubectl` with those of kubectl."""
 import json
 import os
 import pty
@@ -90,12 +90,8 @@ describe storageclass
 describe clusterrolebinding cluster-admin
 describe clusterrole cluster-admin
 get ns shop kube-system default
--n shop get secret login --template '{{.data.password | base64decode}}'
--n shop get cm settings -o go-template-file=template.txt
--n shop get cm settings -o template --template '{{.kind}}'
+-n shop get cm settings -o jsonpath-file=template.txt
 -n shop get cm settings -o jsonpath --template '{.kind}'
--n shop get cm,secret -o go-template='{{range .items}}{{.metadata.name}}{{"\n"}}{{end}}'
-create configmap x --dry-run=client -o go-template='{{.metadata.name}}'
 -n shop describe cronjob year
 -n shop apply -f app -l a=b
 -n shop patch cm settings -p '{"data":{"a":"1"}}'
@@ -114,43 +110,6 @@ debug box --image=i --replace
 debug box --image=i --profile=x
 debug absent --image=i
 """
-# Applied to a list of a Service and a ConfigMap, which are $s and $c.
-TEMPLATES = r"""
-{{$c.data}} {{$s.spec.ports}} {{$c.absent}} {{$c.absent.deeper}} {{index $c.data "b.c"}} {{index $c.data "x"}} {{len $c.data}}
-{{range $k, $v := $c.data}}{{$k}}={{$v}},{{end}}{{range $c.absent}}x{{else}}none{{end}}{{range 3}}{{.}}{{end}}
-{{range $i, $e := .items}}{{if eq $i 0}}{{continue}}{{end}}{{$e.kind}}{{$.kind}}{{break}}{{end}}
-{{if $c.data.e}}a{{else if $c.absent}}b{{else}}c{{end}}{{with $c.absent}}a{{else with $c.data}}{{.a}}{{end}}
-a  {{- /* comment */ -}}  b {{- 1 }} {{-1}} {{ 0x10 }} {{1.5}} {{1e7}} {{'a'}} {{`\n`}} {{"\u00e9\x41\t"}} {{true}}
-{{$n := 0}}{{range .items}}{{$n = .kind}}{{end}}{{$n}} {{(index $s.spec.ports 0).port}} {{$s.kind | printf "%s-%s" "a" | len}}
-{{define "t"}}<{{.kind}}>{{end}}{{template "t" $c}}{{template "t"}}{{block "b" $s}}{{$.kind}}{{end}}
-{{and 1 0 (len 3)}} {{or "" "x"}} {{not $c.absent}} {{eq 1 2 1}} {{ne "a" "b"}} {{lt 1 2}} {{ge "a" "b"}} {{eq $c.absent "x"}}
-{{range $s.spec.ports}}{{if gt .port 79}}{{printf "%d|%5v|%-5d|%05d|%x|%s" .port .port .port .port .port .port}}{{end}}{{end}}
-{{printf "%q|%8s|%-8s|%.2s|%5.1f|%t|%v|%s|%d|%%|%s" "a\"\n" "é" "b" "abc" 2.25 true $c.data $c.absent "x"}}{{printf "a" "b"}}
-{{print 1 2 "a" "b" 3}}{{println "a" 1}}{{slice "abcdef" 1 3}}{{len (slice .items 1)}} {{html "<a'>"}} {{urlquery "a b/c"}} {{js "<'a"}}
-{{exists . "items" 0 "spec"}} {{exists . "items" 5}} {{exists $c "data" "zzz"}} {{exists $c "data" "e"}}
-""".strip().splitlines()
-BAD_TEMPLATES = [
-    "{{",
-    "{{end}}",
-    "{{if .a}}",
-    "{{$x}}",
-    "{{upper .kind}}",
-    "{{break}}",
-    "{{.kind.a}}",
-    "{{len 1}}",
-    '{{eq 1 "a"}}',
-    "{{index .items 9}}",
-    '{{template "x"}}',
-    '{{base64decode "!"}}',
-    "{{range .kind}}{{end}}",
-    "{{.kind 1}}",
-]
-UNBOUNDED_TEMPLATES = [
-    '{{define "a"}}{{template "a"}}{{end}}{{template "a"}}',
-    "{{" + "(" * 50000,
-    "{{if 1}}" * 10000,
-    '{{$a := "a"}}{{range 99}}{{$a = print $a $a}}{{end}}',
-]
 DEBUG = """
 box IMAGE --target=box --env=A=b -- a b
 pod/box IMAGE -c NAME --profile=restricted
@@ -218,7 +177,7 @@ def shop(server):
         os.mkdir(name)
         server.write(f"{name}/objects.yaml", "# YAML\n" + OBJECTS)
         server.write(f"{name}/settings.yaml", SETTINGS % values)
-    server.write("template.txt", "{{range $k, $v := .data -}}\n  {{$k}}\n{{end}}")
+    server.write("template.txt", "{.kind} {.data.a}")
     kubectl("ours", "-n shop apply -f app", ok=True)
     probe = {"readinessProbe": {"exec": {"command": ["true"]}}}
     box = busybox_pod("box", "exec sleep 1000", probe, {"labels": {"app": "box"}})
@@ -234,32 +193,10 @@ def test_output_matches_kubectl(line):
     assert output("real", line) == output("ours", line)
 
 
-@pytest.mark.parametrize("line", ["apply -k app", "kustomize app"])
-def test_kustomize_points_to_kubectl(line):
+@pytest.mark.parametrize("line", ["apply -k app", "kustomize app", "get ns -o go-template=x", "get ns --template x"])
+def test_kustomize_and_go_templates_point_to_kubectl(line):
     done = kubectl("ours", line)
     assert done.returncode == 1 and "use the real kubectl" in done.stderr
-
-
-def get_with(template):
-    variables = "{{$s := index .items 0}}{{$c := index .items 1}}"
-    return "get -n shop svc/web cm/settings -o go-template=" + shlex.quote(variables + template)
-
-
-@pytest.mark.parametrize("template", sampled(TEMPLATES, 4), ids=lambda text: text[:40])
-def test_a_template_prints_what_kubectl_prints(template):
-    assert output("real", get_with(template)) == output("ours", get_with(template))
-
-
-@pytest.mark.parametrize("template", BAD_TEMPLATES + UNBOUNDED_TEMPLATES, ids=lambda text: text[:40])
-def test_a_bad_template_is_refused(template):
-    done = kubectl("ours", get_with(template))
-    assert done.returncode == 1 and done.stderr.startswith("error: error ")
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("template", BAD_TEMPLATES)
-def test_kubectl_refuses_the_bad_template_too(template):
-    assert kubectl("real", get_with(template)).returncode == 1
 
 
 def test_a_crd_is_applied_before_its_objects_are_known():
@@ -326,7 +263,7 @@ def test_watches_print_changes(server, tmp_path):
         "cm seen --watch-only -o name": r"(configmap/seen\n){3}",
         "cm seen -w -o custom-columns=N:.metadata.name": r"N\nseen\nseen\n",
         "cm seen -w --output-watch-events": r"EVENT +NAME.*\nADDED +seen.*\nMODIFIED +seen.*\n",
-        "cm seen -w --output-watch-events -o 'go-template={{println .type .object.kind}}'": r"ADDED ConfigMap\n(MODIFIED ConfigMap\n){2}",
+        "cm seen -w --output-watch-events -o 'jsonpath={.type} {.object.kind}\n'": r"ADDED ConfigMap\n(MODIFIED ConfigMap\n){2}",
     }
     server.api.create(manifest("ConfigMap", "seen"))
     files = {line: tmp_path / str(i) for i, line in enumerate(cases)}

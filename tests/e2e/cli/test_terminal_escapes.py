@@ -116,7 +116,6 @@ def test_kubectl_escapes_alike(line):
     "line",
     [
         "get pod running -o jsonpath={.metadata.annotations.hostile}",
-        "get pod running -o go-template={{.metadata.annotations.hostile}}",
         "get event hostile -o json",
         "get event common -o yaml",
         "get roles -o name",
