@@ -3,7 +3,6 @@
 
 #include "commands.hpp"
 #include "supervisor.hpp"
-#include "translation.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -11,7 +10,7 @@ namespace {
 class LocalClusterFeature final : public Feature {
  public:
   std::vector<Command> commands() const override {
-    std::vector<Command> out = {
+    return {
         {"up", up_main, Command::Section::local_clusters,
          "start a cluster in the background and point kubectl at it"},
         {"ls", ls_main, Command::Section::local_clusters, "list local clusters"},
@@ -35,8 +34,6 @@ class LocalClusterFeature final : public Feature {
         {"connect", connect_main, Command::Section::local_clusters,
          "run a program that reaches a local cluster's Services by name"},
         {"keep", supervisor_main}};
-    std::ranges::move(foreign_commands(), std::back_inserter(out));
-    return out;
   }
 };
 

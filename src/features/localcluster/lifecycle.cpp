@@ -17,7 +17,6 @@
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "staging.hpp"
-#include "translation.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -171,7 +170,7 @@ Result<Selection> parse_clusters(const char* command, const std::vector<std::str
   if (removes) flags.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
   flags.add("help", &help, "", "show this help", 'h');
   auto parsed = flags.parse(args);
-  if (!parsed) return with_translation(parsed.error(), command, flags, args);
+  if (!parsed) return parsed.error();
   std::vector<std::string>& names = *parsed;
   if (help) {
     std::printf("%s\n\n%s\n\nFlags:\n%s", usage,

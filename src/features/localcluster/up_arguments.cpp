@@ -17,7 +17,6 @@
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "translation.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -112,8 +111,9 @@ Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_n
   auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), a.file);
   if (!document->is_object()) return bad_request(a.file + ": expected a mapping");
-  if (is_foreign_configuration(*document)) {
-    return foreign_configuration_error(a.file, *document, has_name_argument ? a.name : "");
+  if (document->has("apiVersion")) {
+    return bad_request(
+        a.file + " is not a cluster file; for one of kind or k3d, see docs/migrating-from-kind.md");
   }
   const Value& name = (*document)["name"];
   const Value& list = (*document)["server-flags"];
@@ -214,27 +214,18 @@ std::string flag_needing_restart(const cmdutil::LocalClusterSettings& a,
 
 }  // namespace
 
-bool is_up_flag(std::string_view name) {
-  UpArguments a;
-  ServerShortcuts shortcuts;
-  cmdutil::Flags flags;
-  add_up_flags(flags, a, shortcuts);
-  return flags.has(name);
-}
-
 Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   UpArguments a;
   ServerShortcuts shortcuts;
   cmdutil::Flags flags;
   add_up_flags(flags, a, shortcuts);
-  const std::vector<std::string> all_args = args;
   std::vector<std::string> server_args;
   if (const auto dashes = std::find(args.begin(), args.end(), "--"); dashes != args.end()) {
     server_args.assign(dashes + 1, args.end());
     args.erase(dashes, args.end());
   }
   const auto parsed = flags.parse(args);
-  if (!parsed) return with_translation(parsed.error(), "up", flags, all_args);
+  if (!parsed) return parsed.error();
   const std::vector<std::string>& names = *parsed;
   if (a.help) {
     std::printf(

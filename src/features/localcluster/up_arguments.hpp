@@ -25,9 +25,6 @@ struct UpArguments {
   std::vector<std::string> images;  // image names, and absolute paths of archives
 };
 
-// Whether `skiff up` has the flag --`name`.
-bool is_up_flag(std::string_view name);
-
 // Reads the command line and then the cluster file. Prints the help if `help` is set.
 Result<UpArguments> parse_up_arguments(std::vector<std::string> args);
 
