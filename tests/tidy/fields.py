@@ -63,7 +63,6 @@ TYPED_ONLY = (
     "src/node/proxy/",
     "src/node/dns/",
     "src/node/network/",
-    "agent/blocked_ports.",
     "agent/offline_client.",
     "agent/pod_cidr.",
     "server/aggregated_client.",

@@ -15,7 +15,6 @@
 #include "skiff/lib/linux/check.hpp"
 #include "skiff/node/network/network.hpp"
 #include "skiff/node/proxy/proxy.hpp"
-#include "skiff/program/agent/check_firewall.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
@@ -172,7 +171,6 @@ api::Value check_requirements(const std::string& data_dir,
       finding("services", proxy::check(),
               "the userspace proxy is used: client IPs are not preserved, pod egress is not "
               "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
-  findings.push_back(agent::check_firewall(data_dir));
   api::Value checks = api::Value::array();
   for (const sys::Finding& f : findings) {
     api::Value one = describe_finding(f);

@@ -9,7 +9,6 @@
 #include "skiff/api/wellknown/node_metadata.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/network/host_firewall.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
@@ -54,12 +53,6 @@ void check_node(Node node, Health& out) {
   } else if (node.spec().unschedulable()) {
     out.warnings.push_back(
         {"node " + name + " is cordoned", "skiff kubectl uncordon " + cmdutil::shell_word(name)});
-  }
-  const auto annotations = node.annotations();
-  if (annotations.contains(network::kFirewallProblemAnnotation)) {
-    out.warnings.push_back(
-        {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation],
-         "on that node, run: " + annotations[network::kFirewallCommandAnnotation]});
   }
   for (const ingress::ProxyPort& port : ingress::proxy_ports(node)) {
     if (port.error.empty()) continue;

@@ -27,7 +27,7 @@ TargetText text_of(Target target) {
     case Target::remote_pods:
       return {"pods on other nodes",
               "check each node's --node-ip, and that firewalls and the network between the nodes "
-              "pass pod traffic; see docs/guides/networking.md"};
+              "pass pod traffic"};
     case Target::services:
       return {"Services",
               "check that node's log, and its firewall and routing rules for the Service CIDR"};
@@ -206,13 +206,14 @@ std::vector<Measurement> summarize_probes(const std::string& node, const ProbePl
       continue;
     }
     const bool mtu = failures.only_large_packets;
-    out.push_back({Measurement::Outcome::failed,
-                   fmt::format("pods on node {} cannot {} {} ({}): {}", node,
-                               mtu ? "exchange full-size packets with" : "reach", text.name,
-                               join(failures.subjects, ", "), failures.first_error),
-                   mtu ? "a link on the path has a smaller MTU than the pods, and its ICMP errors "
-                         "are lost; lower the MTU on the nodes, or let ICMP pass"
-                       : text.advice});
+    out.push_back(
+        {Measurement::Outcome::failed,
+         fmt::format("pods on node {} cannot {} {} ({}): {}", node,
+                     mtu ? "exchange full-size packets with" : "reach", text.name,
+                     join(failures.subjects, ", "), failures.first_error),
+         mtu ? "a link on the path has a smaller MTU than the pods, and its ICMP errors "
+               "are lost; lower the MTU on the nodes, or let ICMP pass"
+             : fmt::format("{}; see docs/guides/networking.md#host-firewalls", text.advice)});
   }
   return out;
 }

@@ -18,8 +18,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/kernel.hpp"
 #include "skiff/program/agent/addresses.hpp"
-#include "skiff/program/agent/blocked_ports.hpp"
-#include "skiff/program/agent/check_firewall.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -420,11 +418,9 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
     std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
   } else if (!options.disabled("kubelet")) {
     co_await wait_for_node(env, options.data_dir);
+    fmt::print("\nA host firewall can block pods; skiff status on a server tests that.\n");
   }
-  for (const sys::Finding& finding :
-       {agent::check_firewall(options.data_dir), agent::check_blocked_ports(options),
-        agent::check_cgroup_controllers()}) {
-    if (finding.ok) continue;
+  if (const sys::Finding finding = agent::check_cgroup_controllers(); !finding.ok) {
     std::printf("\nWarning: %s\n  %s\n", finding.detail.c_str(), finding.advice.c_str());
   }
   co_return Result<void>();

@@ -18,8 +18,6 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/node/network/policy_metrics.hpp"
 #include "skiff/node/runtime/pause_image.hpp"
-#include "skiff/program/agent/blocked_ports.hpp"
-#include "skiff/program/agent/check_firewall.hpp"
 #include "skiff/program/agent/cleanup.hpp"
 #include "skiff/program/agent/images_lock.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
@@ -267,14 +265,9 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
     });
   }
   if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
-  const auto blocked = std::make_shared<NodeProblems::Problem>();
-  problems_.add_source([blocked] { return *blocked; });
-  supervise(env_, "node-problems", group, [this, blocked](TaskGroup& tasks) {
+  supervise(env_, "node-problems", group, [this](TaskGroup& tasks) {
     tasks.spawn("node problems", problems_.run());
     if (test_pods_) tasks.spawn("test pods", test_pods_->remove_expired());
-    if (!runtime_ || !nftables_) return;
-    const client::TypedInformer<api::corev1::Node> nodes(informers_);
-    tasks.spawn("blocked ports", watch_blocked_ports(env_, &options_, nodes, blocked));
   });
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {

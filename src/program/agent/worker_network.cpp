@@ -9,7 +9,6 @@
 #include "skiff/api/wellknown/reserved_ports.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/agent/check_firewall.hpp"
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 
@@ -217,11 +216,9 @@ Task<Result<void>> Worker::make_network() {
     policies_ =
         std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
   }
-  const firewall::PodTraffic traffic{
-      addresses_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
-  save_pod_traffic(options_.data_dir, traffic);
-  firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
-                                                      traffic, nftables_);
+  const firewall::PodTraffic traffic{addresses_.cluster};
+  firewall_ = std::make_unique<network::HostFirewall>(env_, informers_, options_.node_name, traffic,
+                                                      nftables_);
   pod_cidr_ = std::make_unique<PodCidr>(
       env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
       [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });

@@ -1,16 +1,19 @@
-"""Pods and Services work beside Docker's FORWARD policy, ufw, firewalld and nftables rules. Where they cannot, `skiff status` and
-`skiff check` print a command that fixes it. The firewalls run in this test's own network and mount namespaces."""
+"""Pods and Services work beside Docker's FORWARD policy, ufw, firewalld and nftables rules. Where they cannot, `skiff status`
+points to a command that fixes it. The firewalls run in this test's own network and mount namespaces."""
 import pathlib
+import re
 import subprocess
 
 import pytest
 
 import debian
-from common import sh, wait_equal, wait_for
+from common import ROOT, sh, wait_equal, wait_for
 from ingress_fixtures import endpoint_slice
-from manifests import PORT, remote_node, service
+from manifests import PORT, service
 from networks import EXTERNAL, NODE, add_uplink
 from nodes import Server
+
+GUIDE = "docs/guides/networking.md"
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +25,7 @@ def external():
 
 @pytest.fixture(scope="module")
 def server(external):
-    return Server("--cluster-cidr", "10.52.0.0/16", name="node").start_node()
+    return Server(name="node").start_node()
 
 
 @pytest.fixture(scope="module")
@@ -40,26 +43,16 @@ def works(server, external):
     return works
 
 
-def report(server, command):
-    return server.skiff(command, ok=False).stdout
+def points_to_the_guide(server):
+    return f"{GUIDE}#host-firewalls" in server.skiff("status", "--probe-timeout=1s", ok=False).stdout
 
 
-def advice(server, command):
-    """Returns the shell command that `skiff status` or `skiff check` prints for the firewall."""
-    lines = report(server, command).splitlines()
-    return next((after.split("run: ")[1] for line, after in zip(lines, lines[1:]) if "host firewall" in line), None)
-
-
-def follow_advice(server, works, program):
+def follow_advice(server, works, firewall):
     assert not works(), "the firewall blocks nothing"
-    command = wait_for(
-        "the same advice from both", lambda: (one := advice(server, "status")) == advice(server, "check") and one
-    )
-    assert command.startswith(program) and "10.52.0.0/16" in command
-    sh(command)
+    assert points_to_the_guide(server)
+    sh(re.search(rf"^\| {firewall} \| `(.*?)`", (ROOT / GUIDE).read_text(), re.M)[1])
     wait_for("pod traffic", works)
-    assert not advice(server, "check")
-    wait_equal(lambda: advice(server, "status"), None)
+    wait_for("the probes", lambda: not points_to_the_guide(server))
 
 
 def test_a_forward_policy_needs_no_advice(server, works, external):
@@ -71,7 +64,6 @@ def test_a_forward_policy_needs_no_advice(server, works, external):
         assert not works(), "the policy blocks nothing"
     wait_for("pod traffic", works)
     wait_equal(lambda: external.get(NODE, 30081), "external")
-    assert not advice(server, "check")
     for iptables in "iptables-nft", "iptables-legacy":
         assert sh(f"{iptables} -S FORWARD").count("skiff-pod-network") == 4
     sh("iptables-legacy -P FORWARD ACCEPT && nft delete table ip filter")
@@ -89,12 +81,11 @@ def test_advice_for_iptables_rules(server, works):
 @pytest.mark.full
 def test_advice_for_nftables_rules(server, works):
     sh(
-        """nft 'table inet host { chain in { type filter hook input priority 0; policy drop; iif lo accept
+        """nft 'table inet filter { chain input { type filter hook input priority 0; policy drop; iif lo accept
         ct state vmap { established : accept, invalid : drop }; ip saddr { 10.0.0.0/8, 192.168.0.0/16 } tcp dport { 22, 6443 } accept; }; }'"""
     )
-    wait_for("only DNS is reported", lambda: "to DNS (" in report(server, "check"))
-    follow_advice(server, works, "nft")
-    sh("nft delete table inet host")
+    follow_advice(server, works, "nftables")
+    sh("nft delete table inet filter")
 
 
 @pytest.mark.full
@@ -103,17 +94,6 @@ def test_advice_for_ufw(server, works):
     sh("sed -i 's/^IPT_SYSCTL=.*/IPT_SYSCTL=/; s/^IPT_MODULES=.*/IPT_MODULES=/; s/^IPV6=.*/IPV6=no/' /etc/default/ufw")
     sh("ufw --force enable")
     follow_advice(server, works, "ufw")
-    server.api.create(remote_node("far", "203.0.113.7", podCIDR="10.52.7.0/24"))
-    command = wait_for("advice for a node behind a router", lambda: advice(server, "status"))
-    assert command == "ufw prepend allow from 203.0.113.7/32"
-    sh("ufw allow in on uplink to any port 8472 proto udp")
-    others = "other nodes to TCP port 6443, TCP port 10250 ("
-    wait_for("advice for the other ports", lambda: "VXLAN" not in (text := report(server, "status")) and others in text)
-    assert advice(server, "status") == command
-    sh("ufw prepend allow 6443/tcp && ufw prepend allow 10250/tcp")
-    wait_equal(lambda: advice(server, "status"), None)
-    server.api.delete("node", "far")
-    wait_for("the route is gone", lambda: not sh("ip route show 10.52.7.0/24"))
     sh("nft delete table ip filter; nft delete table ip6 filter || true")
 
 
@@ -126,5 +106,5 @@ def test_advice_for_firewalld(server, works):
     wait_for("D-Bus", pathlib.Path("/run/dbus/system_bus_socket").exists)
     subprocess.Popen(["firewalld", "--nofork", "--nopid", "--log-target", "console"])
     wait_for("firewalld", lambda: "filter_IN_public" in sh("nft list chains"))
-    follow_advice(server, works, "firewall-cmd")
+    follow_advice(server, works, "firewalld")
     assert sh("firewall-cmd --state") == "running\n", "firewalld did not survive the reload"

@@ -31,7 +31,7 @@ done
 mkdir -p /run/systemd/system /etc/systemd/system
 chmod +x systemctl
 ip link add uplink up type bridge; ip addr add 198.51.100.1/24 dev uplink
-iptables -P FORWARD DROP; iptables -A INPUT -p udp -j DROP; iptables -A INPUT -i uplink -p tcp -j DROP
+iptables -P FORWARD DROP
 """
 
 
@@ -137,10 +137,8 @@ def test_it_runs_as_a_service(home, installed):
         run("env", f"HOME={home}", "KUBECONFIG=", SKIFF, *line.split(), cwd="/")
 
 
-def test_it_says_how_to_open_the_firewall(installed):
-    assert "run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in installed
-    rules = " && ".join(f"iptables -I INPUT -p tcp --dport {port} -j ACCEPT" for port in (7443, 10250))
-    assert f"run: {rules}\n" in installed
+def test_it_says_how_to_test_the_firewall(installed):
+    assert "A host firewall can block pods; skiff status" in installed
     wait_for("the FORWARD rules", lambda: "skiff" in sh("iptables -S"))
 
 
