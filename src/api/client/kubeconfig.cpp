@@ -1,7 +1,7 @@
-// Loads kubeconfig files.
+#include "skiff/api/client/kubeconfig.hpp"
+
 #include <filesystem>
 
-#include "skiff/api/client/http_client.hpp"
 #include "skiff/api/views/clientcmd.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -29,11 +29,8 @@ Result<std::string> data_or_file(const std::string& field, const std::string& in
 
 Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::path& dir,
                        ClusterAccess& out) {
-  const std::pair<const char*, bool> unsupported[] = {{"exec", user.has_exec()},
-                                                      {"auth-provider", user.has_auth_provider()},
-                                                      {"username", user.has_username()}};
-  for (const auto& [field, present] : unsupported) {
-    if (present) {
+  for (const char* field : {"exec", "auth-provider", "username", "as"}) {
+    if (!user.json()[field].is_null()) {
       return Error{Code::bad_request,
                    "the kubeconfig's user relies on \"" + std::string(field) +
                        "\", which skiff does not support; use a client certificate or a token"};
@@ -55,43 +52,105 @@ Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::p
   return {};
 }
 
-Result<ClusterAccess> read_config(const std::string& path, const std::string& context_name) {
+}  // namespace
+
+KubeconfigFiles KubeconfigFiles::listed(std::string_view variable, const std::string& home) {
+  KubeconfigFiles files{split_nonempty<std::string>(variable, ":")};
+  if (files.paths.empty()) files.paths.push_back(home + "/.kube/config");
+  return files;
+}
+
+const std::string& KubeconfigFiles::file_to_change() const {
+  for (const std::string& path : paths) {
+    if (std::error_code ec; std::filesystem::exists(path, ec)) return path;
+  }
+  return paths.back();
+}
+
+Result<Value> read_kubeconfig_file(const std::string& path) {
   SKIFF_TRY(const std::string text, files::read(path));
-  auto parsed = api::parse_yaml(text);
-  if (!parsed) return annotate(parsed.error(), path);
-  const api::clientcmdv1::Config config(*parsed);
-  const std::filesystem::path dir = std::filesystem::path(path).parent_path();
+  auto documents = api::parse_yaml_stream(text);
+  if (!documents) return annotate(documents.error(), path);
+  if (documents->empty()) return Value::object();
+  if (documents->size() > 1 || !documents->front().is_object()) {
+    return bad_request(path + ": not a valid kubeconfig");
+  }
+  return std::move(documents->front());
+}
+
+Result<Kubeconfig> Kubeconfig::load(const KubeconfigFiles& files) {
+  Kubeconfig out;
+  out.paths_ = join(files.paths, ":");
+  for (const std::string& path : files.paths) {
+    const Result<Value> config = read_kubeconfig_file(path);
+    if (config) {
+      out.merge(path, *config);
+    } else if (files.must_exist || config.error().code != Code::not_found) {
+      return config.error();
+    }
+  }
+  return out;
+}
+
+void Kubeconfig::merge(const std::string& path, const Value& config) {
+  for (const auto& [key, value] : config.members()) {
+    Value& merged = merged_.member(key);
+    if (key != "clusters" && key != "users" && key != "contexts") {
+      if (merged.is_null() || merged == Value("")) merged = value;
+      continue;
+    }
+    for (const Value& entry : value.items()) {
+      // The entries of all three lists have their name in the same field.
+      const std::string& name = api::clientcmdv1::NamedContext(entry).name();
+      if (files_.try_emplace({std::string(key), name}, path).second) merged.push_back(entry);
+    }
+  }
+}
+
+std::string Kubeconfig::file_of(const std::string& list, const std::string& name) const {
+  const auto found = files_.find({list, name});
+  return found == files_.end() ? "" : found->second;
+}
+
+Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const {
+  const api::clientcmdv1::Config config(merged_);
+  const auto directory_of = [&](const char* list, const std::string& name) {
+    return std::filesystem::path(file_of(list, name)).parent_path();
+  };
   ClusterAccess out;
   out.context = context_name.empty() ? config.current_context() : context_name;
+  if (out.context.empty()) return Error{Code::not_found, paths_ + ": there is no current context"};
   const auto context = find_named(config.contexts(), out.context).context();
   if (!context.is_set()) {
-    return Error{Code::not_found, path + ": there is no context \"" + out.context + "\""};
+    return Error{Code::not_found, paths_ + ": there is no context \"" + out.context + "\""};
   }
   const std::string& cluster_name = context.cluster();
   const auto cluster = find_named(config.clusters(), cluster_name).cluster();
   if (!cluster.is_set()) {
-    return Error{Code::not_found, path + ": there is no cluster \"" + cluster_name + "\""};
+    return Error{Code::not_found, paths_ + ": there is no cluster \"" + cluster_name + "\""};
   }
   out.server = cluster.server();
   while (!out.server.empty() && out.server.back() == '/') out.server.pop_back();
   if (out.server.empty()) {
-    return Error{Code::bad_request, path + ": cluster \"" + cluster_name + "\" names no server"};
+    return Error{Code::bad_request, paths_ + ": cluster \"" + cluster_name + "\" names no server"};
   }
   out.tls.insecure_skip_verify = cluster.insecure_skip_tls_verify();
   out.tls.server_name = cluster.tls_server_name();
   SKIFF_TRY(out.tls.ca_pem,
             data_or_file("certificate-authority", cluster.certificate_authority_data(),
-                         cluster.certificate_authority(), dir));
-  SKIFF_CHECK(read_user(find_named(config.users(), context.user()).user(), dir, out));
+                         cluster.certificate_authority(), directory_of("clusters", cluster_name)));
+  SKIFF_CHECK(read_user(find_named(config.users(), context.user()).user(),
+                        directory_of("users", context.user()), out));
   const std::string& ns = context.namespace_();
   if (!ns.empty()) out.ns = ns;
   return out;
 }
 
-}  // namespace
-
 Task<Result<ClusterAccess>> load_kubeconfig(Env env, std::string path, std::string context) {
-  co_return co_await env.blocking->run([path, context] { return read_config(path, context); });
+  co_return co_await env.blocking->run([path, context]() -> Result<ClusterAccess> {
+    SKIFF_TRY(const Kubeconfig config, Kubeconfig::load(KubeconfigFiles::named(path)));
+    return config.access(context);
+  });
 }
 
 }  // namespace skiff::client

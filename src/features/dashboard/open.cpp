@@ -150,8 +150,7 @@ class DashboardBackend {
 // uses no credentials beyond that file. Root's clusters may be stopped.
 Value switchable_clusters(const std::string& kubeconfig) {
   Value out = Value::array();
-  auto config =
-      kubeconfig.empty() ? cmdutil::user_kubeconfig() : cmdutil::read_kubeconfigs(kubeconfig);
+  auto config = cmdutil::user_kubeconfig(kubeconfig);
   if (!config) return out;
   for (const cmdutil::LocalCluster& cluster : cmdutil::LocalCluster::all()) {
     const auto settings = cluster.settings();

@@ -233,7 +233,7 @@ Task<Result<void>> show_status(Env env, StatusArguments arguments) {
   std::error_code ec;
   Result<void> result;
   if (selected && !selected->data_dir.empty() && !arguments.output.json() &&
-      selected->kubeconfig != cmdutil::kHardenedKubeconfig &&
+      selected->kubeconfig.paths.front() != cmdutil::kHardenedKubeconfig &&
       std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
     const std::string name = daemon::NodeRecord::read(selected->data_dir).node_name;
     result = co_await show_agent_status(env, arguments, name);

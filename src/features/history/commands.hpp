@@ -6,14 +6,13 @@
 
 namespace skiff::history {
 
-using kubectl::ClusterResolver;
 using kubectl::display_name;
 using kubectl::NamedResource;
 using kubectl::Request;
 using kubectl::Session;
 
-int history_main(std::vector<std::string> args, ClusterResolver resolver);
-int undo_main(std::vector<std::string> args, ClusterResolver resolver);
+int history_main(std::vector<std::string> args);
+int undo_main(std::vector<std::string> args);
 
 // The flags of each command, except those that select the cluster and the namespace.
 struct HistoryOptions {

@@ -9,18 +9,13 @@
 namespace skiff::history {
 namespace {
 
-template <kubectl::EntryPoint Main>
-int run_command(std::vector<std::string> args) {
-  return kubectl::run_as_subcommand(Main, std::move(args));
-}
-
 class HistoryFeature final : public Feature {
  public:
   std::vector<Command> commands() const override {
-    return {{"history", run_command<history_main>, Command::Section::management,
-             "show who changed an object, and when"},
-            {"undo", run_command<undo_main>, Command::Section::management,
-             "roll back an object or a namespace"}};
+    return {
+        {"history", history_main, Command::Section::management,
+         "show who changed an object, and when"},
+        {"undo", undo_main, Command::Section::management, "roll back an object or a namespace"}};
   }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {

@@ -202,10 +202,9 @@ Error nothing_found(const Session& s, const NamedResource& named, std::int64_t c
 
 }  // namespace
 
-int history_main(std::vector<std::string> args, ClusterResolver resolver) {
+int history_main(std::vector<std::string> args) {
   Request request;
   request.verb = "history";
-  request.resolver = resolver;
   HistoryOptions options;
   cmdutil::Flags flags = connection_flags(request);
   flags.add("all-namespaces", &request.all_namespaces, "",
@@ -224,10 +223,9 @@ int history_main(std::vector<std::string> args, ClusterResolver resolver) {
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_history(s, options); });
 }
 
-int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
+int undo_main(std::vector<std::string> args) {
   Request request;
   request.verb = "undo";
-  request.resolver = resolver;
   UndoOptions options;
   cmdutil::Flags flags = connection_flags(request);
   flags.add("steps", &options.steps, "N", "number of changes of the object to revert (default 1)");

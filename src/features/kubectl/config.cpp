@@ -5,7 +5,6 @@
 
 #include "output.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace skiff::kubectl {
@@ -92,13 +91,14 @@ Value redacted(Value config) {
 }
 
 // set-context NAME|--current --namespace=NS
-int set_context(const std::string& path, const Value& config, const Request& r,
-                bool namespace_given) {
+int set_context(const client::Kubeconfig& config, const Request& r, bool namespace_given) {
   if (r.options.enabled("current") == (r.arguments.size() == 2))
     return fail("specify either a context name or --current");
-  const std::string name =
-      r.options.enabled("current") ? clientcmdv1::Config(config).current_context() : r.arguments[1];
-  if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr) {
+  const std::string name = r.options.enabled("current")
+                               ? clientcmdv1::Config(config.merged()).current_context()
+                               : r.arguments[1];
+  const std::string path = config.file_of_context(name);
+  if (path.empty()) {
     return fail("no context exists with the name: \"" + name + "\"");
   }
   const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
@@ -115,39 +115,41 @@ int set_context(const std::string& path, const Value& config, const Request& r,
 
 }  // namespace
 
+Result<cmdutil::ClusterTarget> select_cluster(const Request& r) {
+  return cmdutil::ClusterSelector{r.cluster, r.context, r.kubeconfig, r.data_dir}
+      .select_for_kubectl();
+}
+
 int config_main(const Request& request, bool namespace_given) {
-  const std::string path = cmdutil::find_kubeconfig(request.kubeconfig);
-  const auto text = files::read(path);
-  if (!text && text.error().code == Code::not_found) {
-    return fail("stat " + path + ": no such file or directory");
-  }
-  if (!text) return fail(text.error().message);
-  auto config = api::parse_yaml(*text);
-  if (!config) return fail(config.error().message);
+  const auto target = select_cluster(request);
+  const auto loaded = target ? client::Kubeconfig::load(target->kubeconfig) : target.error();
+  if (!loaded) return fail(loaded.error().message);
+  Value config = loaded->merged();
   const std::string subcommand = request.arguments.empty() ? "" : request.arguments[0];
-  if (subcommand == "get-contexts") return print_contexts(*config, request);
+  if (subcommand == "get-contexts") return print_contexts(config, request);
   if (subcommand == "current-context") {
-    const std::string& current = clientcmdv1::Config(*config).current_context();
+    const std::string& current = clientcmdv1::Config(config).current_context();
     if (current.empty()) return fail("current-context is not set");
     std::printf("%s\n", current.c_str());
     return 0;
   }
   if (subcommand == "view") {
     const bool raw = request.options.enabled("raw");
-    if (request.options.enabled("minify") && !minify(*config, request.context)) {
+    if (request.options.enabled("minify") && !minify(config, request.context)) {
       return fail("the context to minify does not exist");
     }
     const auto output =
-        render(request.output.empty() ? "yaml" : request.output, raw ? *config : redacted(*config));
+        render(request.output.empty() ? "yaml" : request.output, raw ? config : redacted(config));
     if (!output) return fail(output.error().message);
     std::fputs(output->c_str(), stdout);
     return 0;
   }
   if ((subcommand == "use-context" || subcommand == "use") && request.arguments.size() == 2) {
     const std::string& name = request.arguments[1];
-    if (find_named(clientcmdv1::Config(*config).contexts(), name) == nullptr) {
+    if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr) {
       return fail("no context exists with the name: \"" + name + "\"");
     }
+    const std::string& path = target->kubeconfig.file_to_change();
     const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
       api::edit<clientcmdv1::Config>(c).set_current_context(name);
       return true;
@@ -156,7 +158,7 @@ int config_main(const Request& request, bool namespace_given) {
     std::printf("Switched to context \"%s\".\n", name.c_str());
     return 0;
   }
-  if (subcommand == "set-context") return set_context(path, *config, request, namespace_given);
+  if (subcommand == "set-context") return set_context(*loaded, request, namespace_given);
   return fail("expected config get-contexts, current-context, use-context, set-context or view");
 }
 

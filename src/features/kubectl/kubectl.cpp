@@ -11,7 +11,6 @@
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
-#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -153,20 +152,16 @@ int print_failure(const Error& error) {
   return 1;
 }
 
-Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
-  cmdutil::ClusterFlags flags{
-      r->cluster, r->data_dir.empty() ? r->kubeconfig : r->data_dir + "/kubeconfig", r->context};
-  const bool works_offline = r->dry_run == "client" || r->verb == "version" || r->verb == "explain";
-  if (r->resolver != nullptr && !works_offline) {
-    SKIFF_CO_TRY(flags, r->resolver(flags));
-  }
-  const std::string path = cmdutil::find_kubeconfig(flags.kubeconfig);
-  co_return co_await client::load_kubeconfig(env, path, flags.context);
+Result<client::ClusterAccess> find_access(const Request& r) {
+  SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(r));
+  const bool works_offline = r.dry_run == "client" || r.verb == "version" || r.verb == "explain";
+  if (target.local && !works_offline) SKIFF_CHECK(target.local->require_running());
+  return target.access();
 }
 
 Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session*)> verb,
                int* exit_code) {
-  auto access = co_await find_access(env, &request);
+  auto access = find_access(request);
   Result<int> result = 1;
   const int failure_code =
       request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
@@ -175,7 +170,7 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
     result = co_await verb(&session);
     if (result && session.failed) result = failure_code;
   } else {
-    result = access.error();
+    result = bad_request(access.error().message);  // not an "Error from server"
   }
   if (result) {
     *exit_code = *result;
@@ -187,9 +182,8 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
 
 }  // namespace
 
-int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
+int kubectl_main(std::vector<std::string> args) {
   Request request;
-  request.resolver = resolver;
   bool show_help = false;
   const auto separator = std::find(args.begin(), args.end(), "--");
   if (separator != args.end()) {

@@ -5,12 +5,12 @@
 
 #include "certificate_requests.hpp"
 #include "kubeconfig_connection.hpp"
+#include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/api/views/clientcmd.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/cmdutil/yaml_file.hpp"
 #include "skiff/program/daemon/imported_node.hpp"
 #include "skiff/program/daemon/tokens.hpp"
 #include "skiff/program/membership/join.hpp"
@@ -97,14 +97,14 @@ Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
 }
 
 Result<std::string> ca_in_kubeconfig(const daemon::ServerOptions& options) {
-  SKIFF_TRY(const Value config, cmdutil::read_yaml_file(options.kubeconfig()));
+  SKIFF_TRY(const Value config, client::read_kubeconfig_file(options.kubeconfig()));
   const auto cluster = api::clientcmdv1::Config(config).clusters()[0].cluster();
   return base64_decode(cluster.certificate_authority_data());
 }
 
 // The kubeconfig is replaced atomically, so it is complete even after an interrupted renewal.
 Result<void> restore_credentials(const daemon::ServerOptions& options) {
-  SKIFF_TRY(const Value config, cmdutil::read_yaml_file(options.kubeconfig()));
+  SKIFF_TRY(const Value config, client::read_kubeconfig_file(options.kubeconfig()));
   const auto user = api::clientcmdv1::Config(config).users()[0].user();
   pki::KeyPair pair;
   SKIFF_TRY(pair.certificate_pem, base64_decode(user.client_certificate_data()));

@@ -9,7 +9,6 @@
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
@@ -20,6 +19,7 @@ namespace {
 namespace fs = std::filesystem;
 namespace clientcmdv1 = api::clientcmdv1;
 using api::Value;
+using client::KubeconfigFiles;
 
 bool is_node_data_dir(const std::string& data_dir) {
   std::error_code ec;
@@ -51,7 +51,8 @@ bool has_context(const Value& config, const std::string& name) {
 }
 
 ClusterTarget target_of(const LocalCluster& cluster) {
-  return {cluster.kubeconfig(), "", cluster.file("node-1"), cluster, std::nullopt};
+  return {KubeconfigFiles::named(cluster.kubeconfig()), "", cluster.file("node-1"), cluster,
+          std::nullopt};
 }
 
 ClusterTarget target_of_data_dir(const std::string& data_dir) {
@@ -59,36 +60,33 @@ ClusterTarget target_of_data_dir(const std::string& data_dir) {
     std::error_code ec;
     if (fs::equivalent(cluster.file("node-1"), data_dir, ec)) return target_of(cluster);
   }
-  return {data_dir + "/kubeconfig", "", data_dir, std::nullopt, std::nullopt};
+  return {KubeconfigFiles::named(data_dir + "/kubeconfig"), "", data_dir, std::nullopt,
+          std::nullopt};
 }
 
 ClusterTarget target_of_own_node() {
   ClusterTarget target = target_of_data_dir(node_data_dir());
   // The node of a hardened installation is an agent, whose kubeconfig is not an administrator's.
   if (target.data_dir == installed_data_dir() && ::access(kHardenedKubeconfig, R_OK) == 0) {
-    target.kubeconfig = kHardenedKubeconfig;
+    target.kubeconfig = KubeconfigFiles::named(kHardenedKubeconfig);
   }
   return target;
 }
 
-// `paths` is a list like $KUBECONFIG. An empty `context` is the current one.
-Result<ClusterTarget> target_of_context(const std::string& paths, const std::string& context) {
-  SKIFF_TRY(Value config, read_kubeconfigs(paths));
+// An empty `context` is the current one.
+Result<ClusterTarget> target_of_context(const KubeconfigFiles& files, const std::string& context) {
+  SKIFF_TRY(const auto loaded, client::Kubeconfig::load(files));
+  Value config = loaded.merged();
   if (!context.empty() && !has_context(config, context)) {
-    return Error{Code::not_found, "there is no context \"" + context + "\" in " + paths};
+    return Error{Code::not_found,
+                 "there is no context \"" + context + "\" in " + join(files.paths, ":")};
   }
   if (!context.empty()) api::edit<clientcmdv1::Config>(config).set_current_context(context);
   ClusterTarget target;
-  target.kubeconfig = paths;
+  target.kubeconfig = files;
   target.context = clientcmdv1::Config(config).current_context();
-  for (const std::string& path : split_nonempty<std::string>(paths, ":")) {
-    const auto file_config = read_kubeconfigs(path);
-    if (!file_config || !has_context(*file_config, target.context)) continue;
-    target.kubeconfig = path;
-    break;
-  }
   target.local = LocalCluster::current(config);
-  const fs::path file = target.kubeconfig;
+  const fs::path file = loaded.file_of_context(target.context);
   if (target.local) {
     target.data_dir = target.local->file("node-1");
   } else if (file.filename() == "kubeconfig" &&
@@ -106,22 +104,43 @@ Result<ClusterTarget> target_named(const std::string& name) {
   SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(name));
   const auto config = cluster.exists() ? Result<Value>(Value()) : user_kubeconfig();
   for (const RootCluster& other : root_clusters(config ? *config : Value())) {
-    if (other.name == name) return target_of_context(user_kubeconfig_paths(), other.context);
+    if (other.name == name) return target_of_context(user_kubeconfig_files(), other.context);
   }
   SKIFF_CHECK(cluster.settings());
   return target_of(cluster);
 }
 
+bool has_kubeconfig_variable() { return !getenv_or_empty("KUBECONFIG").empty(); }
+
+bool is_readable(const KubeconfigFiles& files) {
+  return ::access(files.paths.front().c_str(), R_OK) == 0;
+}
+
+// What takes the place of `users`, the target of a kubeconfig that has no current context.
+Result<ClusterTarget> fallback_target(ClusterTarget users) {
+  if (has_kubeconfig_variable()) return users;
+  // Under sudo, root may have a kubeconfig too.
+  for (const KubeconfigFiles& files :
+       {target_of_own_node().kubeconfig, KubeconfigFiles::listed("", getenv_or_empty("HOME"))}) {
+    if (is_readable(files)) return target_of_context(files, "");
+  }
+  return users;
+}
+
 // Rules 2 and 4.
 Result<ClusterTarget> current_target() {
-  SKIFF_TRY(ClusterTarget target, target_of_context(user_kubeconfig_paths(), ""));
+  SKIFF_TRY(ClusterTarget target, target_of_context(user_kubeconfig_files(), ""));
   if (!target.context.empty()) return target;
   if (const auto all = LocalCluster::all(); all.size() == 1) return target_of(all.front());
-  // Under sudo, root may have a kubeconfig too.
-  return target_of_context(find_kubeconfig(""), "");
+  return fallback_target(std::move(target));
 }
 
 }  // namespace
+
+Result<client::ClusterAccess> ClusterTarget::access() const {
+  SKIFF_TRY(const auto config, client::Kubeconfig::load(kubeconfig));
+  return config.access(context);
+}
 
 void ClusterSelector::add_flags(Flags& flags) {
   flags.add("cluster", &cluster, "NAME",
@@ -148,15 +167,14 @@ Result<ClusterTarget> ClusterSelector::select() const {
   if (!cluster.empty()) return target_named(cluster);
   if (!data_dir.empty()) return target_of_data_dir(data_dir);
   if (by_context) {
-    return target_of_context(kubeconfig.empty() ? user_kubeconfig_paths() : kubeconfig, context);
+    return target_of_context(user_kubeconfig_files(kubeconfig), context);
   }
   const auto current = current_target();
   if (!is_node_data_dir(node_data_dir())) return current;
   if (!current || current->context.empty() || (!current->local && !current->root_cluster)) {
     return target_of_own_node();
   }
-  if (!getenv_or_empty("KUBECONFIG").empty() || !is_node_in_service(node_data_dir()))
-    return current;
+  if (has_kubeconfig_variable() || !is_node_in_service(node_data_dir())) return current;
   return bad_request("failed to choose a cluster: there is a node in " + node_data_dir() +
                      ", but the current context is a local cluster; use --data-dir " +
                      node_data_dir() + " or --context " + current->context);
@@ -170,6 +188,16 @@ Result<ClusterTarget> ClusterSelector::select_data_dir() const {
   return bad_request(
       "this command needs the server's data directory; run it on the server, without --kubeconfig "
       "or --context");
+}
+
+Result<ClusterTarget> ClusterSelector::select_for_kubectl() const {
+  if (!(cluster + context + kubeconfig + data_dir).empty()) return select();
+  Result<ClusterTarget> current = target_of_context(user_kubeconfig_files(), "");
+  if (has_kubeconfig_variable()) return current;
+  const bool is_local = current && (current->local || current->root_cluster);
+  if (is_local && !is_node_in_service(node_data_dir())) return current;
+  if (ClusterTarget node = target_of_own_node(); is_readable(node.kubeconfig)) return node;
+  return current && current->context.empty() ? fallback_target(*current) : current;
 }
 
 Result<LocalCluster> ClusterSelector::select_local() const {
@@ -197,52 +225,12 @@ std::string ClusterSelector::as_flags() const {
     name =
         settings && !settings->contexts.empty() ? settings->contexts.back().name : target->context;
     if (!config || !has_context(*config, name))
-      return "--kubeconfig " + shell_word(target->kubeconfig);
+      return "--kubeconfig " + shell_word(target->kubeconfig.paths.front());
   }
   std::vector<std::string> flags;
   if (!kubeconfig.empty()) flags.push_back("--kubeconfig " + shell_word(kubeconfig));
   if (!name.empty()) flags.push_back("--context " + shell_word(name));
   return join(flags, " ");
-}
-
-Result<ClusterFlags> resolve_cluster(ClusterFlags given) {
-  const bool named = !given.cluster.empty();
-  const bool in_users_file = sudo_user() && given.kubeconfig.empty() && !given.context.empty();
-  const auto target =
-      named || in_users_file
-          ? ClusterSelector{given.cluster, given.context, given.kubeconfig, ""}.select()
-          : target_of_context(find_kubeconfig(given.kubeconfig), given.context);
-  if (!target && named) return target.error();
-  if (!target) return given;  // the caller reports a bad kubeconfig
-  if (target->local) SKIFF_CHECK(target->local->require_running());
-  if (!named && !(in_users_file && target->local)) return given;
-  return ClusterFlags{"", target->kubeconfig, target->context};
-}
-
-void set_default_kubeconfig() {
-  if (!getenv_or_empty("KUBECONFIG").empty()) return;
-  const bool custom = node_data_dir() != default_data_dir();  // kubectl knows only the default
-  if (!sudo_user() && !custom) return;
-  const auto target = ClusterSelector().select();
-  if (!target || !(target->local || (custom && target->data_dir == node_data_dir()))) return;
-  ::setenv("KUBECONFIG", target->kubeconfig.c_str(), 1);
-}
-
-std::string find_kubeconfig(const std::string& given) {
-  if (!given.empty()) return given;
-  if (const std::string from_environment = getenv_or_empty("KUBECONFIG"); !from_environment.empty())
-    return from_environment;
-  const std::string home = getenv_or_empty("HOME").empty() ? "." : getenv_or_empty("HOME");
-  if (::access(kHardenedKubeconfig, R_OK) == 0) return kHardenedKubeconfig;
-  // The default data directory of `skiff server`.
-  const std::string xdg = getenv_or_empty("XDG_DATA_HOME");
-  const std::string data = xdg.empty() ? home + "/.local/share" : xdg;
-  const std::string server = (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff";
-  std::string users = home + "/.kube/config";
-  if (::access((server + "/kubeconfig").c_str(), R_OK) != 0) return users;
-  // As for other commands, a current local cluster takes precedence over a server that has ended.
-  const auto current = ClusterSelector{"", "", users, ""}.select();
-  return current && current->local && !is_node_in_service(server) ? users : server + "/kubeconfig";
 }
 
 }  // namespace skiff::cmdutil

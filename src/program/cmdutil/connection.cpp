@@ -7,10 +7,10 @@
 namespace skiff::cmdutil {
 namespace {
 
-Task<Result<client::ClusterAccess>> read_access(Env env, std::string file, std::string context) {
-  auto access = co_await client::load_kubeconfig(env, std::move(file), std::move(context));
-  if (access) co_return std::move(access);
-  co_return unavailable(
+Result<client::ClusterAccess> read_access(const ClusterTarget& target) {
+  auto access = target.access();
+  if (access) return access;
+  return unavailable(
       "no cluster is configured (create one with skiff up, or select one with --cluster, "
       "--context, --kubeconfig or --data-dir): " +
       access.error().message);
@@ -21,7 +21,7 @@ Task<Result<client::ClusterAccess>> read_access(Env env, std::string file, std::
 Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector) {
   SKIFF_CO_TRY(const ClusterTarget target, selector.select());
   if (target.local) SKIFF_CO_CHECK(target.local->require_running());
-  co_return co_await read_access(env, target.kubeconfig, target.context);
+  co_return co_await env.blocking->run([target] { return read_access(target); });
 }
 
 Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSelector selector) {
@@ -30,7 +30,9 @@ Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSe
 }
 
 Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std::string data_dir) {
-  SKIFF_CO_TRY(auto access, co_await read_access(env, data_dir + "/kubeconfig", ""));
+  const ClusterTarget target{.kubeconfig =
+                                 client::KubeconfigFiles::named(data_dir + "/kubeconfig")};
+  SKIFF_CO_TRY(auto access, co_await env.blocking->run([target] { return read_access(target); }));
   co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 

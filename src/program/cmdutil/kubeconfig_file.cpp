@@ -1,6 +1,5 @@
 // Edits the user's kubeconfig.
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
-#include "skiff/program/cmdutil/paths.hpp"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -8,16 +7,15 @@
 
 #include <cerrno>
 #include <filesystem>
-#include <sstream>
 #include <utility>
 
+#include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/lock_file.hpp"
 
 namespace skiff::cmdutil {
@@ -135,21 +133,15 @@ Result<void> replace_file(const std::string& path, std::string_view text) {
   return file.commit();
 }
 
-Result<Value> read_config(const std::string& path) {
-  const Result<std::string> text = files::read(path);
-  if (!text && text.error().code == Code::not_found) return Value::object();
-  if (!text) return text.error();
-  SKIFF_TRY(auto documents, api::parse_yaml_stream(*text));
-  if (documents.empty()) return Value::object();
-  if (documents.size() > 1 || !documents[0].is_object()) {
-    return Error{Code::bad_request, "not a valid kubeconfig"};
-  }
-  return std::move(documents[0]);
+Result<Value> read_config_or_empty(const std::string& path) {
+  Result<Value> config = client::read_kubeconfig_file(path);
+  if (!config && config.error().code == Code::not_found) return Value::object();
+  return config;
 }
 
 Result<void> change_locked(const std::string& path,
                            const std::function<bool(Value& config)>& change) {
-  SKIFF_TRY(Value config, read_config(path));
+  SKIFF_TRY(Value config, read_config_or_empty(path));
   if (!change(config)) return {};
   const std::string text = api::to_yaml(config);
   const auto reparsed = api::parse_yaml(text);
@@ -160,35 +152,6 @@ Result<void> change_locked(const std::string& path,
 }
 
 }  // namespace
-
-std::string kubeconfig_to_change(const std::string& variable, const std::string& home) {
-  std::stringstream list(variable);
-  std::string last;
-  std::error_code ec;
-  for (std::string path; std::getline(list, path, ':');) {
-    if (path.empty()) continue;
-    if (fs::exists(path, ec)) return path;
-    last = path;
-  }
-  return last.empty() ? home + "/.kube/config" : last;
-}
-
-Result<Value> read_kubeconfigs(const std::string& paths) {
-  Value merged = Value::object();
-  std::stringstream in(paths);
-  for (std::string path; std::getline(in, path, ':');) {
-    const auto config = read_config(path);
-    if (!config) return annotate(config.error(), "failed to read " + path);
-    for (const char* list : {"clusters", "users", "contexts"}) {
-      for (const Value& entry : (*config)[list].items()) merged.member(list).push_back(entry);
-    }
-    if (clientcmdv1::Config(merged).current_context().empty()) {
-      api::edit<clientcmdv1::Config>(merged).set_current_context(
-          clientcmdv1::Config(*config).current_context());
-    }
-  }
-  return merged;
-}
 
 bool is_current_cluster(const Value& config, const Value& server_config) {
   const Value context =
@@ -235,7 +198,7 @@ bool remove_context(Value& config, const Value& server_config, const std::string
 
 Result<void> export_kubeconfig(const std::string& path, const std::string& text) {
   SKIFF_TRY(const Value server_config, api::parse_yaml(text));
-  const auto existing = read_config(path);
+  const auto existing = read_config_or_empty(path);
   if (!existing) return annotate(existing.error(), "failed to update " + path);
   const bool same_cluster = owns_cluster(server_config, first_entry(*existing, "cluster"));
   if (existing->empty() || (!same_cluster && is_earlier_copy(*existing, server_config))) {

@@ -11,6 +11,7 @@
 #include <filesystem>
 #include <sstream>
 
+#include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -169,8 +170,7 @@ std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
 }
 
 Result<Value> LocalCluster::read_kubeconfig() const {
-  SKIFF_TRY(const std::string text, files::read(kubeconfig()));
-  return api::parse_yaml(text);
+  return client::read_kubeconfig_file(kubeconfig());
 }
 
 std::string LocalCluster::context() const {

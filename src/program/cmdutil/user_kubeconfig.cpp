@@ -59,17 +59,19 @@ std::string next_context(const AddedContext& removed) {
 
 }  // namespace
 
-std::string user_kubeconfig_paths() {
-  const std::string paths = getenv_or_empty("KUBECONFIG");
-  return paths.empty() ? user_home() + "/.kube/config" : paths;
+client::KubeconfigFiles user_kubeconfig_files(const std::string& named) {
+  if (!named.empty()) return client::KubeconfigFiles::named(named);
+  return client::KubeconfigFiles::listed(getenv_or_empty("KUBECONFIG"), user_home());
 }
 
-Result<Value> user_kubeconfig() { return read_kubeconfigs(user_kubeconfig_paths()); }
+Result<Value> user_kubeconfig(const std::string& named) {
+  SKIFF_TRY(const auto config, client::Kubeconfig::load(user_kubeconfig_files(named)));
+  return config.merged();
+}
 
 Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings& settings,
                               const std::string& file) {
-  const std::string path = fs::absolute(
-      file.empty() ? kubeconfig_to_change(getenv_or_empty("KUBECONFIG"), user_home()) : file);
+  const std::string path = fs::absolute(user_kubeconfig_files(file).file_to_change());
   Value others;
   if (file.empty()) {
     SKIFF_TRY(others, user_kubeconfig());

@@ -12,7 +12,7 @@
 
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/features/kubectl/kubectl.hpp"
+#include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::kubectl {
@@ -49,7 +49,6 @@ struct Request {
   std::string kubeconfig;
   std::string context;
   std::string cluster;
-  ClusterResolver resolver = nullptr;
   std::string ns;
   bool all_namespaces = false;
   std::string output;  // "", wide, name, json, yaml, jsonpath=..., custom-columns=...
@@ -174,9 +173,5 @@ Result<Duration> parse_duration(std::string_view text);
 using Verb = Task<Result<int>> (*)(Session*);
 // Runs `verb` against the cluster that `request` selects. Prints errors and returns the exit code.
 int run_verb(Request request, const std::function<Task<Result<int>>(Session*)>& verb);
-
-using EntryPoint = int (*)(std::vector<std::string> args, ClusterResolver resolver);
-// Runs `main` as a subcommand of skiff, with access to the invoking user's local clusters.
-int run_as_subcommand(EntryPoint main, std::vector<std::string> args);
 
 }  // namespace skiff::kubectl

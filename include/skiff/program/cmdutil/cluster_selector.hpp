@@ -19,11 +19,14 @@
 namespace skiff::cmdutil {
 
 struct ClusterTarget {
-  std::string kubeconfig;  // may not exist
-  std::string context;     // "": the file's current context
-  std::string data_dir;    // of a node on this machine; "" if none is known or readable
+  client::KubeconfigFiles kubeconfig;  // may not exist
+  std::string context;                 // "": the current context
+  std::string data_dir;                // of a node on this machine; "" if none is known or readable
   std::optional<LocalCluster> local;
   std::optional<RootCluster> root_cluster;
+
+  // Reads the address and the credentials.
+  Result<client::ClusterAccess> access() const;
 };
 
 struct ClusterSelector {
@@ -41,26 +44,15 @@ struct ClusterSelector {
   // For commands that need a server's files: fails if a remote cluster was named, and falls back to
   // the default data directory, in which a server may be about to be set up.
   Result<ClusterTarget> select_data_dir() const;
+  // For `skiff kubectl`, `history` and `undo`. As with the real kubectl, $KUBECONFIG always
+  // decides, and a local cluster needs a context. Where select() makes the user choose, selects the
+  // node.
+  Result<ClusterTarget> select_for_kubectl() const;
   // For commands that manage local clusters: never selects anything else.
   Result<LocalCluster> select_local() const;
   // The flags with which `skiff kubectl` and other commands reach the cluster that was named, such
   // as "--context skiff-two"; "" if no cluster, context or kubeconfig was named.
   std::string as_flags() const;
 };
-
-// Under sudo, points $KUBECONFIG at the invoking user's kubeconfig if that selects a local cluster.
-// Also points it at the kubeconfig of a node with a custom data directory. Does nothing if it is
-// set. For the built-in kubectl, which has its own flags.
-void set_default_kubeconfig();
-
-// The built-in kubectl's flags that select a cluster; each may be empty.
-struct ClusterFlags {
-  std::string cluster;  // the name of a local cluster
-  std::string kubeconfig;
-  std::string context;
-};
-// Returns the kubeconfig and context that `skiff kubectl`, `history` and `undo` use. Fails for a
-// local cluster that is stopped or paused.
-Result<ClusterFlags> resolve_cluster(ClusterFlags given);
 
 }  // namespace skiff::cmdutil

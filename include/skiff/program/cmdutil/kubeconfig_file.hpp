@@ -9,18 +9,6 @@
 
 namespace skiff::cmdutil {
 
-// The file to read: `given`, else $KUBECONFIG, else skiff's own if it can be read, else
-// ~/.kube/config.
-std::string find_kubeconfig(const std::string& given);
-
-// Returns the file that kubectl would write: the first existing entry of `variable` (the
-// colon-separated $KUBECONFIG), else its last entry, or HOME/.kube/config if it is empty.
-std::string kubeconfig_to_change(const std::string& variable, const std::string& home);
-
-// The clusters, users, contexts and current-context of the files in `paths` (separated by colons),
-// in order of precedence. Missing files count as empty; unreadable ones are an error. Blocks.
-Result<api::Value> read_kubeconfigs(const std::string& paths);
-
 // In the pure functions below, `server_config` is a server's kubeconfig, with one cluster, user and
 // context. Names do not prove ownership, since every server uses the same ones: a cluster entry
 // belongs to `server_config` if it has the same CA and host, and a user entry if that CA issued its

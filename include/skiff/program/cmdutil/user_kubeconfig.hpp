@@ -5,13 +5,15 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::cmdutil {
 
-// The files that kubectl reads when it is given no flags, separated by colons, and their contents.
-std::string user_kubeconfig_paths();
-Result<api::Value> user_kubeconfig();
+// The files that kubectl reads with --kubeconfig=`named` ("": without that flag), and their merged
+// contents.
+client::KubeconfigFiles user_kubeconfig_files(const std::string& named = "");
+Result<api::Value> user_kubeconfig(const std::string& named = "");
 
 // Adds the cluster's context to `file` ("": where kubectl would), makes it current, and records
 // that in the cluster's settings.

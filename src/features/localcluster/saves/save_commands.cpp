@@ -200,7 +200,8 @@ Result<void> check_nothing_is_mounted(const cmdutil::LocalCluster& cluster) {
 // Removes a context whose keys are lost, or the new keys would get a context with another name.
 // Without the keys, only the server's port shows that the entries are still the cluster's.
 Result<void> remove_outdated_context(const cmdutil::AddedContext& added, std::int64_t port) {
-  SKIFF_TRY(api::Value outdated, cmdutil::read_kubeconfigs(added.kubeconfig));
+  SKIFF_TRY(const auto file, client::Kubeconfig::load({.paths = {added.kubeconfig}}));
+  api::Value outdated = file.merged();
   const auto config = api::edit<api::clientcmdv1::Config>(outdated);
   const auto is_other = [&](auto entry) { return entry.name() != added.name; };
   config.clusters().erase_if(is_other);

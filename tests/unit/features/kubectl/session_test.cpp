@@ -5,7 +5,6 @@
 
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/base/program.hpp"
-#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace session_test {
 
@@ -81,19 +80,6 @@ TEST_CASE("durations") {
     CHECK((parsed ? std::chrono::duration_cast<std::chrono::milliseconds>(*parsed).count() : -1) ==
           row.milliseconds);
   }
-}
-
-TEST_CASE("which kubeconfig is used") {
-  ::unsetenv("KUBECONFIG");
-  ::setenv("HOME", "/nowhere", 1);
-  ::unsetenv("XDG_DATA_HOME");
-  const std::string own = "/var/lib/skiff/kubeconfig";  // of root, if skiff was ever run here
-  const bool has_own = ::geteuid() == 0 && fs::exists(own);
-  CHECK(cmdutil::find_kubeconfig("") == (has_own ? own : "/nowhere/.kube/config"));
-  ::setenv("KUBECONFIG", "/set", 1);
-  CHECK(cmdutil::find_kubeconfig("") == "/set");
-  CHECK(cmdutil::find_kubeconfig("/given") == "/given");
-  ::unsetenv("KUBECONFIG");
 }
 
 TEST_CASE("manifests from files and directories") {

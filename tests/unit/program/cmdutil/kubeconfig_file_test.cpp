@@ -8,6 +8,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "support/fixture.hpp"
 
@@ -91,7 +92,7 @@ TEST_CASE("kubeconfig: the file that kubectl would write to") {
                       {"/nowhere/a::/nowhere/c", "/nowhere/c"}};
   for (const Row& row : rows) {
     INFO(row.variable);
-    CHECK(kubeconfig_to_change(row.variable, "/home/x") == row.want);
+    CHECK(client::KubeconfigFiles::listed(row.variable, "/home/x").file_to_change() == row.want);
   }
 }
 
