@@ -153,8 +153,8 @@ struct Selection {
 };
 
 // Parses the arguments and checks every name, so that a mistyped command changes nothing.
-Result<Selection> parse_clusters(const char* command, const std::vector<std::string>& args,
-                                 const char* usage, LifecycleAction action) {
+Result<Selection> parse_clusters(const std::vector<std::string>& args, const char* usage,
+                                 LifecycleAction action) {
   cmdutil::ClusterSelector selector;
   Selection out;
   bool all = false;
@@ -231,7 +231,7 @@ Result<void> confirm_down(const Selection& selection) {
 int run_on_clusters(const char* command, const char* usage, const std::vector<std::string>& args,
                     const char* done, Result<void> (*change)(const cmdutil::LocalCluster& cluster),
                     LifecycleAction action = LifecycleAction::change) {
-  const auto selection = parse_clusters(command, args, usage, action);
+  const auto selection = parse_clusters(args, usage, action);
   if (!selection) return print_failure(command, selection.error());
   if (action == LifecycleAction::remove) {
     const Result<void> confirmed = confirm_down(*selection);

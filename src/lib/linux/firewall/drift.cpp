@@ -111,7 +111,7 @@ void ExpectedTables::record(const Batch& batch) {
 
 Result<void> ExpectedTables::load(netlink::Socket& socket, const Key& key, Check check) {
   const auto read = [&](std::uint16_t type, const std::string& set) -> Result<void> {
-    const Query request{type, key.first, type != NFT_MSG_GETTABLE, key.second, set, {}};
+    const Query request{type, key.first, type != NFT_MSG_GETTABLE, key.second, set};
     SKIFF_TRY(const auto messages, query(socket, request));
     for (const netlink::Message& message : messages) apply(message.type, message.payload);
     return {};

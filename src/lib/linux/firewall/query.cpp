@@ -44,13 +44,6 @@ Result<std::vector<netlink::Message>> query(netlink::Socket& socket, const Query
   w.header(nfgenmsg{request.family, NFNETLINK_V0, 0});
   if (!request.table.empty()) w.attribute(1, std::string_view(request.table));
   if (!request.name.empty()) w.attribute(2, std::string_view(request.name));
-  if (!request.key.empty()) {
-    const auto list = w.begin_nest(NFTA_SET_ELEM_LIST_ELEMENTS);
-    const auto element = w.begin_nest(NFTA_LIST_ELEM);
-    const auto key = w.begin_nest(NFTA_SET_ELEM_KEY);
-    w.attribute(NFTA_DATA_VALUE, request.key);
-    for (const auto nest : {key, element, list}) w.end_nest(nest);
-  }
   w.end_message();
   SKIFF_TRY(auto reply,
             socket.exchange(w.bytes(), request.dump ? netlink::Until::done : netlink::Until::ack));

@@ -33,7 +33,6 @@ struct Query {
   std::uint8_t family = 0;  // 0: all
   bool dump = false;
   std::string table, name;
-  ByteView key;  // for NFT_MSG_GETSETELEM
 };
 // An object that does not exist yields no messages.
 Result<std::vector<netlink::Message>> query(netlink::Socket& socket, const Query& request);
