@@ -1,18 +1,16 @@
 // skiff undo: rolls an object or namespace back to an earlier state with new writes.
-#include <cstdio>
 
 #include "commands.hpp"
-#include "diff.hpp"
 #include "restore_owners.hpp"
 #include "restore_volumes.hpp"
 #include "restore_writes.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/rbac.hpp"
-#include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/features/history/undo.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
+#include "undo_report.hpp"
 #include "undo_target.hpp"
 
 namespace skiff::history {
@@ -36,26 +34,6 @@ Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
       ": it has been compacted, or you lack permission for the history subresource");
 }
 
-void append_to_report(const RestoreStep& step, bool dry_run, UndoReport* report) {
-  const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
-                     : step.type == RestoreStep::Type::update ? "restored"
-                                                              : "deleted";
-  const api::corev1::PersistentVolumeClaim claim(step.document);
-  const bool with_data = step.type == RestoreStep::Type::create &&
-                         step.resource->is("", "persistentvolumeclaims") &&
-                         (!claim.spec().volume_name().empty() ||
-                          claim.annotations().contains(wellknown::local_path::kRestoreFrom));
-  report->text += display_name(*step.resource, step.name) + " " + verb +
-                  (with_data ? " with its data" : "") + (dry_run ? " (dry run)\n" : "\n");
-  ++report->changes;
-  if (step.type != RestoreStep::Type::update) return;
-  const bool secret = step.resource->is("", "secrets");
-  const Value before = without_status_and_versions(step.before);
-  const Value after = without_status_and_versions(step.document);
-  const auto found = differences(before, after);
-  report->text += diff_text(found, secret);
-}
-
 // Finds the data of the PVCs that `steps` recreate. Fails before anything is written if some of it
 // is lost, unless the user has accepted that.
 Task<Result<void>> plan_volumes(Session* s, UndoOptions options, std::span<RestoreStep> steps,
@@ -77,7 +55,7 @@ Task<Result<void>> plan_volumes(Session* s, UndoOptions options, std::span<Resto
                         "Nothing was changed. To continue with empty volumes, run "
                         "skiff undo with --allow-empty-volumes"};
   }
-  if (!losses.empty()) report->text += "warning: " + losses;
+  report_warning(losses, report);
   co_return Result<void>();
 }
 
@@ -109,7 +87,7 @@ Task<Result<void>> recreate_namespace(Session* s, UndoOptions options,
   step.name = s->ns;
   step.document = document_for_create(*earlier->resource, earlier->object);
   SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run, revision));
-  append_to_report(step, options.dry_run, report);
+  report_step(step, options.dry_run, report);
   co_return Result<void>();
 }
 
@@ -153,7 +131,7 @@ Task<Result<void>> check_plan(Session* s, UndoOptions options, std::span<Restore
                               std::int64_t dry_run_revision, std::string problems,
                               UndoReport* report) {
   if (options.dry_run || options.partial) {
-    if (!problems.empty()) report->text += "warning: " + problems;
+    report_warning(problems, report);
     co_return Result<void>();
   }
   for (const RestoreStep& step : steps) {
@@ -181,30 +159,6 @@ Result<void> confirm_removals(UndoOptions options, std::span<const RestoreStep> 
   return cmdutil::confirm_deletion(join(claims, " and ") + ", created since that revision");
 }
 
-std::string omissions_text(const Omissions& omitted, std::int64_t revision) {
-  std::string out;
-  std::string derived;
-  for (const auto& [d, omission] : omitted.objects) {
-    const std::string name = display_name(*d->resource, api::object_meta(d->object).name());
-    switch (omission) {
-      case Omission::derived:
-        derived += (derived.empty() ? "" : ", ") + name;
-        break;
-      case Omission::controlled:
-        out += name + " is not rolled back, because a controller manages it; undo it by name " +
-               "with --to-revision " + std::to_string(revision) + "\n";
-        break;
-      case Omission::finished_job:
-        out += name + " is not recreated: it had finished, and would run again\n";
-        break;
-      case Omission::terminating:
-        out += name + " is not restored: it is being deleted; retry once the deletion completes\n";
-        break;
-    }
-  }
-  return derived.empty() ? out : out + "left to their controllers: " + derived + "\n";
-}
-
 // A failure is reported, and does not stop the other steps. Returns the number of failures.
 Task<std::size_t> apply_steps(Session* s, UndoOptions options, std::span<RestoreStep> steps,
                               std::int64_t revision, UndoReport* report) {
@@ -217,7 +171,7 @@ Task<std::size_t> apply_steps(Session* s, UndoOptions options, std::span<Restore
       result = co_await apply_step(s, &step, options.dry_run, revision);
     }
     if (result) {
-      append_to_report(step, options.dry_run, report);
+      report_step(step, options.dry_run, report);
     } else {
       report->rejections.push_back(result.error().message);
       ++failed;
@@ -296,7 +250,7 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
   const std::span<RestoreStep> all_steps(steps);
   const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
-  report->text += dependents.warnings + omissions_text(omitted, state->revision);
+  report_omissions(dependents.warnings, omitted, state->revision, report);
   const std::int64_t revision = options.dry_run ? 0 : state->revision;
   if (steps.size() > 1) {
     SKIFF_CO_CHECK(co_await check_plan(s, options, all_steps, 0, "", report));
@@ -304,16 +258,13 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
     co_await apply_steps(s, options, all_steps, revision, report);
   } else {
     SKIFF_CO_CHECK(co_await apply_step(s, &steps.back(), options.dry_run, revision));
-    append_to_report(steps.back(), options.dry_run, report);
+    report_step(steps.back(), options.dry_run, report);
   }
   co_await restore_owner_references(s, options, &state->earlier, report);
   co_await restore_all_owner_references(s, options, &dependents.deleted, &omitted, report);
   co_await restore_all_owner_references(s, options, &dependents.surviving, &omitted, report);
   if (r.is("apiextensions.k8s.io", "customresourcedefinitions")) {
-    report->text +=
-        "its custom resources are not recreated; undo them or their namespaces with "
-        "--to-revision " +
-        std::to_string(state->revision) + "\n";
+    report_recreated_crd(state->revision, report);
   }
   co_return Result<void>();
 }
@@ -344,14 +295,14 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
   const std::vector<ResourceObject> before(1, state.earlier);
   const Omissions omitted = find_omissions(before, {{&r, live}});
   if (omitted.replaced_claims.empty() && equal_in_restorable_fields(r, earlier, live)) {
-    report->text += name + " unchanged\n";
+    report_unchanged(name, report);
     co_return Result<void>();
   }
   const std::span<RestoreStep> steps(&step, 1);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, steps, &omitted, report));
   const std::int64_t revision = options.dry_run ? 0 : state.revision;
   SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run, revision));
-  append_to_report(step, options.dry_run, report);
+  report_step(step, options.dry_run, report);
   co_return Result<void>();
 }
 
@@ -390,7 +341,7 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   SKIFF_CO_CHECK(
       co_await check_plan(s, options, all_steps, revision, missing_crd_warnings, report));
   SKIFF_CO_CHECK(confirm_removals(options, all_steps));
-  report->text += earlier.warnings + omissions_text(omitted, revision);
+  report_omissions(earlier.warnings, omitted, revision, report);
   if (deleted.resource != nullptr)
     SKIFF_CO_CHECK(co_await recreate_namespace(s, options, &deleted, revision, report));
   const std::size_t report_size = report->text.size();
@@ -399,12 +350,10 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   co_await restore_all_owner_references(s, options, &earlier.objects, &omitted, report);
   if (deleted.resource == nullptr && report->text.size() == report_size &&
       report->rejections.empty()) {
-    report->text += "namespace " + s->ns + " unchanged\n";
+    report_unchanged("namespace " + s->ns, report);
     co_return Result<void>();
   }
-  report->text += "namespace " + s->ns + ": " + std::to_string(steps.size() - failed) + " changes" +
-                  (options.dry_run ? " would be made, " : " made, ") +
-                  std::to_string(report->rejections.size()) + " failed\n";
+  report_totals(s->ns, steps.size() - failed, options.dry_run, report);
   co_return Result<void>();
 }
 
@@ -416,8 +365,9 @@ Task<Result<UndoOptions>> resolve_time(Session* s, UndoOptions options, NamedRes
   SKIFF_CO_TRY(const RevisionAtTime found, co_await revision_at_time(s, named, time.last));
   options.to_revision = found.revision;
   if (found.may_be_later) {
-    report->text += "warning: no change up to " + format_time(time.last) +
-                    " is retained; using the oldest retained state, which may be newer\n";
+    report_warning("no change up to " + format_time(time.last) +
+                       " is retained; using the oldest retained state, which may be newer\n",
+                   report);
   }
   co_return options;
 }
@@ -455,14 +405,7 @@ Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
 
 Task<Result<int>> run_undo(Session* s, UndoOptions options) {
   SKIFF_CO_TRY(const UndoReport report, co_await undo_requested(s, options));
-  for (const std::string& rejection : report.rejections) {
-    std::fprintf(stderr, "error: %s\n", rejection.c_str());
-  }
-  std::fputs(report.text.c_str(), stdout);
-  if (report.changes == 0 && report.rejections.empty() && options.to_revision > 0) {
-    std::printf(
-        "--to-revision keeps the change with that revision; --before-revision reverts it\n");
-  }
+  print_report(report, options);
   co_return report.rejections.empty() ? 0 : 1;
 }
 
