@@ -1,11 +1,11 @@
 // kubectl cp: copies files to and from containers, using tar in the container's image.
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <cerrno>
 #include <filesystem>
 
 #include "cmd/cp_archive.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -66,11 +66,11 @@ Task<Result<int>> copy_to_pod(Session* s, std::string from, FileSpec to) {
 }
 
 // Closes `fd` on the pool's thread, which unblocks the sender when extraction fails.
-Task<void> extract_in_pool(Env env, int fd, std::string source, fs::path target,
+Task<void> extract_in_pool(Env env, UniqueFd fd, std::string source, fs::path target,
                            Result<void>* result) {
   co_await env.blocking->run([&] {
-    *result = extract_archive(fd, source, target);
-    ::close(fd);
+    *result = extract_archive(fd.get(), source, target);
+    fd.reset();
   });
 }
 
@@ -85,11 +85,12 @@ Task<Result<int>> copy_from_pod(Session* s, FileSpec from, std::string to) {
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, sockets) != 0) {
     co_return errno_error(errno, "failed to create a socket pair");
   }
+  UniqueFd reader(sockets[0]), writer(sockets[1]);
   Result<void> extracted;
   TaskGroup group(s->env.executor);
-  group.spawn("extract", extract_in_pool(s->env, sockets[0], from.path, target, &extracted));
+  group.spawn("extract", extract_in_pool(s->env, std::move(reader), from.path, target, &extracted));
   Output output{.raw = false};
-  output.sink = [fd = sockets[1]](std::string_view bytes) -> Result<void> {
+  output.sink = [fd = writer.get()](std::string_view bytes) -> Result<void> {
     while (!bytes.empty()) {
       const ssize_t n = ::send(fd, bytes.data(), bytes.size(), MSG_NOSIGNAL);
       if (n < 0 && errno != EINTR) return errno_error(errno, "failed to extract the archive");
@@ -99,7 +100,7 @@ Task<Result<int>> copy_from_pod(Session* s, FileSpec from, std::string to) {
   };
   const std::vector<std::string> pack = {"tar", "cf", "-", from.path};
   const Result<int> code = co_await run_in_pod(s, from.pod, pack, nullptr, &output);
-  ::close(sockets[1]);
+  writer.reset();  // the end of the archive
   co_await group.join();
   if (!extracted) co_return extracted.error();
   co_return code;
