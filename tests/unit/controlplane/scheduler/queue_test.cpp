@@ -96,10 +96,11 @@ TEST_CASE("only a change that matters wakes an unschedulable pod") {
   f.pop();
   f.fail("a");
   f.loop.run(10s);
-  auto notified = builders::pod_value("a");
-  notified.member("status").set("conditions", api::parse_yaml("[{type: PodScheduled}]").value());
+  auto with_condition = builders::pod_value("a");
+  with_condition.member("status").set("conditions",
+                                      api::parse_yaml("[{type: PodScheduled}]").value());
   f.queue.add_or_update(
-      std::make_shared<const PodInfo>(builders::stored<corev1::Pod>(std::move(notified))));
+      std::make_shared<const PodInfo>(builders::stored<corev1::Pod>(std::move(with_condition))));
   CHECK(f.pop().empty());
   f.queue.move_to_active_or_backoff(cluster_event::all,
                                     [](const PodInfo& p) { return p.has_affinity(); });

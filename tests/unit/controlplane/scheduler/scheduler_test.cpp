@@ -76,8 +76,8 @@ TEST_CASE("an unschedulable pod is reported once and bound when a node is added"
   f.add_pod("p", requesting("{cpu: '1'}"));
   f.start();
   f.loop.run(5s);
-  const auto notified = f.api.find(kPods.at("a", "p"));
-  const api::Value& condition = (*notified)["status"]["conditions"][std::size_t{0}];
+  const auto pending = f.api.find(kPods.at("a", "p"));
+  const api::Value& condition = (*pending)["status"]["conditions"][std::size_t{0}];
   CHECK(condition["type"].as_string() == "PodScheduled");
   CHECK(condition["status"].as_string() == "False");
   CHECK(condition["reason"].as_string() == "Unschedulable");
@@ -282,20 +282,20 @@ TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") 
             ", resources: {requests: {storage: 10Gi}}}}");
     f.add_pod(name, "{volumes: [{name: d, persistentVolumeClaim: {claimName: " + name + "}}]}");
   }
-  const auto notified = [&](const char* claim) {
+  const auto selected_node = [&](const char* claim) {
     const auto object = f.api.find(client::resources::kPersistentVolumeClaims.at("a", claim));
     return object->annotations()["volume.kubernetes.io/selected-node"].as_string();
   };
   f.start();
   f.loop.run(5s);
-  CHECK(notified("by-hand") == "n1");
-  CHECK(notified("disks").empty());
+  CHECK(selected_node("by-hand") == "n1");
+  CHECK(selected_node("disks").empty());
   std::string message;
   CHECK(f.events("FailedScheduling", &message) >= 1);
   CHECK(message.find("2 node(s) did not have enough free storage") != std::string::npos);
   room("n3", "90Gi");
   f.loop.run(5s);
-  CHECK(notified("disks") == "n3");
+  CHECK(selected_node("disks") == "n3");
 }
 
 TEST_CASE("no node is selected for a static volume that is being deleted") {

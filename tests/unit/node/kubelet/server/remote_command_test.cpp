@@ -101,13 +101,10 @@ struct Session {
   ~Session() {
     for (const int fd : {process->in[0], process->out[1], process->err[1]}) ::close(fd);
   }
-  void settle(Duration time = 20ms) {
-    io.restart();
-    io.run_for(time);
-  }
+  void settle(Duration time = 20ms) { clock.run_for(io, time); }
 
   asio::io_context io{1};
-  RealClock clock;
+  VirtualClock clock;
   Env env{io.get_executor(), &clock, nullptr, nullptr, nullptr};
   TaskGroup tasks{env.executor};
   Signal stop{env.executor};
