@@ -189,7 +189,7 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   auto document = api::parse_yaml(*text);
   if (!document) return annotate(document.error(), file(kSettingsFile));
   const Value& v = *document;
-  if (!v.has("registryPort") && !v.has("madeKubeconfig")) {
+  if (!v.has("registryPort")) {
     return Error{Code::invalid, file(kSettingsFile) + " was not written by skiff up"};
   }
   LocalClusterSettings s;
@@ -204,12 +204,10 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   for (const auto& [key, list] : kListSettings) {
     for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());
   }
-  const auto add = [&](const Value& c, const std::string& name) {
-    s.contexts.push_back({c["kubeconfig"].as_string(), name, c["previousContext"].as_string(),
-                          c["madeKubeconfig"].as_bool()});
-  };
-  if (!v["kubeconfig"].as_string().empty()) add(v, context());  // written by an earlier version
-  for (const Value& c : v["contexts"].items()) add(c, c["name"].as_string());
+  for (const Value& c : v["contexts"].items()) {
+    s.contexts.push_back({c["kubeconfig"].as_string(), c["name"].as_string(),
+                          c["previousContext"].as_string(), c["madeKubeconfig"].as_bool()});
+  }
   return s;
 }
 

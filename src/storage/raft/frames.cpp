@@ -11,7 +11,7 @@ constexpr std::size_t kFixedHeaderBytes = 4 + 1 + 1 + 8;  // magic, version, typ
 // A core message's flags hold the sender's disk latency above their first three bits.
 constexpr unsigned kLatencyShift = 3;
 constexpr std::uint64_t kMaxLatencyMs = 3'600'000;
-// Above the core's own 16 feature bits, where earlier builds ignore it.
+// Above the core's own 16 feature bits. Always set in cluster version 1, and never read.
 constexpr std::uint64_t kComparesState = 1U << 16U;
 
 }  // namespace
@@ -103,9 +103,7 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   m.pre_vote = (flags & 2U) != 0;
   m.granted = (flags & 4U) != 0;
   out.disk_latency = std::chrono::milliseconds(std::min(flags >> kLatencyShift, kMaxLatencyMs));
-  const std::uint64_t features = in.number();
-  m.features = static_cast<std::uint16_t>(features);
-  out.compares_state = (features & kComparesState) != 0;
+  m.features = static_cast<std::uint16_t>(in.number());
   m.capacity = static_cast<std::uint16_t>(in.number());
   m.term = in.number();
   m.index = in.number();

@@ -47,8 +47,7 @@ Result<Frame> parse_frame(std::string_view bytes);
 struct CoreMessage {
   skiff_message fields{};  // without pointers
   std::vector<Entry> entries;
-  Duration disk_latency{};      // of the sender, in whole milliseconds
-  bool compares_state = false;  // the sender knows the frame types from `commit` on
+  Duration disk_latency{};  // of the sender, in whole milliseconds
 };
 std::string encode_core(const skiff_message& message, std::span<const Entry> entries,
                         Duration disk_latency = {});

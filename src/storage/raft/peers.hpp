@@ -15,7 +15,6 @@ struct Peer {
   int lost_entry_reports = 0;  // consecutive responses that contradict what it acknowledged
   std::string failure;
   std::optional<TimePoint> notified_non_member;  // when it was told that it is not a member
-  bool compares_state = true;                    // false for an earlier build
   Integrity integrity = Integrity::verified;     // unless it has reported otherwise to this leader
   std::uint64_t compared_nonce = 0;              // of the state to which `integrity` applies
   Index announced_commit = 0;  // the highest commit index that this leader has sent it

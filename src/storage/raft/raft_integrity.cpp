@@ -109,12 +109,8 @@ void RaftLogImpl::send_to_leader(FrameType type, std::string_view payload) {
 }
 
 // Called for each message from the leader.
-void RaftLogImpl::request_comparison(const Peer& leader) {
+void RaftLogImpl::request_comparison() {
   if (integrity_ == Integrity::verified || transfers_.installing()) return;
-  if (!leader.compares_state) {  // during an upgrade
-    if (integrity_ == Integrity::unverified) set_integrity(Integrity::verified, "");
-    return;
-  }
   const TimePoint now = env_.clock->now();
   if (now < next_comparison_request_) return;
   next_comparison_request_ = now + options_.heartbeat / 2;
@@ -226,10 +222,7 @@ void RaftLogImpl::compare_when_due() {
   put_number(request, index);
   put_number(request, core_.term());
   for (const Server& server : core_.servers()) {
-    const Peer* peer = peers_.find(server.id);
-    if (peer == nullptr || peer->compares_state) {
-      send_to_member(FrameType::compare, server.id, request);
-    }
+    send_to_member(FrameType::compare, server.id, request);
   }
 }
 
@@ -241,9 +234,7 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
   comparison.announced.erase(from);
   std::set<Id> voters;
   for (const Server& server : core_.servers()) {
-    const Peer* peer = peers_.find(server.id);
-    const bool counts = peer == nullptr || peer->compares_state;
-    if (server.role == Role::voter && counts) voters.insert(server.id);
+    if (server.role == Role::voter) voters.insert(server.id);
   }
   comparison.complete = std::ranges::all_of(
       voters, [&](Id id) { return comparison.reports.contains(id) || is_down(id); });
@@ -279,7 +270,7 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
 }
 
 Task<Result<void>> RaftLogImpl::wait_until_verified(Id id) {
-  while (peers_[id].compares_state && peers_[id].integrity != Integrity::verified) {
+  while (peers_[id].integrity != Integrity::verified) {
     if (!leading()) co_return write_rejection();
     co_await change_signal_.wait();
   }

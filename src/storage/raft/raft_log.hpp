@@ -194,7 +194,7 @@ class RaftLogImpl final : public RaftLog {
   Task<void> repair(std::shared_ptr<IncomingSnapshot> snapshot);
   Task<void> replace_inner(std::shared_ptr<IncomingSnapshot> snapshot);
   void send_to_leader(FrameType type, std::string_view payload);
-  void request_comparison(const Peer& leader);
+  void request_comparison();
   void report_when_applied(Index index);
   void send_due_reports();
   void send_report(Index index);

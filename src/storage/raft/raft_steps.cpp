@@ -97,7 +97,7 @@ void RaftLogImpl::announce_commit() {
   if (!leading()) return;
   for (auto& [id, peer] : peers_.all()) {
     const Index index = std::min(core_.committed(), core_.match_index(id));
-    if (index <= peer.announced_commit || !peer.compares_state || !entries_.has(index)) continue;
+    if (index <= peer.announced_commit || !entries_.has(index)) continue;
     peer.announced_commit = index;
     skiff_message message{};
     message.type = SKIFF_APPEND;
@@ -414,7 +414,6 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     }
     return;
   }
-  peer.compares_state = message->compares_state;
   latency_.report(header.from, message->disk_latency);
   skiff_message& m = message->fields;
   m.peer = header.from;
@@ -445,7 +444,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   if (m.type == SKIFF_APPEND && core_.leader() == header.from) {
     leader_contact_ = env_.clock->now();
     removed_ = false;
-    request_comparison(peers_[header.from]);
+    request_comparison();
   }
 }
 

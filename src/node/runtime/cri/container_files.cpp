@@ -153,7 +153,7 @@ Result<void> make_root(const ContainerContext& s) {
 Result<void> relabel_files(const ContainerContext& s, const RootSource& root,
                            const std::string& layer_label) {
   if (root.label.empty()) return {};
-  const std::string shared = find_shared_files(s.layout, s.sandbox_id);
+  const std::string shared = s.layout.shared_files(s.sandbox_id);
   for (const char* file : shared_file_names) SKIFF_CHECK(sys::relabel(shared + file, root.label));
   SKIFF_CHECK(sys::relabel(s.layout.sandbox(s.sandbox_id) + "/shm", root.label));
   for (const Mount& mount : s.config.mounts) {
@@ -178,7 +178,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   in.container = &s.config;
   in.container_id = s.id;
   in.sandbox_dir = s.layout.sandbox(s.sandbox_id);
-  in.shared_files_dir = find_shared_files(s.layout, s.sandbox_id);
+  in.shared_files_dir = s.layout.shared_files(s.sandbox_id);
   in.netns_path = s.layout.netns(s.sandbox_id);
   // Other programs remove pins, as k3s' uninstall script does. The shim is in the same namespace.
   if (!sys::is_namespace(in.netns_path)) {

@@ -26,11 +26,6 @@ std::string Layout::netns(const std::string& id) const {
   return netns_prefix() + rest.insert(12, "-").insert(8, "-").insert(4, "-");
 }
 
-std::string find_shared_files(const Layout& layout, const std::string& sandbox_id) {
-  std::string directory = layout.shared_files(sandbox_id);
-  return ::access(directory.c_str(), F_OK) == 0 ? directory : layout.sandbox(sandbox_id);
-}
-
 std::string qos_cgroup(const std::string& qos_class) {
   return qos_class == "guaranteed" ? "kubepods" : "kubepods/" + qos_class;
 }

@@ -42,8 +42,6 @@ struct Layout {
 
 // The files that the containers of a pod have in common, in /etc.
 inline constexpr const char* shared_file_names[] = {"/hostname", "/hosts", "/resolv.conf"};
-// The directory that holds them. An older version kept them in the sandbox's own directory.
-std::string find_shared_files(const Layout& layout, const std::string& sandbox_id);
 // The host's name if the pod has none of its own.
 std::string pod_hostname(const SandboxConfig& config);
 

@@ -59,7 +59,7 @@ std::vector<std::string> directory_entries(const std::string& path) {
 Result<RecoveredState> open_state_directory(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
   // Other local users must neither read the pods' Secrets, nor run the setuid programs that
-  // containers create (CVE-2021-41103). Older versions left these directories open.
+  // containers create (CVE-2021-41103).
   for (const std::string& path :
        {layout.state_dir, layout.writable_layers(), layout.all_shared_files()}) {
     SKIFF_CHECK(make_directories(path, 0711));

@@ -65,7 +65,7 @@ Task<Result<SandboxDiskUsage>> RuntimeImpl::disk_usage(std::string sandbox_id) {
     for (const auto& [name, id] : running) {
       out.containers[name] = sys::tree_usage(layout.layer(id)).bytes;
     }
-    const std::string shared = find_shared_files(layout, sandbox_id);
+    const std::string shared = layout.shared_files(sandbox_id);
     for (const char* file : shared_file_names) out.shared_files += sys::file_usage(shared + file);
     return out;
   };

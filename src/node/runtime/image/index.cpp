@@ -76,12 +76,6 @@ std::string familiar_name(const ImageReference& ref) {
              : "";
 }
 
-// Older versions stored names as they were spelled.
-std::string normalized(const std::string& name) {
-  const auto ref = ImageReference::parse(name);
-  return ref ? ref->to_string() : name;
-}
-
 }  // namespace
 
 bool same_name(const ImageReference& wanted, const ImageReference& stored,
@@ -121,12 +115,12 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
     index.layers[m.name] = static_cast<std::uint64_t>(m.value.as_int());
   }
   for (const auto& m : doc["builtinNames"].members()) {
-    index.builtin_names[normalized(m.name)] = m.value.as_string();
+    index.builtin_names[m.name] = m.value.as_string();
   }
   for (const auto& item : doc["images"].items()) {
     ImageRecord r;
     r.id = item["id"].as_string();
-    for (const auto& name : item["tags"].items()) r.tags.insert(normalized(name.as_string()));
+    r.tags = strings_of<std::set<std::string>>(item["tags"]);
     r.digests = strings_of<std::set<std::string>>(item["digests"]);
     r.imported_digests = strings_of<std::set<std::string>>(item["importedDigests"]);
     r.layers = strings_of<std::vector<std::string>>(item["layers"]);
