@@ -35,7 +35,7 @@ std::int64_t Options::number(std::string_view name) const {
 const std::vector<std::string>& Options::list(std::string_view name) const {
   static const std::vector<std::string> none;
   const auto it = lists_.find(name);
-  return it != lists_.end() ? it->second.values : none;
+  return it != lists_.end() ? it->second : none;
 }
 
 client::Ref ref_for(const Session& s, const api::Resource& r, const Value& object) {

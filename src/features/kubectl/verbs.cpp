@@ -267,14 +267,18 @@ bool lists_verb(const char* verbs, const std::string& verb) {
 void add_verb_flags(cmdutil::Flags& f, Request& r) {
   for (const VerbFlag& flag : kVerbFlags) {
     if (!lists_verb(flag.verbs, r.verb)) continue;
-    cmdutil::Flags::Target target;
-    if (flag.type == FlagType::text) target = r.options.add_text(flag.name, flag.default_value);
-    if (flag.type == FlagType::list) target = r.options.add_list(flag.name);
+    const auto add = [&](auto* target) {
+      cmdutil::Flags::Flag& added =
+          f.add(flag.name, target, flag.value_name, flag.help, flag.short_name);
+      added.keep_commas();
+      if (flag.name == std::string_view("validate")) added.imply("strict");
+    };
+    if (flag.type == FlagType::text) add(r.options.add_text(flag.name, flag.default_value));
+    if (flag.type == FlagType::list) add(r.options.add_list(flag.name));
     if (flag.type == FlagType::boolean)
-      target = r.options.add_switch(flag.name, *flag.default_value != '\0');
+      add(r.options.add_switch(flag.name, *flag.default_value != '\0'));
     if (flag.type == FlagType::number)
-      target = r.options.add_number(flag.name, std::atoll(flag.default_value));
-    f.add(flag.name, target, flag.value_name, flag.help, flag.short_name);
+      add(r.options.add_number(flag.name, std::atoll(flag.default_value)));
   }
 }
 
@@ -312,9 +316,8 @@ void add_flags(cmdutil::Flags& f, Request& r, bool* show_help) {
   if (is_verb("logs exec attach cp set debug "))
     f.add("container", &r.container, "NAME", "container name", 'c');
   f.add("dry-run", &r.dry_run, "none|client|server",
-        "show the result without persisting it (default none)");
-  f.imply("dry-run", "client");
-  f.imply("validate", "strict");
+        "show the result without persisting it (default none)")
+      .imply("client");
   if (!is_verb("drain "))
     f.add("force", &r.force, "", "delete immediately, without graceful termination");
   f.add("grace-period", &r.grace_period, "SECONDS",

@@ -3,6 +3,8 @@
 
 #include <algorithm>
 
+#include <fmt/format.h>
+#include "flag_syntax.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::cmdutil {
@@ -24,20 +26,12 @@ std::size_t edit_distance(std::string_view a, std::string_view b) {
   return row[b.size()];
 }
 
-void append_list(std::vector<std::string>& out, std::string_view value) {
-  while (!value.empty()) {
-    const std::size_t comma = std::min(value.find(','), value.size());
-    if (comma > 0) out.emplace_back(value.substr(0, comma));
-    value.remove_prefix(std::min(comma + 1, value.size()));
-  }
-}
-
-std::string text_of(const api::Value& v) {
+std::string setting_text(const api::Value& v) {
   if (v.is_string()) return v.as_string();
   if (v.is_bool()) return v.as_bool() ? "true" : "false";
   if (v.is_array()) {
     std::string out;
-    for (const api::Value& item : v.items()) out += (out.empty() ? "" : ",") + text_of(item);
+    for (const api::Value& item : v.items()) out += (out.empty() ? "" : ",") + setting_text(item);
     return out;
   }
   return api::to_json(v);
@@ -58,50 +52,43 @@ std::string closest_match(std::string_view word, const std::vector<std::string>&
   return best;
 }
 
-void Flags::add(std::string name, Target target, std::string value_name, std::string help,
-                char short_name) {
-  flags_.push_back(
-      {std::move(name), target, std::move(value_name), std::move(help), short_name, false});
-  flags_.back().heading = heading_;
+Flags::Flag& Flags::insert(Flag flag, std::string_view name, std::string_view value_name,
+                           std::string_view help, char short_name) {
+  flag.name_ = name;
+  flag.value_name_ = value_name;
+  flag.help_ = help;
+  flag.heading_ = heading_;
+  flag.short_name_ = short_name;
+  if (const std::size_t at = help.find("{}"); at != help.npos && flag.text_) {
+    flag.help_.replace(at, 2, flag.text_());
+  }
+  return flags_.emplace_back(std::move(flag));
 }
 
 void Flags::group(std::string heading) { heading_ = std::move(heading); }
 
-void Flags::imply(std::string_view name, std::string implied) {
-  if (Flag* flag = find(name)) flag->implied = std::move(implied);
-}
-
-Flags::Flag* Flags::find(std::string_view name) {
-  const auto it =
-      std::find_if(flags_.begin(), flags_.end(), [&](const Flag& f) { return f.name == name; });
-  return it != flags_.end() ? &*it : nullptr;
-}
-
 bool Flags::given(std::string_view name) const {
   return std::any_of(flags_.begin(), flags_.end(),
-                     [&](const Flag& f) { return f.name == name && f.given; });
+                     [&](const Flag& f) { return f.name_ == name && f.given_; });
 }
 
 bool Flags::has(std::string_view name) const {
-  return std::ranges::find(flags_, name, &Flag::name) != flags_.end();
+  return std::ranges::find(flags_, name, &Flag::name_) != flags_.end();
 }
 
 std::vector<Flags::Setting> Flags::settings() const {
-  std::vector<Setting> out = values();
-  std::erase_if(out, [this](const Setting& setting) { return !given(setting.name); });
+  std::vector<Setting> out;
+  for (const Flag& f : flags_) {
+    if (f.given_) out.push_back({f.name_, f.value_name_, *f.given_});
+  }
   return out;
 }
 
 std::vector<Flags::Setting> Flags::values() const {
-  struct Text {
-    std::string operator()(const std::string* text) const { return *text; }
-    std::string operator()(const std::int64_t* number) const { return std::to_string(*number); }
-    std::string operator()(const bool* on) const { return *on ? "true" : "false"; }
-    std::string operator()(const std::vector<std::string>* list) const { return join(*list, ","); }
-    std::string operator()(const Repeated* list) const { return join(list->values, ","); }
-  };
   std::vector<Setting> out;
-  for (const Flag& f : flags_) out.push_back({f.name, f.value_name, std::visit(Text(), f.target)});
+  for (const Flag& f : flags_) {
+    out.push_back({f.name_, f.value_name_, f.text_ ? f.text_() : f.given_.value_or("")});
+  }
   return out;
 }
 
@@ -109,10 +96,10 @@ Error Flags::unknown_flag(std::string_view spelling, std::string_view name) cons
   std::string message = "unknown flag " + std::string(spelling);
   const auto closest =
       std::min_element(flags_.begin(), flags_.end(), [&](const Flag& a, const Flag& b) {
-        return edit_distance(a.name, name) < edit_distance(b.name, name);
+        return edit_distance(a.name_, name) < edit_distance(b.name_, name);
       });
-  if (closest != flags_.end() && edit_distance(closest->name, name) <= 3) {
-    message += "; did you mean --" + closest->name + "?";
+  if (closest != flags_.end() && edit_distance(closest->name_, name) <= 3) {
+    message += "; did you mean --" + closest->name_ + "?";
   } else {
     message += "; --help lists the flags";
   }
@@ -120,86 +107,33 @@ Error Flags::unknown_flag(std::string_view spelling, std::string_view name) cons
 }
 
 Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view spelling) {
-  const auto invalid_value = [&](const char* expectation) {
-    return bad_request("invalid value \"" + std::string(value) + "\" for " + std::string(spelling) +
-                       ": " + expectation);
-  };
-  if (auto* text = std::get_if<std::string*>(&flag.target)) {
-    **text = std::string(value);
-  } else if (auto* number = std::get_if<std::int64_t*>(&flag.target)) {
-    const auto parsed = parse_integer(value);
-    if (!parsed) return invalid_value("expected an integer");
-    **number = *parsed;
-  } else if (auto* boolean = std::get_if<bool*>(&flag.target)) {
-    if (value != "true" && value != "false") return invalid_value("expected true or false");
-    **boolean = value == "true";
-  } else if (auto* repeated = std::get_if<Repeated*>(&flag.target)) {
-    if (!flag.given) (*repeated)->values.clear();
-    (*repeated)->values.emplace_back(value);
-  } else {
-    auto* list = std::get<std::vector<std::string>*>(flag.target);
-    if (!flag.given) list->clear();
-    append_list(*list, value);
-  }
-  flag.given = true;
-  return {};
-}
-
-Result<void> Flags::take_value(Flag& flag, std::string_view spelling,
-                               std::span<const std::string> args, std::size_t& i) {
-  if (std::holds_alternative<bool*>(flag.target)) return set(flag, "true", spelling);
-  if (!flag.implied.empty()) return set(flag, flag.implied, spelling);
-  if (i + 1 < args.size()) return set(flag, args[++i], spelling);
-  return bad_request("flag " + std::string(spelling) + " needs a value");
-}
-
-// -n value, -nvalue, -n=value, and switches in a row: -it.
-Result<void> Flags::parse_short(std::span<const std::string> args, std::size_t& i) {
-  const std::string& arg = args[i];
-  for (std::size_t at = 1; at < arg.size(); ++at) {
-    const std::string spelling = {'-', arg[at]};
-    const auto it = std::find_if(flags_.begin(), flags_.end(),
-                                 [&](const Flag& f) { return f.short_name == arg[at]; });
-    if (it == flags_.end()) return unknown_flag(spelling, spelling.substr(1));
-    const bool equals = at + 1 < arg.size() && arg[at + 1] == '=';
-    if (equals) return set(*it, std::string_view(arg).substr(at + 2), spelling);
-    const bool is_switch = std::holds_alternative<bool*>(it->target);
-    if (!is_switch && at + 1 < arg.size()) {
-      return set(*it, std::string_view(arg).substr(at + 1), spelling);
+  const bool list = flag.clear_ != nullptr;
+  if (list && !flag.given_) flag.clear_();
+  if (!list || !flag.given_) flag.given_ = "";
+  const auto parts = list && flag.split_ ? split_nonempty(value, ",") : std::vector{value};
+  for (const std::string_view part : parts) {
+    if (const Result<void> stored = flag.store_(part); !stored) {
+      const std::string shown = flag.value_name_ == "TOKEN" ? "" : fmt::format(" \"{}\"", part);
+      return bad_request(
+          fmt::format("invalid value{} for {}: {}", shown, spelling, stored.error().message));
     }
-    SKIFF_CHECK(take_value(*it, spelling, args, i));
-    if (!is_switch) return {};
+    flag.given_->append(flag.given_->empty() ? "" : ",").append(part);
   }
   return {};
-}
-
-Result<void> Flags::parse_one(std::span<const std::string> args, std::size_t& i) {
-  const std::string& arg = args[i];
-  if (arg[1] != '-') return parse_short(args, i);
-  const std::size_t equals = arg.find('=');
-  const std::string name = arg.substr(2, equals == std::string::npos ? equals : equals - 2);
-  const std::string spelling = "--" + name;
-  Flag* flag = find(name);
-  if (flag == nullptr) return unknown_flag(spelling, name);
-  if (equals == std::string::npos) return take_value(*flag, spelling, args, i);
-  return set(*flag, std::string_view(arg).substr(equals + 1), spelling);
 }
 
 Result<std::vector<std::string>> Flags::parse(std::span<const std::string> args) {
-  std::vector<std::string> positional;
-  for (std::size_t i = 0; i < args.size(); ++i) {
-    if (args[i] == "--") {
-      positional.insert(positional.end(), args.begin() + static_cast<std::ptrdiff_t>(i) + 1,
-                        args.end());
-      break;
-    }
-    if (args[i].size() < 2 || args[i][0] != '-') {
-      positional.push_back(args[i]);
-    } else {
-      SKIFF_CHECK(parse_one(args, i));
-    }
+  std::vector<FlagSyntax> syntax;
+  for (const Flag& f : flags_) syntax.push_back({f.name_, f.short_name_, f.implied_.empty()});
+  SKIFF_TRY(SplitCommandLine line, split_command_line(syntax, args));
+  if (!line.unknown_flag.empty()) {
+    return unknown_flag(line.unknown_flag, trim(line.unknown_flag, "-"));
   }
-  return positional;
+  for (const auto& [index, value] : line.uses) {
+    Flag& flag = flags_[index];
+    SKIFF_CHECK(set(flag, value.value_or(flag.implied_), "--" + flag.name_));
+  }
+  return std::move(line.positional);
 }
 
 Result<void> Flags::load(const api::Value& document, std::string_view file) {
@@ -208,10 +142,10 @@ Result<void> Flags::load(const api::Value& document, std::string_view file) {
   }
   for (const auto& [key, value] : document.members()) {
     const std::string spelling = std::string(file) + ": " + std::string(key);
-    Flag* flag = find(key);
-    if (flag == nullptr) return unknown_flag(spelling, key);
-    if (flag->given) continue;
-    SKIFF_CHECK(set(*flag, text_of(value), spelling));
+    const auto flag = std::ranges::find(flags_, std::string_view(key), &Flag::name_);
+    if (flag == flags_.end()) return unknown_flag(spelling, key);
+    if (flag->given_) continue;
+    SKIFF_CHECK(set(*flag, setting_text(value), spelling));
   }
   return {};
 }
@@ -224,14 +158,14 @@ std::string Flags::help() const {
   };
   std::vector<Section> sections;
   for (const Flag& f : flags_) {
-    std::string text = f.short_name != '\0' ? std::string("-") + f.short_name + ", " : "    ";
-    text += "--" + f.name;
-    if (!f.value_name.empty()) text += " " + f.value_name;
+    std::string text = f.short_name_ != '\0' ? std::string("-") + f.short_name_ + ", " : "    ";
+    text += "--" + f.name_;
+    if (!f.value_name_.empty()) text += " " + f.value_name_;
     auto section = std::find_if(sections.begin(), sections.end(),
-                                [&](const Section& s) { return s.heading == f.heading; });
-    if (section == sections.end()) section = sections.insert(section, Section{f.heading});
+                                [&](const Section& s) { return s.heading == f.heading_; });
+    if (section == sections.end()) section = sections.insert(section, Section{f.heading_});
     section->width = std::max(section->width, text.size());
-    section->rows.emplace_back(std::move(text), f.help);
+    section->rows.emplace_back(std::move(text), f.help_);
   }
   std::string out;
   for (const Section& section : sections) {

@@ -27,7 +27,7 @@ class Options {
   std::int64_t* add_number(std::string name, std::int64_t value) {
     return &(numbers_[std::move(name)] = value);
   }
-  cmdutil::Repeated* add_list(std::string name) { return &lists_[std::move(name)]; }
+  std::vector<std::string>* add_list(std::string name) { return &lists_[std::move(name)]; }
 
   const std::string& text(std::string_view name) const;  // "" when the verb has no such flag
   bool enabled(std::string_view name) const;
@@ -38,7 +38,7 @@ class Options {
   std::map<std::string, std::string, std::less<>> texts_;
   std::map<std::string, bool, std::less<>> switches_;
   std::map<std::string, std::int64_t, std::less<>> numbers_;
-  std::map<std::string, cmdutil::Repeated, std::less<>> lists_;
+  std::map<std::string, std::vector<std::string>, std::less<>> lists_;
 };
 
 struct Request {

@@ -1,45 +1,88 @@
-// Command-line flags and configuration files: one table serves both.
+// Typed flags. One declaration serves the command line, configuration files and help.
 #pragma once
 
-#include <cstdint>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
-#include <variant>
 #include <vector>
 
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/result.hpp"
+#include "skiff/program/cmdutil/flag_types.hpp"
 
 namespace skiff::cmdutil {
 
 // Returns the entry of `known` that `word` most likely misspells, or "" if none is close.
 std::string closest_match(std::string_view word, const std::vector<std::string>& known);
 
-// A list whose elements may hold commas: the flag is repeated for each.
-struct Repeated {
-  std::vector<std::string> values;
-};
-
-// Flags write through to the variables given to add(), which hold the defaults and outlive this.
-// Accepted forms: --name value, --name=value, --bool, --bool=false, -n value, -nvalue, several
-// switches in one (-it), and "--" to end the flags.
+// A flag's variable is a T, a std::optional<T>, or a std::vector<T>, where T is what the parser
+// returns (flag_types.hpp). A list takes commas or repetition, and its first value replaces the
+// default. For other flags, the last value wins. A bool is a switch, which needs no value.
+//
+// The syntax is that of Go's pflag: --name value, --name=value, --switch, --switch=false, -n value,
+// -nvalue, -n=value, several switches in one (-it), and "--" to end the flags.
 class Flags {
- public:
-  using Target =
-      std::variant<std::string*, std::int64_t*, bool*, std::vector<std::string>*, Repeated*>;
+  template <class T>
+  struct ElementOf : std::type_identity<T> {};
+  template <class T>
+  struct ElementOf<std::optional<T>> : std::type_identity<T> {};
+  template <class T>
+  struct ElementOf<std::vector<T>> : std::type_identity<T> {};
 
-  // `value_name` appears in help ("DIR"); empty for booleans. Lists take commas or repetition.
-  void add(std::string name, Target target, std::string value_name, std::string help,
-           char short_name = '\0');
+ public:
+  class Flag {
+   public:
+    // Makes the flag mean `value` when given without one. It then never consumes the next argument.
+    void imply(std::string value) { implied_ = std::move(value); }
+    // For a list whose elements may hold commas: the flag is repeated for each.
+    void keep_commas() { split_ = false; }
+
+   private:
+    friend Flags;
+
+    std::string name_;
+    std::string value_name_;
+    std::string help_;
+    std::string heading_;
+    std::string implied_;
+    char short_name_ = '\0';
+    bool split_ = true;
+    std::optional<std::string> given_;
+    std::function<Result<void>(std::string_view)> store_;
+    std::function<void()> clear_;        // only for lists
+    std::function<std::string()> text_;  // null if the type cannot be printed
+  };
+
+  // Declares a flag that writes to `*target`, which holds the default and outlives this object.
+  // `value_name` appears in help ("DIR"), and is empty for a switch. "{}" in `help` stands for the
+  // default. Errors do not repeat the value of a "TOKEN". Values are printed by the parser's text()
+  // if it has one, and else by flag_text().
+  template <class T, std::invocable<std::string_view> Parser>
+  Flag& add(std::string_view name, T* target, std::string_view value_name, std::string_view help,
+            Parser parser, char short_name = '\0');
+  template <class T>
+  Flag& add(std::string_view name, T* target, std::string_view value_name, std::string_view help,
+            char short_name = '\0') {
+    return add(name, target, value_name, help, parse_flag<typename ElementOf<T>::type>, short_name);
+  }
+  // Like add(), with a variable that lives as long as this object:
+  //   const Duration& wait = flags.value<Duration>("wait", 30s, "DURATION", "... (default {})");
+  template <class T, class... ParserAndShortName>
+  T& value(std::string_view name, T default_value, std::string_view value_name,
+           std::string_view help, ParserAndShortName... more) {
+    const auto variable = std::make_shared<T>(std::move(default_value));
+    variables_.push_back(variable);
+    add(name, variable.get(), value_name, help, std::move(more)...);
+    return *variable;
+  }
 
   // Lists the flags added from now on under `heading` in help(). A heading may be used again;
   // headings appear in the order of their first flag.
   void group(std::string heading);
-
-  // Makes the flag `name` mean `implied` when given without a value. It then never consumes the
-  // next argument.
-  void imply(std::string_view name, std::string implied);
 
   // Returns the positional arguments in order. Fails with bad_request and a one-line message, which
   // suggests the closest flag for a misspelled one.
@@ -50,37 +93,74 @@ class Flags {
 
   bool given(std::string_view name) const;
   bool has(std::string_view name) const;
-  // A flag that parse() or load() has set. The elements of a list are joined with commas.
+  // The elements of a list are joined with commas.
   struct Setting {
     std::string name;
     std::string value_name;
     std::string value;
   };
-  std::vector<Setting> settings() const;  // in the order of add()
-  std::vector<Setting> values() const;    // the same for all flags, whether set or not
+  // What parse() and load() have set, as it was written, in the order of add().
+  std::vector<Setting> settings() const;
+  // The variables of all flags. One that cannot be printed has the text that set it, or "".
+  std::vector<Setting> values() const;
   std::string help() const;
 
  private:
-  struct Flag {
-    std::string name;
-    Target target;
-    std::string value_name;
-    std::string help;
-    char short_name;
-    bool given = false;
-    std::string implied = "";
-    std::string heading = "";
-  };
-  Flag* find(std::string_view name);
-  Result<void> set(Flag& flag, std::string_view value, std::string_view spelling);
+  template <class T, class Print>
+  static std::string text_of(const T& variable, Print print);
+  Flag& insert(Flag flag, std::string_view name, std::string_view value_name, std::string_view help,
+               char short_name);
+  static Result<void> set(Flag& flag, std::string_view value, std::string_view spelling);
   Error unknown_flag(std::string_view spelling, std::string_view name) const;
-  Result<void> parse_one(std::span<const std::string> args, std::size_t& i);
-  Result<void> parse_short(std::span<const std::string> args, std::size_t& i);
-  Result<void> take_value(Flag& flag, std::string_view spelling, std::span<const std::string> args,
-                          std::size_t& i);
 
-  std::vector<Flag> flags_;
+  std::deque<Flag> flags_;
+  std::vector<std::shared_ptr<void>> variables_;
   std::string heading_;
 };
+
+template <class T, class Print>
+std::string Flags::text_of(const T& variable, Print print) {
+  using Element = typename ElementOf<T>::type;
+  if constexpr (std::same_as<T, Element>) {
+    return print(variable);
+  } else if constexpr (std::same_as<T, std::optional<Element>>) {
+    return variable ? print(*variable) : "";
+  } else {
+    std::vector<std::string> parts;
+    for (const Element& element : variable) parts.push_back(print(element));
+    return join(parts, ",");
+  }
+}
+
+template <class T, std::invocable<std::string_view> Parser>
+Flags::Flag& Flags::add(std::string_view name, T* target, std::string_view value_name,
+                        std::string_view help, Parser parser, char short_name) {
+  using Element = typename ElementOf<T>::type;
+  using Parsed = typename std::invoke_result_t<Parser, std::string_view>::value_type;
+  // A parser may also return the whole vector.
+  constexpr bool kList = std::same_as<T, std::vector<Element>> && !std::same_as<T, Parsed>;
+  Flag flag;
+  if constexpr (std::same_as<Element, bool>) flag.implied_ = "true";
+  if constexpr (kList) flag.clear_ = [target] { target->clear(); };
+  flag.store_ = [target, parser](std::string_view text) -> Result<void> {
+    SKIFF_TRY(Parsed parsed, parser(text));
+    if constexpr (kList) {
+      target->push_back(std::move(parsed));
+    } else {
+      *target = std::move(parsed);
+    }
+    return {};
+  };
+  if constexpr (requires(const Element& e) { parser.text(e); }) {
+    flag.text_ = [target, parser] {
+      return text_of(*target, [&parser](const Element& e) { return parser.text(e); });
+    };
+  } else if constexpr (requires(const Element& e) { flag_text(e); }) {
+    flag.text_ = [target] {
+      return text_of(*target, [](const Element& e) { return flag_text(e); });
+    };
+  }
+  return insert(std::move(flag), name, value_name, help, short_name);
+}
 
 }  // namespace skiff::cmdutil
