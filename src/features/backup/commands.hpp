@@ -1,14 +1,13 @@
 // The entry points of the feature's commands.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::backup {
 
 // `skiff snapshot save|restore|ls`.
-int snapshot_main(std::vector<std::string> args);
+Result<int> snapshot_main(cmdutil::CommandLine& line);
 // `skiff fork`.
-int fork_main(std::vector<std::string> args);
+Result<int> fork_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::backup

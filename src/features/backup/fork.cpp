@@ -12,8 +12,8 @@
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/server/server.hpp"
 #include "snapshot.hpp"
@@ -29,17 +29,15 @@ constexpr const char* kForkUsage =
     "Controllers and the scheduler run on the copy. No containers are started: scheduled pods are\n"
     "reported as running. The copy calls no webhooks, nodes or pods. Ctrl-C stops and discards "
     "it.\n"
-    "For a copy of a local cluster with running pods, use skiff clone.\n\n"
-    "Flags:\n";
+    "For a copy of a local cluster with running pods, use skiff clone.\n";
 // A line holds one object, and those are bounded.
 constexpr std::size_t kMaxLineLength = 16U << 20U;
 
 struct ForkArguments {
   cmdutil::ClusterSelector cluster;
-  std::int64_t https_port = 7443;
+  std::uint16_t https_port = 7443;
   std::int64_t revision = 0;
   std::string log_level = "warn";
-  bool help = false;
 };
 
 // The response of /skiff/v1/state.
@@ -164,7 +162,7 @@ Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
   co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
 }
 
-int run_fork(const ForkArguments& arguments, const std::string& directory) {
+Result<int> run_fork(const ForkArguments& arguments, const std::string& directory) {
   // A fork runs no node lifecycle controller, which would remove the taint from new nodes.
   const std::vector<std::string> flags{"--data-dir=" + directory,
                                        "--bind-address=127.0.0.1",
@@ -175,17 +173,13 @@ int run_fork(const ForkArguments& arguments, const std::string& directory) {
                                        "--disable=kubelet,network,proxy",
                                        "--disable-admission-plugins=TaintNodesByCondition"};
   auto options = daemon::parse_server_options(flags);
-  if (!options) {
-    std::fprintf(stderr, "skiff fork: %s\n", options.error().message.c_str());
-    return 1;
-  }
+  if (!options) return options.error();
   options->fork = true;
   State state;
   std::string service_cidr;
-  const int code = cmdutil::run_command("fork", [&](Env env) {
+  SKIFF_CHECK(cmdutil::run_task([&](Env env) {
     return build_fork_database(env, arguments, *options, &state, &service_cidr);
-  });
-  if (code != 0) return code;
+  }));
   options->service_cidr = service_cidr;
   std::printf(
       "running a copy of revision %lld; press Ctrl-C to stop\n"
@@ -197,30 +191,21 @@ int run_fork(const ForkArguments& arguments, const std::string& directory) {
 
 }  // namespace
 
-int fork_main(std::vector<std::string> args) {
+Result<int> fork_main(cmdutil::CommandLine& line) {
   ForkArguments arguments;
-  cmdutil::Flags flags;
-  arguments.cluster.add_flags(flags);
-  flags.add("https-port", &arguments.https_port, "PORT",
-            "API server port of the copy (default 7443)");
-  flags.add("revision", &arguments.revision, "N", "revision to copy (default: the latest)");
-  flags.add("log-level", &arguments.log_level, "LEVEL", "log level of the copy (default warn)");
-  flags.add("help", &arguments.help, "", "show this help", 'h');
-  const auto positional = flags.parse(args);
-  if (!positional) {
-    std::fprintf(stderr, "skiff fork: %s\n", positional.error().message.c_str());
-    return 1;
-  }
-  if (arguments.help || !positional->empty() || arguments.revision < 0) {
-    std::fputs((kForkUsage + flags.help()).c_str(), arguments.help ? stdout : stderr);
-    return arguments.help ? 0 : 1;
-  }
+  arguments.cluster.add_flags(line);
+  line.add("https-port", &arguments.https_port, "PORT", "API server port of the copy (default {})",
+           cmdutil::kPortNumber);
+  line.add("revision", &arguments.revision, "N", "revision to copy (default: the latest)",
+           cmdutil::AtLeast<std::int64_t>{0});
+  line.add("log-level", &arguments.log_level, "LEVEL", "log level of the copy (default {})",
+           cmdutil::checked_text(log::parse_level));
+  SKIFF_CHECK(line.parse(kForkUsage));
   std::string directory = (fs::temp_directory_path() / "skiff-fork-XXXXXX").string();
   if (::mkdtemp(directory.data()) == nullptr) {
-    std::perror("skiff fork: failed to create a temporary directory");
-    return 1;
+    return errno_error(errno, "failed to create a temporary directory");
   }
-  const int code = run_fork(arguments, directory);
+  Result<int> code = run_fork(arguments, directory);
   std::error_code ec;
   fs::remove_all(directory, ec);
   return code;

@@ -16,8 +16,8 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -41,8 +41,7 @@ constexpr const char* kSnapshotUsage =
     "       skiff snapshot ls [DIR]        list and verify the snapshots in a directory\n\n"
     "With --passphrase-file, save includes the cluster's keys and encrypts the snapshot, so that "
     "it\n"
-    "can be restored on a new machine. FILE and DIR may be s3://BUCKET/FOLDER.\n\n"
-    "Flags:\n";
+    "can be restored on a new machine. FILE and DIR may be s3://BUCKET/FOLDER.\n";
 
 struct SnapshotArguments {
   std::string verb;
@@ -411,7 +410,6 @@ Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
 }
 
 Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments arguments) {
-  SKIFF_CO_CHECK(arguments.output.check(arguments.verb, "ls"));
   SKIFF_CO_CHECK(prepare_data_dir_access(arguments));
   if (arguments.verb == "save") co_return co_await save(env, arguments);
   if (arguments.verb == "restore") co_return co_await restore(env, arguments);
@@ -420,38 +418,25 @@ Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments arguments
 
 }  // namespace
 
-int snapshot_main(std::vector<std::string> args) {
+Result<int> snapshot_main(cmdutil::CommandLine& line) {
   SnapshotArguments arguments;
-  bool help = false;
-  cmdutil::Flags flags;
-  arguments.cluster.add_flags(flags);
-  flags.add("passphrase-file", &arguments.passphrase_file, "FILE",
-            "file whose first line is the passphrase that encrypts or decrypts the snapshot");
-  flags.add("force", &arguments.force, "",
-            "restore even if the snapshot belongs to a different cluster");
-  flags.add("encryption-keys", &arguments.encryption_keys, "FILE",
-            "encryption key file, if the server runs with --encryption-keys");
-  flags.add("encryption-keys-command", &arguments.encryption_keys_command, "CMD",
-            "command that prints the encryption keys, if the server uses one");
-  add_s3_flags(flags, arguments.s3);
-  arguments.output.add_to(flags);
-  flags.add("help", &help, "", "show this help", 'h');
-  auto positional = flags.parse(args);
-  if (!positional) {
-    std::fprintf(stderr, "skiff snapshot: %s\n", positional.error().message.c_str());
-    return 1;
-  }
-  if (!positional->empty()) arguments.verb = positional->front();
-  if (positional->size() > 1) arguments.path = (*positional)[1];
-  const bool known =
-      arguments.verb == "save" || arguments.verb == "restore" || arguments.verb == "ls";
-  if (help || !known || positional->size() > 2) {
-    std::fputs((kSnapshotUsage + flags.help()).c_str(), help ? stdout : stderr);
-    return help ? 0 : 1;
-  }
-  SnapshotArguments copy = arguments;
-  return cmdutil::run_command("snapshot " + arguments.verb,
-                              [copy](Env env) { return execute_snapshot_command(env, copy); });
+  arguments.cluster.add_flags(line);
+  line.add("passphrase-file", &arguments.passphrase_file, "FILE",
+           "file whose first line is the passphrase that encrypts or decrypts the snapshot");
+  line.add("force", &arguments.force, "",
+           "restore even if the snapshot belongs to a different cluster");
+  line.add("encryption-keys", &arguments.encryption_keys, "FILE",
+           "encryption key file, if the server runs with --encryption-keys");
+  line.add("encryption-keys-command", &arguments.encryption_keys_command, "CMD",
+           "command that prints the encryption keys, if the server uses one");
+  add_s3_flags(line, arguments.s3);
+  arguments.output.add_to(line);
+  SKIFF_TRY(const auto words, line.parse_subcommand(kSnapshotUsage, {{"save", {0, 1}},
+                                                                     {"restore", {0, 1}},
+                                                                     {"ls", {0, 1}, {"output"}}}));
+  arguments.verb = words[0];
+  if (words.size() > 1) arguments.path = words[1];
+  return cmdutil::run_task([&](Env env) { return execute_snapshot_command(env, arguments); });
 }
 
 }  // namespace skiff::backup

@@ -1,11 +1,10 @@
 // The entry point of `skiff open`.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::dashboard {
 
-int open_main(std::vector<std::string> args);
+Result<int> open_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::dashboard

@@ -16,8 +16,8 @@
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/history/undo.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace skiff::dashboard {
@@ -29,7 +29,7 @@ struct OpenArguments {
   cmdutil::ClusterSelector cluster;
   std::string scheduler_config;
   std::string address = "127.0.0.1";
-  std::int64_t port = 0;
+  std::uint16_t port = 0;
   bool no_browser = false;
 };
 
@@ -202,7 +202,7 @@ class Dashboards {
     }
     dashboard::DashboardOptions options;
     options.address = arguments.address;
-    options.port = static_cast<std::uint16_t>(arguments.port);
+    options.port = arguments.port;
     options.cluster = &instance->client;
     options.handle_call = [this, backend = &instance->backend](std::string name, Value request) {
       return handle_call(backend, std::move(name), std::move(request));
@@ -301,47 +301,25 @@ Task<Result<void>> serve(Env env, OpenArguments arguments) {
   co_return Result<void>();
 }
 
-int fail_open(const std::string& message) {
-  std::fprintf(stderr, "skiff open: %s\n", message.c_str());
-  return 1;
-}
-
 }  // namespace
 
-int open_main(std::vector<std::string> args) {
+Result<int> open_main(cmdutil::CommandLine& line) {
   OpenArguments arguments;
-  bool help = false;
-  cmdutil::Flags flags;
-  arguments.cluster.add_flags(flags);
-  flags.add("address", &arguments.address, "ADDR",
-            "loopback address to listen on (default 127.0.0.1)");
-  flags.add("port", &arguments.port, "PORT", "port to listen on (default: any free port)");
-  flags.add("no-browser", &arguments.no_browser, "", "print the link without opening a browser");
-  flags.add("scheduler-config", &arguments.scheduler_config, "FILE",
-            "KubeSchedulerConfiguration file that the server uses, if any");
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto positional = flags.parse(args);
-  if (!positional) return fail_open(positional.error().message);
-  if (help || positional->size() > 1) {
-    std::fprintf(
-        help ? stdout : stderr,
-        "usage: skiff open [NAME]      open the dashboard in a browser, with your own "
-        "permissions\n\n"
-        "NAME is a local cluster (see skiff ls); the default is the current kubectl context.\n\n"
-        "Flags:\n%s",
-        flags.help().c_str());
-    return help ? 0 : 1;
-  }
+  arguments.cluster.add_flags(line);
+  line.add("address", &arguments.address, "ADDR", "loopback address to listen on (default {})");
+  line.add("port", &arguments.port, "PORT", "port to listen on (default: any free port)");
+  line.add("no-browser", &arguments.no_browser, "", "print the link without opening a browser");
+  line.add("scheduler-config", &arguments.scheduler_config, "FILE",
+           "KubeSchedulerConfiguration file that the server uses, if any");
+  const char* usage =
+      "usage: skiff open [NAME]      open the dashboard in a browser, with your own "
+      "permissions\n\n"
+      "NAME is a local cluster (see skiff ls); the default is the current kubectl context.\n";
+  SKIFF_TRY(const auto names, line.parse(usage, {0, 1}));
+  if (!names.empty()) SKIFF_CHECK(arguments.cluster.set_name(names[0]));
   if (!dashboard::has_dashboard())
-    return fail_open("this binary was built without the dashboard; install npm and rebuild");
-  constexpr std::int64_t kMaxPort = 65535;
-  if (arguments.port < 0 || arguments.port > kMaxPort)
-    return fail_open("--port: expected 0 to 65535");
-  if (!positional->empty()) {
-    const auto named = arguments.cluster.set_name(positional->front());
-    if (!named) return fail_open(named.error().message);
-  }
-  return cmdutil::run_command("open", [arguments](Env env) { return serve(env, arguments); });
+    return unavailable("this binary was built without the dashboard; install npm and rebuild");
+  return cmdutil::run_task([arguments](Env env) { return serve(env, arguments); });
 }
 
 }  // namespace skiff::dashboard

@@ -17,10 +17,9 @@
 #include "skiff/node/proxy/proxy.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/storage/store/log.hpp"
 
 namespace skiff::diagnostics {
@@ -211,58 +210,37 @@ int check_for_local_clusters(const std::string& data_dir, const api::Value& docu
 
 }  // namespace
 
-int check_main(std::vector<std::string> args) {
-  if (!args.empty() && args.front() == "network") {
-    args.erase(args.begin());
-    return check_network_main(std::move(args));
-  }
+Result<int> check_main(cmdutil::CommandLine& line) {
+  if (line.take_subcommand("network")) return check_network_main(line);
   cmdutil::ClusterSelector selector;
-  bool help = false;
-  cmdutil::Flags flags;
-  selector.add_flags(flags);
+  selector.add_flags(line);
   cmdutil::OutputFlag output;
-  output.add_to(flags);
-  flags.add("help", &help, "", "show this help", 'h');
-  auto rest = flags.parse(args);
-  if (const auto known = output.check(); !known) rest = known.error();
-  const bool security = rest && *rest == std::vector<std::string>{"security"};
-  if (!rest || (!rest->empty() && !security)) {
-    std::fprintf(stderr, "skiff check: %s\n",
-                 rest ? "unexpected argument; the subcommands are network and security"
-                      : rest.error().message.c_str());
-    return 1;
-  }
-  if (help) {
-    std::printf(
-        "usage: skiff check              check host requirements and report the server's disk "
-        "writes\n"
-        "       skiff check network      diagnose connectivity in a cluster\n"
-        "       skiff check security     check the server against the CIS Kubernetes "
-        "Benchmark\n\n%s",
-        flags.help().c_str());
-    return 0;
-  }
-  const auto target = selector.select_data_dir();
-  Result<void> usable = target ? Result<void>() : target.error();
-  if (usable && security && target->local) usable = target->local->require_running();
-  if (usable && target->local) usable = target->local->become_owner();
-  if (!usable) {
-    std::fprintf(stderr, "skiff check: %s\n", usable.error().message.c_str());
-    return 1;
-  }
-  if (security) return check_security(target->data_dir, output.json());
+  output.add_to(line);
+  const char* usage =
+      "usage: skiff check              check host requirements and report the server's disk "
+      "writes\n"
+      "       skiff check network      diagnose connectivity in a cluster\n"
+      "       skiff check security     check the server against the CIS Kubernetes "
+      "Benchmark\n";
+  SKIFF_TRY(const auto rest, line.parse(usage, {0, 1}));
+  const bool security = !rest.empty();
+  if (security && rest[0] != "security") return line.usage_error();
+  SKIFF_TRY(const cmdutil::ClusterTarget target, selector.select_data_dir());
+  if (security && target.local) SKIFF_CHECK(target.local->require_running());
+  if (target.local) SKIFF_CHECK(target.local->become_owner());
+  if (security) return check_security(target.data_dir, output.json());
   // Without root, pods can run only in a local cluster.
-  const bool local = target->local || (::geteuid() != 0 && selector.data_dir.empty());
-  const bool may_be_running = !target->local || target->local->require_running();
+  const bool local = target.local || (::geteuid() != 0 && selector.data_dir.empty());
+  const bool may_be_running = !target.local || target.local->require_running();
   api::Value document = output.json() ? api::Value::object() : api::Value();
   if (output.json() && may_be_running) {
-    if (const auto writes = fetch_write_summary(target->data_dir))
+    if (const auto writes = fetch_write_summary(target.data_dir))
       document.set("writes", describe_writes(*writes));
   }
   const int code =
-      local ? check_for_local_clusters(target->data_dir, document)
-            : report_requirements(check_requirements(target->data_dir, nullptr), document);
-  if (may_be_running && !output.json()) print_writes(target->data_dir);
+      local ? check_for_local_clusters(target.data_dir, document)
+            : report_requirements(check_requirements(target.data_dir, nullptr), document);
+  if (may_be_running && !output.json()) print_writes(target.data_dir);
   return code;
 }
 

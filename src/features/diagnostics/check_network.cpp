@@ -16,8 +16,8 @@
 #include "skiff/features/ingress/support.hpp"
 #include "skiff/node/network/explain.hpp"
 #include "skiff/node/network/routes.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
@@ -326,9 +326,8 @@ Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
 }
 
 Task<Result<void>> check(Env env, cmdutil::ClusterSelector selector,
-                         std::vector<std::string> endpoints, ProbeTimeoutFlag probe_timeout,
+                         std::vector<std::string> endpoints, std::chrono::milliseconds timeout,
                          CheckResults* results) {
-  SKIFF_CO_TRY(const auto timeout, probe_timeout.value());
   SKIFF_CO_TRY(auto access, co_await cmdutil::load_access(env, selector));
   client::HttpClient client(env, std::move(access));
   Cluster cluster;
@@ -347,37 +346,24 @@ Task<Result<void>> check(Env env, cmdutil::ClusterSelector selector,
 
 }  // namespace
 
-int check_network_main(std::vector<std::string> args) {
+Result<int> check_network_main(cmdutil::CommandLine& line) {
   cmdutil::ClusterSelector selector;
-  bool help = false;
-  cmdutil::Flags flags;
-  selector.add_flags(flags);
+  selector.add_flags(line);
   cmdutil::OutputFlag output;
-  output.add_to(flags);
-  ProbeTimeoutFlag probe_timeout;
-  probe_timeout.add_to(flags);
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (const auto valid = rest ? output.check() : rest.error(); !valid) {
-    std::fprintf(stderr, "skiff check network: %s\n", valid.error().message.c_str());
-    return 1;
-  }
-  const bool bad_usage = !rest->empty() && rest->size() != 2;
-  if (help || bad_usage) {
-    std::fprintf(
-        bad_usage ? stderr : stdout,
-        "usage: skiff check network            test the pod network, Services and Ingresses\n"
-        "       skiff check network FROM TO    check whether a pod (or \"outside\") may reach a\n"
-        "                                      pod or Service: NAMESPACE/NAME[:PORT]\n\n%s",
-        flags.help().c_str());
-    return bad_usage ? 1 : 0;
-  }
+  output.add_to(line);
+  const Duration& probe_timeout = add_probe_timeout_flag(line);
+  const char* usage =
+      "usage: skiff check network            test the pod network, Services and Ingresses\n"
+      "       skiff check network FROM TO    check whether a pod (or \"outside\") may reach a\n"
+      "                                      pod or Service: NAMESPACE/NAME[:PORT]\n";
+  SKIFF_TRY(const auto endpoints, line.parse(usage, {0, 2}));
+  if (endpoints.size() == 1) return line.usage_error();
   CheckResults results;
   results.json = output.json();
-  const int exit_code = cmdutil::run_command("check network", [&](Env env) {
-    return check(env, selector, *rest, probe_timeout, &results);
-  });
-  return results.failures > 0 ? 1 : exit_code;
+  const auto timeout = std::chrono::ceil<std::chrono::milliseconds>(probe_timeout);
+  SKIFF_CHECK(cmdutil::run_task(
+      [&](Env env) { return check(env, selector, endpoints, timeout, &results); }));
+  return results.failures > 0 ? 1 : 0;
 }
 
 }  // namespace skiff::diagnostics

@@ -12,6 +12,7 @@
 #include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 
@@ -274,9 +275,8 @@ Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
 
 }  // namespace
 
-int check_security(const std::string& data_dir, bool json) {
-  return cmdutil::run_command("check security",
-                              [&](Env env) { return check_controls(env, data_dir, json); });
+Result<int> check_security(const std::string& data_dir, bool json) {
+  return cmdutil::run_task([&](Env env) { return check_controls(env, data_dir, json); });
 }
 
 }  // namespace skiff::diagnostics

@@ -1,15 +1,14 @@
 // The entry points of the feature's commands.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::diagnostics {
 
-int check_main(std::vector<std::string> args);
-int check_network_main(std::vector<std::string> args);
-int status_main(std::vector<std::string> args);
-int support_main(std::vector<std::string> args);
-int why_main(std::vector<std::string> args);
+Result<int> check_main(cmdutil::CommandLine& line);
+Result<int> check_network_main(cmdutil::CommandLine& line);
+Result<int> status_main(cmdutil::CommandLine& line);
+Result<int> support_main(cmdutil::CommandLine& line);
+Result<int> why_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::diagnostics

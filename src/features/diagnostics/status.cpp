@@ -11,8 +11,8 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/manifests/views/k3s.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
@@ -25,8 +25,7 @@ namespace {
 struct StatusArguments {
   cmdutil::ClusterSelector cluster;
   cmdutil::OutputFlag output;
-  ProbeTimeoutFlag probe_timeout;
-  std::vector<std::string> positional;
+  std::chrono::milliseconds probe_timeout{};
 };
 
 // Prints one line, whatever the arguments contain.
@@ -191,7 +190,6 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::st
 }
 
 Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
-  SKIFF_CO_TRY(const auto probe_timeout, arguments.probe_timeout.value());
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   SKIFF_CO_TRY(api::Value status,
                co_await cmdutil::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
@@ -207,7 +205,7 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
   const std::string flags = arguments.cluster.as_flags();
   const bool readable = status["quorum"].as_bool() && status["ready"].as_bool(true);
   if (readable) {
-    health = co_await read_health(env, client.get(), &status, flags, probe_timeout);
+    health = co_await read_health(env, client.get(), &status, flags, arguments.probe_timeout);
   } else if (status["quorum"].as_bool()) {
     health = unavailable("this server is not ready, so run skiff status on another one");
   }
@@ -224,9 +222,6 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
 }
 
 Task<Result<void>> show_status(Env env, StatusArguments arguments) {
-  SKIFF_CO_CHECK(arguments.output.check());
-  if (!arguments.positional.empty())
-    SKIFF_CO_CHECK(arguments.cluster.set_name(arguments.positional[0]));
   const Result<cmdutil::ClusterTarget> selected = arguments.cluster.select();
   const Result<cmdutil::ClusterTarget> own = arguments.cluster.select_data_dir();
   const std::string data_dir = own && !own->local ? own->data_dir : "";
@@ -249,29 +244,18 @@ Task<Result<void>> show_status(Env env, StatusArguments arguments) {
 
 }  // namespace
 
-int status_main(std::vector<std::string> args) {
+Result<int> status_main(cmdutil::CommandLine& line) {
   StatusArguments arguments;
-  bool help = false;
-  cmdutil::Flags flags;
-  arguments.cluster.add_flags(flags);
-  flags.add("help", &help, "", "show this help", 'h');
-  arguments.output.add_to(flags);
-  arguments.probe_timeout.add_to(flags);
-  auto positional = flags.parse(args);
-  if (!positional) {
-    std::fprintf(stderr, "skiff status: %s\n", positional.error().message.c_str());
-    return 1;
-  }
-  if (help || positional->size() > 1) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff status [NAME]      show cluster health, with a remedy for each "
-                 "warning\n\nFlags:\n%s",
-                 flags.help().c_str());
-    return help ? 0 : 1;
-  }
-  arguments.positional = std::move(*positional);
-  return cmdutil::run_command("status",
-                              [&](Env env) { return show_status(env, std::move(arguments)); });
+  arguments.cluster.add_flags(line);
+  arguments.output.add_to(line);
+  const Duration& probe_timeout = add_probe_timeout_flag(line);
+  const char* usage =
+      "usage: skiff status [NAME]      show cluster health, with a remedy for each "
+      "warning\n";
+  SKIFF_TRY(const auto names, line.parse(usage, {0, 1}));
+  if (!names.empty()) SKIFF_CHECK(arguments.cluster.set_name(names[0]));
+  arguments.probe_timeout = std::chrono::ceil<std::chrono::milliseconds>(probe_timeout);
+  return cmdutil::run_task([&](Env env) { return show_status(env, std::move(arguments)); });
 }
 
 }  // namespace skiff::diagnostics

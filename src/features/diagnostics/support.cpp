@@ -9,9 +9,8 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/check.hpp"
 #include "skiff/lib/linux/program.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "support_bundle.hpp"
 
 namespace skiff::diagnostics {
@@ -19,7 +18,7 @@ namespace {
 
 struct SupportArguments {
   cmdutil::ClusterSelector cluster;
-  std::string output;
+  std::string output = "skiff-support.tar.gz";
 };
 
 // Text is included verbatim and objects are redacted. Secrets and ConfigMaps are excluded.
@@ -152,23 +151,15 @@ Task<Result<void>> collect(Env env, SupportArguments arguments) {
 
 }  // namespace
 
-int support_main(std::vector<std::string> args) {
+Result<int> support_main(cmdutil::CommandLine& line) {
   SupportArguments arguments;
-  arguments.output = "skiff-support.tar.gz";
-  bool help = false;
-  cmdutil::Flags flags;
-  arguments.cluster.add_flags(flags);
-  flags.add("output", &arguments.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest || !rest->empty() || help) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff support [FLAGS]\n\n"
-                 "Writes a support bundle with diagnostics and without secrets.\n\n%s",
-                 flags.help().c_str());
-    return help ? 0 : 1;
-  }
-  return cmdutil::run_command("support", [arguments](Env env) { return collect(env, arguments); });
+  arguments.cluster.add_flags(line);
+  line.add("output", &arguments.output, "FILE", "output file (default {})", 'o');
+  const char* usage =
+      "usage: skiff support [FLAGS]\n\n"
+      "Writes a support bundle with diagnostics and without secrets.\n";
+  SKIFF_CHECK(line.parse(usage));
+  return cmdutil::run_task([arguments](Env env) { return collect(env, arguments); });
 }
 
 }  // namespace skiff::diagnostics

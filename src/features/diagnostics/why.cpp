@@ -14,8 +14,8 @@
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/daemon/options.hpp"
@@ -265,7 +265,6 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
 }
 
 Task<Result<void>> run_why(Env env, WhyArguments arguments) {
-  SKIFF_CO_CHECK(arguments.output.check());
   SKIFF_CO_TRY(scheduler::Options options,
                daemon::load_scheduler_options(arguments.scheduler_config));
   SKIFF_CO_TRY(client::ClusterAccess access, co_await cmdutil::load_access(env, arguments.cluster));
@@ -342,34 +341,21 @@ Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
   co_return explanation;
 }
 
-int why_main(std::vector<std::string> args) {
+Result<int> why_main(cmdutil::CommandLine& line) {
   WhyArguments arguments;
-  bool help = false;
-  cmdutil::Flags flags;
-  flags.add("namespace", &arguments.ns, "NS", "the object's namespace", 'n');
-  flags.add(
+  line.add("namespace", &arguments.ns, "NS", "the object's namespace", 'n');
+  line.add(
       "all-nodes", &arguments.all_nodes, "",
       "list the scheduler's result for every node, instead of the best and one for each reason");
-  arguments.cluster.add_flags(flags);
-  arguments.output.add_to(flags);
-  flags.add("scheduler-config", &arguments.scheduler_config, "FILE",
-            "KubeSchedulerConfiguration file that the server uses, if any");
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest) {
-    std::fprintf(stderr, "skiff why: %s\n", rest.error().message.c_str());
-    return 1;
-  }
-  if (help || rest->empty() || rest->size() > 2) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff why TYPE NAME | TYPE/NAME | POD      explain why an object is not "
-                 "healthy, and where a pod fits\n\n"
-                 "Flags:\n%s",
-                 flags.help().c_str());
-    return help ? 0 : 1;
-  }
-  arguments.names = *rest;
-  return cmdutil::run_command("why", [&](Env env) { return run_why(env, std::move(arguments)); });
+  arguments.cluster.add_flags(line);
+  arguments.output.add_to(line);
+  line.add("scheduler-config", &arguments.scheduler_config, "FILE",
+           "KubeSchedulerConfiguration file that the server uses, if any");
+  const char* usage =
+      "usage: skiff why TYPE NAME | TYPE/NAME | POD      explain why an object is not "
+      "healthy, and where a pod fits\n";
+  SKIFF_TRY(arguments.names, line.parse(usage, {1, 2}));
+  return cmdutil::run_task([&](Env env) { return run_why(env, std::move(arguments)); });
 }
 
 }  // namespace skiff::diagnostics

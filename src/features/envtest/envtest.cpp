@@ -14,8 +14,8 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/daemon/access_options.hpp"
 #include "skiff/program/server/server.hpp"
 
@@ -182,11 +182,11 @@ Task<std::string> fake_etcd_directory(Env env, std::string url) {
 Result<void> choose_store(const ApiFlags& a, daemon::ServerOptions& o) {
   const std::string first = a.etcd_servers.substr(0, a.etcd_servers.find(','));
   std::string directory;
-  const int code = cmdutil::run_command("kube-apiserver", [&](Env env) -> Task<Result<void>> {
+  const Result<int> queried = cmdutil::run_task([&](Env env) -> Task<Result<void>> {
     directory = co_await fake_etcd_directory(env, first);
     co_return Result<void>();
   });
-  if (code != 0) return Error{Code::unavailable, "failed to query " + first};
+  if (!queried) return Error{Code::unavailable, "failed to query " + first};
   if (directory.empty()) {
     o.datastore = a.etcd_servers;
     o.data_dir = a.cert_dir + "/skiff";
@@ -215,32 +215,19 @@ Result<void> link_to(const fs::path& target, const fs::path& link) {
 
 }  // namespace
 
-int envtest_main(std::vector<std::string> args) {
-  bool help = false;
-  std::string version;
-  cmdutil::Flags flags;
-  flags.add("emulated-version", &version, "VERSION", emulated_version_help());
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest || rest->size() > 1 || help) {
-    std::fprintf(
-        help ? stdout : stderr,
-        "usage: export KUBEBUILDER_ASSETS=$(skiff envtest [FLAGS])\n\n"
-        "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
-        "kube-apiserver. Creates symlinks in DIRECTORY (skiff envtest DIRECTORY), by default in\n"
-        "~/.cache/skiff/envtest.\n\nFlags:\n%s",
-        flags.help().c_str());
-    return help ? 0 : 1;
-  }
-  if (!version.empty()) {
-    const auto release = api::parse_release(version);
-    if (!release)
-      return fail_program("skiff envtest", "--emulated-version: " + release.error().message);
-    version = release->text();
-  }
+Result<int> envtest_main(cmdutil::CommandLine& line) {
+  const auto& release = line.value<std::optional<api::Release>>(
+      "emulated-version", {}, "VERSION", emulated_version_help(), api::parse_release);
+  const char* usage =
+      "usage: export KUBEBUILDER_ASSETS=$(skiff envtest [FLAGS])\n\n"
+      "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
+      "kube-apiserver. Creates symlinks in DIRECTORY (skiff envtest DIRECTORY), by default in\n"
+      "~/.cache/skiff/envtest.\n";
+  SKIFF_TRY(const auto rest, line.parse(usage, {0, 1}));
+  const std::string version = release ? release->text() : "";
   fs::path directory;
-  if (!rest->empty()) {
-    directory = fs::absolute(rest->front());
+  if (!rest.empty()) {
+    directory = fs::absolute(rest.front());
   } else {
     const char* cache = std::getenv("XDG_CACHE_HOME");
     const char* home = std::getenv("HOME");
@@ -253,44 +240,31 @@ int envtest_main(std::vector<std::string> args) {
   fs::create_directories(directory, ec);
   const fs::path self = fs::read_symlink("/proc/self/exe", ec);
   for (const char* name : {"etcd", "kube-apiserver", "kubectl"}) {
-    if (const auto created = link_to(self, directory / name); !created) {
-      return fail_program("skiff envtest", created.error().message);
-    }
+    SKIFF_CHECK(link_to(self, directory / name));
   }
   if (const auto before = release_of_directory(directory / "etcd"); !before || *before != version) {
-    const auto written = files::write_public((directory / kReleaseFile).string(), version + "\n");
-    if (!written) return fail_program("skiff envtest", written.error().message);
+    SKIFF_CHECK(files::write_public((directory / kReleaseFile).string(), version + "\n"));
   }
   std::printf("%s\n", directory.c_str());
   return 0;
 }
 
-int etcd_main(std::vector<std::string> args) {
-  std::string listen = "http://127.0.0.1:2379";
-  std::string data_dir = "default.etcd";
+Result<int> etcd_main(cmdutil::CommandLine& line) {
   std::string ignored;
-  bool unsafe = false;
-  bool help = false;
-  cmdutil::Flags flags;
-  flags.add("listen-client-urls", &listen, "URL", "URL to listen on for clients");
-  flags.add("data-dir", &data_dir, "DIR", "data directory");
-  flags.add("unsafe-no-fsync", &unsafe, "", "accepted for compatibility and ignored");
+  const auto& listen = line.value<std::string>("listen-client-urls", "http://127.0.0.1:2379", "URL",
+                                               "URL to listen on for clients");
+  const auto& data_dir =
+      line.value<std::string>("data-dir", "default.etcd", "DIR", "data directory");
+  line.value("unsafe-no-fsync", false, "", "accepted for compatibility and ignored");
   for (const char* name : {"advertise-client-urls", "listen-peer-urls", "log-level", "name"}) {
-    flags.add(name, &ignored, "VALUE", "accepted for compatibility and ignored");
+    line.add(name, &ignored, "VALUE", "accepted for compatibility and ignored");
   }
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest) return fail_program("etcd", rest.error().message);
-  if (!rest->empty()) return fail_program("etcd", "unexpected argument \"" + rest->front() + "\"");
-  if (help) {
-    std::printf("skiff envtest's etcd\n\n%s", flags.help().c_str());
-    return 0;
-  }
+  SKIFF_CHECK(line.parse("skiff envtest's etcd\n"));
   std::error_code ec;
   fs::create_directories(data_dir, ec);
   const std::string url = listen.substr(0, listen.find(','));
-  return cmdutil::run_command(
-      "etcd", [&](Env env) { return serve_etcd(env, url, fs::absolute(data_dir).string()); });
+  return cmdutil::run_task(
+      [&](Env env) { return serve_etcd(env, url, fs::absolute(data_dir).string()); });
 }
 
 int kube_apiserver_main(std::vector<std::string> args) {

@@ -10,12 +10,13 @@
 
 #include <string>
 #include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::envtest {
 
 // `skiff envtest`: makes the links and prints their directory, for KUBEBUILDER_ASSETS.
-int envtest_main(std::vector<std::string> args);
-int etcd_main(std::vector<std::string> args);
+Result<int> envtest_main(cmdutil::CommandLine& line);
+Result<int> etcd_main(cmdutil::CommandLine& line);
 int kube_apiserver_main(std::vector<std::string> args);
 
 }  // namespace skiff::envtest

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "skiff/features/kubectl/session.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::history {
 
@@ -11,21 +12,22 @@ using kubectl::NamedResource;
 using kubectl::Request;
 using kubectl::Session;
 
-int history_main(std::vector<std::string> args);
-int undo_main(std::vector<std::string> args);
+Result<int> history_main(cmdutil::CommandLine& line);
+Result<int> undo_main(cmdutil::CommandLine& line);
 
 // The flags of each command, except those that select the cluster and the namespace.
 struct HistoryOptions {
-  std::string output;       // "" or "diff", "yaml", "json"
-  std::int64_t limit = 20;  // 0: all changes
-  std::string since;        // for parse_past_time(); "": the whole history
-  bool show_all = false;    // also changes to status and system metadata, and those by controllers
+  enum class Output : std::uint8_t { diff, yaml, json };
+  Output output = Output::diff;
+  std::int64_t limit = 20;        // 0: all changes
+  std::optional<WallTime> since;  // none: the whole history
+  bool show_all = false;  // also changes to status and system metadata, and those by controllers
 };
 struct UndoOptions {
   // At most one of the first four is given.
   std::int64_t to_revision = 0;      // the last change to keep
   std::int64_t before_revision = 0;  // the first change to revert
-  std::string to_time;               // for parse_past_time()
+  std::optional<WallTime> to_time;   // the last instant to keep
   std::int64_t steps = 1;            // the number of changes of one object to revert
   bool dry_run = false;              // server-side
   bool allow_empty_volumes = false;

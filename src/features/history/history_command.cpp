@@ -6,10 +6,12 @@
 #include "history_reads.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/lib/base/seconds.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::history {
 namespace {
+
+using Output = HistoryOptions::Output;
 
 using api::Value;
 
@@ -19,8 +21,7 @@ constexpr const char* kHistoryUsage =
     "       skiff history TYPE NAME | TYPE/NAME | TYPE      show changes to an object or a "
     "resource type\n\n"
     "Changes that only affect status or system metadata are hidden; --all shows them. Times are "
-    "in UTC.\n\n"
-    "Flags:\n";
+    "in UTC.\n";
 constexpr const char* kUndoUsage =
     "usage: skiff undo TYPE NAME | TYPE/NAME   revert an object's last change; repeat to go "
     "further back\n"
@@ -29,12 +30,10 @@ constexpr const char* kUndoUsage =
     "       skiff undo namespace NAME          restore a deleted namespace with its objects and "
     "volumes\n\n"
     "For revisions and times, see skiff history. An undo is a new write, which "
-    "--before-revision can revert.\n\n"
-    "Flags:\n";
+    "--before-revision can revert.\n";
 
 // The flags that both commands have. They write to `request`.
-cmdutil::Flags connection_flags(Request& request) {
-  cmdutil::Flags flags;
+void add_connection_flags(cmdutil::Flags& flags, Request& request) {
   flags.add("kubeconfig", &request.kubeconfig, "FILE",
             "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
   flags.add("data-dir", &request.data_dir, "DIR",
@@ -43,23 +42,14 @@ cmdutil::Flags connection_flags(Request& request) {
   flags.add("context", &request.context, "NAME", "kubeconfig context to use");
   flags.add("namespace", &request.ns, "NS",
             "namespace to use (default: from the kubeconfig context)", 'n');
-  return flags;
 }
 
-// Adds --help to `flags` and parses `args`. Returns the exit code if the command is not to be run.
-std::optional<int> parse_command_line(cmdutil::Flags& flags, const std::vector<std::string>& args,
-                                      const char* usage, Request& request) {
-  bool help = false;
-  flags.add("help", &help, "", "show this help", 'h');
-  auto arguments = flags.parse(args);
-  if (!arguments) {
-    std::fprintf(stderr, "error: %s\n", arguments.error().message.c_str());
-    return 1;
-  }
-  request.arguments = std::move(*arguments);
-  if (!help) return std::nullopt;
-  std::fputs((usage + flags.help()).c_str(), stdout);
-  return 0;
+// A parser for the flags that take a time, which returns one `end` of its span.
+auto past_time(WallTime TimeSpan::*end) {
+  return [end](std::string_view text) -> Result<WallTime> {
+    SKIFF_TRY(const TimeSpan span, parse_past_time(std::string(text), RealClock().wall()));
+    return span.*end;
+  };
 }
 
 // "2026-11-24T10:00:00.123456Z" as "2026-11-24 10:00:00".
@@ -162,26 +152,10 @@ Value change_document(const Change& c) {
 void print_documents(std::vector<Value> newest_first, const HistoryOptions& options) {
   Value list = Value::array();
   for (auto d = newest_first.rbegin(); d != newest_first.rend(); ++d) list.push_back(std::move(*d));
-  std::printf("%s%s",
-              options.output == "json" ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
-              options.output == "json" ? "\n" : "");
-}
-
-Result<void> check_undo_flags(const cmdutil::Flags& flags, const UndoOptions& options) {
-  const int targets = flags.given("steps") + flags.given("before-revision") +
-                      flags.given("to-revision") + flags.given("to");
-  if (targets > 1) {
-    return bad_request("specify only one of --steps, --before-revision, --to-revision and --to");
-  }
-  if (options.steps < 1) return bad_request("--steps: expected 1 or more");
-  if (flags.given("to") && options.to_time.empty()) return bad_request("--to: expected a time");
-  if (flags.given("before-revision") && options.before_revision < 2) {
-    return bad_request("--before-revision: expected a revision number from skiff history");
-  }
-  if (flags.given("to-revision") && options.to_revision < 1) {
-    return bad_request("--to-revision: expected a revision number from skiff history");
-  }
-  return {};
+  std::printf(
+      "%s%s",
+      options.output == Output::json ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
+      options.output == Output::json ? "\n" : "");
 }
 
 Error nothing_found(const Session& s, const NamedResource& named, std::int64_t compacted) {
@@ -202,56 +176,62 @@ Error nothing_found(const Session& s, const NamedResource& named, std::int64_t c
 
 }  // namespace
 
-int history_main(std::vector<std::string> args) {
+Result<int> history_main(cmdutil::CommandLine& line) {
   Request request;
   request.verb = "history";
   HistoryOptions options;
-  cmdutil::Flags flags = connection_flags(request);
-  flags.add("all-namespaces", &request.all_namespaces, "",
-            "show the resource type in all namespaces", 'A');
-  flags.add("since", &options.since, "TIME",
-            "show only changes since a time, given as an age (10m), in RFC 3339 or as shown");
-  flags.add("output", &options.output, "FORMAT", "output format: diff (default), yaml or json",
-            'o');
-  flags.add("limit", &options.limit, "N",
-            "number of most recent changes to show; 0 for all (default 20, or all with --since)");
-  flags.add("all", &options.show_all, "",
-            "include changes to status and system metadata, and changes by controllers and nodes");
-  if (const auto code = parse_command_line(flags, args, kHistoryUsage, request)) return *code;
+  add_connection_flags(line, request);
+  line.add("all-namespaces", &request.all_namespaces, "",
+           "show the resource type in all namespaces", 'A');
+  line.add("since", &options.since, "TIME",
+           "show only changes since a time, given as an age (10m), in RFC 3339 or as shown",
+           past_time(&TimeSpan::first));
+  line.add("output", &options.output, "FORMAT", "output format: diff (default), yaml or json",
+           cmdutil::Choice<Output>{
+               {"diff", Output::diff}, {"yaml", Output::yaml}, {"json", Output::json}},
+           'o');
+  line.add("limit", &options.limit, "N",
+           "number of most recent changes to show; 0 for all (default 20, or all with --since)",
+           cmdutil::AtLeast<std::int64_t>{0});
+  line.add("all", &options.show_all, "",
+           "include changes to status and system metadata, and changes by controllers and nodes");
+  SKIFF_TRY(request.arguments, line.parse(kHistoryUsage, {0, cmdutil::CommandLine::kUnlimited}));
   if (request.arguments.empty() && request.ns.empty()) request.all_namespaces = true;
-  if (flags.given("since") && !flags.given("limit")) options.limit = 0;
+  if (line.given("since") && !line.given("limit")) options.limit = 0;
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_history(s, options); });
 }
 
-int undo_main(std::vector<std::string> args) {
+Result<int> undo_main(cmdutil::CommandLine& line) {
   Request request;
   request.verb = "undo";
   UndoOptions options;
-  cmdutil::Flags flags = connection_flags(request);
-  flags.add("steps", &options.steps, "N", "number of changes of the object to revert (default 1)");
-  flags.add("before-revision", &options.before_revision, "N",
-            "revert the change with this revision, and all later ones");
-  flags.add("to-revision", &options.to_revision, "N",
-            "keep the change with this revision, and revert all later ones");
-  flags.add("to", &options.to_time, "TIME",
-            "revert all changes after a time, given as an age (10m), in RFC 3339 or as skiff "
-            "history shows it");
-  flags.add("allow-empty-volumes", &options.allow_empty_volumes, "",
-            "recreate PersistentVolumeClaims even if their data cannot be restored");
-  flags.add("partial", &options.partial, "",
-            "roll back a namespace even if some of its objects cannot be restored");
-  flags.add("yes", &options.assume_yes, "", "do not ask before deleting PersistentVolumeClaims",
-            'y');
-  flags.add("dry-run", &options.dry_run, "",
-            "print the changes and validate them on the server without applying them");
-  if (const auto code = parse_command_line(flags, args, kUndoUsage, request)) return *code;
-  if (request.arguments.empty() && request.ns.empty()) {
-    std::fputs((kUndoUsage + flags.help()).c_str(), stderr);
-    return 1;
-  }
-  if (const Result<void> valid = check_undo_flags(flags, options); !valid) {
-    std::fprintf(stderr, "error: %s\n", valid.error().message.c_str());
-    return 1;
+  add_connection_flags(line, request);
+  line.add("steps", &options.steps, "N", "number of changes of the object to revert (default 1)",
+           cmdutil::AtLeast<std::int64_t>{1});
+  line.add("before-revision", &options.before_revision, "N",
+           "revert the change with this revision, and all later ones",
+           cmdutil::AtLeast<std::int64_t>{2});
+  line.add("to-revision", &options.to_revision, "N",
+           "keep the change with this revision, and revert all later ones",
+           cmdutil::AtLeast<std::int64_t>{1});
+  line.add("to", &options.to_time, "TIME",
+           "revert all changes after a time, given as an age (10m), in RFC 3339 or as skiff "
+           "history shows it",
+           past_time(&TimeSpan::last));
+  line.add("allow-empty-volumes", &options.allow_empty_volumes, "",
+           "recreate PersistentVolumeClaims even if their data cannot be restored");
+  line.add("partial", &options.partial, "",
+           "roll back a namespace even if some of its objects cannot be restored");
+  line.add("yes", &options.assume_yes, "", "do not ask before deleting PersistentVolumeClaims",
+           'y');
+  line.add("dry-run", &options.dry_run, "",
+           "print the changes and validate them on the server without applying them");
+  SKIFF_TRY(request.arguments, line.parse(kUndoUsage, {0, cmdutil::CommandLine::kUnlimited}));
+  if (request.arguments.empty() && request.ns.empty()) return line.usage_error();
+  const int targets = line.given("steps") + line.given("before-revision") +
+                      line.given("to-revision") + line.given("to");
+  if (targets > 1) {
+    return bad_request("specify only one of --steps, --before-revision, --to-revision and --to");
   }
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_undo(s, options); });
 }
@@ -264,23 +244,13 @@ Result<NamedResource> single_name(const std::vector<NamedResource>& names, bool 
 
 Task<Result<int>> run_history(Session* s, HistoryOptions options) {
   const Request& r = s->request;
-  const bool documents = options.output == "json" || options.output == "yaml";
-  if (!documents && !options.output.empty() && options.output != "diff") {
-    co_return Error{Code::bad_request,
-                    "unknown output \"" + options.output + "\": diff, yaml or json"};
-  }
-  if (options.limit < 0) co_return Error{Code::bad_request, "--limit: expected 0 or more"};
+  const bool documents = options.output != Output::diff;
   NamedResource named;
   if (!r.arguments.empty()) {
     SKIFF_CO_TRY(const auto names, co_await find_names(s, r.arguments));
     SKIFF_CO_TRY(named, single_name(names, true));
   }
-  std::optional<WallTime> since;
-  if (!options.since.empty()) {
-    SKIFF_CO_TRY(const TimeSpan span,
-                 parse_past_time("--since", options.since, s->env.clock->wall()));
-    since = span.first;
-  }
+  const std::optional<WallTime>& since = options.since;
   DiffListing listing(options, !options.show_all && r.arguments.empty(), r.all_namespaces);
   std::vector<Value> newest_first;
   bool has_history = false;

@@ -133,21 +133,20 @@ std::string missing_history_note(std::int64_t compacted) {
       compacted);
 }
 
-Result<TimeSpan> parse_past_time(std::string_view flag, const std::string& text, WallTime now) {
+Result<TimeSpan> parse_past_time(const std::string& text, WallTime now) {
   const bool as_shown = text.size() > 10 && text[10] == ' ';
   Result<WallTime> time =
       parse_clamped_time(as_shown ? text.substr(0, 10) + "T" + text.substr(11) + "Z" : text);
-  if (const auto age = kubectl::parse_duration(text)) {
+  if (const auto age = cmdutil::parse_duration(text)) {
     time = now - std::chrono::duration_cast<WallTime::duration>(*age);
   }
   if (!time) {
-    return bad_request(std::string(flag) + " " + text +
-                       ": expected an age such as 10m or 2h, an RFC 3339 time, or a time in UTC "
-                       "as skiff history shows it");
+    return bad_request(
+        "expected an age such as 10m or 2h, an RFC 3339 time, or a time in UTC "
+        "as skiff history shows it");
   }
   if (*time > now) {
-    return bad_request(std::string(flag) + " " + text + ": that is in the future; it is " +
-                       format_time(now) + " now");
+    return bad_request("that is in the future; it is " + format_time(now) + " now");
   }
   return TimeSpan{*time, as_shown ? *time + 1s - 1us : *time};
 }

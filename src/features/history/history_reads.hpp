@@ -51,7 +51,7 @@ struct TimeSpan {
   WallTime last;
 };
 // Parses a time before `now` ("10m"), an RFC 3339 time, or a second in UTC as `skiff history` shows
-// it ("2026-11-24 10:20:41"). Only the last form spans more than an instant. Errors name `flag`.
-Result<TimeSpan> parse_past_time(std::string_view flag, const std::string& text, WallTime now);
+// it ("2026-11-24 10:20:41"). Only the last form spans more than an instant.
+Result<TimeSpan> parse_past_time(const std::string& text, WallTime now);
 
 }  // namespace skiff::history

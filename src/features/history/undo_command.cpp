@@ -360,9 +360,8 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
 // Returns `options` with the revision that corresponds to --to, if that is given.
 Task<Result<UndoOptions>> resolve_time(Session* s, UndoOptions options, NamedResource named,
                                        UndoReport* report) {
-  if (options.to_time.empty()) co_return options;
-  SKIFF_CO_TRY(const TimeSpan time, parse_past_time("--to", options.to_time, s->env.clock->wall()));
-  SKIFF_CO_TRY(const RevisionAtTime found, co_await revision_at_time(s, named, time.last));
+  if (!options.to_time) co_return options;
+  SKIFF_CO_TRY(const RevisionAtTime found, co_await revision_at_time(s, named, *options.to_time));
   options.to_revision = found.revision;
   if (found.may_be_later) {
     report_warning("no change up to " + format_time(time.last) +

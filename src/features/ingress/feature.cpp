@@ -89,7 +89,7 @@ class IngressFeature final : public Feature {
 
   std::vector<Command> commands() const override {
     return {{.name = "ingress-proxy",
-             .run = [](std::vector<std::string>) { return proxy_main(); },
+             .run = [](cmdutil::CommandLine&) -> Result<int> { return proxy_main(); },
              .invocation = Command::Invocation::helper_process}};
   }
 

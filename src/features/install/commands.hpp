@@ -1,12 +1,11 @@
 // The entry points of the feature's commands.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::install {
 
-int install_main(std::vector<std::string> args);
-int uninstall_main(std::vector<std::string> args);
+Result<int> install_main(cmdutil::CommandLine& line);
+Result<int> uninstall_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::install

@@ -19,9 +19,9 @@
 #include "skiff/lib/linux/kernel.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/problems.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -504,79 +504,61 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
   return out;
 }
 
-int fail_command(const char* command, const std::string& reason) {
-  std::fprintf(stderr, "skiff %s: %s\n", command, reason.c_str());
-  return 1;
-}
-
-int exit_code_of(const Result<void>& result) {
-  return result ? 0 : fail_command("install", result.error().message);
+Result<int> exit_code_of(const Result<void>& result) {
+  SKIFF_CHECK(result);
+  return 0;
 }
 
 }  // namespace
 
-int install_main(std::vector<std::string> args) {
-  bool agent = false;
-  bool hardened = false;
-  bool recover = false;
-  bool packaged = false;
-  bool help = false;
-  std::string host_root;
-  cmdutil::Flags flags;
-  flags.add("agent", &agent, "",
-            "install an agent node instead of a server; an upgrade keeps the role");
-  flags.add("hardened", &hardened, "",
-            "run the control plane without root, beside an agent that refuses privileged pods; "
-            "requires systemd");
-  flags.add("recover", &recover, "",
-            "only roll back an interrupted upgrade, as the service does before it starts");
-  flags.add("packaged", &packaged, "",
-            "upgrade the service of the Debian package, as the package does when it is installed");
-  flags.add("host-root", &host_root, "DIR",
-            "in a privileged pod with hostPID, upgrade the node whose root is mounted at DIR");
-  flags.add("help", &help, "", "show this help", 'h');
-  auto rest = flags.parse(args);
-  if (!rest) return fail_command("install", rest.error().message);
-  if (help) {
-    std::printf(
-        "usage: skiff install [--hardened] [-- SERVER FLAGS]\n"
-        "       skiff install --agent -- --server URL --token TOKEN\n\n"
-        "Installs and starts skiff as a system service. To upgrade, run it again with a newer "
-        "binary:\n"
-        "pods keep running, and the upgrade is rolled back if the new version does not become "
-        "ready.\n\n%s",
-        flags.help().c_str());
-    return 0;
-  }
-  if (::geteuid() != 0) return fail_command("install", "must be run as root");
-  if (packaged && !rest->empty()) return fail_command("install", "--packaged takes no settings");
-  const Result<void> entered = host_root.empty() ? Result<void>() : enter_host(host_root);
-  if (!entered) return fail_command("install", entered.error().message);
-  if (!host_root.empty() && host_root != "/") return exit_code_of(install_in_transient_unit(args));
+Result<int> install_main(cmdutil::CommandLine& line) {
+  const bool& agent = line.value(
+      "agent", false, "", "install an agent node instead of a server; an upgrade keeps the role");
+  const bool& hardened = line.value(
+      "hardened", false, "",
+      "run the control plane without root, beside an agent that refuses privileged pods; "
+      "requires systemd");
+  const bool& recover =
+      line.value("recover", false, "",
+                 "only roll back an interrupted upgrade, as the service does before it starts");
+  const bool& packaged = line.value(
+      "packaged", false, "",
+      "upgrade the service of the Debian package, as the package does when it is installed");
+  const auto& host_root = line.value<std::string>(
+      "host-root", {}, "DIR",
+      "in a privileged pod with hostPID, upgrade the node whose root is mounted at DIR");
+  const char* usage =
+      "usage: skiff install [--hardened] [-- SERVER FLAGS]\n"
+      "       skiff install --agent -- --server URL --token TOKEN\n\n"
+      "Installs and starts skiff as a system service. To upgrade, run it again with a newer "
+      "binary:\n"
+      "pods keep running, and the upgrade is rolled back if the new version does not become "
+      "ready.\n";
+  SKIFF_TRY(const auto rest, line.parse(usage, {0, cmdutil::CommandLine::kUnlimited}));
+  if (::geteuid() != 0) return bad_request("must be run as root");
+  if (packaged && !rest.empty()) return bad_request("--packaged takes no settings");
+  if (!host_root.empty()) SKIFF_CHECK(enter_host(host_root));
+  if (!host_root.empty() && host_root != "/")
+    return exit_code_of(install_in_transient_unit(line.args()));
   const Installer installer = packaged ? Installer::package : Installer::skiff;
   if (recover) return exit_code_of(recover_upgrade(nullptr, installer));
   // A lost terminal must not leave the service stopped. Unlike SIG_IGN, a handler is not inherited.
   ::signal(SIGHUP, [](int) {});
   InstallLock lock;
-  if (const Result<void> locked = lock.acquire(); !locked) return exit_code_of(locked);
-  const auto service = ServiceManager::find();
-  const Result<void> recovered =
-      service ? recover_upgrade(service->get(), installer) : service.error();
-  if (!recovered) return fail_command("install", recovered.error().message);
+  SKIFF_CHECK(lock.acquire());
+  SKIFF_TRY(const auto service, ServiceManager::find());
+  SKIFF_CHECK(recover_upgrade(service.get(), installer));
   if (packaged) {
-    return cmdutil::run_command(
-        "install", [&](Env env) { return upgrade_package(env, service->get(), agent); });
+    return cmdutil::run_task([&](Env env) { return upgrade_package(env, service.get(), agent); });
   }
   // A controller may repeat its Job, and also runs one on each node that joins later.
-  if (!host_root.empty() && rest->empty() && is_own_binary_installed()) {
+  if (!host_root.empty() && rest.empty() && is_own_binary_installed()) {
     std::printf("This version of skiff is already installed.\n");
     return 0;
   }
-  const Result<Mode> mode = choose_mode(**service, agent, hardened);
-  const auto requested = mode ? plan_installation(*rest, *mode) : mode.error();
-  if (!requested) return fail_command("install", requested.error().message);
-  return cmdutil::run_command("install",
-                              [&](Env env) { return install(env, service->get(), *requested); });
+  SKIFF_TRY(const Mode mode, choose_mode(*service, agent, hardened));
+  SKIFF_TRY(const auto requested, plan_installation(rest, mode));
+  return cmdutil::run_task([&](Env env) { return install(env, service.get(), requested); });
 }
 
 }  // namespace skiff::install

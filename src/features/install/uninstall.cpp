@@ -9,10 +9,10 @@
 #include "service_manager.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/agent/cleanup.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 #include "skiff/program/daemon/options.hpp"
@@ -110,36 +110,22 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   co_return done;
 }
 
-int fail_uninstall(const std::string& reason) {
-  std::fprintf(stderr, "skiff uninstall: %s\n", reason.c_str());
-  return 1;
-}
-
 }  // namespace
 
-int uninstall_main(std::vector<std::string> args) {
+Result<int> uninstall_main(cmdutil::CommandLine& line) {
   UninstallArguments arguments;
-  bool help = false;
-  cmdutil::Flags flags;
-  flags.add("data-dir", &arguments.data_dir, "DIR",
-            "data directory of a node that was started without skiff install (default: the one in "
-            "/etc/skiff.yaml, or /var/lib/skiff)");
-  flags.add("keep-data", &arguments.keep_data, "", "keep the cluster's state and volumes");
-  flags.add("yes", &arguments.yes, "", "delete the data without asking on a terminal", 'y');
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest) return fail_uninstall(rest.error().message);
-  if (!rest->empty()) return fail_uninstall("takes no arguments");
-  if (help) {
-    std::printf(
-        "usage: skiff uninstall\n\n"
-        "Stops the service and all pods, undoes skiff's changes to this machine, and deletes its "
-        "data.\n\n%s",
-        flags.help().c_str());
-    return 0;
-  }
-  if (::geteuid() != 0) return fail_uninstall("must be run as root");
-  return cmdutil::run_command("uninstall", [&](Env env) { return uninstall(env, arguments); });
+  line.add("data-dir", &arguments.data_dir, "DIR",
+           "data directory of a node that was started without skiff install (default: the one in "
+           "/etc/skiff.yaml, or /var/lib/skiff)");
+  line.add("keep-data", &arguments.keep_data, "", "keep the cluster's state and volumes");
+  line.add("yes", &arguments.yes, "", "delete the data without asking on a terminal", 'y');
+  const char* usage =
+      "usage: skiff uninstall\n\n"
+      "Stops the service and all pods, undoes skiff's changes to this machine, and deletes its "
+      "data.\n";
+  SKIFF_CHECK(line.parse(usage));
+  if (::geteuid() != 0) return bad_request("must be run as root");
+  return cmdutil::run_task([&](Env env) { return uninstall(env, arguments); });
 }
 
 }  // namespace skiff::install

@@ -1,7 +1,7 @@
 // The feature of the built-in kubectl.
 #include "skiff/features/kubectl/feature.hpp"
 
-#include "skiff/features/kubectl/kubectl.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {

@@ -1,5 +1,4 @@
 // The entry point of `skiff kubectl`.
-#include "skiff/features/kubectl/kubectl.hpp"
 
 #include <algorithm>
 #include <cstdio>
@@ -10,7 +9,7 @@
 #include "output.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/terminal.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -25,32 +24,26 @@ std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
   });
 }
 
-std::string help_text(const cmdutil::Flags& flags) {
+std::string usage_text() {
   std::string out = "usage: skiff kubectl VERB [ARGUMENTS] [FLAGS]\n\n";
   for (const VerbEntry& e : verbs()) out += std::string("  ") + e.usage + "\n";
-  return out + "\nFlags:\n" + flags.help();
+  return out;
 }
 
-int unknown_verb(const std::string& verb) {
+Error unknown_verb(const std::string& verb) {
   constexpr std::string_view kUnsupportedVerbs[] = {"alpha", "certificate", "kuberc", "options",
                                                     "plugin"};
   if (std::ranges::find(kUnsupportedVerbs, verb) != std::end(kUnsupportedVerbs)) {
-    std::fprintf(stderr, "error: skiff kubectl does not support \"%s\"; use the full kubectl\n",
-                 verb.c_str());
-    return 1;
+    return bad_request("skiff kubectl does not support \"" + verb + "\"; use the full kubectl");
   }
   std::vector<std::string> known;
   for (const VerbEntry& e : verbs()) known.emplace_back(e.name);
   const std::string suggestion = cmdutil::closest_match(verb, known);
-  std::fprintf(stderr, "error: unknown command \"%s\" for \"kubectl\"\n", verb.c_str());
-  if (!suggestion.empty()) {
-    std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", suggestion.c_str());
-  } else {
-    std::fprintf(
-        stderr,
-        "skiff kubectl --help lists the supported commands; use the full kubectl for others\n");
-  }
-  return 1;
+  const std::string advice =
+      suggestion.empty()
+          ? "skiff kubectl --help lists the supported commands; use the full kubectl for others"
+          : "\nDid you mean this?\n\t" + suggestion;
+  return bad_request("unknown command \"" + verb + "\" for \"kubectl\"\n" + advice);
 }
 
 // Refuses the positional arguments that a verb has no use for. Other verbs check their own.
@@ -147,11 +140,6 @@ bool prepare_completion(Request& r, std::span<const std::string> args) {
   return value == nullptr || value == &r.ns;
 }
 
-int print_failure(const Error& error) {
-  std::fprintf(stderr, "error: %s\n", error.message.c_str());
-  return 1;
-}
-
 Result<client::ClusterAccess> find_access(const Request& r) {
   SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(r));
   const bool works_offline = r.dry_run == "client" || r.verb == "version" || r.verb == "explain";
@@ -182,14 +170,11 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
 
 }  // namespace
 
-int kubectl_main(std::vector<std::string> args) {
+Result<int> kubectl_main(cmdutil::CommandLine& line) {
+  line.set_name("error");
   Request request;
-  bool show_help = false;
-  const auto separator = std::find(args.begin(), args.end(), "--");
-  if (separator != args.end()) {
-    request.after_dashes.assign(separator + 1, args.end());
-    args.erase(separator, args.end());
-  }
+  request.after_dashes = line.take_after_dashes();
+  std::vector<std::string>& args = line.args();
   if (!args.empty() && args.front() == "__complete") {
     if (!prepare_completion(request, std::span(args).subspan(1))) return 0;
     return run_verb(std::move(request), run_complete);
@@ -198,7 +183,7 @@ int kubectl_main(std::vector<std::string> args) {
     request.verb = *verb;
     args.erase(verb);
   }
-  if (request.verb == "kustomize") return print_failure(kustomize_unavailable());
+  if (request.verb == "kustomize") return kustomize_unavailable();
   const VerbEntry* entry = nullptr;
   for (const VerbEntry& e : verbs()) {
     if (request.verb == e.name) entry = &e;
@@ -206,29 +191,22 @@ int kubectl_main(std::vector<std::string> args) {
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
   }
-  cmdutil::Flags flags;
-  add_flags(flags, request, &show_help);
-  auto arguments = flags.parse(args);
-  if (!arguments) return print_failure(arguments.error());
-  if (show_help || entry == nullptr) {
-    std::fputs(help_text(flags).c_str(), show_help ? stdout : stderr);
-    return show_help ? 0 : 1;
-  }
-  request.arguments = std::move(*arguments);
+  add_flags(line, request);
+  SKIFF_TRY(request.arguments, line.parse(usage_text(), {0, cmdutil::CommandLine::kUnlimited}));
+  if (entry == nullptr) return line.usage_error();
   // For verbs that take no command line, "--" only ends the flags.
   if (request.verb != "exec" && request.verb != "run" && request.verb != "create" &&
       request.verb != "debug") {
     request.arguments.insert(request.arguments.end(), request.after_dashes.begin(),
                              request.after_dashes.end());
   }
-  if (const auto prepared = prepare(request); !prepared) return print_failure(prepared.error());
+  SKIFF_CHECK(prepare(request));
   if (request.options.enabled("client")) {
-    if (!request.output.empty())
-      return print_failure(bad_request("--client has no output formats"));
+    if (!request.output.empty()) return bad_request("--client has no output formats");
     return std::puts("Client Version: skiff") < 0 ? 1 : 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
-  if (request.verb == "config") return config_main(request, flags.given("namespace"));
+  if (request.verb == "config") return config_main(request, line.given("namespace"));
   const std::string script =
       completion_script(request.arguments.empty() ? "" : request.arguments[0]);
   std::fputs(script.empty() ? "expected completion bash|zsh|fish\n" : script.c_str(),

@@ -286,7 +286,7 @@ void add_verb_flags(cmdutil::Flags& f, Request& r) {
 
 std::span<const VerbEntry> verbs() { return kVerbs; }
 
-void add_flags(cmdutil::Flags& f, Request& r, bool* show_help) {
+void add_flags(cmdutil::Flags& f, Request& r) {
   const auto is_verb = [&](const char* verbs) { return lists_verb(verbs, r.verb); };
   f.add("kubeconfig", &r.kubeconfig, "FILE",
         "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
@@ -336,7 +336,6 @@ void add_flags(cmdutil::Flags& f, Request& r, bool* show_help) {
   if (is_verb("rollout "))
     f.add("to-revision", &r.to_revision, "N",
           "revision for rollout undo (default: the previous one)");
-  f.add("help", show_help, "", "show this help", 'h');
 }
 
 std::string completion_script(const std::string& shell) {

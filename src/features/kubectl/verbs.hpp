@@ -4,8 +4,12 @@
 #include <span>
 
 #include "skiff/features/kubectl/session.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::kubectl {
+
+// Runs one command. Output and errors are as kubectl prints them.
+Result<int> kubectl_main(cmdutil::CommandLine& line);
 
 struct VerbEntry {
   const char* name;
@@ -54,7 +58,7 @@ Task<Result<int>> run_debug(Session* session);
 Task<Result<int>> run_proxy(Session* session);
 
 // Registers the flags of request.verb, with kubectl's names and defaults.
-void add_flags(cmdutil::Flags& flags, Request& request, bool* show_help);
+void add_flags(cmdutil::Flags& flags, Request& request);
 
 // A script for `shell` (bash, zsh, fish) that completes verbs, kinds and names; "" for another.
 std::string completion_script(const std::string& shell);

@@ -1,24 +1,23 @@
 // The entry points of the feature's commands.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::localcluster {
 
-int up_main(std::vector<std::string> args);
-int ls_main(std::vector<std::string> args);
-int pause_main(std::vector<std::string> args);
-int resume_main(std::vector<std::string> args);
-int stop_main(std::vector<std::string> args);
-int start_main(std::vector<std::string> args);
-int down_main(std::vector<std::string> args);
-int save_main(std::vector<std::string> args);
-int reset_main(std::vector<std::string> args);
-int clone_main(std::vector<std::string> args);
-int export_main(std::vector<std::string> args);
-int tour_main(std::vector<std::string> args);
-int node_main(std::vector<std::string> args);
-int connect_main(std::vector<std::string> args);
+Result<int> up_main(cmdutil::CommandLine& line);
+Result<int> ls_main(cmdutil::CommandLine& line);
+Result<int> pause_main(cmdutil::CommandLine& line);
+Result<int> resume_main(cmdutil::CommandLine& line);
+Result<int> stop_main(cmdutil::CommandLine& line);
+Result<int> start_main(cmdutil::CommandLine& line);
+Result<int> down_main(cmdutil::CommandLine& line);
+Result<int> save_main(cmdutil::CommandLine& line);
+Result<int> reset_main(cmdutil::CommandLine& line);
+Result<int> clone_main(cmdutil::CommandLine& line);
+Result<int> export_main(cmdutil::CommandLine& line);
+Result<int> tour_main(cmdutil::CommandLine& line);
+Result<int> node_main(cmdutil::CommandLine& line);
+Result<int> connect_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::localcluster

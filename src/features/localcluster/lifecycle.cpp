@@ -13,6 +13,7 @@
 #include "skiff/api/views/clientcmd.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
@@ -103,11 +104,6 @@ Result<void> down(const cmdutil::LocalCluster& cluster) {
   return result;
 }
 
-int print_failure(const char* command, const Error& error) {
-  std::fprintf(stderr, "skiff %s: %s\n", command, error.message.c_str());
-  return 1;
-}
-
 bool has_context_in(const cmdutil::LocalCluster& cluster, const std::string& kubeconfig) {
   const auto is_same_file = [&](const std::string& file) {
     std::error_code ec;
@@ -148,38 +144,25 @@ Result<cmdutil::LocalCluster> only_candidate(const std::string& kubeconfig) {
 enum class LifecycleAction : std::uint8_t { start, change, remove };
 
 struct Selection {
-  std::vector<cmdutil::LocalCluster> clusters;  // none after --help
+  std::vector<cmdutil::LocalCluster> clusters;
   bool yes = false;
 };
 
 // Parses the arguments and checks every name, so that a mistyped command changes nothing.
-Result<Selection> parse_clusters(const std::vector<std::string>& args, const char* usage,
+Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
                                  LifecycleAction action) {
   cmdutil::ClusterSelector selector;
   Selection out;
-  bool all = false;
-  bool help = false;
   const bool removes = action == LifecycleAction::remove;
-  cmdutil::Flags flags;
   if (action != LifecycleAction::start)
-    flags.add("all", &all, "", "act on all local clusters", 'a');
-  flags.add("cluster", &selector.cluster, "NAME", "same as NAME");
-  flags.add("context", &selector.context, "NAME", "kubeconfig context of the cluster");
-  flags.add("kubeconfig", &selector.kubeconfig, "FILE",
-            "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
-  if (removes) flags.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
-  flags.add("help", &help, "", "show this help", 'h');
-  auto parsed = flags.parse(args);
-  if (!parsed) return parsed.error();
-  std::vector<std::string>& names = *parsed;
-  if (help) {
-    std::printf("%s\n\n%s\n\nFlags:\n%s", usage,
-                removes ? "NAME can be omitted if the only cluster is \"default\"."
-                        : "NAME defaults to the cluster of kubectl's current context.",
-                flags.help().c_str());
-    return out;
-  }
-  for (const cmdutil::Flags::Setting& flag : flags.settings()) {
+    const bool& all = line.value("all", false, "", "act on all local clusters", 'a');
+  selector.add_local_flags(line);
+  if (removes) line.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
+  const char* without_name = removes ? "NAME can be omitted if the only cluster is \"default\"."
+                                     : "NAME defaults to the cluster of kubectl's current context.";
+  const std::size_t most = action == LifecycleAction::start ? 1 : cmdutil::CommandLine::kUnlimited;
+  SKIFF_TRY(auto names, line.parse(fmt::format("{}\n\n{}\n", usage, without_name), {0, most}));
+  for (const cmdutil::Flags::Setting& flag : line.settings()) {
     if (flag.value_name.empty()) continue;
     if (flag.value.empty()) return bad_request("--" + flag.name + ": expected " + flag.value_name);
     if (all) return bad_request("--all cannot be combined with --" + flag.name);
@@ -189,9 +172,6 @@ Result<Selection> parse_clusters(const std::vector<std::string>& args, const cha
     out.clusters = cmdutil::LocalCluster::all();
     if (removes) std::erase_if(out.clusters, belongs_to_sudo_user);
     return out;
-  }
-  if (action == LifecycleAction::start && names.size() > 1) {
-    return bad_request("unexpected argument \"" + names[1] + "\"");
   }
   if (names.empty() && !selector.cluster.empty())
     names.push_back(std::exchange(selector.cluster, ""));
@@ -228,41 +208,26 @@ Result<void> confirm_down(const Selection& selection) {
   return cmdutil::confirm_deletion(join(targets, " and ") + ", with all volumes");
 }
 
-int run_on_clusters(const char* command, const char* usage, const std::vector<std::string>& args,
-                    const char* done, Result<void> (*change)(const cmdutil::LocalCluster& cluster),
-                    LifecycleAction action = LifecycleAction::change) {
-  const auto selection = parse_clusters(args, usage, action);
-  if (!selection) return print_failure(command, selection.error());
-  if (action == LifecycleAction::remove) {
-    const Result<void> confirmed = confirm_down(*selection);
-    if (!confirmed) return print_failure(command, confirmed.error());
-  }
+Result<int> run_on_clusters(cmdutil::CommandLine& line, const char* usage, const char* done,
+                            Result<void> (*change)(const cmdutil::LocalCluster& cluster),
+                            LifecycleAction action = LifecycleAction::change) {
+  SKIFF_TRY(const Selection selection, parse_clusters(line, usage, action));
+  if (action == LifecycleAction::remove) SKIFF_CHECK(confirm_down(selection));
   int code = 0;
-  for (const cmdutil::LocalCluster& cluster : selection->clusters) {
+  for (const cmdutil::LocalCluster& cluster : selection.clusters) {
     const Result<void> changed = change(cluster);
     if (changed) std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
-    if (!changed) code = print_failure(command, changed.error());
+    if (!changed) code = line.report(changed.error());
   }
   return code;
 }
 
 }  // namespace
 
-int ls_main(std::vector<std::string> args) {
+Result<int> ls_main(cmdutil::CommandLine& line) {
   cmdutil::OutputFlag output;
-  bool help = false;
-  cmdutil::Flags flags;
-  output.add_to(flags, true);
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest) return print_failure("ls", rest.error());
-  if (const auto known = output.check(); !known) return print_failure("ls", known.error());
-  if (help || !rest->empty()) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff ls      list local clusters and their forwarded ports\n\nFlags:\n%s",
-                 flags.help().c_str());
-    return help ? 0 : 1;
-  }
+  output.add_to(line, true);
+  SKIFF_CHECK(line.parse("usage: skiff ls      list local clusters and their forwarded ports\n"));
   const Value clusters = describe_clusters();
   if (output.json()) {
     cmdutil::print_json(clusters);
@@ -276,49 +241,46 @@ int ls_main(std::vector<std::string> args) {
   return 0;
 }
 
-int pause_main(std::vector<std::string> args) {
+Result<int> pause_main(cmdutil::CommandLine& line) {
   return run_on_clusters(
-      "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume", args,
+      line, "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume",
       "is paused", [](const cmdutil::LocalCluster& c) { return signal_locked(c, SIGSTOP); });
 }
 
-int resume_main(std::vector<std::string> args) {
-  return run_on_clusters(
-      "resume", "usage: skiff resume [NAME...]      resume a paused local cluster", args, "resumed",
-      [](const cmdutil::LocalCluster& c) { return signal_locked(c, SIGCONT); });
+Result<int> resume_main(cmdutil::CommandLine& line) {
+  return run_on_clusters(line, "usage: skiff resume [NAME...]      resume a paused local cluster",
+                         "resumed",
+                         [](const cmdutil::LocalCluster& c) { return signal_locked(c, SIGCONT); });
 }
 
-int stop_main(std::vector<std::string> args) {
+Result<int> stop_main(cmdutil::CommandLine& line) {
   return run_on_clusters(
-      "stop",
+      line,
       "usage: skiff stop [NAME...]      shut a local cluster down gracefully and keep its data",
-      args, "is stopped", stop);
+      "is stopped", stop);
 }
 
-int start_main(std::vector<std::string> args) {
-  const auto selection =
-      parse_clusters("start", args, "usage: skiff start [NAME]      start a stopped local cluster",
-                     LifecycleAction::start);
-  if (!selection) return print_failure("start", selection.error());
-  if (selection->clusters.empty()) return 0;
-  const auto settings = selection->clusters.front().settings();
-  if (!settings) return print_failure("start", settings.error());
+Result<int> start_main(cmdutil::CommandLine& line) {
+  SKIFF_TRY(const Selection selection,
+            parse_clusters(line, "usage: skiff start [NAME]      start a stopped local cluster",
+                           LifecycleAction::start));
+  SKIFF_TRY(const auto settings, selection.clusters.front().settings());
   UpArguments requested;
-  requested.name = selection->clusters.front().name();
+  requested.name = selection.clusters.front().name();
   requested.create = false;
-  if (!settings->contexts.empty()) requested.kubeconfig = settings->contexts.back().kubeconfig;
-  return bring_up("start", requested);
+  if (!settings.contexts.empty()) requested.kubeconfig = settings.contexts.back().kubeconfig;
+  return bring_up(requested);
 }
 
-int down_main(std::vector<std::string> args) {
+Result<int> down_main(cmdutil::CommandLine& line) {
   const auto current_context = [] {
     const auto config = cmdutil::user_kubeconfig();
     return config ? api::clientcmdv1::Config(*config).current_context() : std::string();
   };
   const std::string before = current_context();
-  const int code = run_on_clusters(
-      "down", "usage: skiff down [NAME...]      delete a local cluster and all its data", args,
-      "deleted", down, LifecycleAction::remove);
+  Result<int> code = run_on_clusters(
+      line, "usage: skiff down [NAME...]      delete a local cluster and all its data", "deleted",
+      down, LifecycleAction::remove);
   if (const std::string now = current_context(); !now.empty() && now != before) {
     std::printf("kubectl now uses the context %s.\n", now.c_str());
   }

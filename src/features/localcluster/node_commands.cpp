@@ -15,6 +15,7 @@
 #include "operations.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/daemon/options.hpp"
@@ -33,36 +34,12 @@ constexpr const char* kConnectUsage =
     "cluster.\n";
 constexpr Duration kNodeTimeout = 60s;
 
-struct NodeArguments {
-  cmdutil::ClusterSelector selector;
-  bool help = false;
-  std::vector<std::string> positional;
-  std::vector<std::string> command;  // after "--"
-
-  // Prints the help if it is requested.
-  Result<void> parse(std::vector<std::string> args, cmdutil::Flags& flags, const char* usage) {
-    if (const auto dashes = std::ranges::find(args, "--"); dashes != args.end()) {
-      command.assign(dashes + 1, args.end());
-      args.erase(dashes, args.end());
-    }
-    flags.add("cluster", &selector.cluster, "NAME",
-              "local cluster to use (default: that of the current context)");
-    flags.add("context", &selector.context, "NAME", "kubeconfig context of the cluster");
-    flags.add("kubeconfig", &selector.kubeconfig, "FILE",
-              "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
-    flags.add("help", &help, "", "show this help", 'h');
-    SKIFF_TRY(positional, flags.parse(args));
-    if (help) std::printf("%s\nFlags:\n%s", usage, flags.help().c_str());
-    return {};
-  }
-
-  Result<cmdutil::LocalCluster> running_cluster() const {
-    SKIFF_TRY(const cmdutil::LocalCluster cluster, selector.select_local());
-    SKIFF_CHECK(cluster.become_owner());
-    SKIFF_CHECK(cluster.require_running());
-    return cluster;
-  }
-};
+Result<cmdutil::LocalCluster> running_cluster(const cmdutil::ClusterSelector& selector) {
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, selector.select_local());
+  SKIFF_CHECK(cluster.become_owner());
+  SKIFF_CHECK(cluster.require_running());
+  return cluster;
+}
 
 // Records whether the supervisor should leave the node stopped, and tells it.
 Result<void> set_stopped(const cmdutil::LocalCluster& cluster, const std::string& node,
@@ -160,32 +137,6 @@ Result<int> run_node_shell(const cmdutil::LocalCluster& cluster, const std::stri
   return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }
 
-Result<int> run_node_command(std::vector<std::string> args) {
-  NodeArguments a;
-  bool force = false;
-  cmdutil::Flags flags;
-  flags.add("force", &force, "", "stop the node at once, as a power cut would");
-  SKIFF_CHECK(a.parse(std::move(args), flags, kNodeUsage));
-  if (a.help) return 0;
-  const std::string verb = a.positional.size() == 2 ? a.positional[0] : "";
-  const bool known = verb == "stop" || verb == "start" || verb == "shell";
-  if (!known || (force && verb != "stop") || (!a.command.empty() && verb != "shell")) {
-    std::fputs(kNodeUsage, stderr);
-    return 1;
-  }
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, a.running_cluster());
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
-  const std::string& node = a.positional[1];
-  if (cmdutil::node_number(node) < 1 || cmdutil::node_number(node) > settings.nodes) {
-    return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + node +
-                       "\"; its last node is " + cmdutil::node_name(settings.nodes));
-  }
-  if (verb == "shell") return run_node_shell(cluster, node, std::move(a.command));
-  return cmdutil::run_command("node", [&](Env env) {
-    return verb == "stop" ? stop_node(env, cluster, node, force) : start_node(env, cluster, node);
-  });
-}
-
 // Bind-mounts a file with `text` over `path`, in this process's mount namespace.
 Result<void> mount_text_over(const cmdutil::LocalCluster& cluster, const std::string& path,
                              const std::string& text) {
@@ -223,33 +174,43 @@ Result<void> use_cluster_dns(const cmdutil::LocalCluster& cluster) {
   return mount_text_over(cluster, "/etc/nsswitch.conf", text);
 }
 
-Result<int> run_connect(std::vector<std::string> args) {
-  NodeArguments a;
-  cmdutil::Flags flags;
-  SKIFF_CHECK(a.parse(std::move(args), flags, kConnectUsage));
-  if (a.help) return 0;
-  if (!a.positional.empty()) {
-    return bad_request("unexpected argument \"" + a.positional[0] + "\"; put -- before a command");
-  }
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, a.running_cluster());
-  SKIFF_CHECK(enter_namespaces(cluster, cmdutil::node_name(1), {"net"}));
-  SKIFF_CHECK(use_cluster_dns(cluster));
-  return execute(std::move(a.command));
-}
-
-int exit_code_of(const char* command, const Result<int>& result) {
-  if (!result) std::fprintf(stderr, "skiff %s: %s\n", command, result.error().message.c_str());
-  return result ? *result : 1;
-}
-
 }  // namespace
 
-int node_main(std::vector<std::string> args) {
-  return exit_code_of("node", run_node_command(std::move(args)));
+Result<int> node_main(cmdutil::CommandLine& line) {
+  const bool& force = line.value("force", false, "", "stop the node at once, as a power cut would");
+  cmdutil::ClusterSelector selector;
+  selector.add_local_flags(line);
+  std::vector<std::string> command = line.take_after_dashes();
+  SKIFF_TRY(const auto words,
+            line.parse_subcommand(kNodeUsage,
+                                  {{"stop", {1}, {"force"}}, {"start", {1}}, {"shell", {1}}}));
+  const std::string& verb = words[0];
+  if (!command.empty() && verb != "shell") return line.usage_error();
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, running_cluster(selector));
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  const std::string& node = words[1];
+  if (cmdutil::node_number(node) < 1 || cmdutil::node_number(node) > settings.nodes) {
+    return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + node +
+                       "\"; its last node is " + cmdutil::node_name(settings.nodes));
+  }
+  if (verb == "shell") return run_node_shell(cluster, node, std::move(command));
+  return cmdutil::run_task([&](Env env) {
+    return verb == "stop" ? stop_node(env, cluster, node, force) : start_node(env, cluster, node);
+  });
 }
 
-int connect_main(std::vector<std::string> args) {
-  return exit_code_of("connect", run_connect(std::move(args)));
+Result<int> connect_main(cmdutil::CommandLine& line) {
+  cmdutil::ClusterSelector selector;
+  selector.add_local_flags(line);
+  std::vector<std::string> command = line.take_after_dashes();
+  SKIFF_TRY(const auto words, line.parse(kConnectUsage, {0, cmdutil::CommandLine::kUnlimited}));
+  if (!words.empty()) {
+    return bad_request("unexpected argument \"" + words[0] + "\"; put -- before a command");
+  }
+  SKIFF_TRY(const cmdutil::LocalCluster cluster, running_cluster(selector));
+  SKIFF_CHECK(enter_namespaces(cluster, cmdutil::node_name(1), {"net"}));
+  SKIFF_CHECK(use_cluster_dns(cluster));
+  return execute(std::move(command));
 }
 
 }  // namespace skiff::localcluster

@@ -27,8 +27,8 @@
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/membership/join.hpp"
@@ -393,20 +393,17 @@ void release_inherited_lock() {
   if (::dup2(null.get(), STDIN_FILENO) < 0) ::close(STDIN_FILENO);
 }
 
-int supervisor_main(std::vector<std::string> args) {
+Result<int> supervisor_main(cmdutil::CommandLine& line) {
   PortChoice choice;
-  cmdutil::Flags flags;
-  flags.add("fixed-port", &choice.fixed_port, "", "");
-  flags.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
-  const auto positional = flags.parse(args);
-  if (!positional || positional->size() < 3) return 1;
+  line.add("fixed-port", &choice.fixed_port, "", "");
+  line.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
+  line.set_name("skiff");
+  SKIFF_TRY(const auto words,
+            line.parse("skiff up starts this process.\n", {3, cmdutil::CommandLine::kUnlimited}));
   daemon::raise_file_limit();
   ::umask(022);
-  const auto code = run_supervisor(cmdutil::LocalCluster::at(positional->front()), (*positional)[1],
-                                   choice, {positional->begin() + 2, positional->end()});
-  if (code) return *code;
-  std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
-  return 1;
+  return run_supervisor(cmdutil::LocalCluster::at(words[0]), words[1], choice,
+                        {words.begin() + 2, words.end()});
 }
 
 }  // namespace skiff::localcluster

@@ -9,6 +9,7 @@
 
 #include <string>
 #include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::localcluster {
 
@@ -24,6 +25,6 @@ struct PortChoice {
 // Replaces standard input by /dev/null.
 void release_inherited_lock();
 
-int supervisor_main(std::vector<std::string> args);
+Result<int> supervisor_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::localcluster

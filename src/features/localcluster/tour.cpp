@@ -8,12 +8,13 @@
 #include <filesystem>
 #include <sstream>
 
+#include <fmt/format.h>
 #include "commands.hpp"
 #include "operations.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
@@ -67,6 +68,12 @@ class Tour {
   }
 
  private:
+  void run_step(const std::function<Task<Result<void>>(Env)>& step) {
+    const Result<int> done = cmdutil::run_task(step);
+    failed_ = !done;
+    if (failed_) fmt::print(stderr, "skiff tour: {}\n", done.error().message);
+  }
+
   void narrate(const std::string& text) {
     if (failed_) return;
     ::usleep(static_cast<useconds_t>(pace_ms_) * 1000);
@@ -120,8 +127,7 @@ class Tour {
     for (int i = 0; i < kTries && service_address().empty(); ++i) ::usleep(kPollInterval);
     const std::string url = "http://" + service_address() + "/";
     std::printf("$ curl %s   (six times)\n", url.c_str());
-    failed_ =
-        cmdutil::run_command("tour", [url](Env env) { return sample_responses(env, url); }) != 0;
+    run_step([url](Env env) { return sample_responses(env, url); });
   }
 
   static Task<Result<void>> sample_responses(Env env, std::string url) {
@@ -154,7 +160,7 @@ class Tour {
                    co_await cmdutil::get_json(client.get(), "/api/v1/namespaces/default/pods"));
       co_return Result<void>();
     };
-    failed_ = failed_ || cmdutil::run_command("tour", find) != 0;
+    if (!failed_) run_step(find);
     return list;
   }
 
@@ -194,32 +200,21 @@ class Tour {
 
 }  // namespace
 
-int tour_main(std::vector<std::string> args) {
+Result<int> tour_main(cmdutil::CommandLine& line) {
   std::int64_t pace = ::isatty(STDOUT_FILENO) == 1 ? 1500 : 0;
-  bool keep = false;
-  bool help = false;
-  cmdutil::Flags flags;
-  flags.add("pace", &pace, "MS",
-            "pause before each step, in milliseconds (default 1500 on a terminal)");
-  flags.add("keep", &keep, "", "keep the cluster after the tour");
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest || !rest->empty() || help || pace < 0 || pace > 60'000) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff tour      demonstrate Deployments, Services, rollouts, node failure "
-                 "and undo\n\n"
-                 "Takes under a minute and needs no network access.\n\n"
-                 "Flags:\n%s",
-                 flags.help().c_str());
-    return help ? 0 : 1;
-  }
+  line.add("pace", &pace, "MS",
+           "pause before each step, in milliseconds (default 1500 on a terminal)",
+           cmdutil::Between<std::int64_t>{0, 60'000});
+  const bool& keep = line.value("keep", false, "", "keep the cluster after the tour");
+  const char* usage =
+      "usage: skiff tour      demonstrate Deployments, Services, rollouts, node failure "
+      "and undo\n\n"
+      "Takes under a minute and needs no network access.\n";
+  SKIFF_CHECK(line.parse(usage));
   const auto cluster = cmdutil::LocalCluster::named("tour");
   if (cluster->exists()) {  // the tour would change it and then delete it
-    std::fputs(
-        "skiff tour: failed to create cluster \"tour\": it already exists; remove it with skiff "
-        "down tour\n",
-        stderr);
-    return 1;
+    return bad_request(
+        "failed to create cluster \"tour\": it already exists; remove it with skiff down tour");
   }
   const int code = Tour(*cluster, pace).run();
   if (keep) {
@@ -229,7 +224,7 @@ int tour_main(std::vector<std::string> args) {
         cluster->kubeconfig().c_str());
     return code;
   }
-  if (cluster->exists()) (void)down_main({"tour", "--yes"});
+  if (cluster->exists()) cmdutil::run_command(down_main, {"skiff down", {"tour", "--yes"}});
   if (code == 0) std::printf("Tour complete. Create your own cluster with: skiff up\n");
   return code;
 }

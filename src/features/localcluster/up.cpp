@@ -31,6 +31,7 @@
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -445,21 +446,21 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
 
 }  // namespace
 
-int bring_up(const char* command, const UpArguments& requested, const ClusterLock* held) {
-  int code = cmdutil::run_command(command, [&](Env env) { return up(env, requested, held); });
+Result<int> bring_up(const UpArguments& requested, const ClusterLock* held) {
+  SKIFF_CHECK(cmdutil::run_task([&](Env env) { return up(env, requested, held); }));
   std::fflush(stdout);
   for (const std::string& image : requested.images) {
     const char* verb = image.starts_with('/') ? "import" : "load";
-    if (code == 0) code = commands::image_main({verb, "--cluster", requested.name, "--", image});
+    cmdutil::CommandLine line("skiff image", {verb, "--cluster", requested.name, "--", image});
+    const Result<int> loaded = commands::image_main(line);
+    if (!loaded) return annotate(loaded.error(), "--images " + image);
   }
-  return code;
+  return 0;
 }
 
-int up_main(std::vector<std::string> args) {
-  const auto requested = parse_up_arguments(std::move(args));
-  if (!requested) std::fprintf(stderr, "skiff up: %s\n", requested.error().message.c_str());
-  if (!requested) return 1;
-  return requested->help ? 0 : bring_up("up", *requested);
+Result<int> up_main(cmdutil::CommandLine& line) {
+  SKIFF_TRY(const UpArguments requested, parse_up_arguments(line));
+  return bring_up(requested);
 }
 
 }  // namespace skiff::localcluster

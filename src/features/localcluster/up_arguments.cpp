@@ -15,7 +15,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::localcluster {
@@ -24,56 +24,62 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-// Server flags that `skiff up` accepts directly.
-struct ServerShortcuts {
-  std::int64_t simulated_nodes = 0;
-  std::string registries;
-  std::string emulated_version;
-  std::string feature_gates;
-  std::vector<std::string> manifests;
-};
+Result<std::string> parse_listen_address(std::string_view text) {
+  if (text == "localhost") return std::string("127.0.0.1");
+  const auto address = netlink::IpAddress::parse(text);
+  if (!address || address->v6) return bad_request("expected an IPv4 address");
+  return std::string(text);
+}
 
-void add_up_flags(cmdutil::Flags& f, UpArguments& a, ServerShortcuts& server) {
+// The flags without a variable are server flags, which normalize_arguments() passes on.
+void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
   cmdutil::LocalClusterSettings& v = a.values;
   f.add("file", &a.file, "FILE",
         "YAML cluster file whose keys are name, server-flags and the names of these flags", 'f');
-  f.add("nodes", &v.nodes, "N", "number of nodes; can be changed later (default 1)", 'n');
+  f.add("nodes", &v.nodes, "N", "number of nodes; can be changed later (default {})",
+        cmdutil::Between<std::int64_t>{1, kMaxMachines}, 'n');
   f.add("labels", &v.labels, "NODE:KEY=VALUE,...", "node labels, such as node-2:zone=b");
   f.add("node-size", &v.node_sizes, "[NODE:]RESOURCE=QUANTITY,...",
         "cpu and memory of all nodes or of one, such as cpu=2,node-2:memory=4Gi (default: the "
         "host's)");
-  f.add("sim-nodes", &server.simulated_nodes, "N",
-        "number of additional simulated nodes (default 0)");
-  f.add("emulated-version", &server.emulated_version, "VERSION",
-        "Kubernetes version, from " + api::kOldestRelease.text() + " to " +
-            api::kNewestRelease.text() + " (default " + api::kDefaultRelease.text() + ")");
-  f.add("feature-gates", &server.feature_gates, "NAME=BOOL,...",
-        "Kubernetes features to enable or disable (default: as in the emulated version)");
-  f.add("port", &v.port, "PORT", "API server port (default: the first free port from 6443)");
-  f.add("address", &v.address, "ADDR",
-        "IPv4 address that forwarded ports listen on (default 127.0.0.1)");
+  f.value<std::int64_t>("sim-nodes", {}, "N", "number of additional simulated nodes (default 0)");
+  f.value<std::string>("emulated-version", {}, "VERSION",
+                       "Kubernetes version, from " + api::kOldestRelease.text() + " to " +
+                           api::kNewestRelease.text() + " (default " + api::kDefaultRelease.text() +
+                           ")");
+  f.value<std::string>(
+      "feature-gates", {}, "NAME=BOOL,...",
+      "Kubernetes features to enable or disable (default: as in the emulated version)");
+  f.add("port", &v.port, "PORT", "API server port (default: the first free port from 6443)",
+        cmdutil::kPortNumber);
+  f.add("address", &v.address, "ADDR", "IPv4 address that forwarded ports listen on (default {})",
+        parse_listen_address);
   f.add("publish", &v.publish, "HOST-PORT:PORT[/udp],...",
-        "fixed host ports for ports of the cluster, such as 8080:80 for Ingresses");
+        "fixed host ports for ports of the cluster, such as 8080:80 for Ingresses",
+        cmdutil::checked_text(cmdutil::PublishedPort::parse));
   f.add("allow-host-ports", &v.allow_host_ports, "PORT,...",
-        "TCP ports on the host's localhost that pods can reach as host.skiff.internal");
+        "TCP ports on the host's localhost that pods can reach as host.skiff.internal",
+        cmdutil::checked_text(cmdutil::kPortNumber));
   f.add("mounts", &v.mounts, "SOURCE[:TARGET[:MODE]],...",
         "host paths to share with all nodes; MODE is ro, or squash to let every user write as you");
-  f.add("share-home", &a.share_home, "MODE",
+  f.add("share-home", &v.share_home, "MODE",
         "share your home directory with the nodes: rw (default), ro or none; ro and none also hide "
-        "/host");
+        "/host",
+        cmdutil::parse_home_sharing);
   f.add("logins", &v.logins, "",
         "pull images with your Docker and Podman logins (default true; --logins=false to disable)");
   f.add("registry-port", &v.registry_port, "PORT",
-        "port of the cluster's image registry (default: the first free port from 5005)");
-  f.add("registries", &server.registries, "FILE",
-        "private registry mirrors, credentials and certificates, in k3s' registries.yaml format");
+        "port of the cluster's image registry (default: the first free port from 5005)",
+        cmdutil::kPortNumber);
+  f.value<std::string>(
+      "registries", {}, "FILE",
+      "private registry mirrors, credentials and certificates, in k3s' registries.yaml format");
   f.add("images", &a.images, "NAME|FILE,...", "images to load from Docker, Podman or archives");
-  f.add("manifests", &server.manifests, "DIR,...",
-        "directories of manifests to deploy automatically");
+  f.value<std::vector<std::string>>("manifests", {}, "DIR,...",
+                                    "directories of manifests to deploy automatically");
   f.add("kubeconfig", &a.kubeconfig, "FILE",
         "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
   f.add("yes", &a.yes, "", "do not ask before deleting nodes", 'y');
-  f.add("help", &a.help, "", "show this help", 'h');
 }
 
 // Resolves the paths in `a` against the working directory, records which flags were given, and adds
@@ -137,22 +143,7 @@ Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_n
   return resolved;
 }
 
-Result<void> check_values(cmdutil::LocalClusterSettings& v) {
-  if (v.nodes < 1 || v.nodes > kMaxMachines) {
-    return bad_request("--nodes: expected 1 to " + std::to_string(kMaxMachines));
-  }
-  if (std::min(v.port, v.registry_port) < 1 || std::max(v.port, v.registry_port) > UINT16_MAX) {
-    return bad_request("--port and --registry-port must be between 1 and 65535");
-  }
-  if (v.address == "localhost") v.address = "127.0.0.1";
-  if (const auto address = netlink::IpAddress::parse(v.address); !address || address->v6) {
-    return bad_request("--address " + v.address + ": expected an IPv4 address");
-  }
-  for (const std::string& port : v.publish) SKIFF_CHECK(cmdutil::PublishedPort::parse(port));
-  for (const std::string& port : v.allow_host_ports) {
-    if (parse_integer<std::uint16_t>(port).value_or(0) != 0) continue;
-    return bad_request("--allow-host-ports " + port + ": expected a port from 1 to 65535");
-  }
+Result<void> check_mount_sources(const cmdutil::LocalClusterSettings& v) {
   for (const std::string& text : v.mounts) {
     SKIFF_TRY(const cmdutil::NodeMount mount, cmdutil::NodeMount::parse(text));
     if (::access(mount.source.c_str(), F_OK) != 0) return errno_error(errno, "--mounts " + text);
@@ -214,33 +205,19 @@ std::string flag_needing_restart(const cmdutil::LocalClusterSettings& a,
 
 }  // namespace
 
-Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
+Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line) {
   UpArguments a;
-  ServerShortcuts shortcuts;
-  cmdutil::Flags flags;
-  add_up_flags(flags, a, shortcuts);
-  std::vector<std::string> server_args;
-  if (const auto dashes = std::find(args.begin(), args.end(), "--"); dashes != args.end()) {
-    server_args.assign(dashes + 1, args.end());
-    args.erase(dashes, args.end());
-  }
-  const auto parsed = flags.parse(args);
-  if (!parsed) return parsed.error();
-  const std::vector<std::string>& names = *parsed;
-  if (a.help) {
-    std::printf(
-        "usage: skiff up [NAME] [FLAGS] [-- SERVER FLAGS]\n\n"
-        "Creates, starts or updates a local cluster, which runs in the background in Linux "
-        "namespaces.\nServer flags that skiff agent also has apply to all nodes.\n\nFlags:\n%s",
-        flags.help().c_str());
-    return a;
-  }
-  if (names.size() > 1) return bad_request("unexpected argument \"" + names[1] + "\"");
+  add_up_flags(line, a);
+  std::vector<std::string> server_args = line.take_after_dashes();
+  const char* usage =
+      "usage: skiff up [NAME] [FLAGS] [-- SERVER FLAGS]\n\n"
+      "Creates, starts or updates a local cluster, which runs in the background in Linux "
+      "namespaces.\nServer flags that skiff agent also has apply to all nodes.\n";
+  SKIFF_TRY(const auto names, line.parse(usage, {0, 1}));
   if (!names.empty()) a.name = names.front();
-  SKIFF_CHECK(normalize_arguments(a, flags, std::move(server_args)));
-  if (!a.file.empty()) SKIFF_CHECK(load_cluster_file(a, flags, !names.empty()));
-  SKIFF_CHECK(check_values(a.values));
-  SKIFF_TRY(a.values.share_home, cmdutil::parse_home_sharing(a.share_home));
+  SKIFF_CHECK(normalize_arguments(a, line, std::move(server_args)));
+  if (!a.file.empty()) SKIFF_CHECK(load_cluster_file(a, line, !names.empty()));
+  SKIFF_CHECK(check_mount_sources(a.values));
   for (const std::string& image : a.images) {
     if (!image.starts_with('/') || ::access(image.c_str(), R_OK) == 0) continue;
     return errno_error(errno, "--images " + image);

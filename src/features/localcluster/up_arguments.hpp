@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "operations.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "supervisor.hpp"
 
@@ -15,26 +16,24 @@ struct UpArguments {
   std::string name = "default";
   std::string kubeconfig;
   std::string file;  // a cluster file describes everything: what it omits is reset
-  bool help = false;
   bool yes = false;
-  bool create = true;             // false: fail if the cluster does not exist
-  std::string share_home = "rw";  // parsed into `values`
-  std::set<std::string> given;    // names of the flags that were set
+  bool create = true;           // false: fail if the cluster does not exist
+  std::set<std::string> given;  // names of the flags that were set
   // The values of those flags, with absolute paths.
   cmdutil::LocalClusterSettings values;
   std::vector<std::string> images;  // image names, and absolute paths of archives
 };
 
-// Reads the command line and then the cluster file. Prints the help if `help` is set.
-Result<UpArguments> parse_up_arguments(std::vector<std::string> args);
+// Reads the command line and then the cluster file.
+Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line);
 
 // Returns the settings that the cluster should have. Fails with bad_request if a running cluster
 // would have to be restarted.
 Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
                                                    const UpArguments& requested);
 
-// Creates, starts or updates the cluster. Returns the exit code of `command`. In up.cpp.
+// Creates, starts or updates the cluster. Returns the exit code 0. In up.cpp.
 // Takes the ClusterLock, unless the caller has it in `held`.
-int bring_up(const char* command, const UpArguments& requested, const ClusterLock* held = nullptr);
+Result<int> bring_up(const UpArguments& requested, const ClusterLock* held = nullptr);
 
 }  // namespace skiff::localcluster

@@ -13,7 +13,7 @@
 #include "import.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/process.hpp"
 
@@ -24,8 +24,7 @@ constexpr const char* kUsage =
     "usage: skiff migrate [flags]      import this machine's k3s cluster\n\n"
     "Copies the objects, keys, local-path volumes, manifests and settings of a stopped k3s to a "
     "new\n"
-    "data directory. Nothing of k3s is changed. Afterwards, run skiff install.\n\n"
-    "Flags:\n";
+    "data directory. Nothing of k3s is changed. Afterwards, run skiff install.\n";
 
 void print_sections(const std::vector<Plan::Section>& sections) {
   for (const Plan::Section& section : sections) {
@@ -117,43 +116,32 @@ Result<void> run_migration(Request request) {
   return {};
 }
 
-int migrate_main(std::vector<std::string> args) {
+Result<int> migrate_main(cmdutil::CommandLine& line) {
   Request request;
   request.data_dir = cmdutil::default_data_dir();
   request.config = cmdutil::kInstalledConfig;
-  bool help = false;
-  cmdutil::Flags flags;
-  flags.add("dry-run", &request.dry_run, "", "only list what would differ; k3s may be running");
-  flags.add("from", &request.from, "DIR", "data directory of k3s (default /var/lib/rancher/k3s)");
-  flags.add("datastore", &request.datastore, "FILE",
-            "etcd snapshot or SQLite database to import (default: server/db/state.db in --from)");
-  flags.add("encryption-config", &request.encryption_config, "FILE",
-            "EncryptionConfiguration with the keys of encrypted objects (default: that of k3s)");
-  flags.add("node-name", &request.node_name, "NAME",
-            "name of this machine's node (default: the name in k3s' kubelet certificate)");
-  flags.add("node-only", &request.node_only, "",
-            "import only this node's name, volumes and image archives, before it joins the "
-            "imported cluster; the default on an agent");
-  flags.add("skip-unsupported", &request.skip_unsupported, "",
-            "leave out the objects that skiff cannot serve, instead of failing");
-  flags.add("data-dir", &request.data_dir, "DIR", "new data directory (default /var/lib/skiff)",
-            'd');
-  flags.add("config", &request.config, "FILE",
-            "configuration file; the settings go to FILE.d/10-k3s.yaml (default /etc/skiff.yaml)");
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto positional = flags.parse(args);
-  if (!positional) {
-    std::fprintf(stderr, "skiff migrate: %s\n", positional.error().message.c_str());
-    return 1;
-  }
-  if (help || !positional->empty() || request.data_dir.empty() || request.config.empty()) {
-    std::fputs((kUsage + flags.help()).c_str(), help ? stdout : stderr);
-    return help ? 0 : 1;
-  }
+  line.add("dry-run", &request.dry_run, "", "only list what would differ; k3s may be running");
+  line.add("from", &request.from, "DIR", "data directory of k3s (default /var/lib/rancher/k3s)");
+  line.add("datastore", &request.datastore, "FILE",
+           "etcd snapshot or SQLite database to import (default: server/db/state.db in --from)");
+  line.add("encryption-config", &request.encryption_config, "FILE",
+           "EncryptionConfiguration with the keys of encrypted objects (default: that of k3s)");
+  line.add("node-name", &request.node_name, "NAME",
+           "name of this machine's node (default: the name in k3s' kubelet certificate)");
+  line.add("node-only", &request.node_only, "",
+           "import only this node's name, volumes and image archives, before it joins the "
+           "imported cluster; the default on an agent");
+  line.add("skip-unsupported", &request.skip_unsupported, "",
+           "leave out the objects that skiff cannot serve, instead of failing");
+  line.add("data-dir", &request.data_dir, "DIR", "new data directory (default /var/lib/skiff)",
+           'd');
+  line.add("config", &request.config, "FILE",
+           "configuration file; the settings go to FILE.d/10-k3s.yaml (default /etc/skiff.yaml)");
+  SKIFF_CHECK(line.parse(kUsage));
+  if (request.data_dir.empty() || request.config.empty()) return line.usage_error();
   request.data_dir = cmdutil::normal_path(request.data_dir);
-  const Result<void> done = run_migration(std::move(request));
-  if (!done) fmt::print(stderr, "skiff migrate: {}\n", done.error().message);
-  return done ? 0 : 1;
+  SKIFF_CHECK(run_migration(std::move(request)));
+  return 0;
 }
 
 class MigrateFeature final : public Feature {

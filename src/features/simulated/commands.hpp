@@ -1,12 +1,11 @@
 // The entry point of `skiff sim`.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::simulated {
 
 // `skiff sim FILE`: a cluster in virtual time.
-int sim_main(std::vector<std::string> args);
+Result<int> sim_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::simulated

@@ -14,7 +14,7 @@
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/features/simulated/cluster.hpp"
 #include "skiff/lib/base/fnv.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -161,45 +161,29 @@ Result<SimReport> run_scenario(const std::string& name, SimScenario scenario) {
   return out;
 }
 
-int fail_sim(const Error& error) {
-  std::fprintf(stderr, "skiff sim: %s\n", error.message.c_str());
-  return 1;
-}
-
 }  // namespace
 
-int sim_main(std::vector<std::string> args) {
-  std::string html;
-  std::int64_t seed = -1;
-  bool help = false;
-  cmdutil::Flags flags;
-  flags.add("html", &html, "FILE", "write an HTML report with charts to this file");
-  flags.add("seed", &seed, "N",
-            "random seed for generated names and tie-breaking (default: the scenario's seed)");
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest || help || rest->size() != 1) {
-    std::fprintf(
-        help ? stdout : stderr,
-        "usage: skiff sim FILE [FLAGS]\n\n"
-        "Simulates a cluster in virtual time, using the real API server, scheduler and controllers "
-        "with simulated nodes. The same file and seed give the same result.\n\n"
-        "Flags:\n%s",
-        flags.help().c_str());
-    return help ? 0 : 1;
-  }
+Result<int> sim_main(cmdutil::CommandLine& line) {
+  const auto& html =
+      line.value<std::string>("html", {}, "FILE", "write an HTML report with charts to this file");
+  const auto& seed = line.value<std::optional<std::uint64_t>>(
+      "seed", {}, "N",
+      "random seed for generated names and tie-breaking (default: the scenario's seed)");
+  const char* usage =
+      "usage: skiff sim FILE [FLAGS]\n\n"
+      "Simulates a cluster in virtual time, using the real API server, scheduler and controllers "
+      "with simulated nodes. The same file and seed give the same result.\n";
+  SKIFF_TRY(const auto files, line.parse(usage, {1}));
   log::set_level(log::Level::error);  // the report contains the events
-  auto scenario = read_scenario(rest->front());
-  if (!scenario) return fail_sim(scenario.error());
-  if (seed >= 0) scenario->seed = static_cast<std::uint64_t>(seed);
-  const auto report = run_scenario(rest->front(), std::move(*scenario));
-  if (!report) return fail_sim(report.error());
-  std::printf("%s", as_text(*report).c_str());
+  SKIFF_TRY(auto scenario, read_scenario(files[0]));
+  if (seed) scenario.seed = *seed;
+  SKIFF_TRY(const auto report, run_scenario(files[0], std::move(scenario)));
+  std::printf("%s", as_text(report).c_str());
   if (html.empty()) return 0;
   std::ofstream out(html);
-  out << as_html(*report);
+  out << as_html(report);
   out.close();
-  if (!out) return fail_sim({Code::unavailable, "failed to write " + html});
+  if (!out) return unavailable("failed to write " + html);
   std::printf("\nCharts: %s\n", html.c_str());
   return 0;
 }

@@ -15,6 +15,7 @@
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 
 namespace skiff::agent {
@@ -314,8 +315,9 @@ Task<std::vector<ProbeResult>> send_probes(Env env, ProbeRequest request) {
   co_return results;
 }
 
-int network_probe_main(std::vector<std::string> args) {
-  return cmdutil::run_command(kProbeCommand, [&](Env env) {
+Result<int> network_probe_main(cmdutil::CommandLine& line) {
+  const std::vector<std::string>& args = line.args();
+  return cmdutil::run_task([&](Env env) {
     return args.empty() ? serve_echo(env) : print_probe_results(env, args.front());
   });
 }

@@ -142,6 +142,13 @@ Result<client::ClusterAccess> ClusterTarget::access() const {
   return config.access(context);
 }
 
+void ClusterSelector::add_local_flags(Flags& flags) {
+  flags.add("cluster", &cluster, "NAME", "local cluster to use");
+  flags.add("context", &context, "NAME", "kubeconfig context of the cluster");
+  flags.add("kubeconfig", &kubeconfig, "FILE",
+            "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
+}
+
 void ClusterSelector::add_flags(Flags& flags) {
   flags.add("cluster", &cluster, "NAME",
             "local cluster to use (default: this machine's server, or the current context)");

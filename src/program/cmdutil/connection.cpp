@@ -1,9 +1,5 @@
 #include "skiff/program/cmdutil/connection.hpp"
 
-#include <cstdio>
-
-#include "skiff/lib/base/program.hpp"
-
 namespace skiff::cmdutil {
 namespace {
 
@@ -68,26 +64,6 @@ Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path) 
     co_return client::error_from_response(response.status, response.body);
   }
   co_return api::parse_json(response.body);
-}
-
-namespace {
-
-Task<void> run(Env env, std::string name, std::function<Task<Result<void>>(Env)> command,
-               int* exit_code) {
-  const Result<void> result = co_await command(env);
-  if (result) {
-    *exit_code = 0;
-    co_return;
-  }
-  std::fprintf(stderr, "skiff %s: %s\n", name.c_str(), result.error().message.c_str());
-}
-
-}  // namespace
-
-int run_command(const std::string& name, const std::function<Task<Result<void>>(Env)>& command) {
-  int exit_code = 1;
-  run_standalone([&](Env env) { return run(env, name, command, &exit_code); });
-  return exit_code;
 }
 
 }  // namespace skiff::cmdutil

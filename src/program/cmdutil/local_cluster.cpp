@@ -89,7 +89,7 @@ Result<HomeSharing> parse_home_sharing(std::string_view text) {
   for (std::size_t i = 0; i < std::size(kHomeSharingNames); ++i) {
     if (text == kHomeSharingNames[i]) return static_cast<HomeSharing>(i);
   }
-  return bad_request("--share-home " + std::string(text) + ": expected rw, ro or none");
+  return bad_request("expected rw, ro or none");
 }
 
 Result<PublishedPort> PublishedPort::parse(std::string_view text) {
@@ -99,8 +99,7 @@ Result<PublishedPort> PublishedPort::parse(std::string_view text) {
                     parse_integer<std::uint16_t>(ports.back()).value_or(0), iequals(rest, "udp")};
   const bool valid_protocol = rest.empty() || out.udp || iequals(rest, "tcp");
   if (valid_protocol && ports.size() <= 2 && out.host != 0 && out.cluster != 0) return out;
-  return bad_request("--publish " + std::string(text) +
-                     ": expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
+  return bad_request("expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
 }
 
 Result<NodeMount> NodeMount::parse(std::string_view text) {

@@ -6,10 +6,10 @@
 #include <functional>
 
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/commands/commands.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/membership/shared_tokens.hpp"
 
 namespace skiff::commands {
@@ -18,15 +18,12 @@ namespace {
 struct AdminArguments {
   cmdutil::ClusterSelector cluster;
   cmdutil::OutputFlag output;
-  std::string ttl = "24h";
+  Duration ttl = 24h;
   std::string description = "created by skiff token create";
   std::string new_token;
   bool agent = false;
-  bool help = false;
   std::vector<std::string> positional;
 };
-
-using Action = std::function<Task<Result<void>>(Env env, AdminArguments arguments)>;
 
 Task<Result<void>> remove_server(Env env, AdminArguments arguments) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
@@ -53,15 +50,10 @@ Task<Result<void>> rotate_token(Env env, AdminArguments arguments) {
 }
 
 Task<Result<void>> create_token(Env env, AdminArguments arguments) {
-  auto ttl = daemon::parse_duration_flag(arguments.ttl);
-  if (!ttl || *ttl <= Duration::zero()) {
-    co_return Error{Code::bad_request,
-                    "--ttl " + arguments.ttl + ": expected a duration such as 30m, 24h or 7d"};
-  }
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client->access().tls.ca_pem));
   const membership::JoinToken token = membership::make_join_token(*env.random, ca.fingerprint());
-  const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(*ttl);
+  const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(arguments.ttl);
   const membership::JoinRole role =
       arguments.agent ? membership::JoinRole::agent : membership::JoinRole::server;
   api::Value secret =
@@ -95,7 +87,6 @@ void print_encryption(const api::Value& status) {
 
 Task<Result<void>> encryption(Env env, AdminArguments arguments) {
   const std::string verb = arguments.positional[0];
-  SKIFF_CO_CHECK(arguments.output.check(verb, "status"));
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   const bool reads = verb == "status";
   const std::string path = reads ? "/skiff/v1/encryption" : "/skiff/v1/encryption/" + verb;
@@ -128,7 +119,6 @@ void print_upgrade_status(const api::Value& status) {
 }
 
 Task<Result<void>> upgrade(Env env, AdminArguments arguments) {
-  SKIFF_CO_CHECK(arguments.output.check(arguments.positional[0], "status"));
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
   const bool finalize = arguments.positional[0] == "finalize";
   SKIFF_CO_TRY(const api::Value status,
@@ -143,108 +133,67 @@ Task<Result<void>> upgrade(Env env, AdminArguments arguments) {
   co_return Result<void>();
 }
 
-int run_action(AdminArguments arguments, const char* command, const Action& action) {
-  return cmdutil::run_command(command, [&](Env env) { return action(env, std::move(arguments)); });
-}
-
-void add_admin_flags(cmdutil::Flags& flags, AdminArguments& arguments) {
-  arguments.cluster.add_flags(flags);
-  flags.add("help", &arguments.help, "", "show this help", 'h');
-}
-
-// Returns the exit code, or -1 if the command should run.
-int parse_admin_arguments(cmdutil::Flags& flags, AdminArguments& arguments,
-                          const std::vector<std::string>& args, const char* command,
-                          const char* usage, bool (*is_valid)(const AdminArguments&)) {
-  auto rest = flags.parse(args);
-  if (!rest) {
-    std::fprintf(stderr, "skiff %s: %s\n", command, rest.error().message.c_str());
-    return 1;
-  }
-  arguments.positional = std::move(*rest);
-  if (!arguments.help && is_valid(arguments)) return -1;
-  std::fprintf(arguments.help ? stdout : stderr, "%s\nFlags:\n%s", usage, flags.help().c_str());
-  return arguments.help ? 0 : 1;
-}
-
 }  // namespace
 
-int server_remove_main(std::vector<std::string> args) {
+Result<int> server_remove_main(cmdutil::CommandLine& line) {
   AdminArguments arguments;
-  cmdutil::Flags flags;
-  add_admin_flags(flags, arguments);
-  const int code = parse_admin_arguments(
-      flags, arguments, args, "server remove",
+  arguments.cluster.add_flags(line);
+  const char* usage =
       "usage: skiff server remove NAME      remove a server from the cluster; "
-      "that server then exits\n",
-      [](const AdminArguments& a) { return a.positional.size() == 1; });
-  return code >= 0 ? code : run_action(std::move(arguments), "server remove", remove_server);
+      "that server then exits\n";
+  SKIFF_TRY(arguments.positional, line.parse(usage, {1}));
+  return cmdutil::run_task([&](Env env) { return remove_server(env, arguments); });
 }
 
-int token_main(std::vector<std::string> args) {
+Result<int> token_main(cmdutil::CommandLine& line) {
   AdminArguments arguments;
-  cmdutil::Flags flags;
-  add_admin_flags(flags, arguments);
-  flags.add("ttl", &arguments.ttl, "DURATION", "token lifetime (default 24h)");
-  flags.add("description", &arguments.description, "TEXT", "description to store with the token");
-  flags.add("agent", &arguments.agent, "", "create or rotate a token that admits only agents");
-  flags.add("new-token", &arguments.new_token, "TOKEN",
-            "pre-shared token to rotate to, of at least 16 characters (default: a random one, "
-            "which is printed)");
-  const int code = parse_admin_arguments(
-      flags, arguments, args, "token",
+  arguments.cluster.add_flags(line);
+  line.add("ttl", &arguments.ttl, "DURATION", "token lifetime (default {})",
+           cmdutil::AtLeast<Duration>{1s});
+  line.add("description", &arguments.description, "TEXT", "description to store with the token");
+  line.add("agent", &arguments.agent, "", "create or rotate a token that admits only agents");
+  line.add("new-token", &arguments.new_token, "TOKEN",
+           "pre-shared token to rotate to, of at least 16 characters (default: a random one, "
+           "which is printed)");
+  const char* usage =
       "usage: skiff token create [--agent] [--ttl DURATION]     create a join token that expires\n"
       "       skiff token rotate [--agent] [--new-token TOKEN]  replace the pre-shared token\n\n"
       "Tokens are Secrets in kube-system: kubectl -n kube-system get secrets "
-      "--field-selector type=bootstrap.kubernetes.io/token\n",
-      [](const AdminArguments& a) {
-        if (a.positional.size() != 1) return false;
-        if (a.positional[0] == "create") return a.new_token.empty();
-        const AdminArguments defaults;
-        return a.positional[0] == "rotate" && a.ttl == defaults.ttl &&
-               a.description == defaults.description;
-      });
-  if (code >= 0) return code;
-  if (arguments.positional[0] == "rotate")
-    return run_action(std::move(arguments), "token rotate", rotate_token);
-  return run_action(std::move(arguments), "token create", create_token);
+      "--field-selector type=bootstrap.kubernetes.io/token\n";
+  SKIFF_TRY(arguments.positional,
+            line.parse_subcommand(
+                usage, {{"create", {0}, {"ttl", "description"}}, {"rotate", {0}, {"new-token"}}}));
+  const auto action = arguments.positional[0] == "rotate" ? rotate_token : create_token;
+  return cmdutil::run_task([&](Env env) { return action(env, arguments); });
 }
 
-int upgrade_main(std::vector<std::string> args) {
+Result<int> upgrade_main(cmdutil::CommandLine& line) {
   AdminArguments arguments;
-  cmdutil::Flags flags;
-  add_admin_flags(flags, arguments);
-  arguments.output.add_to(flags);
-  const int code = parse_admin_arguments(
-      flags, arguments, args, "upgrade",
+  arguments.cluster.add_flags(line);
+  arguments.output.add_to(line);
+  const char* usage =
       "usage: skiff upgrade status        show the cluster version and what each member supports\n"
       "       skiff upgrade finalize      start to use the new release's formats; this cannot be "
       "undone\n\n"
-      "To upgrade a server or an agent, run skiff install there with the new binary.\n",
-      [](const AdminArguments& a) {
-        return a.positional.size() == 1 &&
-               (a.positional[0] == "status" || a.positional[0] == "finalize");
-      });
-  return code >= 0 ? code : run_action(std::move(arguments), "upgrade", upgrade);
+      "To upgrade a server or an agent, run skiff install there with the new binary.\n";
+  SKIFF_TRY(arguments.positional,
+            line.parse_subcommand(usage, {{"status", {0}, {"output"}}, {"finalize"}}));
+  return cmdutil::run_task([&](Env env) { return upgrade(env, arguments); });
 }
 
-int encryption_main(std::vector<std::string> args) {
+Result<int> encryption_main(cmdutil::CommandLine& line) {
   AdminArguments arguments;
-  cmdutil::Flags flags;
-  add_admin_flags(flags, arguments);
-  arguments.output.add_to(flags);
-  const int code = parse_admin_arguments(
-      flags, arguments, args, "encryption",
+  arguments.cluster.add_flags(line);
+  arguments.output.add_to(line);
+  const char* usage =
       "usage: skiff encryption status        show the keys for encryption at rest\n"
       "       skiff encryption rotate        re-encrypt all objects with a new data key\n"
       "       skiff encryption rotate-root   replace a generated root key, and the data key\n"
-      "       skiff encryption reload        read your own root keys again, and use the first\n",
-      [](const AdminArguments& a) {
-        return a.positional.size() == 1 &&
-               (a.positional[0] == "status" || a.positional[0] == "rotate" ||
-                a.positional[0] == "rotate-root" || a.positional[0] == "reload");
-      });
-  return code >= 0 ? code : run_action(std::move(arguments), "encryption", encryption);
+      "       skiff encryption reload        read your own root keys again, and use the first\n";
+  SKIFF_TRY(arguments.positional,
+            line.parse_subcommand(
+                usage, {{"status", {0}, {"output"}}, {"rotate"}, {"rotate-root"}, {"reload"}}));
+  return cmdutil::run_task([&](Env env) { return encryption(env, arguments); });
 }
 
 }  // namespace skiff::commands

@@ -1,6 +1,7 @@
 // `skiff completion`: prints a script that derives its candidates from the --help texts.
 #include <cstdio>
 
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/commands/commands.hpp"
 
 namespace skiff::commands {
@@ -28,20 +29,15 @@ complete -o default -F _skiff skiff
 
 }  // namespace
 
-int completion_main(std::vector<std::string> args) {
-  const std::string argument = args.size() == 1 ? args.front() : "";
-  if (argument == "zsh") std::fputs("autoload -U +X bashcompinit && bashcompinit\n", stdout);
-  if (argument == "zsh" || argument == "bash") {
-    std::fputs(kBashCompletion, stdout);
-    return 0;
-  }
-  const bool help = argument == "--help" || argument == "-h";
-  std::fputs(
+Result<int> completion_main(cmdutil::CommandLine& line) {
+  const char* usage =
       "usage: skiff completion bash      print a completion script for Bash\n"
       "       skiff completion zsh       print a completion script for Zsh\n\n"
-      "To enable it, add this to the shell's startup file: source <(skiff completion SHELL)\n",
-      help ? stdout : stderr);
-  return help ? 0 : 1;
+      "To enable it, add this to the shell's startup file: source <(skiff completion SHELL)\n";
+  SKIFF_TRY(const auto shell, line.parse_subcommand(usage, {{"bash"}, {"zsh"}}));
+  if (shell[0] == "zsh") std::fputs("autoload -U +X bashcompinit && bashcompinit\n", stdout);
+  std::fputs(kBashCompletion, stdout);
+  return 0;
 }
 
 }  // namespace skiff::commands

@@ -11,7 +11,7 @@
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::commands {
 namespace {
@@ -25,10 +25,9 @@ std::string host_name() {
 }
 
 struct Settings {
-  std::int64_t port = 8080;
+  std::uint16_t port = 8080;
   std::string message;
-  std::int64_t ready_after_ms = 0;
-  bool help = false;
+  std::uint32_t ready_after_ms = 0;
 };
 
 const char* kPathsHelp =
@@ -74,8 +73,8 @@ std::string resolve_host(const std::string& name) {
 
 class Demo final : public http::Handler {
  public:
-  Demo(Env env, Settings settings, asio::io_context& io)
-      : env_(env), settings_(std::move(settings)), io_(io), client_(env), name_(host_name()) {}
+  Demo(Env env, Settings settings)
+      : env_(env), settings_(std::move(settings)), client_(env), name_(host_name()) {}
 
   void mark_unready() { stopping_ = true; }
 
@@ -148,7 +147,7 @@ class Demo final : public http::Handler {
     }
     if (request.path == "/exit") {
       const auto code = static_cast<int>(query_number(request.query, "code", 0, 255));
-      asio::post(io_, [code] { std::exit(code); });
+      asio::post(env_.executor, [code] { std::exit(code); });
       co_return http::Response::text(200, "bye\n");
     }
     co_return http::Response::text(404,
@@ -169,7 +168,6 @@ class Demo final : public http::Handler {
 
   Env env_;
   Settings settings_;
-  asio::io_context& io_;
   http::Client client_;
   std::string name_;
   TimePoint started_ = env_.clock->now();
@@ -178,93 +176,56 @@ class Demo final : public http::Handler {
   std::string held_memory_;
 };
 
-struct Program {
-  RealClock clock;
-  SystemRandom random;
-  metrics::Registry metrics;
-  BlockingPool blocking{2};
-  asio::io_context io{1};
-  Env env{io.get_executor(), &clock, &random, &metrics, &blocking};
-};
-
-Task<void> serve(Program* program, Settings settings, int* exit_code) {
-  Demo demo(program->env, settings, program->io);
+Task<Result<void>> serve(Env env, Settings settings) {
+  Demo demo(env, settings);
   http::ServerOptions options;
   // Pods may have addresses of either family, or of both.
   if (std::filesystem::exists("/proc/net/if_inet6")) options.address = "::";
-  options.port = static_cast<std::uint16_t>(settings.port);
+  options.port = settings.port;
   options.port_flag = "--port";
-  http::Server server(program->env, demo, std::move(options));
-  if (const auto listening = server.listen(); !listening) {
-    std::fprintf(stderr, "skiff demo: %s\n", listening.error().message.c_str());
-    *exit_code = 1;
-    co_return;
-  }
+  http::Server server(env, demo, std::move(options));
+  SKIFF_CO_CHECK(server.listen());
   std::printf("listening on port %d\n", static_cast<int>(server.port()));
   std::fflush(stdout);
-  asio::signal_set signals(program->env.executor, SIGINT, SIGTERM);
+  asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   co_await signals.async_wait(asio::use_awaitable);
   std::printf("stopping\n");
   std::fflush(stdout);
   demo.mark_unready();
   // Connections still arrive until every node has removed this endpoint.
-  co_await program->clock.sleep_for(kShutdownDelay);
+  co_await env.clock->sleep_for(kShutdownDelay);
   co_await server.stop(5s);
+  co_return Result<void>();
 }
 
-Task<void> fetch(Program* program, std::string url, int* exit_code) {
-  http::Client client(program->env);
+Task<Result<void>> fetch(Env env, std::string url, int* exit_code) {
+  http::Client client(env);
   http::ClientRequest get;
   get.url = std::move(url);
-  const auto result = co_await client.request(std::move(get));
-  if (!result) {
-    std::fprintf(stderr, "skiff demo: %s\n", result.error().message.c_str());
-    *exit_code = 1;
-    co_return;
-  }
-  write_data(result->body);
-  if (result->status >= 400) *exit_code = 1;
-}
-
-void run_task(Program& program, Task<void> task) {
-  asio::co_spawn(program.io, std::move(task), [](std::exception_ptr error) {
-    if (error) std::rethrow_exception(error);
-  });
-  program.io.run();
+  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(get)));
+  write_data(response.body);
+  if (response.status >= 400) *exit_code = 1;
+  co_return Result<void>();
 }
 
 }  // namespace
 
-int demo_main(std::vector<std::string> args) {
+Result<int> demo_main(cmdutil::CommandLine& line) {
   Settings settings;
-  cmdutil::Flags flags;
-  flags.add("port", &settings.port, "PORT", "port to listen on (default 8080)");
-  flags.add("message", &settings.message, "TEXT", "text to return before the host name");
-  flags.add("ready-after-ms", &settings.ready_after_ms, "N",
-            "milliseconds after startup during which /readyz fails (default 0)");
-  flags.add("help", &settings.help, "", "show this help", 'h');
-  const auto positional = flags.parse(args);
-  if (!positional) {
-    std::fprintf(stderr, "skiff demo: %s\n", positional.error().message.c_str());
-    return 1;
-  }
-  if (settings.help) {
-    std::printf("usage: skiff demo [FLAGS] | get URL | dns NAME\n\n%s\nPaths:\n%s",
-                flags.help().c_str(), kPathsHelp);
-    return 0;
-  }
-  Program program;
+  line.add("port", &settings.port, "PORT", "port to listen on (default {})");
+  line.add("message", &settings.message, "TEXT", "text to return before the host name");
+  line.add("ready-after-ms", &settings.ready_after_ms, "N",
+           "milliseconds after startup during which /readyz fails (default 0)");
+  const std::string usage = "usage: skiff demo [FLAGS] | get URL | dns NAME\n\nPaths:\n";
+  SKIFF_TRY(const auto tool, line.parse(usage + kPathsHelp, {0, 2}));
+  if (tool.empty()) return cmdutil::run_task([&](Env env) { return serve(env, settings); });
   int exit_code = 0;
-  if (positional->size() == 2 && positional->front() == "get") {
-    run_task(program, fetch(&program, positional->back(), &exit_code));
-  } else if (positional->size() == 2 && positional->front() == "dns") {
-    std::fputs(resolve_host(positional->back()).c_str(), stdout);
-  } else if (positional->empty()) {
-    run_task(program, serve(&program, settings, &exit_code));
+  if (tool.size() == 2 && tool[0] == "get") {
+    SKIFF_CHECK(cmdutil::run_task([&](Env env) { return fetch(env, tool[1], &exit_code); }));
+  } else if (tool.size() == 2 && tool[0] == "dns") {
+    std::fputs(resolve_host(tool[1]).c_str(), stdout);
   } else {
-    std::fprintf(stderr, "skiff demo: unknown tool \"%s\"; --help lists them\n",
-                 positional->front().c_str());
-    exit_code = 1;
+    return bad_request("unknown tool \"" + tool[0] + "\"; --help lists them");
   }
   return exit_code;
 }

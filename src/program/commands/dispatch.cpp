@@ -20,8 +20,8 @@
 #include "skiff/program/agent/agent.hpp"
 #include "skiff/program/agent/component_pods.hpp"
 #include "skiff/program/agent/probes.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/command_line.hpp"
@@ -48,7 +48,7 @@ int report_invalid_options(const std::vector<std::string>& args, const Error& er
 int server_main(std::vector<std::string> args) {
   if (!args.empty() && args.front() == "remove") {
     args.erase(args.begin());
-    return server_remove_main(std::move(args));
+    return cmdutil::run_command(server_remove_main, {"skiff server remove", std::move(args)});
   }
   auto options = daemon::parse_server_options(args, cmdutil::environment_variables());
   if (!options) return report_invalid_options(args, options.error());
@@ -84,8 +84,10 @@ std::vector<Command> all_commands() {
   using enum Command::Section;
   commands.insert(
       commands.end(),
-      {{"server", server_main, nodes, "run the control plane and a node in the foreground"},
-       {"agent", agent_main, nodes, "run an agent (worker) node in the foreground"},
+      {{"server", cmdutil::with_raw_arguments<server_main>, nodes,
+        "run the control plane and a node in the foreground"},
+       {"agent", cmdutil::with_raw_arguments<agent_main>, nodes,
+        "run an agent (worker) node in the foreground"},
        {"token", token_main, nodes, "create or rotate a join token"},
        {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
        {"image", image_main, nodes, "import, load, pull, list and remove container images"},
@@ -94,7 +96,7 @@ std::vector<Command> all_commands() {
        {"completion", completion_main, management, "print a shell completion script"},
        {"version", version_main, troubleshooting, "print the version and the linked libraries"},
        {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
-       {agent::kPauseCommand, agent::pause_container_main, hidden, "",
+       {agent::kPauseCommand, cmdutil::with_raw_arguments<agent::pause_container_main>, hidden, "",
         Command::Invocation::helper_process},
        {agent::kProbeCommand, agent::network_probe_main, hidden, "",
         Command::Invocation::helper_process}});
@@ -173,7 +175,7 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   };
   const std::string command = argc > 1 ? argv[1] : "";
   if (const Command* helper = find(Command::Invocation::helper_process, command)) {
-    return helper->run(std::vector<std::string>(argv + 2, argv + argc));
+    return cmdutil::run_command(helper->run, {"skiff " + command, {argv + 2, argv + argc}});
   }
   escape_standard_streams();
   std::vector<std::string> args(argv + 1, argv + argc);
@@ -181,15 +183,15 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   const std::string executable = argc > 0 ? argv[0] : "skiff";
   const std::string name = executable.substr(executable.rfind('/') + 1);
   if (const Command* linked = find(Command::Invocation::executable_name, name)) {
-    return linked->run(std::move(args));
+    return cmdutil::run_command(linked->run, {name, std::move(args)});
   }
   if (!args.empty()) args.erase(args.begin());
   if (command == "--version") {
     args.emplace_back("--short");
-    return version_main(std::move(args));
+    return cmdutil::run_command(version_main, {"skiff version", std::move(args)});
   }
   if (const Command* known = find(Command::Invocation::subcommand, command)) {
-    return known->run(std::move(args));
+    return cmdutil::run_command(known->run, {"skiff " + command, std::move(args)});
   }
   const bool help_requested = command == "help" || command == "--help" || command == "-h";
   if (!help_requested && !command.empty()) return unknown_command(command, commands);

@@ -16,15 +16,14 @@
 #include "skiff/api/value.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/files.hpp"
-#include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/node/runtime/recorded_images.hpp"
 #include "skiff/program/agent/images_lock.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/commands/commands.hpp"
@@ -44,19 +43,17 @@ constexpr const char* kImageUsage =
     "       skiff image tag NAME NEW-NAME             add a name to an image\n"
     "       skiff image rm NAME                       remove an image\n"
     "       skiff image prune [--all]                 remove unused images that have no tag\n\n"
-    "Acts on all nodes of a local cluster, or on this machine's server or agent.\n\n"
-    "Flags:\n";
+    "Acts on all nodes of a local cluster, or on this machine's server or agent.\n";
 
 struct Arguments {
   cmdutil::ClusterSelector cluster;
   std::string data_dir;  // of the selected node, unless it is a local cluster's
-  std::int64_t kubelet_port = 10250;
+  std::uint16_t kubelet_port = 10250;
   std::optional<cmdutil::LocalClusterSettings>
       local;  // of the selected local cluster, if they can be read
   std::string name;
   cmdutil::OutputFlag output;
   bool all = false;
-  bool help = false;
   std::vector<std::string> positional;
 };
 
@@ -370,7 +367,6 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
     co_return bad_request("--name can only be used with import and load");
   }
   if (verb != "prune" && args.all) co_return bad_request("--all can only be used with prune");
-  SKIFF_CO_CHECK(args.output.check(verb, "ls"));
   SKIFF_CO_TRY(const cmdutil::ClusterTarget target, args.cluster.select());
   if (!target.local) args.data_dir = target.data_dir;
   if (target.local) {
@@ -409,53 +405,39 @@ std::vector<std::string> names_to_report(const Arguments& args, const api::Value
   return {requested != names.end() ? *requested : names.front()};
 }
 
-Task<void> run(Env env, Arguments args, int* exit_code) {
-  const Result<api::Value> result = co_await execute_image_command(env, args);
-  const std::string& verb = args.positional[0];
-  if (!result) {
-    std::fprintf(stderr, "skiff image %s: %s\n", verb.c_str(), result.error().message.c_str());
-    *exit_code = 1;
-    co_return;
+Task<Result<void>> run_image_command(Env env, Arguments args) {
+  SKIFF_CO_TRY(const api::Value result, co_await execute_image_command(env, args));
+  if (args.output.json()) {
+    cmdutil::print_json(result);
+  } else if (args.positional[0] == "ls") {
+    print_images(result);
+  } else {
+    for (const api::Value& image : result["items"].items()) {
+      for (const std::string& name : names_to_report(args, image)) std::puts(name.c_str());
+    }
   }
-  if (verb == "ls") {
-    if (!args.output.json()) print_images(*result);
-    if (args.output.json()) cmdutil::print_json(*result);
-    co_return;
-  }
-  for (const api::Value& image : (*result)["items"].items()) {
-    for (const std::string& name : names_to_report(args, image)) std::printf("%s\n", name.c_str());
-  }
+  co_return Result<void>();
 }
 
 }  // namespace
 
-int image_main(std::vector<std::string> args) {
+Result<int> image_main(cmdutil::CommandLine& line) {
   Arguments parsed;
-  cmdutil::Flags flags;
-  parsed.cluster.add_flags(flags);
-  flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
-  flags.add("name", &parsed.name, "NAME",
-            "name for the imported image (default: the name in the archive)");
-  flags.add("all", &parsed.all, "", "prune unused images that have a tag too, even imported ones");
-  parsed.output.add_to(flags);
-  flags.add("help", &parsed.help, "", "show this help", 'h');
-  auto parsed_arguments = flags.parse(args);
-  if (!parsed_arguments) {
-    std::fprintf(stderr, "skiff image: %s\n", parsed_arguments.error().message.c_str());
-    return 1;
-  }
-  parsed.positional = std::move(*parsed_arguments);
-  const std::map<std::string, std::size_t> argument_counts = {
-      {"import", 2}, {"load", 2}, {"pull", 2}, {"ls", 1}, {"tag", 3}, {"rm", 2}, {"prune", 1}};
-  const auto it = parsed.positional.empty() ? argument_counts.end()
-                                            : argument_counts.find(parsed.positional[0]);
-  if (parsed.help || it == argument_counts.end() || it->second != parsed.positional.size()) {
-    std::fprintf(parsed.help ? stdout : stderr, "%s%s", kImageUsage, flags.help().c_str());
-    return parsed.help ? 0 : 1;
-  }
-  int exit_code = 0;
-  run_standalone([&](Env env) { return run(env, std::move(parsed), &exit_code); });
-  return exit_code;
+  parsed.cluster.add_flags(line);
+  line.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default {})",
+           cmdutil::kPortNumber);
+  line.add("name", &parsed.name, "NAME",
+           "name for the imported image (default: the name in the archive)");
+  line.add("all", &parsed.all, "", "prune unused images that have a tag too, even imported ones");
+  parsed.output.add_to(line);
+  SKIFF_TRY(parsed.positional, line.parse_subcommand(kImageUsage, {{"import", {1}},
+                                                                   {"load", {1}},
+                                                                   {"pull", {1}},
+                                                                   {"ls", {0}, {"output"}},
+                                                                   {"tag", {2}},
+                                                                   {"rm", {1}},
+                                                                   {"prune", {0}, {"all"}}}));
+  return cmdutil::run_task([&](Env env) { return run_image_command(env, parsed); });
 }
 
 }  // namespace skiff::commands

@@ -7,11 +7,10 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/commands/commands.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/membership/certificates.hpp"
 
 namespace skiff::commands {
@@ -41,9 +40,8 @@ struct UserArguments {
   std::string role;
   std::string ns;
   std::vector<std::string> groups;
-  std::string ttl = "365d";
+  Duration ttl = std::chrono::days(365);
   cmdutil::OutputFlag output;
-  bool help = false;
   std::vector<std::string> positional;
 };
 
@@ -91,7 +89,7 @@ Task<Result<void>> create_binding(client::HttpClient* client, UserArguments argu
 
 // Requests the certificate through the API, which works from any machine.
 Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client,
-                                             UserArguments arguments, Duration ttl) {
+                                             UserArguments arguments) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   const pki::Subject subject{arguments.positional[1], arguments.groups};
   const std::string csr = pki::make_signing_request(key, subject);
@@ -101,7 +99,8 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
   const auto spec = edit.spec().set_request(base64_encode(csr));
   spec.set_signer_name("kubernetes.io/kube-apiserver-client");
   spec.usages().add(api::certificatesv1::KeyUsage::kClientAuth);
-  spec.set_expiration_seconds(std::chrono::duration_cast<std::chrono::seconds>(ttl).count());
+  spec.set_expiration_seconds(
+      std::chrono::duration_cast<std::chrono::seconds>(arguments.ttl).count());
   SKIFF_CO_TRY(client::ObjectPtr created,
                co_await client->create(kSigningRequests, std::move(request)));
   const Ref ref = kSigningRequests.at("", created->name());
@@ -135,11 +134,6 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
 }
 
 Task<Result<void>> add_user(Env env, UserArguments arguments) {
-  const auto ttl = daemon::parse_duration_flag(arguments.ttl);
-  if (!ttl || *ttl < 10min) {
-    co_return Error{Code::bad_request,
-                    "--ttl " + arguments.ttl + ": expected a duration such as 12h or 30d"};
-  }
   const bool reserved = arguments.positional[1].starts_with("system:") ||
                         std::any_of(arguments.groups.begin(), arguments.groups.end(),
                                     [](const std::string& g) { return g.starts_with("system:"); });
@@ -148,8 +142,7 @@ Task<Result<void>> add_user(Env env, UserArguments arguments) {
   }
   SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
   SKIFF_CO_TRY(const std::string role_kind, co_await find_role_kind(client.get(), arguments));
-  SKIFF_CO_TRY(const pki::KeyPair pair,
-               co_await issue_certificate(env, client.get(), arguments, *ttl));
+  SKIFF_CO_TRY(const pki::KeyPair pair, co_await issue_certificate(env, client.get(), arguments));
   SKIFF_CO_CHECK(co_await create_binding(client.get(), arguments, role_kind));
   const std::string server = arguments.server.empty() ? client->access().server : arguments.server;
   std::string text = membership::make_kubeconfig(client->access().tls.ca_pem,
@@ -232,44 +225,25 @@ Task<Result<void>> list_users(Env env, UserArguments arguments) {
   co_return Result<void>();
 }
 
-bool has_valid_arguments(const UserArguments& a) {
-  if (a.positional.empty()) return false;
-  if (a.positional[0] == "add") return a.positional.size() == 2 && !a.role.empty();
-  if (a.positional[0] == "rm") return a.positional.size() == 2;
-  return a.positional[0] == "ls" && a.positional.size() == 1;
-}
-
 }  // namespace
 
-int user_main(std::vector<std::string> args) {
+Result<int> user_main(cmdutil::CommandLine& line) {
   UserArguments arguments;
-  cmdutil::Flags flags;
-  flags.add("role", &arguments.role, "ROLE", "ClusterRole or Role to grant");
-  flags.add("namespace", &arguments.ns, "NS",
-            "namespace in which to grant the role (default: cluster-wide)", 'n');
-  flags.add("group", &arguments.groups, "NAME,...", "groups that the user belongs to");
-  flags.add("ttl", &arguments.ttl, "DURATION", "client certificate lifetime (default 365d)");
-  flags.add("server", &arguments.server, "URL", "API server URL to write into the kubeconfig");
-  arguments.cluster.add_flags(flags);
-  arguments.output.add_to(flags);
-  flags.add("help", &arguments.help, "", "show this help", 'h');
-  auto rest = flags.parse(args);
-  if (rest && !rest->empty()) {
-    if (const auto valid = arguments.output.check(rest->front(), "ls"); !valid)
-      rest = valid.error();
-  }
-  if (!rest) {
-    std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());
-    return 1;
-  }
-  arguments.positional = std::move(*rest);
-  if (arguments.help || !has_valid_arguments(arguments)) {
-    std::fprintf(arguments.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage,
-                 flags.help().c_str());
-    return arguments.help ? 0 : 1;
-  }
-  const std::string verb = arguments.positional[0];
-  return cmdutil::run_command("user " + verb, [&](Env env) {
+  line.add("role", &arguments.role, "ROLE", "ClusterRole or Role to grant");
+  line.add("namespace", &arguments.ns, "NS",
+           "namespace in which to grant the role (default: cluster-wide)", 'n');
+  line.add("group", &arguments.groups, "NAME,...", "groups that the user belongs to");
+  line.add("ttl", &arguments.ttl, "DURATION", "client certificate lifetime (default 365d)",
+           cmdutil::AtLeast<Duration>{10min});
+  line.add("server", &arguments.server, "URL", "API server URL to write into the kubeconfig");
+  arguments.cluster.add_flags(line);
+  arguments.output.add_to(line);
+  SKIFF_TRY(
+      arguments.positional,
+      line.parse_subcommand(kUserUsage, {{"add", {1}}, {"rm", {1}}, {"ls", {0}, {"output"}}}));
+  const std::string& verb = arguments.positional[0];
+  if (verb == "add" && arguments.role.empty()) return line.usage_error();
+  return cmdutil::run_task([&](Env env) {
     if (verb == "add") return add_user(env, arguments);
     return verb == "rm" ? remove_user(env, arguments) : list_users(env, arguments);
   });

@@ -3,17 +3,12 @@
 #include <cstdio>
 
 #include "skiff/api/value.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/daemon/version.hpp"
 
 namespace skiff::commands {
 namespace {
-
-int fail_version(const std::string& reason) {
-  std::fprintf(stderr, "skiff version: %s\n", reason.c_str());
-  return 1;
-}
 
 void print_libraries(const api::Value& build) {
   if (build["libraries"].items().empty()) {
@@ -32,31 +27,16 @@ void print_libraries(const api::Value& build) {
 
 }  // namespace
 
-int version_main(std::vector<std::string> args) {
+Result<int> version_main(cmdutil::CommandLine& line) {
   cmdutil::OutputFlag output;
-  bool brief = false;
-  bool help = false;
-  cmdutil::Flags flags;
-  output.add_to(flags);
-  flags.add("short", &brief, "", "omit the libraries");
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (const auto valid = rest ? output.check() : rest.error(); !valid) {
-    return fail_version(valid.error().message);
-  }
-  if (!rest->empty()) return fail_version("unexpected argument \"" + rest->front() + "\"");
-  if (help) {
-    std::printf(
-        "usage: skiff version      print the version and the linked libraries\n\nFlags:\n%s",
-        flags.help().c_str());
-    return 0;
-  }
-  const Result<api::Value> build = api::parse_json(linked_libraries_json());
-  if (!build) return fail_version(build.error().message);
+  output.add_to(line);
+  const bool& brief = line.value("short", false, "", "omit the libraries");
+  SKIFF_CHECK(line.parse("usage: skiff version      print the version and the linked libraries\n"));
+  SKIFF_TRY(const api::Value build, api::parse_json(linked_libraries_json()));
   const std::string git_version = daemon::kubernetes_version();
   if (!output.json()) {
     std::printf("skiff %s\n", git_version.c_str());
-    if (!brief) print_libraries(*build);
+    if (!brief) print_libraries(build);
     return 0;
   }
   api::Value document = api::Value::object(
@@ -64,7 +44,7 @@ int version_main(std::vector<std::string> args) {
        {"kubernetesVersion", git_version.substr(0, git_version.find('+'))},
        {"gitVersion", git_version}});
   if (!brief) {
-    for (const api::Member& member : build->members()) document.set(member.name, member.value);
+    for (const api::Member& member : build.members()) document.set(member.name, member.value);
   }
   cmdutil::print_json(document);
   return 0;

@@ -1,12 +1,11 @@
 // `skiff version`.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::commands {
 
-int version_main(std::vector<std::string> args);
+Result<int> version_main(cmdutil::CommandLine& line);
 
 // The packages that the binary was built with. packaging/libraries.py generates the definition.
 const char* linked_libraries_json();

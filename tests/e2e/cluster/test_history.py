@@ -181,14 +181,14 @@ def test_undo_of_a_deletion(api, skiff):
         ("undo configmap", "specify one object"),
         ("history configmap never", "does not exist"),
         ("history nonsense x", "resource type"),
-        ("history --since yesterday", "--since yesterday: expected"),
+        ("history --since yesterday", '"yesterday" for --since: expected'),
         ("undo configmap/settings --to 2100-01-01T00:00:00Z", "in the future"),
         ("undo configmap/settings --to 1h", "did not exist"),
         ("undo --to 1h", "namespace test-[0-9]+ did not exist"),
         ("undo --steps 2", "--to-revision"),
         ("undo configmap/settings --steps 2 --to 1m", "only one of"),
-        ("undo configmap/settings --steps 0", "1 or more"),
-        ("undo configmap/settings --before-revision 1", "expected a revision"),
+        ("undo configmap/settings --steps 0", "--steps: expected at least 1"),
+        ("undo configmap/settings --before-revision 1", "--before-revision: expected at least 2"),
     ],
 )
 def test_command_is_refused(skiff, command, reason):

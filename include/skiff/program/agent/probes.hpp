@@ -10,6 +10,10 @@
 #include "skiff/api/value.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
+namespace skiff::cmdutil {
+class CommandLine;
+}
+
 namespace skiff::agent {
 
 // The TCP and UDP port on which a test pod returns what it receives.
@@ -59,6 +63,6 @@ Result<std::vector<ProbeResult>> parse_probe_results(const api::Value& list, std
 // The program of a test pod. `skiff network-probe` serves kEchoPort for a few minutes, and
 // `skiff network-probe REQUEST` prints the results of a request. Returns the exit code.
 inline constexpr const char* kProbeCommand = "network-probe";
-int network_probe_main(std::vector<std::string> args);
+Result<int> network_probe_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::agent

@@ -37,6 +37,8 @@ struct ClusterSelector {
 
   // Adds --cluster, --context, --kubeconfig and --data-dir. *this must outlive `flags`.
   void add_flags(Flags& flags);
+  // The same without --data-dir, for select_local().
+  void add_local_flags(Flags& flags);
   // Takes a positional NAME, which means the same as --cluster.
   Result<void> set_name(const std::string& name);
 

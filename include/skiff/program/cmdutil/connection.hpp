@@ -1,7 +1,6 @@
 // Connection setup shared by the commands that talk to a running server.
 #pragma once
 
-#include <functional>
 #include <memory>
 #include <string>
 
@@ -26,9 +25,6 @@ Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method m
                                       std::string path, std::string body = "");
 // GETs `path` and parses the response.
 Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path);
-
-// Runs `command` on a new event loop and returns the exit code. Prints any error on one line.
-int run_command(const std::string& name, const std::function<Task<Result<void>>(Env)>& command);
 
 // Whether `status`, a response of /skiff/v1/status, is from a server whose datastore is etcd.
 inline bool uses_etcd(const api::Value& status) {

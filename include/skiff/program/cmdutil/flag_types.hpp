@@ -78,6 +78,15 @@ struct AtLeast {
   }
 };
 
+// Checks a value with `parser` and keeps its text, for a value that is stored or passed on as text.
+template <class Parser>
+auto checked_text(Parser parser) {
+  return [parser](std::string_view text) -> Result<std::string> {
+    SKIFF_CHECK(parser(text));
+    return std::string(text);
+  };
+}
+
 // The error "expected a, b or c".
 Error expected_one_of(const std::vector<std::string>& names);
 

@@ -1,25 +1,24 @@
 // Entry points of the built-in subcommands.
 #pragma once
 
-#include <string>
-#include <vector>
+#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::commands {
 
 // `skiff image import|load|pull|ls|rm|tag|prune`: calls the running node, or opens the image store
 // directly if none is running.
-int image_main(std::vector<std::string> args);
+Result<int> image_main(cmdutil::CommandLine& line);
 // `skiff server remove NAME`.
-int server_remove_main(std::vector<std::string> args);
+Result<int> server_remove_main(cmdutil::CommandLine& line);
 // `skiff token`.
-int token_main(std::vector<std::string> args);
+Result<int> token_main(cmdutil::CommandLine& line);
 // `skiff user add|rm|ls`.
-int user_main(std::vector<std::string> args);
+Result<int> user_main(cmdutil::CommandLine& line);
 // `skiff encryption status|rotate|reload`.
-int encryption_main(std::vector<std::string> args);
+Result<int> encryption_main(cmdutil::CommandLine& line);
 // `skiff upgrade status|finalize`.
-int upgrade_main(std::vector<std::string> args);
+Result<int> upgrade_main(cmdutil::CommandLine& line);
 // `skiff completion`: prints a shell completion script.
-int completion_main(std::vector<std::string> args);
+Result<int> completion_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::commands

@@ -16,7 +16,7 @@ namespace skiff {
 // clang-format off
 namespace api { class Value; }
 namespace apiserver { struct Options; }
-namespace cmdutil { class Flags; }
+namespace cmdutil { class CommandLine; class Flags; }
 namespace controllers { struct ControllerDescriptor; }
 namespace membership { class Encryption; struct Identity; }
 namespace daemon { struct ServerOptions; }
@@ -46,7 +46,7 @@ class Feature {
     };
 
     std::string name;
-    int (*run)(std::vector<std::string> args);  // returns the exit code
+    Result<int> (*run)(cmdutil::CommandLine& line);  // see cmdutil::run_command()
     Section section = Section::hidden;
     std::string summary = {};
     Invocation invocation = Invocation::subcommand;

@@ -19,6 +19,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
@@ -47,36 +48,12 @@ struct SaveArguments {
 
 void add_wait_flag(cmdutil::Flags& flags, SaveArguments& a) {
   flags.add("wait", &a.wait_seconds, "SECONDS",
-            "how long to wait for the pods that were ready; 0 does not wait (default 120)");
+            "how long to wait for the pods that were ready; 0 does not wait (default {})",
+            cmdutil::Between<std::int64_t>{0, 86'400});
 }
 
 void add_current_flag(cmdutil::Flags& flags, SaveArguments& a) {
   flags.add("current", &a.current, "", "copy the cluster as it is now, even if it has a save");
-}
-
-// `run` returns the exit code.
-int run_save_command(const char* command, const char* usage, std::size_t name_count,
-                     cmdutil::Flags& flags, SaveArguments& a, const std::vector<std::string>& args,
-                     Result<int> (*run)(const SaveArguments&)) {
-  bool help = false;
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto parse_and_run = [&]() -> Result<int> {
-    SKIFF_TRY(a.names, flags.parse(args));
-    if (help || a.names.size() != name_count) {
-      std::fprintf(help ? stdout : stderr, "%s\n\nFlags:\n%s", usage, flags.help().c_str());
-      return help ? 0 : 1;
-    }
-    constexpr std::int64_t kMaxWaitSeconds = 86'400;
-    if (a.wait_seconds < 0 || a.wait_seconds > kMaxWaitSeconds) {
-      return bad_request("--wait: expected 0 to 86400 seconds");
-    }
-    return run(a);
-  };
-  const Result<int> code = parse_and_run();
-  if (code) return *code;
-  std::fflush(stdout);
-  std::fprintf(stderr, "skiff %s: %s\n", command, code.error().message.c_str());
-  return 1;
 }
 
 Result<cmdutil::LocalCluster> existing_cluster(const std::string& name) {
@@ -150,19 +127,19 @@ Result<InstalledCluster> install_cluster(const Staging& staging,
 }
 
 // Both return the exit code.
-int start_cluster(const char* command, const cmdutil::LocalCluster& cluster,
-                  const std::string& kubeconfig, const ClusterLock& lock) {
+Result<int> start_cluster(const cmdutil::LocalCluster& cluster, const std::string& kubeconfig,
+                          const ClusterLock& lock) {
   UpArguments requested;
   requested.name = cluster.name();
   requested.create = false;
   requested.kubeconfig = kubeconfig.empty() ? "" : cmdutil::normal_path(kubeconfig);
-  return bring_up(command, requested, &lock);
+  return bring_up(requested, &lock);
 }
 
-int await_pods(const char* command, const cmdutil::LocalCluster& cluster, const PodNames& pods,
-               const SaveArguments& a) {
+Result<int> await_pods(const cmdutil::LocalCluster& cluster, const PodNames& pods,
+                       const SaveArguments& a) {
   if (pods.empty() || a.wait_seconds == 0) return 0;
-  return cmdutil::run_command(command, [&](Env env) {
+  return cmdutil::run_task([&](Env env) {
     return wait_for_pods(env, cluster, pods, std::chrono::seconds(a.wait_seconds));
   });
 }
@@ -263,11 +240,11 @@ Result<int> reset_cluster(const SaveArguments& a) {
   SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
   SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging));
   SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
-  const int code = start_cluster(
-      "reset", cluster, settings.contexts.empty() ? "" : settings.contexts.back().kubeconfig,
-      *installed.lock);
+  SKIFF_CHECK(start_cluster(cluster,
+                            settings.contexts.empty() ? "" : settings.contexts.back().kubeconfig,
+                            *installed.lock));
   installed.lock.reset();
-  return code != 0 ? code : await_pods("reset", cluster, installed.pods, a);
+  return await_pods(cluster, installed.pods, a);
 }
 
 Result<void> check_is_new(const cmdutil::LocalCluster& cluster) {
@@ -343,15 +320,15 @@ Result<int> clone_cluster(const SaveArguments& a) {
   }
   SKIFF_TRY(const cmdutil::LocalCluster target, cmdutil::LocalCluster::named(a.names[1]));
   SKIFF_TRY(InstalledCluster installed, create_clone(source, target, a));
-  const int code = start_cluster("clone", target, a.kubeconfig, *installed.lock);
-  if (code == 0) {
+  Result<int> started = start_cluster(target, a.kubeconfig, *installed.lock);
+  if (started) {
     installed.lock.reset();
-    return await_pods("clone", target, installed.pods, a);
+    return await_pods(target, installed.pods, a);
   }
   // Like a new cluster of `skiff up`, one that fails to start is not kept.
-  SKIFF_CHECK(stop_supervisor(target, SIGINT));
-  SKIFF_CHECK(remove_cluster(target));
-  return code;
+  Result<void> removed = stop_supervisor(target, SIGINT);
+  if (removed) removed = remove_cluster(target);
+  return removed ? started.error() : annotate(removed.error(), started.error().message);
 }
 
 Result<int> export_cluster(const SaveArguments& a) {
@@ -387,54 +364,50 @@ Result<int> export_cluster(const SaveArguments& a) {
 
 }  // namespace
 
-int save_main(std::vector<std::string> args) {
+Result<int> save_main(cmdutil::CommandLine& line) {
   SaveArguments a;
-  cmdutil::Flags flags;
-  return run_save_command(
-      "save",
+  const char* usage =
       "usage: skiff save NAME      save the local cluster NAME with its volumes and images\n\n"
-      "A cluster has one saved state, which this replaces. It is suspended while it is copied.",
-      1, flags, a, args, save_cluster);
+      "A cluster has one saved state, which this replaces. It is suspended while it is copied.\n";
+  SKIFF_TRY(a.names, line.parse(usage, {1}));
+  return save_cluster(a);
 }
 
-int reset_main(std::vector<std::string> args) {
+Result<int> reset_main(cmdutil::CommandLine& line) {
   SaveArguments a;
-  cmdutil::Flags flags;
-  add_wait_flag(flags, a);
-  flags.add("yes", &a.yes, "", "do not ask for confirmation on a terminal", 'y');
-  return run_save_command(
-      "reset",
-      "usage: skiff reset NAME      discard all changes since skiff save or skiff clone, and start",
-      1, flags, a, args, reset_cluster);
+  add_wait_flag(line, a);
+  line.add("yes", &a.yes, "", "do not ask for confirmation on a terminal", 'y');
+  SKIFF_TRY(a.names, line.parse("usage: skiff reset NAME      discard all changes since skiff save "
+                                "or skiff clone, and start\n",
+                                {1}));
+  return reset_cluster(a);
 }
 
-int clone_main(std::vector<std::string> args) {
+Result<int> clone_main(cmdutil::CommandLine& line) {
   SaveArguments a;
-  cmdutil::Flags flags;
-  add_current_flag(flags, a);
-  flags.add("allow-host-paths", &a.allow_host_paths, "",
-            "let the copy's pods use folders of the host, which are not copied, and let those of a "
-            "file be privileged");
-  flags.add("kubeconfig", &a.kubeconfig, "FILE",
-            "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
-  add_wait_flag(flags, a);
-  return run_save_command(
-      "clone",
+  add_current_flag(line, a);
+  line.add("allow-host-paths", &a.allow_host_paths, "",
+           "let the copy's pods use folders of the host, which are not copied, and let those of a "
+           "file be privileged");
+  line.add("kubeconfig", &a.kubeconfig, "FILE",
+           "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
+  add_wait_flag(line, a);
+  const char* usage =
       "usage: skiff clone FROM NAME      start the new local cluster NAME as a copy of FROM\n\n"
       "FROM is a local cluster, whose saved state is used if it has one, or a file of skiff "
-      "export.\nThe path of a file must contain a dot or a slash.",
-      2, flags, a, args, clone_cluster);
+      "export.\nThe path of a file must contain a dot or a slash.\n";
+  SKIFF_TRY(a.names, line.parse(usage, {2}));
+  return clone_cluster(a);
 }
 
-int export_main(std::vector<std::string> args) {
+Result<int> export_main(cmdutil::CommandLine& line) {
   SaveArguments a;
-  cmdutil::Flags flags;
-  add_current_flag(flags, a);
-  return run_save_command(
-      "export",
+  add_current_flag(line, a);
+  const char* usage =
       "usage: skiff export NAME FILE      write a local cluster to a file for skiff clone\n\n"
-      "The cluster's saved state is used if it has one. The file holds Secrets in the clear.",
-      2, flags, a, args, export_cluster);
+      "The cluster's saved state is used if it has one. The file holds Secrets in the clear.\n";
+  SKIFF_TRY(a.names, line.parse(usage, {2}));
+  return export_cluster(a);
 }
 
 }  // namespace skiff::localcluster

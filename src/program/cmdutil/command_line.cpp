@@ -1,0 +1,103 @@
+#include "skiff/program/cmdutil/command_line.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdio>
+
+#include "skiff/lib/base/program.hpp"
+
+namespace skiff::cmdutil {
+namespace {
+
+// The message of both is the help.
+constexpr ErrorReason kHelpRequested{"HelpRequested"};
+constexpr ErrorReason kWrongUsage{"WrongUsage"};
+
+Task<void> store_result(Task<Result<void>> task, Result<void>* result) {
+  *result = co_await std::move(task);
+}
+
+}  // namespace
+
+CommandLine::CommandLine(std::string name, std::vector<std::string> args, std::string note)
+    : name_(std::move(name)), args_(std::move(args)), note_(std::move(note)) {}
+
+Result<std::vector<std::string>> CommandLine::parse(std::string usage, Count count) {
+  usage_ = std::move(usage);
+  const bool& wants_help = value("help", false, "", "show this help", 'h');
+  SKIFF_TRY(std::vector<std::string> arguments, Flags::parse(args_));
+  if (wants_help) return make_error(Code::canceled, kHelpRequested, help_text());
+  SKIFF_CHECK(check_count(arguments, count));
+  return arguments;
+}
+
+Result<std::vector<std::string>> CommandLine::parse_subcommand(
+    std::string usage, const std::vector<Subcommand>& subcommands) {
+  SKIFF_TRY(std::vector<std::string> arguments, parse(std::move(usage), {1, kUnlimited}));
+  const auto chosen = std::ranges::find(subcommands, arguments.front(), &Subcommand::name);
+  if (chosen == subcommands.end()) return usage_error();
+  name_ += " " + arguments.front();
+  SKIFF_CHECK(check_count(std::span(arguments).subspan(1), chosen->arguments));
+  for (const Subcommand& other : subcommands) {
+    for (const std::string& flag : other.flags) {
+      if (!given(flag) || contains(chosen->flags, flag)) continue;
+      return bad_request(fmt::format("--{} can only be used with {}", flag, other.name));
+    }
+  }
+  return arguments;
+}
+
+Result<void> CommandLine::check_count(std::span<const std::string> arguments, Count count) const {
+  if (arguments.size() < count.min) return usage_error();
+  if (arguments.size() <= count.max) return {};
+  return bad_request(
+      fmt::format("unexpected argument \"{}\"; --help shows the usage", arguments[count.max]));
+}
+
+bool CommandLine::take_subcommand(std::string_view subcommand) {
+  if (args_.empty() || args_.front() != subcommand) return false;
+  name_ += " " + args_.front();
+  args_.erase(args_.begin());
+  return true;
+}
+
+std::vector<std::string> CommandLine::take_after_dashes() {
+  const auto dashes = std::ranges::find(args_, "--");
+  if (dashes == args_.end()) return {};
+  std::vector<std::string> after(dashes + 1, args_.end());
+  args_.erase(dashes, args_.end());
+  return after;
+}
+
+std::string CommandLine::help_text() const {
+  return fmt::format("{}\n{}Flags:\n{}", usage_, note_.empty() ? "" : note_ + "\n\n", help());
+}
+
+Error CommandLine::usage_error() const {
+  return make_error(Code::bad_request, kWrongUsage, help_text());
+}
+
+int CommandLine::report(const Error& error) const {
+  // Unlike fmt::print(), fputs() does not throw if the stream is closed.
+  if (error.reason == kHelpRequested) return std::fputs(error.message.c_str(), stdout) < 0 ? 1 : 0;
+  const std::string text =
+      error.reason == kWrongUsage ? error.message : fmt::format("{}: {}\n", name_, error.message);
+  std::fflush(stdout);
+  std::fputs(text.c_str(), stderr);
+  return 1;
+}
+
+int run_command(CommandMain main, CommandLine line) {
+  const Result<int> code = main(line);
+  return code ? *code : line.report(code.error());
+}
+
+Result<int> run_task(const std::function<Task<Result<void>>(Env)>& task) {
+  Result<void> result = Error{Code::canceled, "interrupted"};
+  run_standalone([&](Env env) { return store_result(task(env), &result); });
+  SKIFF_CHECK(result);
+  return 0;
+}
+
+}  // namespace skiff::cmdutil
