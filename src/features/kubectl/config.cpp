@@ -92,11 +92,10 @@ Value redacted(Value config) {
 
 // set-context NAME|--current --namespace=NS
 int set_context(const client::Kubeconfig& config, const Request& r, bool namespace_given) {
-  if (r.options.enabled("current") == (r.arguments.size() == 2))
+  if (r.options.current == (r.arguments.size() == 2))
     return fail("specify either a context name or --current");
-  const std::string name = r.options.enabled("current")
-                               ? clientcmdv1::Config(config.merged()).current_context()
-                               : r.arguments[1];
+  const std::string name =
+      r.options.current ? clientcmdv1::Config(config.merged()).current_context() : r.arguments[1];
   const std::string path = config.file_of_context(name);
   if (path.empty()) {
     return fail("no context exists with the name: \"" + name + "\"");
@@ -134,8 +133,8 @@ int config_main(const Request& request, bool namespace_given) {
     return 0;
   }
   if (subcommand == "view") {
-    const bool raw = request.options.enabled("raw");
-    if (request.options.enabled("minify") && !minify(config, request.context)) {
+    const bool raw = request.options.raw_config;
+    if (request.options.minify && !minify(config, request.context)) {
       return fail("the context to minify does not exist");
     }
     const auto output =

@@ -33,16 +33,6 @@ Document<T> new_object(const std::string& name) {
   return object;
 }
 
-// A flag that may be repeated, and may have commas.
-std::vector<std::string> flag_values(const std::vector<std::string>& values) {
-  std::vector<std::string> out;
-  for (const std::string& value : values) {
-    std::stringstream in(value);
-    for (std::string item; std::getline(in, item, ',');) out.push_back(item);
-  }
-  return out;
-}
-
 Result<std::string> read_file(const std::string& path) {
   Result<std::string> text = files::read(path);
   if (text || text.error().code != Code::not_found) return text;
@@ -52,7 +42,7 @@ Result<std::string> read_file(const std::string& path) {
 // --from-literal, --from-file and --from-env-file: key to bytes.
 Result<std::map<std::string, std::string>> read_data(const Options& o) {
   std::map<std::string, std::string> out;
-  for (const std::string& literal : o.list("from-literal")) {
+  for (const std::string& literal : o.from_literal) {
     const std::size_t equals = literal.find('=');
     if (equals == std::string::npos || equals == 0) {
       return bad_request("invalid literal source " + literal + ", expected key=value");
@@ -62,7 +52,7 @@ Result<std::map<std::string, std::string>> read_data(const Options& o) {
         value.size() > 1 && (value[0] == '"' || value[0] == '\'') && value.front() == value.back();
     out[literal.substr(0, equals)] = quoted ? value.substr(1, value.size() - 2) : value;
   }
-  for (const std::string& file : o.list("from-file")) {
+  for (const std::string& file : o.from_file) {
     const std::size_t equals = file.find('=');
     const std::string path = equals == std::string::npos ? file : file.substr(equals + 1);
     std::error_code ec;
@@ -77,7 +67,7 @@ Result<std::map<std::string, std::string>> read_data(const Options& o) {
         equals == std::string::npos ? fs::path(path).filename().string() : file.substr(0, equals);
     SKIFF_TRY(out[key], read_file(path));
   }
-  for (const std::string& file : o.list("from-env-file")) {
+  for (const std::string& file : o.from_env_file) {
     SKIFF_TRY(const std::string text, read_file(file));
     std::stringstream in(text);
     for (std::string line; std::getline(in, line);) {
@@ -109,12 +99,12 @@ Result<Value> secret(const std::string& subtype, const std::string& name, const 
   if (subtype == "generic") {
     SKIFF_TRY(const auto data, read_data(o));
     for (const auto& [key, value] : data) edit.data().set(key, base64_encode(value));
-    edit.set_type(omit_empty(o.text("type")));
+    edit.set_type(omit_empty(o.type));
     return object.json();
   }
   if (subtype == "tls") {
-    SKIFF_TRY(const std::string cert, read_file(o.text("cert")));
-    SKIFF_TRY(const std::string key, read_file(o.text("key")));
+    SKIFF_TRY(const std::string cert, read_file(o.cert));
+    SKIFF_TRY(const std::string key, read_file(o.key));
     edit.data().set("tls.crt", base64_encode(cert));
     edit.data().set("tls.key", base64_encode(key));
     edit.set_type("kubernetes.io/tls");
@@ -122,11 +112,11 @@ Result<Value> secret(const std::string& subtype, const std::string& name, const 
   }
   if (subtype != "docker-registry")
     return bad_request("expected create secret generic|tls|docker-registry NAME");
-  const std::string server = o.text("docker-server");
-  const std::string user = o.text("docker-username");
-  const std::string password = o.text("docker-password");
+  const std::string server = o.docker_server;
+  const std::string user = o.docker_username;
+  const std::string password = o.docker_password;
   Value login = Value::object({{"username", user}, {"password", password}});
-  if (!o.text("docker-email").empty()) login.set("email", o.text("docker-email"));
+  if (!o.docker_email.empty()) login.set("email", o.docker_email);
   login.set("auth", base64_encode(user + ":" + password));
   Value config = Value::object();
   config.member("auths").set(server, std::move(login));
@@ -137,7 +127,7 @@ Result<Value> secret(const std::string& subtype, const std::string& name, const 
 
 Result<Value> deployment(const std::string& name, const Request& r) {
   const Options& o = r.options;
-  const auto images = flag_values(o.list("image"));
+  const auto& images = o.image;
   if (images.empty()) return bad_request("required flag(s) \"image\" not set");
   if (images.size() > 1 && !r.after_dashes.empty()) {
     return bad_request("cannot specify multiple --image options and command");
@@ -154,7 +144,7 @@ Result<Value> deployment(const std::string& name, const Request& r) {
     const bool first = containers.view().empty();
     const auto container = containers.add().set_image(image).set_name(container_name(image));
     if (!r.after_dashes.empty()) container.set_command(r.after_dashes);
-    if (o.number("port") > 0 && first) container.ports().add().set_container_port(o.number("port"));
+    if (o.port > 0 && first) container.ports().add().set_container_port(o.port);
     container.resources();
   }
   object.edit().status();
@@ -166,16 +156,14 @@ void fill_job_spec(api::Editor<api::batchv1::JobSpec> spec, const std::string& n
                    const Request& r, corev1::RestartPolicy::Constant restart_policy) {
   spec.template_().metadata();
   const auto pod = spec.template_().spec();
-  const auto container =
-      pod.containers().add().set_image(r.options.list("image")[0]).set_name(name);
+  const auto container = pod.containers().add().set_image(r.options.image[0]).set_name(name);
   container.resources();
   if (!r.after_dashes.empty()) container.set_command(r.after_dashes);
   pod.set_restart_policy(restart_policy);
 }
 
 Result<Value> job(const std::string& name, const Request& r) {
-  if (r.options.list("image").empty())
-    return bad_request("either --image or --from must be specified");
+  if (r.options.image.empty()) return bad_request("either --image or --from must be specified");
   auto object = new_object<api::batchv1::Job>(name);
   fill_job_spec(object.edit().spec(), name, r, corev1::RestartPolicy::kNever);
   object.edit().status();
@@ -183,15 +171,15 @@ Result<Value> job(const std::string& name, const Request& r) {
 }
 
 Result<Value> cron_job(const std::string& name, const Request& r) {
-  if (r.options.list("image").empty()) return bad_request("--image must be specified");
-  if (r.options.text("schedule").empty()) return bad_request("--schedule must be specified");
+  if (r.options.image.empty()) return bad_request("--image must be specified");
+  if (r.options.schedule.empty()) return bad_request("--schedule must be specified");
   auto object = new_object<api::batchv1::CronJob>(name);
   const auto spec = object.edit().spec();
   spec.job_template().metadata().set_name(name);
-  const corev1::RestartPolicy::Constant restart{r.options.text("restart")};
+  const corev1::RestartPolicy::Constant restart{r.options.restart};
   fill_job_spec(spec.job_template().spec(), name, r,
                 restart.text.empty() ? corev1::RestartPolicy::kOnFailure : restart);
-  spec.set_schedule(r.options.text("schedule"));
+  spec.set_schedule(r.options.schedule);
   object.edit().status();
   return object.json();
 }
@@ -211,31 +199,31 @@ Result<Value> service(const std::string& subtype, const std::string& name, const
   auto object = new_object<corev1::Service>(name);
   object.edit().metadata().labels().set("app", name);
   const auto spec = object.edit().spec();
-  if (type == "ExternalName") spec.set_external_name(r.options.text("external-name"));
-  for (const std::string& pair : flag_values(r.options.list("tcp"))) {
+  if (type == "ExternalName") spec.set_external_name(r.options.external_name);
+  for (const std::string& pair : r.options.tcp) {
     const std::size_t colon = pair.find(':');
     const std::int64_t number = std::atoll(pair.c_str());
     if (number < 1 || number > 65535) return bad_request("invalid port: " + pair);
     std::string port_name = pair;
     std::replace(port_name.begin(), port_name.end(), ':', '-');
     const auto port = spec.ports().add().set_name(port_name);
-    if (r.options.number("node-port") > 0) port.set_node_port(r.options.number("node-port"));
+    if (r.options.node_port > 0) port.set_node_port(r.options.node_port);
     port.set_port(number).set_protocol(corev1::Protocol::kTCP);
     port.set_target_port(int_or_string(colon == std::string::npos ? pair : pair.substr(colon + 1)));
   }
   spec.selector().set("app", name);
   spec.set_type(corev1::ServiceType::Constant{type});
-  spec.set_cluster_ip(omit_empty(r.options.text("clusterip")));
+  spec.set_cluster_ip(omit_empty(r.options.clusterip));
   object.edit().status().load_balancer();
   return object.json();
 }
 
 // --verb=get,list --resource=pods,deployments.apps/scale: one rule for each API group.
 Result<Value> role(const char* kind, const std::string& name, const Request& r) {
-  const auto verbs = flag_values(r.options.list("verb"));
+  const auto& verbs = r.options.verb;
   if (verbs.empty()) return bad_request("at least one verb must be specified");
   std::map<std::string, std::vector<std::string>> by_group;
-  for (const std::string& given : flag_values(r.options.list("resource"))) {
+  for (const std::string& given : r.options.resource) {
     const std::size_t slash = given.find('/');
     const auto named = parse_names({given.substr(0, slash)});
     if (!named) return named.error();
@@ -248,12 +236,12 @@ Result<Value> role(const char* kind, const std::string& name, const Request& r) 
   for (const auto& [group, resources] : by_group) {
     const auto rule = rules.add();
     rule.api_groups().add(group);
-    if (!r.options.list("resource-name").empty()) {
-      rule.set_resource_names(flag_values(r.options.list("resource-name")));
+    if (!r.options.resource_name.empty()) {
+      rule.set_resource_names(r.options.resource_name);
     }
     rule.set_resources(resources).set_verbs(verbs);
   }
-  const auto urls = flag_values(r.options.list("non-resource-url"));
+  const auto& urls = r.options.non_resource_url;
   if (!urls.empty()) rules.add().set_non_resource_urls(urls).set_verbs(verbs);
   if (rules.view().empty()) return bad_request("at least one resource must be specified");
   return object.json();
@@ -261,8 +249,8 @@ Result<Value> role(const char* kind, const std::string& name, const Request& r) 
 
 Result<Value> role_binding(const char* kind, const std::string& name, const Request& r) {
   constexpr const char* kGroup = "rbac.authorization.k8s.io";
-  const bool cluster_role = !r.options.text("clusterrole").empty();
-  const std::string& role_name = r.options.text(cluster_role ? "clusterrole" : "role");
+  const bool cluster_role = !r.options.clusterrole.empty();
+  const std::string& role_name = cluster_role ? r.options.clusterrole : r.options.role;
   if (role_name.empty()) return bad_request("exactly one of clusterrole or role must be specified");
   auto object = new_object<rbacv1::RoleBinding>(name);
   const auto role_ref = object.edit().set_kind(kind).role_ref();
@@ -270,13 +258,13 @@ Result<Value> role_binding(const char* kind, const std::string& name, const Requ
       .set_kind(cluster_role ? "ClusterRole" : "Role")
       .set_name(role_name);
   const auto subjects = object.edit().subjects();
-  for (const auto& [flag, subject_kind] :
-       {std::pair{"user", "User"}, std::pair{"group", "Group"}}) {
-    for (const std::string& subject : flag_values(r.options.list(flag))) {
+  for (const auto& [names, subject_kind] :
+       {std::pair{r.options.user, "User"}, std::pair{r.options.group, "Group"}}) {
+    for (const std::string& subject : names) {
       subjects.add().set_api_group(kGroup).set_kind(subject_kind).set_name(subject);
     }
   }
-  for (const std::string& account : flag_values(r.options.list("serviceaccount"))) {
+  for (const std::string& account : r.options.serviceaccount) {
     const std::size_t colon = account.find(':');
     if (colon == std::string::npos) return bad_request("serviceaccount must be <namespace>:<name>");
     const auto subject = subjects.add().set_kind("ServiceAccount");
@@ -287,8 +275,7 @@ Result<Value> role_binding(const char* kind, const std::string& name, const Requ
 
 Result<Value> quota(const std::string& name, const Request& r) {
   auto object = new_object<corev1::ResourceQuota>(name);
-  SKIFF_TRY(const Value hard, parse_key_values(r.options.text("hard")));
-  object.edit().spec().set_hard(api::MapView<Value>(hard));
+  object.edit().spec().set_hard(api::MapView<Value>(r.options.hard));
   object.edit().status();
   return object.json();
 }
@@ -296,10 +283,10 @@ Result<Value> quota(const std::string& name, const Request& r) {
 Result<Value> disruption_budget(const std::string& name, const Request& r) {
   auto object = new_object<api::policyv1::PodDisruptionBudget>(name);
   const auto spec = object.edit().spec();
-  if (const std::string& text = r.options.text("max-unavailable"); !text.empty()) {
+  if (const std::string& text = r.options.max_unavailable; !text.empty()) {
     spec.set_max_unavailable(int_or_string(text));
   }
-  if (const std::string& text = r.options.text("min-available"); !text.empty()) {
+  if (const std::string& text = r.options.min_available; !text.empty()) {
     spec.set_min_available(int_or_string(text));
   }
   SKIFF_TRY(const Value labels, parse_key_values(r.selector));
@@ -312,25 +299,25 @@ Result<Value> disruption_budget(const std::string& name, const Request& r) {
 
 Result<Value> priority_class(const std::string& name, const Request& r) {
   using Policy = corev1::PreemptionPolicy;
-  const Policy::Constant policy{r.options.text("preemption-policy")};
+  const Policy::Constant policy{r.options.preemption_policy};
   auto object = new_object<api::schedulingv1::PriorityClass>(name);
   object.edit()
-      .set_value(r.options.number("value"))
-      .set_global_default(omit_empty(r.options.enabled("global-default")))
-      .set_description(omit_empty(r.options.text("description")))
+      .set_value(r.options.value)
+      .set_global_default(omit_empty(r.options.global_default))
+      .set_description(omit_empty(r.options.description))
       .set_preemption_policy(policy.text.empty() ? Policy::kPreemptLowerPriority : policy);
   return object.json();
 }
 
 // A path that ends with * is a prefix.
 Result<Value> ingress(const std::string& name, const Request& r) {
-  if (r.options.list("rule").empty()) return bad_request("an ingress needs a --rule");
+  if (r.options.rule.empty()) return bad_request("an ingress needs a --rule");
   using api::networkingv1::PathType;
   auto object = new_object<api::networkingv1::Ingress>(name);
   object.edit().status().load_balancer();
   const auto spec =
-      object.edit().spec().set_ingress_class_name(omit_empty(r.options.text("class")));
-  for (const std::string& rule : r.options.list("rule")) {
+      object.edit().spec().set_ingress_class_name(omit_empty(r.options.ingress_class));
+  for (const std::string& rule : r.options.rule) {
     std::istringstream in(rule);
     std::string host, path, service, port, tls, secret;
     for (const auto& [part, end] : {std::pair{&host, '/'},
@@ -411,10 +398,9 @@ Value int_or_string(const std::string& text) {
   return numeric ? Value(std::atoll(text.c_str())) : Value(text);
 }
 
-Result<Value> parse_key_values(const std::string& text) {
+Result<Value> parse_key_values(std::string_view text) {
   Value out = Value::object();
-  std::stringstream in(text);
-  for (std::string pair; std::getline(in, pair, ',');) {
+  for (const std::string& pair : split_nonempty<std::string>(text, ",")) {
     const std::size_t equals = pair.find('=');
     if (equals == std::string::npos || equals == 0)
       return bad_request("unexpected label spec: " + pair);

@@ -19,7 +19,5 @@ std::string container_name(const std::string& image);
 api::MapView<std::string> selector_labels(const api::Value& object);
 // An IntOrString: a number if `text` has only digits.
 api::Value int_or_string(const std::string& text);
-// "a=b,c=d" as an object.
-Result<api::Value> parse_key_values(const std::string& text);
 
 }  // namespace skiff::kubectl

@@ -92,19 +92,7 @@ Error kustomize_unavailable() {
 Result<void> prepare(Request& r) {
   if (!r.kustomization.empty()) return kustomize_unavailable();
   if (r.verb != "explain") {
-    SKIFF_TRY(r.output, resolve_format(r.output, r.options.text("template")));
-  }
-  if (r.dry_run != "none" && r.dry_run != "client" && r.dry_run != "server") {
-    return bad_request("--dry-run must be none, client or server");
-  }
-  constexpr std::string_view kLevels[] = {"", "strict", "true", "warn", "ignore", "false"};
-  if (std::ranges::count(kLevels, r.options.text("validate")) == 0) {
-    return bad_request("--validate must be strict, warn or ignore");
-  }
-  constexpr std::string_view kCascades[] = {"",       "background", "foreground",
-                                            "orphan", "true",       "false"};
-  if (std::ranges::count(kCascades, r.options.text("cascade")) == 0) {
-    return bad_request("--cascade must be background, foreground or orphan");
+    SKIFF_TRY(r.output, resolve_format(r.output, r.options.output_template));
   }
   return check_arguments(r);
 }
@@ -142,7 +130,8 @@ bool prepare_completion(Request& r, std::span<const std::string> args) {
 
 Result<client::ClusterAccess> find_access(const Request& r) {
   SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(r));
-  const bool works_offline = r.dry_run == "client" || r.verb == "version" || r.verb == "explain";
+  const bool works_offline =
+      r.dry_run == DryRun::client || r.verb == "version" || r.verb == "explain";
   if (target.local && !works_offline) SKIFF_CHECK(target.local->require_running());
   return target.access();
 }
@@ -172,17 +161,19 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
 
 Result<int> kubectl_main(cmdutil::CommandLine& line) {
   line.set_name("error");
-  Request request;
-  request.after_dashes = line.take_after_dashes();
+  std::vector<std::string> after_dashes = line.take_after_dashes();
   std::vector<std::string>& args = line.args();
   if (!args.empty() && args.front() == "__complete") {
+    Request request;
     if (!prepare_completion(request, std::span(args).subspan(1))) return 0;
     return run_verb(std::move(request), run_complete);
   }
-  if (const auto verb = find_verb(args); verb != args.end()) {
-    request.verb = *verb;
-    args.erase(verb);
+  std::string verb;
+  if (const auto found = find_verb(args); found != args.end()) {
+    verb = *found;
+    args.erase(found);
   }
+  Request request{.verb = verb, .after_dashes = std::move(after_dashes), .options = {&line, verb}};
   if (request.verb == "kustomize") return kustomize_unavailable();
   const VerbEntry* entry = nullptr;
   for (const VerbEntry& e : verbs()) {
@@ -201,7 +192,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
                              request.after_dashes.end());
   }
   SKIFF_CHECK(prepare(request));
-  if (request.options.enabled("client")) {
+  if (request.options.client) {
     if (!request.output.empty()) return bad_request("--client has no output formats");
     return std::puts("Client Version: skiff") < 0 ? 1 : 0;
   }

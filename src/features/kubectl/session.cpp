@@ -232,9 +232,4 @@ Result<std::vector<Value>> read_manifests(const std::vector<std::string>& files,
   return out;
 }
 
-Result<Duration> parse_duration(std::string_view text) {
-  if (auto parsed = api::parse_go_duration(text)) return parsed;
-  return bad_request("invalid duration \"" + std::string(text) + "\"; use forms like 30s, 5m, 1h");
-}
-
 }  // namespace skiff::kubectl

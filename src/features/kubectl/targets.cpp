@@ -12,30 +12,13 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 
-bool is_client_dry_run(const Session& s) { return s.request.dry_run == "client"; }
+bool is_client_dry_run(const Session& s) { return s.request.dry_run == DryRun::client; }
 
 }  // namespace
 
-const std::string& Options::text(std::string_view name) const {
-  static const std::string none;
-  const auto it = texts_.find(name);
-  return it != texts_.end() ? it->second : none;
-}
-
-bool Options::enabled(std::string_view name) const {
-  const auto it = switches_.find(name);
-  return it != switches_.end() && it->second;
-}
-
-std::int64_t Options::number(std::string_view name) const {
-  const auto it = numbers_.find(name);
-  return it != numbers_.end() ? it->second : 0;
-}
-
-const std::vector<std::string>& Options::list(std::string_view name) const {
-  static const std::vector<std::string> none;
-  const auto it = lists_.find(name);
-  return it != lists_.end() ? it->second : none;
+const char* dry_run_suffix(const Request& r) {
+  if (r.dry_run == DryRun::none) return "";
+  return r.dry_run == DryRun::server ? " (server dry run)" : " (dry run)";
 }
 
 client::Ref ref_for(const Session& s, const api::Resource& r, const Value& object) {
@@ -47,8 +30,8 @@ client::Ref ref_for(const Session& s, const api::Resource& r, const Value& objec
 
 client::WriteOptions write_options(const Session& s) {
   client::WriteOptions options;
-  options.dry_run = s.request.dry_run == "server";
-  const std::string& manager = s.request.options.text("field-manager");
+  options.dry_run = s.request.dry_run == DryRun::server;
+  const std::string& manager = s.request.options.field_manager;
   options.field_manager = manager.empty() ? "kubectl-" + s.request.verb : manager;
   return options;
 }
@@ -100,19 +83,15 @@ void print_result(Session& s, const api::Resource& r, const Value& object,
                   const std::string& operation) {
   const std::string& format = s.request.output;
   if (!format.empty()) {
-    const auto text = render(format, object, s.request.options.enabled("show-managed-fields"));
+    const auto text = render(format, object, s.request.options.show_managed_fields);
     if (text) {
       write_data(*text);
     } else {
       s.report_error(text.error());
     }
   } else {
-    const std::string& dry_run = s.request.dry_run;
     std::printf("%s %s%s\n", display_name(r, api::ObjectView(object).name()).c_str(),
-                operation.c_str(),
-                dry_run == "server"   ? " (server dry run)"
-                : dry_run == "client" ? " (dry run)"
-                                      : "");
+                operation.c_str(), dry_run_suffix(s.request));
   }
   std::fflush(stdout);
 }
@@ -146,9 +125,8 @@ Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref re
   query.add("fieldManager", options.field_manager);
   if (options.dry_run) query.add("dryRun", "All");
   if (options.force) query.add("force", "true");
-  const std::string& validate = s->request.options.text("validate");
-  if (validate == "strict" || validate == "true") query.add("fieldValidation", "Strict");
-  if (validate == "ignore" || validate == "false") query.add("fieldValidation", "Ignore");
+  const std::string& validation = s->request.field_validation;
+  if (!validation.empty()) query.add("fieldValidation", validation);
   http::ClientRequest request;
   request.method = method;
   request.url = client::path_of(ref) + "?" + query.to_string();
@@ -168,12 +146,12 @@ Task<Result<void>> create_and_print(Session* s, Value object, std::string operat
   if (r.namespaced && !s->request.ns.empty() && api::ObjectView(object).ns().empty()) {
     api::edit<api::metav1::PartialObjectMetadata>(object).metadata().set_namespace(s->request.ns);
   }
-  if (s->request.options.enabled("save-config")) object = with_last_applied(*s, std::move(object));
+  if (s->request.options.save_config) object = with_last_applied(*s, std::move(object));
   if (!is_client_dry_run(*s)) {
     client::Ref ref = ref_for(*s, r, object);
     ref.name.clear();
     client::WriteOptions options = write_options(*s);
-    if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl-create";
+    if (s->request.options.field_manager.empty()) options.field_manager = "kubectl-create";
     SKIFF_CO_TRY(object,
                  co_await write_object(s, http::Method::post, ref, std::move(object), options));
   }

@@ -57,7 +57,7 @@ Task<Result<int>> run_cp(Session* session);
 Task<Result<int>> run_debug(Session* session);
 Task<Result<int>> run_proxy(Session* session);
 
-// Registers the flags of request.verb, with kubectl's names and defaults.
+// Registers the flags of request.verb that are not in Options, with kubectl's names and defaults.
 void add_flags(cmdutil::Flags& flags, Request& request);
 
 // A script for `shell` (bash, zsh, fish) that completes verbs, kinds and names; "" for another.

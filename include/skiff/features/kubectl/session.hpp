@@ -12,34 +12,12 @@
 
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/features/kubectl/options.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::kubectl {
 
-// Values of the verb-specific flags, by name (verbs.cpp).
-class Options {
- public:
-  std::string* add_text(std::string name, std::string value) {
-    return &(texts_[std::move(name)] = std::move(value));
-  }
-  bool* add_switch(std::string name, bool value) { return &(switches_[std::move(name)] = value); }
-  std::int64_t* add_number(std::string name, std::int64_t value) {
-    return &(numbers_[std::move(name)] = value);
-  }
-  std::vector<std::string>* add_list(std::string name) { return &lists_[std::move(name)]; }
-
-  const std::string& text(std::string_view name) const;  // "" when the verb has no such flag
-  bool enabled(std::string_view name) const;
-  std::int64_t number(std::string_view name) const;
-  const std::vector<std::string>& list(std::string_view name) const;
-
- private:
-  std::map<std::string, std::string, std::less<>> texts_;
-  std::map<std::string, bool, std::less<>> switches_;
-  std::map<std::string, std::int64_t, std::less<>> numbers_;
-  std::map<std::string, std::vector<std::string>, std::less<>> lists_;
-};
+enum class DryRun : std::uint8_t { none, client, server };
 
 struct Request {
   std::string verb;
@@ -65,15 +43,16 @@ struct Request {
   bool ignore_not_found = false;
   bool wait = true;
   std::int64_t grace_period = -1;
-  std::string timeout = "0s";
-  std::string dry_run = "none";
+  Duration timeout{};
+  DryRun dry_run = DryRun::none;
+  std::string field_validation;  // the query parameter; "": the server's default
   std::int64_t replicas = -1;
   std::int64_t to_revision = 0;
   bool follow = false;
   bool previous = false;
   bool timestamps = false;
   std::int64_t tail = -1;
-  std::string since;
+  std::optional<Duration> since;
   std::string container;
   std::string data_dir;  // use the kubeconfig in this server's data directory
 };
@@ -167,8 +146,8 @@ Task<Result<Applied>> apply_one(Session* session, api::Value object);
 void print_result(Session& session, const api::Resource& resource, const api::Value& object,
                   const std::string& operation);
 client::WriteOptions write_options(const Session& session);
-// "30s", "5m", "1h30m".
-Result<Duration> parse_duration(std::string_view text);
+// " (dry run)", " (server dry run)" or "".
+const char* dry_run_suffix(const Request& request);
 
 using Verb = Task<Result<int>> (*)(Session*);
 // Runs `verb` against the cluster that `request` selects. Prints errors and returns the exit code.

@@ -31,8 +31,8 @@ Result<Value> three_way_patch(const Session& s, const api::Resource& r, const Va
 
 Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value object) {
   client::WriteOptions options = write_options(*s);
-  if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl";
-  options.force = s->request.options.enabled("force-conflicts");
+  if (s->request.options.field_manager.empty()) options.field_manager = "kubectl";
+  options.force = s->request.options.force_conflicts;
   SKIFF_CO_TRY(Value applied, co_await write_object(s, http::Method::patch, ref, std::move(object),
                                                     options, "application/apply-patch+yaml"));
   Applied out;
@@ -62,14 +62,14 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
     api::edit<PartialObjectMetadata>(object).metadata().set_namespace(s->ns);
   }
   const client::Ref ref = ref_for(*s, r, object);
-  if (s->request.options.enabled("server-side")) {
+  if (s->request.options.server_side) {
     co_return co_await server_side_apply(s, ref, std::move(object));
   }
   client::WriteOptions options = write_options(*s);
-  if (s->request.options.text("field-manager").empty()) {
+  if (s->request.options.field_manager.empty()) {
     options.field_manager = "kubectl-client-side-apply";
   }
-  const bool is_client_dry_run = s->request.dry_run == "client";
+  const bool is_client_dry_run = s->request.dry_run == DryRun::client;
   Applied out;
   out.object = with_last_applied(*s, object);
   const Result<ObjectPtr> live = co_await s->client.get(ref);
@@ -99,22 +99,15 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
 
 namespace {
 
-const char* dry_run_suffix(const Request& r) {
-  return r.dry_run == "server" ? " (server dry run)" : r.dry_run == "client" ? " (dry run)" : "";
-}
-
 Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::Ref ref) {
   client::DeleteOptions options;
-  if (s->request.options.enabled("now")) options.grace_period_seconds = 1;
+  if (s->request.options.now) options.grace_period_seconds = 1;
   if (s->request.grace_period >= 0) options.grace_period_seconds = s->request.grace_period;
   if (s->request.grace_period == 0) options.grace_period_seconds = 1;  // 0 requires --force
   if (s->request.force) options.grace_period_seconds = 0;
-  const std::string& cascade = s->request.options.text("cascade");
-  options.propagation_policy = cascade == "orphan" || cascade == "false" ? "Orphan"
-                               : cascade == "foreground"                 ? "Foreground"
-                                                                         : "Background";
-  options.dry_run = s->request.dry_run == "server";
-  const bool is_client_dry_run = s->request.dry_run == "client";
+  options.propagation_policy = s->request.options.cascade;
+  options.dry_run = s->request.dry_run == DryRun::server;
+  const bool is_client_dry_run = s->request.dry_run == DryRun::client;
   Result<ObjectPtr> deleted = ObjectPtr();
   if (is_client_dry_run) {
     deleted = co_await s->client.get(ref);
@@ -172,7 +165,7 @@ Task<Result<int>> run_apply(Session* s) {
 }
 
 Task<Result<int>> run_delete(Session* s) {
-  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
+  const Duration timeout = s->request.timeout;
   std::vector<std::pair<const api::Resource*, client::Ref>> targets;
   if (!s->request.files.empty()) {
     SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
@@ -210,7 +203,7 @@ Task<Result<int>> run_delete(Session* s) {
   }
   int exit_code = 0;
   // Delete everything before waiting: one object's finalizer may wait for another's deletion.
-  const bool waits = s->request.wait && s->request.dry_run == "none" && !s->request.force;
+  const bool waits = s->request.wait && s->request.dry_run == DryRun::none && !s->request.force;
   std::vector<std::pair<client::Ref, std::string>> pending;
   for (const auto& [resource, ref] : targets) {
     const Result<ObjectPtr> result = co_await delete_one(s, resource, ref);

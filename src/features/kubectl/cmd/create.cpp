@@ -27,9 +27,9 @@ Task<Result<int>> create_token(Session* s, std::string account) {
   const auto edit = api::edit<TokenRequest>(request);
   const auto spec =
       edit.set_api_version("authentication.k8s.io/v1").set_kind("TokenRequest").spec();
-  if (const std::string& duration = s->request.options.text("duration"); !duration.empty()) {
-    SKIFF_CO_TRY(const Duration lifetime, parse_duration(duration));
-    spec.set_expiration_seconds(std::chrono::duration_cast<std::chrono::seconds>(lifetime).count());
+  if (const std::optional<Duration>& lifetime = s->request.options.duration) {
+    spec.set_expiration_seconds(
+        std::chrono::duration_cast<std::chrono::seconds>(*lifetime).count());
   }
   const client::Ref ref = client::resources::kServiceAccounts.at(s->ns, account).sub("token");
   SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(request)));
@@ -38,7 +38,7 @@ Task<Result<int>> create_token(Session* s, std::string account) {
 }
 
 Task<Result<Value>> job_from_cron_job(Session* s, std::string name) {
-  std::vector<std::string> from(1, s->request.options.text("from"));
+  std::vector<std::string> from(1, s->request.options.from);
   SKIFF_CO_TRY(const auto found, co_await find_targets(s, std::move(from)));
   if (found.size() != 1 || !found[0].resource->is("batch", "cronjobs")) {
     co_return bad_request("--from must be cronjob/NAME");
@@ -63,22 +63,22 @@ Document<corev1::Pod> generate_pod(const std::string& name, const Request& r,
   const auto container = spec.containers().add();
   std::vector<std::string> command(r.arguments.begin() + 1, r.arguments.end());
   command.insert(command.end(), r.after_dashes.begin(), r.after_dashes.end());
-  if (!command.empty() && o.enabled("command")) container.set_command(command);
-  if (!command.empty() && !o.enabled("command")) container.set_args(command);
-  for (std::string_view pair : o.list("env")) {
+  if (!command.empty() && o.command) container.set_command(command);
+  if (!command.empty() && !o.command) container.set_args(command);
+  for (std::string_view pair : o.env) {
     const std::string_view key = next_token(pair, '=');
     container.env().add().set_name(key).set_value(pair);
   }
   container.set_image(image);
-  if (const std::string& policy = o.text("image-pull-policy"); !policy.empty()) {
+  if (const std::string& policy = o.image_pull_policy; !policy.empty()) {
     container.set_image_pull_policy(corev1::PullPolicy::Constant{policy});
   }
   container.set_name(name);
-  if (o.number("port") > 0) container.ports().add().set_container_port(o.number("port"));
+  if (o.port > 0) container.ports().add().set_container_port(o.port);
   container.resources();  // upstream prints it, and the status, empty
-  if (o.enabled("stdin")) container.set_stdin(true).set_stdin_once(true);
-  if (o.enabled("tty")) container.set_tty(true);
-  const corev1::RestartPolicy::Constant restart{o.text("restart")};
+  if (o.interactive) container.set_stdin(true).set_stdin_once(true);
+  if (o.tty) container.set_tty(true);
+  const corev1::RestartPolicy::Constant restart{o.restart};
   spec.set_dns_policy(corev1::DNSPolicy::kClusterFirst);
   spec.set_restart_policy(restart.text.empty() ? corev1::RestartPolicy::kAlways : restart);
   pod.edit().status();
@@ -111,7 +111,7 @@ Task<Result<int>> attach_to_pod(Session* s, std::string name) {
   s->request.arguments = {name};
   auto result = co_await run_attach(s);
   if (!result) result = co_await print_final_output(s, ref, result.error());
-  if (s->request.options.enabled("rm")) {
+  if (s->request.options.rm) {
     client::DeleteOptions options;
     options.grace_period_seconds = 0;
     SKIFF_CO_CHECK(co_await s->client.remove(ref, options));
@@ -147,36 +147,33 @@ Result<Value> service_for(const Value& object, const Request& r) {
     return bad_request("couldn't retrieve selectors via --selector flag or introspection: the " +
                        exposed.kind() + " has no labels and cannot be exposed");
   }
-  Value labels = exposed.labels().json();
-  if (!o.text("labels").empty()) {
-    SKIFF_TRY(labels, parse_key_values(o.text("labels")));
-  }
+  const Value labels = o.labels.empty() ? exposed.labels().json() : o.labels;
   auto ports = ports_of(object);
-  if (o.number("port") > 0) {
+  if (o.port > 0) {
     const std::string protocol = ports.empty() ? "TCP" : ports[0].second;
-    ports = {{o.number("port"), protocol}};
+    ports = {{o.port, protocol}};
   }
-  if (ports.empty() && o.text("cluster-ip") != "None") {
+  if (ports.empty() && o.cluster_ip != "None") {
     return bad_request("couldn't find port via --port flag or introspection");
   }
   Document<corev1::Service> service;
   if (!labels.empty()) service.edit().metadata().set_labels(StringMap(labels));
-  service.edit().metadata().set_name(o.text("name").empty() ? exposed.name() : o.text("name"));
-  const auto spec = service.edit().spec().set_cluster_ip(omit_empty(o.text("cluster-ip")));
+  service.edit().metadata().set_name(o.name.empty() ? exposed.name() : o.name);
+  const auto spec = service.edit().spec().set_cluster_ip(omit_empty(o.cluster_ip));
   for (const auto& [number, protocol] : ports) {
     const auto port = spec.ports().add();
     if (ports.size() > 1) port.set_name("port-" + std::to_string(spec.view().ports().size()));
-    const std::string& given = o.text("protocol");
+    const std::string& given = o.protocol;
     port.set_port(number).set_protocol(
         corev1::Protocol::Constant{given.empty() ? protocol : given});
-    const std::string& target = o.text("target-port");
+    const std::string& target = o.target_port;
     port.set_target_port(target.empty() ? Value(number) : int_or_string(target));
   }
   spec.set_selector(StringMap(selector));
-  if (const std::string& affinity = o.text("session-affinity"); !affinity.empty()) {
+  if (const std::string& affinity = o.session_affinity; !affinity.empty()) {
     spec.set_session_affinity(corev1::ServiceAffinity::Constant{affinity});
   }
-  if (!o.text("type").empty()) spec.set_type(corev1::ServiceType::Constant{o.text("type")});
+  if (!o.type.empty()) spec.set_type(corev1::ServiceType::Constant{o.type});
   service.edit().status().load_balancer();  // upstream prints it empty
   return service.json();
 }
@@ -223,7 +220,7 @@ Task<Result<int>> run_create(Session* s) {
   if (arguments.size() == 2 && arguments[0] == "token")
     co_return co_await create_token(s, arguments[1]);
   std::vector<Value> objects;
-  if (arguments.size() == 2 && arguments[0] == "job" && !s->request.options.text("from").empty()) {
+  if (arguments.size() == 2 && arguments[0] == "job" && !s->request.options.from.empty()) {
     SKIFF_CO_TRY(Value generated, co_await job_from_cron_job(s, arguments[1]));
     objects.push_back(std::move(generated));
   } else if (s->request.files.empty()) {
@@ -244,27 +241,25 @@ Task<Result<int>> run_create(Session* s) {
 }
 
 Task<Result<int>> run_run(Session* s) {
-  const auto& images = s->request.options.list("image");
+  const auto& images = s->request.options.image;
   if (s->request.arguments.empty()) co_return bad_request("NAME is required for run");
   if (images.empty()) co_return bad_request("required flag(s) \"image\" not set");
   const std::string name = s->request.arguments[0];
   Value pod = generate_pod(name, s->request, images[0]).release();
   const auto metadata = api::edit<corev1::Pod>(pod).metadata();
-  if (!s->request.options.text("labels").empty()) {
-    SKIFF_CO_TRY(const Value labels, parse_key_values(s->request.options.text("labels")));
+  if (const Value& labels = s->request.options.labels; !labels.empty()) {
     metadata.set_labels(StringMap(labels));
   }
-  for (std::string_view pair : s->request.options.list("annotations")) {
+  for (std::string_view pair : s->request.options.annotations) {
     const std::string_view key = next_token(pair, '=');
     metadata.annotations().set(key, pair);
   }
-  if (const std::string& overrides = s->request.options.text("overrides"); !overrides.empty()) {
-    SKIFF_CO_TRY(const Value patch, api::parse_json(overrides));
+  if (const Value& patch = s->request.options.overrides; !patch.is_null()) {
     api::merge_patch(pod, patch);
     if (resource_of(*s, pod) == nullptr)
       co_return bad_request("--overrides must be a patch for a pod");
   }
-  const bool attaches = s->request.options.enabled("stdin") && s->request.dry_run == "none";
+  const bool attaches = s->request.options.interactive && s->request.dry_run == DryRun::none;
   if (!attaches) {
     SKIFF_CO_CHECK(co_await create_and_print(s, std::move(pod), "created"));
     co_return 0;
@@ -299,22 +294,20 @@ Task<Result<int>> run_expose(Session* s) {
 
 Task<Result<int>> run_autoscale(Session* s) {
   const Options& o = s->request.options;
-  if (o.number("max") < 1) {
+  if (o.max < 1) {
     co_return bad_request("--max=MAXPODS is required and must be at least 1, max: " +
-                          std::to_string(o.number("max")));
+                          std::to_string(o.max));
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (const Target& t : targets) {
     Document<api::autoscalingv2::HorizontalPodAutoscaler> autoscaler;
-    const std::string& name = o.text("name");
+    const std::string& name = o.name;
     autoscaler.edit().metadata().set_name(name.empty() ? t.ref.name : name);
-    const auto spec = autoscaler.edit().spec().set_max_replicas(o.number("max"));
-    const std::string cpu =
-        o.number("cpu-percent") > 0 ? std::to_string(o.number("cpu-percent")) + "%" : o.text("cpu");
+    const auto spec = autoscaler.edit().spec().set_max_replicas(o.max);
+    const std::string cpu = o.cpu_percent > 0 ? std::to_string(o.cpu_percent) + "%" : o.cpu;
     if (!cpu.empty()) set_resource_metric(spec.metrics().add(), "cpu", cpu);
-    if (!o.text("memory").empty())
-      set_resource_metric(spec.metrics().add(), "memory", o.text("memory"));
-    if (o.number("min") > 0) spec.set_min_replicas(o.number("min"));
+    if (!o.memory.empty()) set_resource_metric(spec.metrics().add(), "memory", o.memory);
+    if (o.min > 0) spec.set_min_replicas(o.min);
     const auto target = spec.scale_target_ref().set_api_version(t.object->api_version());
     target.set_kind(t.object->kind()).set_name(t.ref.name);
     Value object = std::move(autoscaler).release();

@@ -35,16 +35,16 @@ PodSelection select_pods(const std::vector<ObjectPtr>& pods, const Options& opti
     const auto owner = api::controller_of(view);
     const bool finished = api::is_pod_terminal(view);
     if (owner.kind() == "DaemonSet" && !finished) {
-      if (options.enabled("ignore-daemonsets")) {
+      if (options.ignore_daemonsets) {
         out.ignored += (out.ignored.empty() ? "" : ", ") + pod->ns() + "/" + pod->name();
       } else {
         block("cannot delete DaemonSet-managed Pods (use --ignore-daemonsets to ignore)", pod);
       }
       continue;
     }
-    if (!owner.is_set() && !finished && !options.enabled("force")) {
+    if (!owner.is_set() && !finished && !options.force) {
       block("cannot delete Pods that declare no controller (use --force to override)", pod);
-    } else if (has_local_storage(view) && !finished && !options.enabled("delete-emptydir-data")) {
+    } else if (has_local_storage(view) && !finished && !options.delete_emptydir_data) {
       block("cannot delete Pods with local storage (use --delete-emptydir-data to override)", pod);
     } else {
       out.to_evict.push_back(pod);
@@ -91,7 +91,7 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
 Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) {
   client::ListOptions options;
   options.field_selector = "spec.nodeName=" + node;
-  options.label_selector = s->request.options.text("pod-selector");
+  options.label_selector = s->request.options.pod_selector;
   SKIFF_CO_TRY(const auto pods, co_await s->client.list(client::resources::kPods, options));
   const PodSelection selection = select_pods(pods.items, s->request.options);
   if (!selection.blocking.empty()) {
@@ -105,10 +105,10 @@ Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) 
     std::fprintf(stderr, "Warning: ignoring DaemonSet-managed Pods: %s\n",
                  selection.ignored.c_str());
   }
-  if (s->request.dry_run != "none") {
+  if (s->request.dry_run != DryRun::none) {
     for (const ObjectPtr& pod : selection.to_evict) {
       std::printf("evicting pod %s/%s (%s)\n", pod->ns().c_str(), pod->name().c_str(),
-                  s->request.dry_run == "server" ? "server dry run" : "dry run");
+                  s->request.dry_run == DryRun::server ? "server dry run" : "dry run");
     }
     co_return Result<void>();
   }
@@ -129,7 +129,7 @@ Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) 
 }  // namespace
 
 Task<Result<int>> run_drain(Session* s) {
-  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
+  const Duration timeout = s->request.timeout;
   const TimePoint deadline =
       timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max() - 1h;
   SKIFF_CO_CHECK(co_await run_cordon(s));

@@ -117,19 +117,19 @@ Result<api::PatchType> patch_type(const std::string& name) {
 }  // namespace
 
 Task<Result<int>> run_patch(Session* s) {
-  std::string text = s->request.options.text("patch");
-  const std::string& file = s->request.options.text("patch-file");
+  std::string text = s->request.options.patch;
+  const std::string& file = s->request.options.patch_file;
   if (!file.empty()) {
     SKIFF_CO_TRY(text, files::read(file));
   }
   if (text.empty())
     co_return bad_request(
         "must specify --patch or --patch-file containing the contents of the patch");
-  SKIFF_CO_TRY(auto type, patch_type(s->request.options.text("type")));
+  SKIFF_CO_TRY(auto type, patch_type(s->request.options.type));
   SKIFF_CO_TRY(const Value patch, api::parse_yaml(text));
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (Target t : targets) {
-    const std::string& subresource = s->request.options.text("subresource");
+    const std::string& subresource = s->request.options.subresource;
     if (!subresource.empty()) t.ref.subresource = subresource;
     if (t.resource->type == nullptr && type == api::PatchType::strategic)
       type = api::PatchType::merge;
@@ -145,11 +145,11 @@ Task<Result<int>> run_replace(Session* s) {
   for (const Value& object : objects) {
     const api::Resource& r = *resource_of(*s, object);
     const client::Ref ref = ref_for(*s, r, object);
-    if (s->request.force && s->request.dry_run != "none") {
+    if (s->request.force && s->request.dry_run != DryRun::none) {
       co_return bad_request("--dry-run can not be used when --force is set");
     }
     if (s->request.force) {
-      SKIFF_CO_TRY(Duration timeout, parse_duration(s->request.timeout));
+      Duration timeout = s->request.timeout;
       if (timeout == Duration(0)) timeout = std::chrono::minutes(5);
       client::DeleteOptions options;
       options.grace_period_seconds = 0;
@@ -164,9 +164,8 @@ Task<Result<int>> run_replace(Session* s) {
       continue;
     }
     Value replacement = object;
-    if (s->request.options.enabled("save-config"))
-      replacement = with_last_applied(*s, std::move(replacement));
-    if (s->request.dry_run != "client") {
+    if (s->request.options.save_config) replacement = with_last_applied(*s, std::move(replacement));
+    if (s->request.dry_run != DryRun::client) {
       // Some kinds require a resourceVersion. An empty one in the manifest is sent as it is.
       if (!replacement["metadata"].has("resourceVersion")) {
         SKIFF_CO_TRY(const auto live, co_await s->client.get(ref));
@@ -196,7 +195,7 @@ Task<Result<int>> run_diff(Session* s) {
   const TempDirectory merged("MERGED");
   if (live.path().empty() || merged.path().empty())
     co_return bad_request("failed to create a temporary directory");
-  s->request.dry_run = "server";
+  s->request.dry_run = DryRun::server;
   for (Value& object : objects) {
     const api::Resource& r = *resource_of(*s, object);
     const auto current = co_await s->client.get(ref_for(*s, r, object));
@@ -204,7 +203,7 @@ Task<Result<int>> run_diff(Session* s) {
     SKIFF_CO_TRY(Applied applied, co_await apply_one(s, std::move(object)));
     const std::string name = "/" + file_name(r, applied.object);
     Value before = current ? (*current)->root() : Value();
-    if (r.is("", "secrets") && !s->request.options.enabled("show-secrets"))
+    if (r.is("", "secrets") && !s->request.options.show_secrets)
       mask_secret(before, applied.object);
     if (current) std::ofstream(live.path() + name) << render("yaml", before).value();
     std::ofstream(merged.path() + name) << render("yaml", applied.object).value();

@@ -103,7 +103,7 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
                       usage_quantity(node.usage(), "cpu"),
                       usage_quantity(node.usage(), "memory")});
   }
-  sort_usages(usages, s->request.options.text("sort-by"));
+  sort_usages(usages, s->request.options.sort_usage_by);
   std::vector<Row> rows;
   if (!s->request.no_headers) {
     rows.push_back({"NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)", ""});
@@ -130,7 +130,7 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
   std::string path = s->request.all_namespaces ? "pods" : "namespaces/" + s->ns + "/pods";
   if (!name.empty()) path += "/" + name;
   SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
-  const bool containers = s->request.options.enabled("containers");
+  const bool containers = s->request.options.containers;
   std::vector<ResourceUsage> usages;
   for (const Value& item : response_items<metricsv1beta1::PodMetricsList>(metrics)) {
     const metricsv1beta1::PodMetrics m(item);
@@ -153,7 +153,7 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
                  s->request.all_namespaces ? "" : (" in " + s->ns + " namespace.").c_str());
     co_return 0;
   }
-  sort_usages(usages, s->request.options.text("sort-by"));
+  sort_usages(usages, s->request.options.sort_usage_by);
   std::vector<Row> rows;
   if (!s->request.no_headers) {
     Row& header = rows.emplace_back();
@@ -177,7 +177,7 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
 
 Task<Result<int>> run_events(Session* s) {
   client::ListOptions options;
-  const std::string& involved_object = s->request.options.text("for");
+  const std::string& involved_object = s->request.options.subject;
   if (!involved_object.empty()) {
     SKIFF_CO_TRY(const auto names, co_await find_name(s, involved_object));
     options.field_selector = "involvedObject.kind=" + std::string(names[0].resource->kind) +
@@ -187,7 +187,7 @@ Task<Result<int>> run_events(Session* s) {
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, options));
   std::vector<ObjectPtr> events;
   for (const ObjectPtr& e : list.items) {
-    if (matches_types(Event(e->root()), s->request.options.list("types"))) events.push_back(e);
+    if (matches_types(Event(e->root()), s->request.options.types)) events.push_back(e);
   }
   std::stable_sort(events.begin(), events.end(), [](const ObjectPtr& a, const ObjectPtr& b) {
     return last_seen(Event(a->root())) < last_seen(Event(b->root()));
@@ -218,7 +218,7 @@ Task<Result<int>> run_events(Session* s) {
     for (const client::WatchEvent& event : changes) {
       if (event.type == client::WatchEvent::Type::bookmark ||
           event.type == client::WatchEvent::Type::deleted ||
-          !matches_types(Event(event.object->root()), s->request.options.list("types"))) {
+          !matches_types(Event(event.object->root()), s->request.options.types)) {
         continue;
       }
       std::vector<Row> row(1, event_row(*s, Event(event.object->root())));

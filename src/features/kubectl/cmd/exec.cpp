@@ -140,8 +140,8 @@ http::Query query_for(const Session& s, Streams streams) {
 
 Streams requested_streams(const Session& s) {
   Streams out;
-  out.input = s.request.options.enabled("stdin");
-  out.terminal = s.request.options.enabled("tty");
+  out.input = s.request.options.interactive;
+  out.terminal = s.request.options.tty;
   if (out.terminal && ::isatty(STDIN_FILENO) != 1) {
     std::fprintf(stderr,
                  "Unable to use a TTY - input is not a terminal or the right kind of file\n");

@@ -179,8 +179,7 @@ Task<Result<int>> run_explain(Session* s) {
   out += "DESCRIPTION:\n" + wrap_text(description_text, 76, 4) +
          (description_text.ends_with('\n') ? "    \n" : "");
   std::vector<const Value*> seen;
-  const std::string fields =
-      explainer.fields(*schema, 1, s->request.options.enabled("recursive"), seen);
+  const std::string fields = explainer.fields(*schema, 1, s->request.options.recursive, seen);
   if (!fields.empty()) out += "FIELDS:\n" + fields;
   std::printf("%s\n", out.c_str());
   co_return 0;

@@ -23,7 +23,7 @@ std::string query_of(const Request& r) {
   http::Query query;
   if (!r.selector.empty()) query.add("labelSelector", r.selector);
   if (!r.field_selector.empty()) query.add("fieldSelector", r.field_selector);
-  if (!r.options.text("sort-by").empty()) query.add("includeObject", "Object");
+  if (!r.options.sort_by.empty()) query.add("includeObject", "Object");
   return query.empty() ? "" : "?" + query.to_string();
 }
 
@@ -43,23 +43,12 @@ std::string labels_text(api::MapView<std::string> labels) {
 }
 
 // -L app,tier: a column for each.
-std::vector<std::string> label_columns(const Request& r) {
-  std::vector<std::string> out;
-  for (const std::string& list : r.options.list("label-columns")) {
-    for (std::size_t at = 0; at <= list.size();) {
-      const std::size_t comma = std::min(list.find(',', at), list.size());
-      if (comma > at) out.push_back(list.substr(at, comma - at));
-      at = comma + 1;
-    }
-  }
-  return out;
-}
 
 std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& resource,
                          const std::string& prefix, bool with_header) {
   const bool with_namespace = r.all_namespaces && resource.namespaced;
   std::vector<std::size_t> visible_columns;
-  const std::vector<std::string> labels = label_columns(r);
+  const std::vector<std::string>& labels = r.options.label_columns;
   Row header;
   if (with_namespace) header.emplace_back("NAMESPACE");
   const auto definitions = table.column_definitions();
@@ -135,7 +124,7 @@ Result<void> sort_by(const std::string& given, std::vector<Value>& all, bool tab
 
 Task<Result<Value>> fetch(Session* s, NamedResource named, std::string accept) {
   std::string path = client::path_of(s->ref_of(named));
-  const std::string& subresource = s->request.options.text("subresource");
+  const std::string& subresource = s->request.options.subresource;
   if (!subresource.empty() && !named.name.empty()) path += "/" + subresource;
   path += query_of(s->request);
   SKIFF_CO_TRY(auto response, co_await s->get(std::move(path), std::move(accept)));
@@ -168,7 +157,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       items.push_back(std::move(item));
     }
   }
-  SKIFF_CO_CHECK(sort_by(s->request.options.text("sort-by"), items, false));
+  SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, items, false));
   const bool single_object = names.size() == 1 && !names[0].name.empty();
   if (single_object && items.empty()) co_return exit_code;
   Value output;
@@ -183,7 +172,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
     list.metadata().set_resource_version("");
   }
   SKIFF_CO_TRY(const std::string text,
-               render(s->request.output, output, s->request.options.enabled("show-managed-fields"),
+               render(s->request.output, output, s->request.options.show_managed_fields,
                       !s->request.no_headers));
   write_data(text);
   co_return exit_code;
@@ -204,11 +193,11 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
   const auto definitions = Table(object).column_definitions();
   if (!definitions.empty()) out->column_definitions = definitions.json();
   if (type == "BOOKMARK" || std::exchange(out->skips_next, false)) return;
-  const bool events = r.options.enabled("output-watch-events");
+  const bool events = r.options.output_watch_events;
   const bool first = !std::exchange(out->started, true);
   const bool header = first && !r.no_headers;
   if (prints_documents(r.output)) {
-    const bool show_managed_fields = r.options.enabled("show-managed-fields");
+    const bool show_managed_fields = r.options.show_managed_fields;
     if (!show_managed_fields)
       api::edit<api::metav1::PartialObjectMetadata>(object).metadata().clear_managed_fields();
     const bool print_event_itself = events && r.output != "name";
@@ -270,8 +259,7 @@ Task<Result<int>> watch_changes(Session* s, NamedResource named, std::string rev
 }
 
 Task<Result<int>> print_raw(Session* s) {
-  SKIFF_CO_TRY(const auto response,
-               co_await s->get(s->request.options.text("raw"), "application/json"));
+  SKIFF_CO_TRY(const auto response, co_await s->get(s->request.options.raw, "application/json"));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   write_data(response.body);
   co_return 0;
@@ -287,7 +275,7 @@ struct PrintedTables {
 Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> names) {
   PrintedTables out;
   const bool show_kind =
-      names.front().resource != names.back().resource || s->request.options.enabled("show-kind");
+      names.front().resource != names.back().resource || s->request.options.show_kind;
   const api::Resource* last = nullptr;
   std::vector<Row> rows;  // of the kind `last`
   const auto flush = [&] {
@@ -305,7 +293,7 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     }
     out.revision = Table(*table).metadata().resource_version();
     if (Table(*table).rows().empty()) continue;
-    const std::string& by = s->request.options.text("sort-by");
+    const std::string& by = s->request.options.sort_by;
     Value sorted = Table(*table).rows().json();
     SKIFF_CO_CHECK(sort_by(by, sorted.mutable_items(), true));
     api::edit<Table>(*table).set_rows(api::ListView<api::metav1::TableRow>(sorted));
@@ -326,7 +314,7 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
 
 Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
   const Request& r = s->request;
-  const bool watch_only = r.options.enabled("watch-only");
+  const bool watch_only = r.options.watch_only;
   WatchOutput out;
   std::string revision;
   if (!named.name.empty()) {
@@ -338,7 +326,7 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
   } else if (watch_only) {
     SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kAcceptTable));
     revision = Table(current).metadata().resource_version();
-  } else if (!prints_documents(r.output) && !r.options.enabled("output-watch-events")) {
+  } else if (!prints_documents(r.output) && !r.options.output_watch_events) {
     const std::vector<NamedResource> names(1, named);
     SKIFF_CO_TRY(const PrintedTables printed, co_await print_tables(s, names));
     std::fflush(stdout);
@@ -352,13 +340,13 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
 }  // namespace
 
 Task<Result<int>> run_get(Session* s) {
-  if (!s->request.options.text("raw").empty()) co_return co_await print_raw(s);
+  if (!s->request.options.raw.empty()) co_return co_await print_raw(s);
   SKIFF_CO_TRY(const auto names, co_await find_requested(s));
   if (s->failed && names.empty()) co_return 1;
   if (names.empty()) {
     co_return Error{Code::bad_request, "You must specify the type of resource to get"};
   }
-  if (s->request.watch || s->request.options.enabled("watch-only")) {
+  if (s->request.watch || s->request.options.watch_only) {
     if (names.size() > 1) co_return bad_request("a watch needs a single resource type or object");
     co_return co_await print_and_watch(s, names.front());
   }

@@ -18,21 +18,19 @@ namespace {
 
 using api::ObjectPtr;
 
-Result<std::string> log_query(const Request& r) {
+std::string log_query(const Request& r) {
   http::Query query;
   if (!r.container.empty()) query.add("container", r.container);
   if (r.follow) query.add("follow", "true");
   if (r.previous) query.add("previous", "true");
   if (r.timestamps) query.add("timestamps", "true");
   if (r.tail >= 0) query.add("tailLines", std::to_string(r.tail));
-  if (const std::string& time = r.options.text("since-time"); !time.empty())
-    query.add("sinceTime", time);
-  if (const auto bytes = r.options.number("limit-bytes"); bytes != 0)
+  if (const std::string& time = r.options.since_time; !time.empty()) query.add("sinceTime", time);
+  if (const auto bytes = r.options.limit_bytes; bytes != 0)
     query.add("limitBytes", std::to_string(bytes));
-  if (!r.since.empty()) {
-    SKIFF_TRY(const Duration since, parse_duration(r.since));
+  if (r.since) {
     query.add("sinceSeconds",
-              std::to_string(std::chrono::duration_cast<std::chrono::seconds>(since).count()));
+              std::to_string(std::chrono::duration_cast<std::chrono::seconds>(*r.since).count()));
   }
   return query.empty() ? std::string() : "?" + query.to_string();
 }
@@ -110,7 +108,7 @@ struct LogSource {
 
 Task<Result<void>> copy_log(Session* s, LogSource source, bool prefixed) {
   s->request.container = source.container;
-  SKIFF_CO_TRY(const std::string query, log_query(s->request));
+  const std::string query = log_query(s->request);
   http::ClientRequest get;
   get.url = client::path_of(client::resources::kPods.at(s->ns, source.pod).sub("log")) + query;
   SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(get)));
@@ -140,7 +138,7 @@ Task<Result<void>> copy_log(Session* s, LogSource source, bool prefixed) {
 // The logs that are asked for: of one container, of all of a pod's, or of all pods with -l.
 Task<Result<std::vector<LogSource>>> find_sources(Session* s) {
   const auto& arguments = s->request.arguments;
-  const bool all_containers = s->request.options.enabled("all-containers");
+  const bool all_containers = s->request.options.all_containers;
   std::vector<ObjectPtr> pods;
   if (!s->request.selector.empty()) {
     client::ListOptions options;
@@ -188,7 +186,7 @@ Task<Result<int>> run_logs(Session* s) {
   }
   if (arguments.size() == 2) s->request.container = arguments[1];
   SKIFF_CO_TRY(const auto sources, co_await find_sources(s));
-  const bool prefixed = s->request.options.enabled("prefix");
+  const bool prefixed = s->request.options.prefix;
   if (!s->request.follow || sources.size() < 2) {
     for (const LogSource& source : sources) SKIFF_CO_CHECK(co_await copy_log(s, source, prefixed));
     co_return 0;

@@ -38,7 +38,7 @@ Result<MetadataChanges> parse_changes(const std::vector<std::string>& arguments,
 Task<Result<int>> change_metadata(Session* s, std::string field, std::string noun,
                                   std::string operation) {
   SKIFF_CO_TRY(const MetadataChanges changes, parse_changes(s->request.arguments, noun.c_str()));
-  const bool list = s->request.options.enabled("list");
+  const bool list = s->request.options.list;
   if (changes.set.empty() && changes.removed.empty() && !list) {
     co_return bad_request("at least one " + noun + " update is required");
   }
@@ -56,7 +56,7 @@ Task<Result<int>> change_metadata(Session* s, std::string field, std::string nou
     bool adds = false;
     for (const auto& [key, value] : changes.set) {
       const Value* old = current.find(key);
-      if (old != nullptr && old->as_string() != value && !s->request.options.enabled("overwrite")) {
+      if (old != nullptr && old->as_string() != value && !s->request.options.overwrite) {
         const std::string conflict = "'" + key + "' already has a value (" + old->as_string() + ")";
         co_return bad_request(field == "labels"
                                   ? conflict + ", and --overwrite is false"
@@ -184,7 +184,7 @@ Task<Result<int>> run_taint(Session* s) {
         co_return bad_request("taint \"" + change.key +
                               (change.effect.empty() ? "" : ":" + change.effect) + "\" not found");
       }
-      if (exists && !change.taint.is_null() && !s->request.options.enabled("overwrite")) {
+      if (exists && !change.taint.is_null() && !s->request.options.overwrite) {
         co_return bad_request("node " + node.ref.name + " already has " + change.key +
                               " taint(s) with same effect(s) and --overwrite is false");
       }

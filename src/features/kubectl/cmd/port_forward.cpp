@@ -186,7 +186,7 @@ Task<Result<int>> run_port_forward(Session* s) {
   std::vector<std::unique_ptr<tcp::acceptor>> acceptors;
   TaskGroup tasks(s->env.executor);
   TaskGroup connections(s->env.executor);
-  const std::string& requested = s->request.options.text("address");
+  const std::string& requested = s->request.options.address;
   const std::string address =
       requested.empty() || requested == "localhost" ? "127.0.0.1" : requested;
   Result<void> result;

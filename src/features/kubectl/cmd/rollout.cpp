@@ -127,7 +127,7 @@ Result<Progress> progress_of(const api::Object& workload) {
 
 Task<Result<int>> rollout_status(Session* s, NamedResource named) {
   const client::Ref ref = s->ref_of(*named.resource, named.name);
-  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
+  const Duration timeout = s->request.timeout;
   const TimePoint deadline =
       timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
   std::string last_message;
@@ -185,7 +185,7 @@ Task<Result<int>> rollout_history(Session* s, NamedResource named) {
   SKIFF_CO_TRY(const ObjectPtr workload,
                co_await s->client.get(s->ref_of(*named.resource, named.name)));
   SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, workload));
-  if (const std::int64_t requested = s->request.options.number("revision"); requested != 0) {
+  if (const std::int64_t requested = s->request.options.revision; requested != 0) {
     if (!revisions.contains(requested))
       co_return bad_request("unable to find the specified revision");
     Description out;
@@ -223,7 +223,7 @@ Task<Result<int>> rollout_undo(Session* s, NamedResource named) {
   operation.set("value", template_to_restore(*target->second));
   Value operations = Value::array();
   operations.push_back(std::move(operation));
-  if (s->request.dry_run != "client") {
+  if (s->request.dry_run != DryRun::client) {
     const client::WriteOptions options = write_options(*s);
     SKIFF_CO_CHECK(
         co_await s->client.patch(ref, api::PatchType::json, std::move(operations), options));
@@ -234,7 +234,7 @@ Task<Result<int>> rollout_undo(Session* s, NamedResource named) {
 
 // restart, pause, resume: one merge patch each.
 Task<Result<int>> patch_rollout(Session* s, NamedResource named, std::string subcommand) {
-  const bool dry_run = s->request.dry_run == "client" || s->request.dry_run == "server";
+  const bool dry_run = s->request.dry_run == DryRun::client || s->request.dry_run == DryRun::server;
   if (dry_run) co_return bad_request("rollout " + subcommand + " does not support --dry-run");
   Value patch = Value::object();
   if (subcommand == "restart") {
@@ -301,7 +301,7 @@ Task<Result<int>> run_scale(Session* s) {
         "The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0");
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
-  const std::int64_t expected = s->request.options.number("current-replicas");
+  const std::int64_t expected = s->request.options.current_replicas;
   for (const Target& t : targets) {
     // The built-in kinds that can be scaled have this field where a Scale has it.
     const std::int64_t actual = api::autoscalingv1::Scale(t.object->root()).spec().replicas();
@@ -311,7 +311,7 @@ Task<Result<int>> run_scale(Session* s) {
     }
     Value patch = Value::object();
     api::edit<api::autoscalingv1::Scale>(patch).spec().set_replicas(s->request.replicas);
-    if (s->request.dry_run != "client") {
+    if (s->request.dry_run != DryRun::client) {
       const client::Ref ref = t.ref.sub("scale");
       const client::WriteOptions options = write_options(*s);
       SKIFF_CO_CHECK(

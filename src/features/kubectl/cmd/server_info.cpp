@@ -42,9 +42,8 @@ Task<Result<Value>> create_review(Session* s, client::Ref ref, Value review) {
   request.method = http::Method::post;
   request.url = client::path_of(ref);
   request.headers.add("Content-Type", "application/json");
-  if (!o.text("as").empty()) request.headers.add("Impersonate-User", o.text("as"));
-  for (const std::string& group : o.list("as-group"))
-    request.headers.add("Impersonate-Group", group);
+  if (!o.as.empty()) request.headers.add("Impersonate-User", o.as);
+  for (const std::string& group : o.as_group) request.headers.add("Impersonate-Group", group);
   request.body = api::to_json(review);
   SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
@@ -73,7 +72,7 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
     if (!s->request.all_namespaces) attributes.set_namespace(s->ns);
     if (slash != std::string::npos) attributes.set_name(arguments[1].substr(slash + 1));
     if (arguments.size() > 2) attributes.set_name(arguments[2]);
-    attributes.set_subresource(api::omit_empty(s->request.options.text("subresource")));
+    attributes.set_subresource(api::omit_empty(s->request.options.subresource));
   }
   SKIFF_CO_TRY(const auto response,
                co_await create_review(
@@ -134,16 +133,15 @@ Task<Result<int>> run_api_resources(Session* s) {
     const auto list = co_await get_document(s, path);
     if (!list) continue;  // an aggregated API that is unavailable
     const std::string group = version == "v1" ? "" : version.substr(0, version.find('/'));
-    const std::string& group_filter = o.text("api-group");
+    const std::string& group_filter = o.api_group;
     if (!group_filter.empty() && group_filter != group) continue;
     for (const auto r : api::metav1::APIResourceList(*list).resources()) {
       const std::string& name = r.name();
       const bool namespaced = r.namespaced();
-      const std::string& scope_filter = o.text("namespaced");
       if (name.find('/') != std::string::npos || r.verbs().empty()) continue;
-      if (!scope_filter.empty() && (scope_filter == "true") != namespaced) continue;
+      if (o.namespaced && *o.namespaced != namespaced) continue;
       const auto lacks = [&](std::string_view verb) { return !r.verbs().contains(verb); };
-      if (std::ranges::any_of(split_nonempty(o.text("verbs"), ","), lacks)) continue;
+      if (std::ranges::any_of(o.verbs, lacks)) continue;
       if (s->request.output == "name") {
         found.emplace_back(group + " " + name, Row{name + (group.empty() ? "" : "." + group)});
         continue;

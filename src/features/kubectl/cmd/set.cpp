@@ -98,12 +98,10 @@ PodSpecPatch change_environment(corev1::PodSpec pod, const std::vector<std::stri
 
 Result<PodSpecPatch> change_resources(corev1::PodSpec pod, const Request& r) {
   api::Document<corev1::ResourceRequirements> resources;
-  if (const std::string& text = r.options.text("limits"); !text.empty()) {
-    SKIFF_TRY(const Value limits, parse_key_values(text));
+  if (const Value& limits = r.options.limits; !limits.empty()) {
     resources.edit().set_limits(api::MapView<Value>(limits));
   }
-  if (const std::string& text = r.options.text("requests"); !text.empty()) {
-    SKIFF_TRY(const Value requests, parse_key_values(text));
+  if (const Value& requests = r.options.requests; !requests.empty()) {
     resources.edit().set_requests(api::MapView<Value>(requests));
   }
   if (resources.json().empty())
@@ -150,7 +148,7 @@ Task<Result<int>> run_set(Session* s) {
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, parsed.names));
   for (const Target& t : targets) {
     const corev1::PodSpec current = pod_spec_of(*t.object);
-    if (subcommand == "env" && (s->request.options.enabled("list") || parsed.changes.empty())) {
+    if (subcommand == "env" && (s->request.options.list || parsed.changes.empty())) {
       list_environment(t);
       continue;
     }

@@ -100,8 +100,8 @@ Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref 
 }  // namespace
 
 Task<Result<int>> run_wait(Session* s) {
-  SKIFF_CO_TRY(const WaitCondition condition, parse_condition(s->request.options.text("for")));
-  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
+  SKIFF_CO_TRY(const WaitCondition condition, parse_condition(s->request.options.subject));
+  const Duration timeout = s->request.timeout;
   const TimePoint deadline =
       timeout >= Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
   std::vector<std::pair<const api::Resource*, client::Ref>> refs;

@@ -22,39 +22,39 @@ struct DebugPlan {
 
 Result<void> check_debug_flags(const Request& r) {
   const Options& o = r.options;
-  const bool has_image = !o.text("image").empty();
-  if (o.text("copy-to").empty()) {
-    if (o.enabled("replace")) return bad_request("--replace may only be used with --copy-to.");
-    if (o.enabled("same-node")) return bad_request("--same-node may only be used with --copy-to.");
-    if (!o.list("set-image").empty()) {
+  const bool has_image = !o.debug_image.empty();
+  if (o.copy_to.empty()) {
+    if (o.replace) return bad_request("--replace may only be used with --copy-to.");
+    if (o.same_node) return bad_request("--same-node may only be used with --copy-to.");
+    if (!o.set_image.empty()) {
       return bad_request("--set-image may only be used with --copy-to.");
     }
     if (!has_image) return bad_request("you must specify --image when not using --copy-to.");
-  } else if (!has_image && o.list("set-image").empty() && r.after_dashes.empty()) {
+  } else if (!has_image && o.set_image.empty() && r.after_dashes.empty()) {
     return bad_request("you must specify --image, --set-image or command arguments.");
   } else if (!has_image && r.container.empty() && !r.after_dashes.empty()) {
     return bad_request(
         "you must specify an existing container or a new image when specifying args.");
-  } else if (!o.text("target").empty()) {
+  } else if (!o.target.empty()) {
     return bad_request("--target is incompatible with --copy-to. Use --share-processes instead.");
   }
   if (r.arguments.empty() && r.files.empty()) {
     return bad_request("NAME or filename is required for debug");
   }
-  if (o.enabled("tty") && !o.enabled("stdin")) {
+  if (o.tty && !o.interactive) {
     return bad_request("-i/--stdin is required for containers with -t/--tty=true");
   }
-  if (r.dry_run != "none" || !r.output.empty()) {
+  if (r.dry_run != DryRun::none || !r.output.empty()) {
     return bad_request("debug does not support --dry-run or --output");
   }
   constexpr std::string_view kProfiles[] = {"general", "baseline", "restricted", "netadmin",
                                             "sysadmin"};
-  if (std::ranges::count(kProfiles, o.text("profile")) != 0) return {};
-  return bad_request("unknown profile: " + o.text("profile"));
+  if (std::ranges::count(kProfiles, o.profile) != 0) return {};
+  return bad_request("unknown profile: " + o.profile);
 }
 
 void print_notice(const Session& s, const std::string& line) {
-  if (s.request.options.enabled("quiet")) return;
+  if (s.request.options.quiet) return;
   std::puts(line.c_str());
   std::fflush(stdout);
 }
@@ -64,12 +64,6 @@ std::string debug_container_name(const Session& s) {
   const std::string name = "debugger-" + s.env.random->name_suffix(5);
   print_notice(s, "Defaulting debug container name to " + name + ".");
   return name;
-}
-
-// The KEY=VALUE pairs of a flag that may be repeated.
-Result<Value> parse_pairs(const Options& o, const char* flag) {
-  if (o.list(flag).empty()) return Value();
-  return parse_key_values(join(o.list(flag), ","));
 }
 
 void apply_profile(ContainerEditor container, const std::string& profile, bool on_node) {
@@ -94,22 +88,22 @@ void apply_profile(ContainerEditor container, const std::string& profile, bool o
 Result<void> configure_container(ContainerEditor container, const Request& r,
                                  bool on_node = false) {
   const Options& o = r.options;
-  if (!o.text("image").empty()) container.set_image(o.text("image"));
-  if (const std::string& policy = o.text("image-pull-policy"); !policy.empty()) {
+  if (!o.debug_image.empty()) container.set_image(o.debug_image);
+  if (const std::string& policy = o.image_pull_policy; !policy.empty()) {
     container.set_image_pull_policy(corev1::PullPolicy::Constant{policy});
   }
-  if (!r.after_dashes.empty() && o.enabled("arguments-only")) {
+  if (!r.after_dashes.empty() && o.arguments_only) {
     container.set_args(r.after_dashes);
   } else if (!r.after_dashes.empty()) {
     container.set_command(r.after_dashes).clear_args();
   }
-  SKIFF_TRY(const Value env, parse_pairs(o, "env"));
+  SKIFF_TRY(const Value env, parse_key_values(join(o.env, ",")));
   if (!env.empty()) container.clear_env();
   for (const auto& [name, value] : env.members()) {
     container.env().add().set_name(std::string(name)).set_value(value.as_string());
   }
-  container.set_stdin(o.enabled("stdin")).set_tty(o.enabled("tty"));
-  apply_profile(container, o.text("profile"), on_node);
+  container.set_stdin(o.interactive).set_tty(o.tty);
+  apply_profile(container, o.profile, on_node);
   return {};
 }
 
@@ -117,7 +111,7 @@ Result<DebugPlan> plan_ephemeral(const Session& s) {
   DebugPlan plan{Value(), debug_container_name(s)};
   const auto added = api::edit<corev1::Pod>(plan.pod).spec().ephemeral_containers().add();
   added.set_name(plan.container);
-  const std::string& target = s.request.options.text("target");
+  const std::string& target = s.request.options.target;
   if (!target.empty()) added.set_target_container_name(target);
   SKIFF_CHECK(configure_container(ContainerEditor(added.json()), s.request));
   return plan;
@@ -128,22 +122,22 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
   DebugPlan plan;
   const auto pod = api::edit<corev1::Pod>(plan.pod);
   const auto metadata = original.metadata();
-  pod.metadata().set_name(o.text("copy-to"));
-  if (o.enabled("keep-labels")) pod.metadata().set_labels(metadata.labels());
-  if (o.enabled("keep-annotations")) pod.metadata().set_annotations(metadata.annotations());
+  pod.metadata().set_name(o.copy_to);
+  if (o.keep_labels) pod.metadata().set_labels(metadata.labels());
+  if (o.keep_annotations) pod.metadata().set_annotations(metadata.annotations());
   const auto spec = pod.set_spec(original.spec()).spec();
   spec.clear_ephemeral_containers();
-  spec.set_share_process_namespace(o.enabled("share-processes"));
-  if (!o.enabled("same-node")) spec.clear_node_name();
-  if (!o.enabled("keep-init-containers")) spec.clear_init_containers();
-  SKIFF_TRY(const Value images, parse_pairs(o, "set-image"));
+  spec.set_share_process_namespace(o.share_processes);
+  if (!o.same_node) spec.clear_node_name();
+  if (!o.keep_init_containers) spec.clear_init_containers();
+  SKIFF_TRY(const Value images, parse_key_values(join(o.set_image, ",")));
   for (const ContainerEditor container : spec.containers().items()) {
     const std::string name = container.view().name();
     const Value& image = images[images.has(name) ? name : "*"];
     if (image.is_string()) container.set_image(image.as_string());
-    if (!o.enabled("keep-liveness")) container.clear_liveness_probe();
-    if (!o.enabled("keep-readiness")) container.clear_readiness_probe();
-    if (!o.enabled("keep-startup")) container.clear_startup_probe();
+    if (!o.keep_liveness) container.clear_liveness_probe();
+    if (!o.keep_readiness) container.clear_readiness_probe();
+    if (!o.keep_startup) container.clear_startup_probe();
   }
   for (const auto& list : {spec.containers().items(), spec.init_containers().items()}) {
     for (const ContainerEditor container : list) {
@@ -153,7 +147,7 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
       return plan;
     }
   }
-  if (o.text("image").empty()) {
+  if (o.debug_image.empty()) {
     if (images.empty()) return bad_request("you must specify image when creating new container");
     return plan;
   }
@@ -163,7 +157,7 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
 }
 
 Result<DebugPlan> plan_on_node(const Session& s, const std::string& node) {
-  const std::string& profile = s.request.options.text("profile");
+  const std::string& profile = s.request.options.profile;
   DebugPlan plan{Value(), s.request.container.empty() ? "debugger" : s.request.container};
   const std::string name = "node-debugger-" + node + "-" + s.env.random->name_suffix(5);
   print_notice(s, fmt::format("Creating debugging pod {} with container {} on node {}.", name,
@@ -214,7 +208,7 @@ Task<Result<int>> attach_to_debugger(Session* s, client::Ref ref, std::string co
   s->request.arguments.assign(1, ref.name);
   s->request.container = container;
   if (running) {
-    if (s->request.options.enabled("stdin") && !s->request.options.enabled("quiet")) {
+    if (s->request.options.interactive && !s->request.options.quiet) {
       std::fputs("If you don't see a command prompt, try pressing enter.\n", stderr);
     }
     const auto attached = co_await run_attach(s);
@@ -231,7 +225,7 @@ Task<Result<int>> debug_target(Session* s, Target target) {
   if (!on_node && !target.resource->is("", "pods")) {
     co_return bad_request("debug supports pods and nodes, not " + target.ref.resource);
   }
-  const bool copies = !on_node && !o.text("copy-to").empty();
+  const bool copies = !on_node && !o.copy_to.empty();
   SKIFF_CO_TRY(DebugPlan plan, on_node  ? plan_on_node(*s, target.ref.name)
                                : copies ? plan_copy(*s, corev1::Pod(target.object->root()))
                                         : plan_ephemeral(*s));
@@ -247,12 +241,12 @@ Task<Result<int>> debug_target(Session* s, Target target) {
     SKIFF_CO_CHECK(co_await s->client.patch(containers, api::PatchType::strategic,
                                             std::move(plan.pod), options));
   }
-  if (copies && o.enabled("replace")) {
+  if (copies && o.replace) {
     client::DeleteOptions immediately;
     immediately.grace_period_seconds = 0;
     SKIFF_CO_CHECK(co_await s->client.remove(target.ref, immediately));
   }
-  if (plan.container.empty() || (!o.enabled("stdin") && !o.enabled("attach"))) co_return 0;
+  if (plan.container.empty() || (!o.interactive && !o.attach)) co_return 0;
   co_return co_await attach_to_debugger(s, ref, plan.container);
 }
 
@@ -260,7 +254,7 @@ Task<Result<int>> debug_target(Session* s, Target target) {
 
 Task<Result<int>> run_debug(Session* s) {
   SKIFF_CO_CHECK(check_debug_flags(s->request));
-  if (const std::string& target = s->request.options.text("target"); !target.empty()) {
+  if (const std::string& target = s->request.options.target; !target.empty()) {
     print_notice(*s, "Targeting container \"" + target +
                          "\". If you don't see processes from this container it may be because the "
                          "container runtime doesn't support this feature.");

@@ -15,8 +15,8 @@ namespace {
 // The comma-separated regular expressions of a flag.
 class Patterns {
  public:
-  Result<void> parse(const Options& options, const char* flag) {
-    for (const std::string_view text : split_nonempty(options.text(flag), ",")) {
+  Result<void> parse(std::string_view patterns, const char* flag) {
+    for (const std::string_view text : split_nonempty(patterns, ",")) {
       const auto& added = all_.emplace_back(text, api::RegexUse::byte_route);
       if (added.get() == nullptr) return bad_request(fmt::format("--{}: {}", flag, added.error()));
     }
@@ -49,14 +49,14 @@ class ApiProxy final : public http::Handler {
   explicit ApiProxy(Session* session) : session_(session) {}
 
   Result<void> configure(const Options& o) {
-    prefix_ = o.text("api-prefix");
+    prefix_ = o.api_prefix;
     if (!prefix_.ends_with('/')) prefix_ += '/';
     if (!prefix_.starts_with('/')) return bad_request("--api-prefix must start with /");
-    filtered_ = !o.enabled("disable-filter");
-    SKIFF_CHECK(accept_hosts_.parse(o, "accept-hosts"));
-    SKIFF_CHECK(accept_paths_.parse(o, "accept-paths"));
-    SKIFF_CHECK(reject_paths_.parse(o, "reject-paths"));
-    return reject_methods_.parse(o, "reject-methods");
+    filtered_ = !o.disable_filter;
+    SKIFF_CHECK(accept_hosts_.parse(o.accept_hosts, "accept-hosts"));
+    SKIFF_CHECK(accept_paths_.parse(o.accept_paths, "accept-paths"));
+    SKIFF_CHECK(reject_paths_.parse(o.reject_paths, "reject-paths"));
+    return reject_methods_.parse(o.reject_methods, "reject-methods");
   }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
@@ -142,19 +142,16 @@ class ApiProxy final : public http::Handler {
 
 Task<Result<int>> run_proxy(Session* s) {
   const Options& o = s->request.options;
-  if (!std::in_range<std::uint16_t>(o.number("port"))) {
-    co_return bad_request("--port must be between 0 and 65535");
-  }
   ApiProxy proxy(s);
   SKIFF_CO_CHECK(proxy.configure(o));
-  if (o.enabled("disable-filter")) {
+  if (o.disable_filter) {
     std::fputs("Warning: the request filter is disabled; web pages can use this proxy\n", stderr);
   }
-  const std::string& given = o.text("address");
+  const std::string& given = o.address;
   const std::string address = given.empty() || given == "localhost" ? "127.0.0.1" : given;
   http::ServerOptions options;
   options.address = address;
-  options.port = static_cast<std::uint16_t>(o.number("port"));
+  options.port = o.proxy_port;
   options.port_flag = "--port";
   http::Server server(s->env, proxy, std::move(options));
   if (const auto listening = server.listen(); !listening) {

@@ -214,9 +214,8 @@ Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
   Description out;
   SKIFF_CO_CHECK(co_await describe_kind(s, object, &out));
   const std::string& kind = object->kind();
-  const bool events = s->request.options.text("show-events") != "false" && kind != "Secret" &&
-                      kind != "Namespace" && kind != "ResourceQuota" &&
-                      !object->api_version().starts_with("rbac.");
+  const bool events = s->request.options.show_events && kind != "Secret" && kind != "Namespace" &&
+                      kind != "ResourceQuota" && !object->api_version().starts_with("rbac.");
   if (events) SKIFF_CO_CHECK(co_await add_events(s, object, &out));
   std::fputs(out.take().c_str(), stdout);
   co_return Result<void>();
