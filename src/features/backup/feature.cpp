@@ -15,6 +15,8 @@ namespace {
 
 class BackupFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {{"fork", fork_main, Command::Section::management,
              "run a temporary copy of the cluster on another port"},

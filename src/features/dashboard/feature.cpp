@@ -8,6 +8,8 @@ namespace {
 
 class DashboardFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::experimental; }
+
   std::vector<Command> commands() const override {
     return {{"open", open_main, Command::Section::management, "open the dashboard in a browser"}};
   }

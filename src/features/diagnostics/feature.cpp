@@ -8,6 +8,8 @@ namespace {
 
 class DiagnosticsFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {{"status", status_main, Command::Section::management, "show cluster health"},
             {"why", why_main, Command::Section::management, "explain why an object is not healthy"},

@@ -8,6 +8,8 @@ namespace {
 
 class EnvtestFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {{"envtest", envtest_main, Command::Section::development,
              "replace etcd and kube-apiserver in controller-runtime tests"},

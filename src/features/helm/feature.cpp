@@ -36,6 +36,8 @@ HelmSettings helm_settings(const daemon::ServerOptions& options, const std::stri
 
 class HelmFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::experimental; }
+
   Component component() const override { return {.name = "helm"}; }
 
   void add_flags(cmdutil::Flags& flags, Role role) override {

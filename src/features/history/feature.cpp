@@ -11,6 +11,8 @@ namespace {
 
 class HistoryFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::experimental; }
+
   std::vector<Command> commands() const override {
     return {
         {"history", history_main, Command::Section::management,

@@ -83,6 +83,8 @@ class BuiltinCleanup final : public controllers::Controller {
 
 class IngressFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   Component component() const override {
     return {.name = "ingress", .alias = "traefik", .on_every_node = true};
   }

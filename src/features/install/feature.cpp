@@ -10,6 +10,8 @@ namespace {
 
 class InstallFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {
         {"install", install_main, Command::Section::nodes,

@@ -8,6 +8,8 @@ namespace {
 
 class KubectlFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {{"kubectl", kubectl_main, Command::Section::management,
              "run the built-in kubectl (also when invoked as kubectl)"},

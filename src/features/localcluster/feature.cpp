@@ -9,6 +9,8 @@ namespace {
 
 class LocalClusterFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {
         {"up", up_main, Command::Section::local_clusters,

@@ -12,6 +12,8 @@ namespace {
 
 class ManifestsFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role != Role::server) return;
     flags.group("Add-ons");

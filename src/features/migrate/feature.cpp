@@ -146,6 +146,8 @@ Result<int> migrate_main(cmdutil::CommandLine& line) {
 
 class MigrateFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::experimental; }
+
   std::vector<Command> commands() const override {
     return {
         {"migrate", migrate_main, Command::Section::nodes, "import this machine's k3s cluster"}};

@@ -16,6 +16,8 @@ constexpr const char* kAccount = "simulated-node-controller";
 
 class SimulatedFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::experimental; }
+
   std::vector<Command> commands() const override {
     return {{"sim", sim_main, Command::Section::development, "simulate a cluster in virtual time"}};
   }

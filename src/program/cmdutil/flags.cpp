@@ -62,6 +62,7 @@ Flags::Flag& Flags::insert(Flag flag, std::string_view name, std::string_view va
   if (const std::size_t at = help.find("{}"); at != help.npos && flag.text_) {
     flag.help_.replace(at, 2, flag.text_());
   }
+  if (experimental_) flag.help_ += " (experimental)";
   return flags_.emplace_back(std::move(flag));
 }
 

@@ -33,7 +33,9 @@
 namespace skiff::commands {
 namespace {
 
-using Command = Feature::Command;
+struct Command : Feature::Command {
+  bool experimental = false;
+};
 
 int report_invalid_options(const std::vector<std::string>& args, const Error& error) {
   // Nobody watches the installed service start, so skiff status has to show the error.
@@ -79,27 +81,30 @@ int unexpected_argument(const std::string& argument) {
 std::vector<Command> all_commands() {
   std::vector<Command> commands;
   for (const auto& feature : make_features()) {
-    std::ranges::move(feature->commands(), std::back_inserter(commands));
+    for (Feature::Command& command : feature->commands()) {
+      commands.push_back(
+          {std::move(command), feature->maturity() == Feature::Maturity::experimental});
+    }
   }
   using enum Command::Section;
-  commands.insert(
-      commands.end(),
-      {{"server", cmdutil::with_raw_arguments<server_main>, nodes,
-        "run the control plane and a node in the foreground"},
-       {"agent", cmdutil::with_raw_arguments<agent_main>, nodes,
-        "run an agent (worker) node in the foreground"},
-       {"token", token_main, nodes, "create or rotate a join token"},
-       {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
-       {"image", image_main, nodes, "import, load, pull, list and remove container images"},
-       {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
-       {"upgrade", upgrade_main, nodes, "show the progress of an upgrade, and finalize it"},
-       {"completion", completion_main, management, "print a shell completion script"},
-       {"version", version_main, troubleshooting, "print the version and the linked libraries"},
-       {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
-       {agent::kPauseCommand, cmdutil::with_raw_arguments<agent::pause_container_main>, hidden, "",
-        Command::Invocation::helper_process},
-       {agent::kProbeCommand, agent::network_probe_main, hidden, "",
-        Command::Invocation::helper_process}});
+  const Feature::Command built_in[] = {
+      {"server", cmdutil::with_raw_arguments<server_main>, nodes,
+       "run the control plane and a node in the foreground"},
+      {"agent", cmdutil::with_raw_arguments<agent_main>, nodes,
+       "run an agent (worker) node in the foreground"},
+      {"token", token_main, nodes, "create or rotate a join token"},
+      {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
+      {"image", image_main, nodes, "import, load, pull, list and remove container images"},
+      {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
+      {"upgrade", upgrade_main, nodes, "show the progress of an upgrade, and finalize it"},
+      {"completion", completion_main, management, "print a shell completion script"},
+      {"version", version_main, troubleshooting, "print the version and the linked libraries"},
+      {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
+      {agent::kPauseCommand, cmdutil::with_raw_arguments<agent::pause_container_main>, hidden, "",
+       Command::Invocation::helper_process},
+      {agent::kProbeCommand, agent::network_probe_main, hidden, "",
+       Command::Invocation::helper_process}};
+  for (const Feature::Command& command : built_in) commands.push_back({command});
   std::ranges::stable_sort(commands, {}, &Command::section);
   return commands;
 }
@@ -129,9 +134,13 @@ void print_usage(std::FILE* out, const std::vector<Command>& commands) {
     if (command.section == Command::Section::hidden) continue;
     if (section != command.section) std::fprintf(out, "\n%s:\n", heading_of(command.section));
     section = command.section;
-    std::fprintf(out, "  skiff %-11s %s\n", command.name.c_str(), command.summary.c_str());
+    std::fprintf(out, "  skiff %-11s %s%s\n", command.name.c_str(), command.summary.c_str(),
+                 command.experimental ? " (experimental)" : "");
   }
-  std::fputs("\nRun skiff COMMAND --help for the flags of a command.\n", out);
+  std::fputs(
+      "\nRun skiff COMMAND --help for the flags of a command.\n"
+      "Commands and flags are stable unless they are marked as experimental.\n",
+      out);
 }
 
 int unknown_command(const std::string& name, const std::vector<Command>& commands) {
@@ -191,7 +200,9 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
     return cmdutil::run_command(version_main, {"skiff version", std::move(args)});
   }
   if (const Command* known = find(Command::Invocation::subcommand, command)) {
-    return cmdutil::run_command(known->run, {"skiff " + command, std::move(args)});
+    const char* note =
+        known->experimental ? "This command is experimental, and may change in any release." : "";
+    return cmdutil::run_command(known->run, {"skiff " + command, std::move(args), note});
   }
   const bool help_requested = command == "help" || command == "--help" || command == "-h";
   if (!help_requested && !command.empty()) return unknown_command(command, commands);

@@ -508,8 +508,10 @@ void add_role_flags(cmdutil::Flags& flags, ServerOptions& options, bool agent) {
   (agent ? add_agent_flags : add_server_flags)(flags, options);
   add_node_flags(flags, options);
   for (const auto& feature : options.features) {
+    flags.set_experimental(feature->maturity() == Feature::Maturity::experimental);
     feature->add_flags(flags, agent ? Feature::Role::agent : Feature::Role::server);
   }
+  flags.set_experimental(false);
 }
 
 bool is_agent_component(std::string_view component) {

@@ -55,6 +55,20 @@ def test_the_reference_of_flags_is_current():
     assert made == (ROOT / "docs/reference/flags.md").read_text(), "run ./dev docs"
 
 
+def test_help_shows_the_documented_maturity_of_each_feature():
+    table = (ROOT / "docs/ARCHITECTURE.md").read_text()
+    documented = dict(re.findall(r"(?m)^\| `(\w+)` .*\| (stable|experimental)\b", table))
+    sources = {path.parent.name: path.read_text() for path in ROOT.glob("src/features/*/feature.cpp")}
+    assert documented == {name: re.search(r"return Maturity::(\w+)", text)[1] for name, text in sources.items()}
+    commands = dict(re.findall(r"(?m)^  skiff (\w+) (.*)", run(SKIFF, "--help").stdout))
+    flags = dict(re.findall(r"(?m)^ +--(\S+) (.*)", run(SKIFF, "server", "--help").stdout))
+    for feature, source in sources.items():
+        own = re.findall(r'\{"(\w+)", \w+, Command::', source)
+        texts = [commands[name] for name in own] + [run(SKIFF, name, "--help").stdout for name in own]
+        texts += [flags[name] for name in re.findall(r'flags\.add\(\s*"([\w-]+)"', source)]
+        assert {"experimental" if "experimental" in text else "stable" for text in texts} == {documented[feature]}
+
+
 @pytest.mark.parametrize("uid", [pytest.param(0, marks=pytest.mark.full), 12345], ids=["root", "rootless"])
 def test_the_first_minute(uid):
     user = ShellUser(uid)

@@ -83,6 +83,8 @@ class Flags {
   // Lists the flags added from now on under `heading` in help(). A heading may be used again;
   // headings appear in the order of their first flag.
   void group(std::string heading);
+  // Whether help() marks the flags added from now on as experimental.
+  void set_experimental(bool experimental) { experimental_ = experimental; }
 
   // Returns the positional arguments in order. Fails with bad_request and a one-line message, which
   // suggests the closest flag for a misspelled one.
@@ -116,6 +118,7 @@ class Flags {
   std::deque<Flag> flags_;
   std::vector<std::shared_ptr<void>> variables_;
   std::string heading_;
+  bool experimental_ = false;
 };
 
 template <class T, class Print>

@@ -29,6 +29,10 @@ namespace scheduler { struct Options; }
 // unless they say otherwise. An error is one line for the user, and ends the start.
 class Feature {
  public:
+  // The flags, output and files of an experimental feature may change in any release. Help marks
+  // its commands and flags. docs/ARCHITECTURE.md gives the reason for each of skiff's own.
+  enum class Maturity : std::uint8_t { stable, experimental };
+
   struct Command {
     // The headings of `skiff --help`, in order.
     enum class Section : std::uint8_t {
@@ -75,6 +79,8 @@ class Feature {
   using AdmissionPlugins = std::vector<std::shared_ptr<registry::AdmissionPlugin>>;
 
   virtual ~Feature() = default;
+
+  virtual Maturity maturity() const { return Maturity::experimental; }
 
   // The command line.
 
