@@ -114,7 +114,8 @@ Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view spe
   const auto parts = list && flag.split_ ? split_nonempty(value, ",") : std::vector{value};
   for (const std::string_view part : parts) {
     if (const Result<void> stored = flag.store_(part); !stored) {
-      const std::string shown = flag.value_name_ == "TOKEN" ? "" : fmt::format(" \"{}\"", part);
+      const bool secret = flag.value_name_ == "TOKEN" || flag.value_name_ == "DATASTORE";
+      const std::string shown = secret ? "" : fmt::format(" \"{}\"", part);
       return bad_request(
           fmt::format("invalid value{} for {}: {}", shown, spelling, stored.error().message));
     }

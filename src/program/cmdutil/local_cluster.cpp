@@ -198,7 +198,10 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   s.registry_port = v["registryPort"].as_int(s.registry_port);
   s.home = v["home"].as_string();
   s.user = v["user"].as_int();
-  SKIFF_TRY(s.share_home, parse_home_sharing(v["shareHome"].as_string_or("rw")));
+  const auto share_home = parse_home_sharing(v["shareHome"].as_string_or("rw"));
+  if (!share_home)
+    return annotate(share_home.error(), std::string("shareHome in ") + kSettingsFile);
+  s.share_home = *share_home;
   s.logins = !v.has("logins") || v["logins"].as_bool();
   for (const auto& [key, list] : kListSettings) {
     for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());

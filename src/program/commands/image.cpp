@@ -366,7 +366,6 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   if (verb != "import" && !args.name.empty()) {
     co_return bad_request("--name can only be used with import and load");
   }
-  if (verb != "prune" && args.all) co_return bad_request("--all can only be used with prune");
   SKIFF_CO_TRY(const cmdutil::ClusterTarget target, args.cluster.select());
   if (!target.local) args.data_dir = target.data_dir;
   if (target.local) {

@@ -59,8 +59,8 @@ class Flags {
 
   // Declares a flag that writes to `*target`, which holds the default and outlives this object.
   // `value_name` appears in help ("DIR"), and is empty for a switch. "{}" in `help` stands for the
-  // default. Errors do not repeat the value of a "TOKEN". Values are printed by the parser's text()
-  // if it has one, and else by flag_text().
+  // default. Errors do not repeat the value of a "TOKEN" or "DATASTORE". Values are printed by the
+  // parser's text() if it has one, and else by flag_text().
   template <class T, std::invocable<std::string_view> Parser>
   Flag& add(std::string_view name, T* target, std::string_view value_name, std::string_view help,
             Parser parser, char short_name = '\0');
