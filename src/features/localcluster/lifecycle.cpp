@@ -154,8 +154,8 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
   cmdutil::ClusterSelector selector;
   Selection out;
   const bool removes = action == LifecycleAction::remove;
-  if (action != LifecycleAction::start)
-    const bool& all = line.value("all", false, "", "act on all local clusters", 'a');
+  bool all = false;
+  if (action != LifecycleAction::start) line.add("all", &all, "", "act on all local clusters", 'a');
   selector.add_local_flags(line);
   if (removes) line.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
   const char* without_name = removes ? "NAME can be omitted if the only cluster is \"default\"."

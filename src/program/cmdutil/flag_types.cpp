@@ -13,13 +13,13 @@ Result<bool> parse_bool(std::string_view text) {
 
 Result<Duration> parse_duration(std::string_view text) {
   // So that it can be added to any clock reading.
-  constexpr std::chrono::days kLongest(3650);
+  constexpr std::chrono::days kMaxDuration(3650);
   Result<Duration> duration = api::parse_go_duration(text);
   if (text.ends_with('d')) {
     const auto days = parse_integer<std::uint16_t>(text.substr(0, text.size() - 1));
     if (days) duration = Duration(std::chrono::days(*days));
   }
-  if (duration && *duration >= Duration::zero() && *duration <= kLongest) return duration;
+  if (duration && *duration >= Duration::zero() && *duration <= kMaxDuration) return duration;
   return bad_request("expected a duration such as 90s, 30m, 24h or 7d");
 }
 
