@@ -8,12 +8,14 @@ namespace {
 
 class EnvtestFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {{"envtest", envtest_main, Command::Section::development,
              "replace etcd and kube-apiserver in controller-runtime tests"},
             {.name = "etcd", .run = etcd_main, .invocation = Command::Invocation::executable_name},
             {.name = "kube-apiserver",
-             .run = kube_apiserver_main,
+             .run = cmdutil::with_raw_arguments<kube_apiserver_main>,
              .invocation = Command::Invocation::executable_name}};
   }
 };

@@ -83,13 +83,15 @@ class BuiltinCleanup final : public controllers::Controller {
 
 class IngressFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   Component component() const override {
     return {.name = "ingress", .alias = "traefik", .on_every_node = true};
   }
 
   std::vector<Command> commands() const override {
     return {{.name = "ingress-proxy",
-             .run = [](std::vector<std::string>) { return proxy_main(); },
+             .run = [](cmdutil::CommandLine&) -> Result<int> { return proxy_main(); },
              .invocation = Command::Invocation::helper_process}};
   }
 

@@ -1,5 +1,4 @@
 // The entry point of `skiff kubectl`.
-#include "skiff/features/kubectl/kubectl.hpp"
 
 #include <algorithm>
 #include <cstdio>
@@ -10,8 +9,7 @@
 #include "output.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/terminal.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
-#include "skiff/program/cmdutil/kubeconfig_file.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -26,32 +24,26 @@ std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
   });
 }
 
-std::string help_text(const cmdutil::Flags& flags) {
+std::string usage_text() {
   std::string out = "usage: skiff kubectl VERB [ARGUMENTS] [FLAGS]\n\n";
   for (const VerbEntry& e : verbs()) out += std::string("  ") + e.usage + "\n";
-  return out + "\nFlags:\n" + flags.help();
+  return out;
 }
 
-int unknown_verb(const std::string& verb) {
+Error unknown_verb(const std::string& verb) {
   constexpr std::string_view kUnsupportedVerbs[] = {"alpha", "certificate", "kuberc", "options",
                                                     "plugin"};
   if (std::ranges::find(kUnsupportedVerbs, verb) != std::end(kUnsupportedVerbs)) {
-    std::fprintf(stderr, "error: skiff kubectl does not support \"%s\"; use the full kubectl\n",
-                 verb.c_str());
-    return 1;
+    return bad_request("skiff kubectl does not support \"" + verb + "\"; use the full kubectl");
   }
   std::vector<std::string> known;
   for (const VerbEntry& e : verbs()) known.emplace_back(e.name);
   const std::string suggestion = cmdutil::closest_match(verb, known);
-  std::fprintf(stderr, "error: unknown command \"%s\" for \"kubectl\"\n", verb.c_str());
-  if (!suggestion.empty()) {
-    std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", suggestion.c_str());
-  } else {
-    std::fprintf(
-        stderr,
-        "skiff kubectl --help lists the supported commands; use the full kubectl for others\n");
-  }
-  return 1;
+  const std::string advice =
+      suggestion.empty()
+          ? "skiff kubectl --help lists the supported commands; use the full kubectl for others"
+          : "\nDid you mean this?\n\t" + suggestion;
+  return bad_request("unknown command \"" + verb + "\" for \"kubectl\"\n" + advice);
 }
 
 // Refuses the positional arguments that a verb has no use for. Other verbs check their own.
@@ -100,19 +92,7 @@ Error kustomize_unavailable() {
 Result<void> prepare(Request& r) {
   if (!r.kustomization.empty()) return kustomize_unavailable();
   if (r.verb != "explain") {
-    SKIFF_TRY(r.output, resolve_format(r.output, r.options.text("template")));
-  }
-  if (r.dry_run != "none" && r.dry_run != "client" && r.dry_run != "server") {
-    return bad_request("--dry-run must be none, client or server");
-  }
-  constexpr std::string_view kLevels[] = {"", "strict", "true", "warn", "ignore", "false"};
-  if (std::ranges::count(kLevels, r.options.text("validate")) == 0) {
-    return bad_request("--validate must be strict, warn or ignore");
-  }
-  constexpr std::string_view kCascades[] = {"",       "background", "foreground",
-                                            "orphan", "true",       "false"};
-  if (std::ranges::count(kCascades, r.options.text("cascade")) == 0) {
-    return bad_request("--cascade must be background, foreground or orphan");
+    SKIFF_TRY(r.output, resolve_format(r.output, r.options.output_template));
   }
   return check_arguments(r);
 }
@@ -148,25 +128,17 @@ bool prepare_completion(Request& r, std::span<const std::string> args) {
   return value == nullptr || value == &r.ns;
 }
 
-int print_failure(const Error& error) {
-  std::fprintf(stderr, "error: %s\n", error.message.c_str());
-  return 1;
-}
-
-Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
-  cmdutil::ClusterFlags flags{
-      r->cluster, r->data_dir.empty() ? r->kubeconfig : r->data_dir + "/kubeconfig", r->context};
-  const bool works_offline = r->dry_run == "client" || r->verb == "version" || r->verb == "explain";
-  if (r->resolver != nullptr && !works_offline) {
-    SKIFF_CO_TRY(flags, r->resolver(flags));
-  }
-  const std::string path = cmdutil::find_kubeconfig(flags.kubeconfig);
-  co_return co_await client::load_kubeconfig(env, path, flags.context);
+Result<client::ClusterAccess> find_access(const Request& r) {
+  SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(r));
+  const bool works_offline =
+      r.dry_run == DryRun::client || r.verb == "version" || r.verb == "explain";
+  if (target.local && !works_offline) SKIFF_CHECK(target.local->require_running());
+  return target.access();
 }
 
 Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session*)> verb,
                int* exit_code) {
-  auto access = co_await find_access(env, &request);
+  auto access = find_access(request);
   Result<int> result = 1;
   const int failure_code =
       request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
@@ -175,7 +147,7 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
     result = co_await verb(&session);
     if (result && session.failed) result = failure_code;
   } else {
-    result = access.error();
+    result = bad_request(access.error().message);  // not an "Error from server"
   }
   if (result) {
     *exit_code = *result;
@@ -187,24 +159,22 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
 
 }  // namespace
 
-int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
-  Request request;
-  request.resolver = resolver;
-  bool show_help = false;
-  const auto separator = std::find(args.begin(), args.end(), "--");
-  if (separator != args.end()) {
-    request.after_dashes.assign(separator + 1, args.end());
-    args.erase(separator, args.end());
-  }
+Result<int> kubectl_main(cmdutil::CommandLine& line) {
+  line.set_name("error");
+  std::vector<std::string> after_dashes = line.take_after_dashes();
+  std::vector<std::string>& args = line.args();
   if (!args.empty() && args.front() == "__complete") {
+    Request request;
     if (!prepare_completion(request, std::span(args).subspan(1))) return 0;
     return run_verb(std::move(request), run_complete);
   }
-  if (const auto verb = find_verb(args); verb != args.end()) {
-    request.verb = *verb;
-    args.erase(verb);
+  std::string verb;
+  if (const auto found = find_verb(args); found != args.end()) {
+    verb = *found;
+    args.erase(found);
   }
-  if (request.verb == "kustomize") return print_failure(kustomize_unavailable());
+  Request request{.verb = verb, .after_dashes = std::move(after_dashes), .options = {&line, verb}};
+  if (request.verb == "kustomize") return kustomize_unavailable();
   const VerbEntry* entry = nullptr;
   for (const VerbEntry& e : verbs()) {
     if (request.verb == e.name) entry = &e;
@@ -212,29 +182,22 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
   }
-  cmdutil::Flags flags;
-  add_flags(flags, request, &show_help);
-  auto arguments = flags.parse(args);
-  if (!arguments) return print_failure(arguments.error());
-  if (show_help || entry == nullptr) {
-    std::fputs(help_text(flags).c_str(), show_help ? stdout : stderr);
-    return show_help ? 0 : 1;
-  }
-  request.arguments = std::move(*arguments);
+  add_flags(line, request);
+  SKIFF_TRY(request.arguments, line.parse(usage_text(), {0, cmdutil::CommandLine::kUnlimited}));
+  if (entry == nullptr) return line.usage_error();
   // For verbs that take no command line, "--" only ends the flags.
   if (request.verb != "exec" && request.verb != "run" && request.verb != "create" &&
       request.verb != "debug") {
     request.arguments.insert(request.arguments.end(), request.after_dashes.begin(),
                              request.after_dashes.end());
   }
-  if (const auto prepared = prepare(request); !prepared) return print_failure(prepared.error());
-  if (request.options.enabled("client")) {
-    if (!request.output.empty())
-      return print_failure(bad_request("--client has no output formats"));
+  SKIFF_CHECK(prepare(request));
+  if (request.options.client) {
+    if (!request.output.empty()) return bad_request("--client has no output formats");
     return std::puts("Client Version: skiff") < 0 ? 1 : 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
-  if (request.verb == "config") return config_main(request, flags.given("namespace"));
+  if (request.verb == "config") return config_main(request, line.given("namespace"));
   const std::string script =
       completion_script(request.arguments.empty() ? "" : request.arguments[0]);
   std::fputs(script.empty() ? "expected completion bash|zsh|fish\n" : script.c_str(),

@@ -16,7 +16,7 @@ namespace skiff {
 // clang-format off
 namespace api { class Value; }
 namespace apiserver { struct Options; }
-namespace cmdutil { class Flags; }
+namespace cmdutil { class CommandLine; class Flags; }
 namespace controllers { struct ControllerDescriptor; }
 namespace membership { class Encryption; struct Identity; }
 namespace daemon { struct ServerOptions; }
@@ -29,6 +29,10 @@ namespace scheduler { struct Options; }
 // unless they say otherwise. An error is one line for the user, and ends the start.
 class Feature {
  public:
+  // The flags, output and files of an experimental feature may change in any release. Help marks
+  // its commands and flags. docs/ARCHITECTURE.md gives the reason for each of skiff's own.
+  enum class Maturity : std::uint8_t { stable, experimental };
+
   struct Command {
     // The headings of `skiff --help`, in order.
     enum class Section : std::uint8_t {
@@ -46,7 +50,7 @@ class Feature {
     };
 
     std::string name;
-    int (*run)(std::vector<std::string> args);  // returns the exit code
+    Result<int> (*run)(cmdutil::CommandLine& line);  // see cmdutil::run_command()
     Section section = Section::hidden;
     std::string summary = {};
     Invocation invocation = Invocation::subcommand;
@@ -86,6 +90,8 @@ class Feature {
   using AdmissionPlugins = std::vector<std::shared_ptr<registry::AdmissionPlugin>>;
 
   virtual ~Feature() = default;
+
+  virtual Maturity maturity() const { return Maturity::experimental; }
 
   // The command line.
 
