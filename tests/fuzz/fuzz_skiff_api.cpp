@@ -41,12 +41,13 @@ void add_feature_routes(registry::Registry& registry, apiserver::Options& api) {
 struct Server {
   Server() {
     SKIFF_ASSERT(::mkdtemp(directory.data()) != nullptr, "a data directory");
-    const std::vector<std::string> flags = {"--data-dir", directory,   "--node-name",
-                                            "server",     "--node-ip", "192.0.2.10"};
-    options = daemon::parse_server_options(flags, {}).value();
+    options = {.data_dir = directory,
+               .node_name = "server",
+               .ips = {*netlink::IpAddress::parse("192.0.2.10")}};
     Env& env = cluster.env();
-    identity = membership::load_or_create_identity(env, options, "10.43.0.1").value();
-    encryption = membership::Encryption::open(env, options).value();
+    identity = membership::load_or_create_identity(env, options, {}).value();
+    encryption =
+        membership::Encryption::open(env, {.data_dir = directory, .node_name = "server"}).value();
     asio::co_spawn(env.executor, encryption->initialize(&cluster.registry().store()),
                    [](auto...) {});
     api.emplace(env, options, identity, cluster.registry(), *encryption, membership);
@@ -63,7 +64,7 @@ struct Server {
   std::string join_request() {
     return api::to_json(api::Value::object({{"token", "abcdef.0123456789abcdef"},
                                             {"time", format_time(cluster.clock().wall())},
-                                            {"settings", membership::cluster_settings(options)},
+                                            {"settings", options.shared_settings()},
                                             {"name", "b"},
                                             {"id", "2"},
                                             {"address", "https://192.0.2.11:6443"},
@@ -83,7 +84,7 @@ struct Server {
 
   std::string directory = "/tmp/skiff-fuzz-XXXXXX";
   test::Cluster cluster{{}, add_feature_routes};
-  daemon::ServerOptions options;
+  daemon::NodeOptions options;
   membership::Identity identity;
   std::unique_ptr<membership::Encryption> encryption;
   OpenMembership membership;

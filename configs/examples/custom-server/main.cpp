@@ -60,7 +60,7 @@ class ExampleFeature final : public Feature {
   }
 
   // The controller acts as the ServiceAccount kube-system/node-annotator.
-  Result<void> add_controllers(const daemon::ServerOptions&, Controllers& out) const override {
+  Result<void> add_controllers(const daemon::NodeOptions&, Controllers& out) const override {
     out.push_back(
         {.name = "node-annotator", .account = "node-annotator", .make = [](controllers::Context c) {
            return std::make_unique<NodeAnnotator>(c);

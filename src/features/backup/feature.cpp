@@ -28,6 +28,7 @@ class BackupFeature final : public Feature {
   }
 
   Result<void> check_flags() override { return check_snapshot_flags(settings_); }
+  Result<void> check_files() const override { return check_snapshot_files(settings_.targets); }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
     ServerContext own = server;
@@ -56,7 +57,7 @@ class BackupFeature final : public Feature {
     }
   }
 
-  std::string recovery_advice(const daemon::ServerOptions& server) const override {
+  std::string recovery_advice(const daemon::NodeOptions& server) const override {
     const std::string directory = settings_.directory_for(server.data_dir);
     const std::vector<std::string> snapshots = list_snapshots(directory);
     if (snapshots.empty()) {

@@ -149,10 +149,10 @@ void apply_isolation(ClusterState& state, WallTime now) {
 }
 
 Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
-                                       daemon::ServerOptions options, State* state,
-                                       std::string* service_cidr) {
+                                       membership::EncryptionOptions options, State* state,
+                                       netlink::Ranges* service_cidr) {
   SKIFF_CO_CHECK(co_await read_state(env, arguments, state));
-  *service_cidr = state->service_cidr;
+  SKIFF_CO_TRY(*service_cidr, netlink::Ranges::parse(state->service_cidr));
   remove_published_keys(*state);
   remove_tokens(*state);
   apply_isolation(*state, env.clock->wall());
@@ -199,15 +199,16 @@ Result<int> run_fork(const ForkArguments& arguments, const std::string& director
                                        "--node-ip=127.0.0.1",
                                        "--disable=kubelet,network,proxy",
                                        "--disable-admission-plugins=TaintNodesByCondition"};
-  auto options = daemon::parse_server_options(flags);
+  auto options = server::parse_server_options(flags);
   if (!options) return options.error();
-  options->features.push_back(std::make_shared<ForkFeature>());
+  options->node.features.push_back(std::make_shared<ForkFeature>());
   State state;
-  std::string service_cidr;
+  netlink::Ranges service_cidr;
   SKIFF_CHECK(cmdutil::run_task([&](Env env) {
-    return build_fork_database(env, arguments, *options, &state, &service_cidr);
+    return build_fork_database(env, arguments, options->membership.encryption, &state,
+                               &service_cidr);
   }));
-  options->service_cidr = service_cidr;
+  options->node.cluster.service_cidr = service_cidr;
   std::printf(
       "running a copy of revision %lld; press Ctrl-C to stop\n"
       "  kubectl --kubeconfig %s/kubeconfig get all -A\n",

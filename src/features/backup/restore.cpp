@@ -14,11 +14,11 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/cluster_settings.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/encryption.hpp"
-#include "skiff/program/membership/join.hpp"
 #include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 #include "snapshot.hpp"
@@ -41,15 +41,8 @@ struct VerifiedSnapshot {
   api::Value settings;
 };
 
-Result<daemon::ServerOptions> options_of(const RestoreRequest& r, const std::string& data_dir) {
-  std::vector<std::string> flags{"--data-dir", data_dir};
-  if (!r.encryption_keys.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys", r.encryption_keys});
-  }
-  if (!r.encryption_keys_command.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys-command", r.encryption_keys_command});
-  }
-  return daemon::parse_server_options(flags);
+membership::EncryptionOptions keys_of(const RestoreRequest& r) {
+  return {r.data_dir, r.encryption_keys, r.encryption_keys_command};
 }
 
 // Returns the existing database's last revision, or kUnknownRevision if that is unknown. Fails if a
@@ -59,10 +52,9 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   std::error_code ec;
   // An empty file would open as a new database, whose revision is unrelated to the lost one.
   if (fs::file_size(path, ec) == 0 || ec) co_return kUnknownRevision;
-  SKIFF_CO_TRY(const daemon::ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;
   sqlite.path = path;
-  const auto encryption = membership::Encryption::open(env, options);
+  const auto encryption = membership::Encryption::open(env, keys_of(r));
   if (encryption) sqlite.encryptor = (*encryption)->encryptor();
   auto log = store::open_sqlite_log(env, std::move(sqlite));
   if (!log) {
@@ -194,14 +186,12 @@ struct Encryptors {
 Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
                                    const VerifiedSnapshot& verified, const std::string& stage) {
   using membership::Encryption;
-  SKIFF_TRY(daemon::ServerOptions options, options_of(r, r.data_dir));
-  const auto local = Encryption::open(env, options);
+  const auto local = Encryption::open(env, keys_of(r));
   const bool own_keys = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
   // A damaged file of generated keys is replaced by the one in the snapshot.
   if (!local && (own_keys || verified.pki.empty())) return local.error();
   if (verified.pki.empty()) return Encryptors{(*local)->encryptor(), (*local)->encryptor()};
-  SKIFF_TRY(options, options_of(RestoreRequest(), stage));
-  SKIFF_TRY(const auto staged, Encryption::open(env, options));
+  SKIFF_TRY(const auto staged, Encryption::open(env, {.data_dir = stage}));
   const pki::EncryptionKeys bundled = staged->root_keys();
   const pki::EncryptionKeys present = local ? (*local)->root_keys() : pki::EncryptionKeys();
   const auto decryptor =
@@ -224,7 +214,7 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
 
 // Returns the cluster's non-default network flags.
 std::string non_default_flags(const api::Value& settings) {
-  const api::Value defaults = membership::cluster_settings(daemon::ServerOptions());
+  const api::Value defaults = daemon::ClusterSettings().to_json();
   std::string out;
   for (const api::Member& m : settings.members()) {
     const std::string flag{std::string_view(m.name)};

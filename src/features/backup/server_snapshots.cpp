@@ -10,9 +10,10 @@ namespace {
 constexpr const char* kLocal = "directory";
 constexpr const char* kRemote = "s3";
 
-Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
-    Env env, const daemon::ServerOptions& options, const SnapshotSettings& settings,
-    const membership::Identity& identity, const membership::Encryption& encryption) {
+SnapshotSchedulerOptions snapshot_scheduler_options(Env env, const daemon::NodeOptions& options,
+                                                    const SnapshotSettings& settings,
+                                                    const membership::Identity& identity,
+                                                    const membership::Encryption& encryption) {
   SnapshotSchedulerOptions o;
   o.directory = settings.directory_for(options.data_dir);
   o.created = options.data_dir + "/created-snapshots";
@@ -21,11 +22,10 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
   o.keep = static_cast<std::size_t>(settings.retention);
   const std::string& file = settings.targets.passphrase_file;
   if (file.empty()) return o;
-  SKIFF_CHECK(read_passphrase(file, true));
   o.owner = snapshot_owner(options.node_name, identity.permanent_id);
   ClusterKeys keys;
   keys.directory = options.data_dir + "/pki";
-  keys.settings = membership::cluster_settings(options);
+  keys.settings = options.shared_settings();
   // The file is read each time: a new passphrase counts from the next snapshot on.
   o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
                                              const std::string& encrypted) -> Result<void> {
@@ -39,7 +39,7 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
 
 }  // namespace
 
-ServerSnapshots::ServerSnapshots(Env env, const daemon::ServerOptions& options,
+ServerSnapshots::ServerSnapshots(Env env, const daemon::NodeOptions& options,
                                  SnapshotSchedulerOptions scheduler, SnapshotScheduler::Save save,
                                  store::Store& store)
     : env_(env),
@@ -50,10 +50,10 @@ ServerSnapshots::ServerSnapshots(Env env, const daemon::ServerOptions& options,
 Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::ServerContext& server,
                                                                const SnapshotSettings& settings) {
   const Env env = server.env;
-  const daemon::ServerOptions& options = server.options;
+  const daemon::NodeOptions& options = server.options;
   store::Store& store = server.registry.store();
-  SKIFF_TRY(SnapshotSchedulerOptions scheduler,
-            snapshot_scheduler_options(env, options, settings, server.identity, server.encryption));
+  SnapshotSchedulerOptions scheduler =
+      snapshot_scheduler_options(env, options, settings, server.identity, server.encryption);
   store::SnapshotOptions save_options;
   save_options.cluster = server.identity.permanent_id;
   save_options.encryptor = server.encryption.encryptor();

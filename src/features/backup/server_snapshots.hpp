@@ -32,7 +32,7 @@ class ServerSnapshots {
   void start(TaskGroup& group, registry::Registry& registry);
 
  private:
-  ServerSnapshots(Env env, const daemon::ServerOptions& options, SnapshotSchedulerOptions scheduler,
+  ServerSnapshots(Env env, const daemon::NodeOptions& options, SnapshotSchedulerOptions scheduler,
                   SnapshotScheduler::Save save, store::Store& store);
   void report_result(const char* target, const std::string& failure);
 

@@ -95,15 +95,8 @@ Result<std::string> cluster_of(const std::string& data_dir) {
   return membership::read_permanent_id(data_dir + "/pki");
 }
 
-Result<daemon::ServerOptions> options_of(const SnapshotArguments& arguments) {
-  std::vector<std::string> flags{"--data-dir", arguments.data_dir};
-  if (!arguments.encryption_keys.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys", arguments.encryption_keys});
-  }
-  if (!arguments.encryption_keys_command.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys-command", arguments.encryption_keys_command});
-  }
-  return daemon::parse_server_options(flags);
+membership::EncryptionOptions keys_of(const SnapshotArguments& arguments) {
+  return {arguments.data_dir, arguments.encryption_keys, arguments.encryption_keys_command};
 }
 
 // After a crash, a Raft member's latest writes are only in its log.
@@ -128,8 +121,7 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
 // Saves a snapshot from the database of a stopped server.
 Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const UniqueFd lock, co_await daemon::lock_data_dir(env.clock, arguments.data_dir));
-  SKIFF_CO_TRY(const daemon::ServerOptions options, options_of(arguments));
-  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
+  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, keys_of(arguments)));
   const store::EncryptorPtr encryptor = encryption->encryptor();
   const std::string entries = arguments.data_dir + "/raft";
   std::error_code ec;
@@ -169,8 +161,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   if (client)
     encryption = co_await cmdutil::get_json(client->get(), "/skiff/v1/encryption?local=true");
   if (!encryption && encryption.error().code == Code::unavailable) {
-    SKIFF_CO_TRY(const daemon::ServerOptions options, options_of(arguments));
-    SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, options));
+    SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, keys_of(arguments)));
     out.encryption = opened->keys_for_snapshot();
     co_return out;
   }
@@ -324,8 +315,7 @@ void print_failure(const char* what, const Value& report) {
 Result<store::EncryptorPtr> find_decryptor(Env env, SnapshotArguments arguments) {
   const auto target = arguments.cluster.select_data_dir();
   arguments.data_dir = target ? target->data_dir : ".";
-  SKIFF_TRY(const daemon::ServerOptions options, options_of(arguments));
-  const auto encryption = membership::Encryption::open(env, options);
+  const auto encryption = membership::Encryption::open(env, keys_of(arguments));
   const bool own_keys =
       !arguments.encryption_keys.empty() || !arguments.encryption_keys_command.empty();
   if (own_keys && !encryption) return encryption.error();

@@ -2,7 +2,6 @@
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -27,10 +26,10 @@ void add_s3_flags(cmdutil::Flags& f, s3::Settings& s) {
 
 void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
   f.group("Snapshots and backup");
-  f.add("snapshot-schedule", &settings.schedule, "DURATION",
+  f.add("snapshot-schedule", &settings.interval, "DURATION",
         "interval between automatic snapshots, such as 6h (default: disabled)");
   f.add("snapshot-retention", &settings.retention, "N",
-        "number of automatic snapshots to keep (default 5)");
+        "number of automatic snapshots to keep (default {})", cmdutil::AtLeast<std::int64_t>{1});
   f.add("snapshot-dir", &settings.directory, "DIR",
         "directory for automatic snapshots (default DATA_DIR/snapshots)");
   SnapshotTargets& p = settings.targets;
@@ -40,17 +39,13 @@ void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
   f.add("snapshot-s3", &p.s3_url, "s3://BUCKET/FOLDER",
         "S3 location to upload automatic snapshots to");
   f.add("snapshot-s3-retention", &p.s3_retention, "N",
-        "number of snapshots to keep in S3 (default: --snapshot-retention)");
+        "number of snapshots to keep in S3 (default: --snapshot-retention)",
+        cmdutil::AtLeast<std::int64_t>{0});
   add_s3_flags(f, p.s3);
 }
 
-Result<void> check_snapshot_flags(SnapshotSettings& settings) {
-  const auto every = daemon::parse_duration_flag(settings.schedule);
-  if (!every) return annotate(every.error(), "--snapshot-schedule");
-  settings.interval = *every;
-  if (settings.retention < 1) return bad_request("--snapshot-retention: expected 1 or more");
+Result<void> check_snapshot_flags(const SnapshotSettings& settings) {
   const SnapshotTargets& p = settings.targets;
-  if (p.s3_retention < 0) return bad_request("--snapshot-s3-retention: expected 1 or more");
   if (p.s3_url.empty()) return {};
   const auto location = s3::ObjectUrl::parse(p.s3_url);
   if (!location) return annotate(location.error(), "--snapshot-s3");
@@ -62,6 +57,12 @@ Result<void> check_snapshot_flags(SnapshotSettings& settings) {
     return bad_request("--snapshot-s3 needs --snapshot-schedule, such as 6h");
   }
   return {};
+}
+
+Result<void> check_snapshot_files(const SnapshotTargets& targets) {
+  if (!targets.passphrase_file.empty()) SKIFF_CHECK(read_passphrase(targets.passphrase_file, true));
+  if (targets.s3_url.empty()) return {};
+  return s3::Settings(targets.s3).complete(s3::process_environment());
 }
 
 Result<std::string> read_passphrase(const std::string& file, bool for_encryption) {

@@ -19,8 +19,7 @@ struct SnapshotTargets {
 
 // The snapshot flags of `skiff server`.
 struct SnapshotSettings {
-  std::string schedule = "0";
-  Duration interval{};  // `schedule` as a duration; 0: none
+  Duration interval{};  // between automatic snapshots; 0: none
   std::int64_t retention = 5;
   std::string directory;  // "": DATA_DIR/snapshots
   SnapshotTargets targets;
@@ -32,8 +31,10 @@ struct SnapshotSettings {
 
 void add_s3_flags(cmdutil::Flags& flags, s3::Settings& settings);
 void add_snapshot_flags(cmdutil::Flags& flags, SnapshotSettings& settings);
-// Validates the flags, and sets `settings.interval`.
-Result<void> check_snapshot_flags(SnapshotSettings& settings);
+// Checks combinations of the flags.
+Result<void> check_snapshot_flags(const SnapshotSettings& settings);
+// Checks the passphrase and the S3 settings. Blocks.
+Result<void> check_snapshot_files(const SnapshotTargets& targets);
 
 // Returns the first line of `file`. With `for_encryption`, weak passphrases are rejected.
 Result<std::string> read_passphrase(const std::string& file, bool for_encryption);

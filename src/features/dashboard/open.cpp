@@ -19,6 +19,7 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::dashboard {
 namespace {
@@ -76,7 +77,7 @@ class DashboardBackend {
 
   Task<Result<Value>> explain_scheduling(Value request) {
     const api::NamespacedName pod{request["namespace"].as_string(), request["name"].as_string()};
-    SKIFF_CO_TRY(scheduler::Options options, daemon::load_scheduler_options(scheduler_config_));
+    SKIFF_CO_TRY(scheduler::Options options, server::load_scheduler_options(scheduler_config_));
     SKIFF_CO_TRY(const scheduler::Explanation e,
                  co_await diagnostics::explain_pod(env_, client_, std::move(options), pod));
     co_return diagnostics::to_document(e, pod);

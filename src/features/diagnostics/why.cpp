@@ -18,8 +18,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
-#include "skiff/program/daemon/options.hpp"
-#include "skiff/program/daemon/scheduler_options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -266,7 +265,7 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
 
 Task<Result<void>> run_why(Env env, WhyArguments arguments) {
   SKIFF_CO_TRY(scheduler::Options options,
-               daemon::load_scheduler_options(arguments.scheduler_config));
+               server::load_scheduler_options(arguments.scheduler_config));
   SKIFF_CO_TRY(client::ClusterAccess access, co_await cmdutil::load_access(env, arguments.cluster));
   kubectl::Request request;
   request.ns = arguments.ns;

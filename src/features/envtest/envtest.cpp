@@ -16,7 +16,6 @@
 #include "skiff/lib/http/server.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/daemon/access_options.hpp"
 #include "skiff/program/server/server.hpp"
 
 namespace skiff::envtest {
@@ -73,12 +72,11 @@ Task<Result<void>> serve_etcd(Env env, std::string url, std::string directory) {
 // --- kube-apiserver
 
 struct ApiFlags {
-  std::string etcd_servers;
+  membership::DatastoreChoice etcd_servers;
   std::string cert_dir = "/var/run/kubernetes";
   std::string certificate;
   std::string key;
   std::string verification_key;  // --service-account-key-file: the public half of the signing key
-  std::string feature_gates;
   std::string ignored;
   bool help = false;
 };
@@ -110,29 +108,32 @@ std::string emulated_version_help() {
          api::kNewestRelease.text() + " (default " + api::kDefaultRelease.text() + ")";
 }
 
-void add_api_flags(cmdutil::Flags& f, ApiFlags& a, daemon::ServerOptions& o) {
-  f.add("etcd-servers", &a.etcd_servers, "URL,...", "etcd endpoints");
-  f.add("secure-port", &o.https_port, "PORT", "API server port");
-  f.add("bind-address", &o.bind_address, "ADDR", "IP address that the API server listens on");
+void add_api_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
+  f.add("etcd-servers", &a.etcd_servers, "DATASTORE", "comma-separated etcd endpoints");
+  f.add("secure-port", &o.node.https_port, "PORT", "API server port", cmdutil::kPortNumber);
+  f.add("bind-address", &o.node.bind_address, "ADDR", "IP address that the API server listens on");
   f.add("cert-dir", &a.cert_dir, "DIR", "directory that contains apiserver.crt and apiserver.key");
   f.add("tls-cert-file", &a.certificate, "FILE",
         "serving certificate (default: apiserver.crt in --cert-dir)");
   f.add("tls-private-key-file", &a.key, "FILE",
         "serving private key (default: apiserver.key in --cert-dir)");
-  f.add("client-ca-file", &o.provided.client_ca, "FILE",
+  f.add("client-ca-file", &o.certificates.provided.client_ca, "FILE",
         "CA bundle that verifies client certificates");
-  f.add("service-cluster-ip-range", &o.service_cidr, "CIDR", "Service IP range");
-  f.add("service-node-port-range", &o.node_ports, "MIN-MAX", "port range for NodePort Services");
-  f.add("service-account-issuer", &o.provided.service_account_issuer, "URL",
+  f.add("service-cluster-ip-range", &o.node.cluster.service_cidr, "CIDR", "Service IP range");
+  f.add("service-node-port-range", &o.node.cluster.node_ports, "MIN-MAX",
+        "port range for NodePort Services");
+  f.add("service-account-issuer", &o.certificates.provided.service_account_issuer, "URL",
         "issuer (iss claim) of ServiceAccount tokens");
-  f.add("service-account-signing-key-file", &o.provided.service_account_key, "FILE",
+  f.add("service-account-signing-key-file", &o.certificates.provided.service_account_key, "FILE",
         "private key that signs ServiceAccount tokens");
   f.add("service-account-key-file", &a.verification_key, "FILE",
         "key that verifies ServiceAccount tokens");
-  f.add("feature-gates", &a.feature_gates, "NAME=BOOL,...",
-        "Kubernetes features to enable or disable; a warning names those that cannot be switched");
-  f.add("emulated-version", &o.emulated_version, "VERSION", emulated_version_help());
-  daemon::add_access_flags(f, *o.access);
+  f.add("feature-gates", &o.release.gates, "NAME=BOOL,...",
+        "Kubernetes features to enable or disable; a warning names those that cannot be switched",
+        api::parse_gate_settings);
+  f.add("emulated-version", &o.release.release, "VERSION", emulated_version_help(),
+        api::parse_release);
+  o.access.add_flags(f);
   for (const char* name : kIgnored)
     f.add(name, &a.ignored, "VALUE", "accepted for compatibility and ignored");
   f.add("help", &a.help, "", "show this help", 'h');
@@ -149,23 +150,20 @@ Result<std::string> release_of_directory(const fs::path& program) {
 
 // Test suites pass gates that were meant for kube-apiserver, so those that skiff cannot switch are
 // left out with a warning.
-Result<void> complete_api_options(const ApiFlags& a, daemon::ServerOptions& o) {
-  if (a.etcd_servers.empty()) return Error{Code::bad_request, "--etcd-servers must be specified"};
-  if (o.emulated_version.empty()) {
-    SKIFF_TRY(o.emulated_version, release_of_directory(program_invocation_name));
+Result<void> complete_api_options(const ApiFlags& a, server::ServerOptions& o) {
+  if (a.etcd_servers.endpoints.empty())
+    return Error{Code::bad_request, "--etcd-servers must be specified"};
+  std::optional<api::Release>& release = o.release.release;
+  SKIFF_TRY(const std::string recorded, release_of_directory(program_invocation_name));
+  if (!release && !recorded.empty()) {
+    SKIFF_TRY(release, api::parse_release(recorded));
   }
-  const Result<api::Release> release =
-      o.emulated_version.empty() ? api::kDefaultRelease : api::parse_release(o.emulated_version);
-  if (!release) return annotate(release.error(), "--emulated-version " + o.emulated_version);
-  const auto gates = api::parse_gate_settings(a.feature_gates);
-  if (!gates) return annotate(gates.error(), "--feature-gates");
-  for (const auto& [name, enabled] : *gates) {
-    if (const Result<void> valid = api::check_gate(*release, name, enabled); !valid) {
-      std::fprintf(stderr, "warning: %s\n", valid.error().message.c_str());
-    } else {
-      o.feature_gates += name + (enabled ? "=true," : "=false,");
-    }
-  }
+  std::erase_if(o.release.gates, [&](const auto& gate) {
+    const auto valid =
+        api::check_gate(release.value_or(api::kDefaultRelease), gate.first, gate.second);
+    if (!valid) fmt::print(stderr, "warning: {}\n", valid.error().message);
+    return !valid;
+  });
   return {};
 }
 
@@ -179,8 +177,8 @@ Task<std::string> fake_etcd_directory(Env env, std::string url) {
   co_return response && response->status == 200 ? response->body : std::string();
 }
 
-Result<void> choose_store(const ApiFlags& a, daemon::ServerOptions& o) {
-  const std::string first = a.etcd_servers.substr(0, a.etcd_servers.find(','));
+Result<void> choose_store(const ApiFlags& a, server::ServerOptions& o) {
+  const std::string first = a.etcd_servers.endpoints.front();
   std::string directory;
   const Result<int> queried = cmdutil::run_task([&](Env env) -> Task<Result<void>> {
     directory = co_await fake_etcd_directory(env, first);
@@ -188,15 +186,15 @@ Result<void> choose_store(const ApiFlags& a, daemon::ServerOptions& o) {
   });
   if (!queried) return Error{Code::unavailable, "failed to query " + first};
   if (directory.empty()) {
-    o.datastore = a.etcd_servers;
-    o.data_dir = a.cert_dir + "/skiff";
-    o.history = "1h";
+    o.membership.datastore = a.etcd_servers;
+    o.node.data_dir = a.cert_dir + "/skiff";
   } else {
-    o.data_dir = directory + "/kube-apiserver";
-    o.durability = "relaxed";  // a machine crash would end the test anyway
-    o.history = "24h";
+    o.node.data_dir = directory + "/kube-apiserver";
+    o.membership.sqlite.durability = store::Durability::relaxed;  // a crash ends the test anyway
   }
-  return {};
+  o.node.node_name = "envtest";
+  SKIFF_CHECK(o.membership.complete(o.node));
+  return o.access.complete(o.node.data_dir);
 }
 
 // --- skiff envtest
@@ -275,8 +273,7 @@ Result<int> etcd_main(cmdutil::CommandLine& line) {
 
 int kube_apiserver_main(std::vector<std::string> args) {
   ApiFlags a;
-  daemon::ServerOptions o;
-  o.https_port = 6443;
+  server::ServerOptions o;
   cmdutil::Flags flags;
   add_api_flags(flags, a, o);
   const auto rest = flags.parse(args);
@@ -290,17 +287,14 @@ int kube_apiserver_main(std::vector<std::string> args) {
   Result<void> valid = complete_api_options(a, o);
   if (valid) valid = choose_store(a, o);
   if (!valid) return fail_program("kube-apiserver", valid.error().message);
-  o.provided.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
-  o.provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
-  if (::access(o.provided.certificate.c_str(), R_OK) != 0)
-    o.provided.certificate.clear();  // the server then issues one
-  o.features.push_back(std::make_shared<ApiServerOnly>());
-  o.disable = {"scheduler", "kubelet", "network", "proxy", "dns", "helm"};
-  o.node_name = "envtest";
-  o.node_ip = o.bind_address == "0.0.0.0" ? "127.0.0.1" : o.bind_address;
-  o.encrypt = {"secrets"};
-  o.history_age = 24h;
-  o.history_size = 256U << 20U;
+  o.certificates.provided.certificate =
+      a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
+  o.certificates.provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
+  if (::access(o.certificates.provided.certificate.c_str(), R_OK) != 0)
+    o.certificates.provided.certificate.clear();  // the server then issues one
+  o.node.features.push_back(std::make_shared<ApiServerOnly>());
+  o.node.disable = {"scheduler", "kubelet", "network", "proxy", "dns", "helm"};
+  o.node.ips = {*netlink::IpAddress::parse(o.node.local_address())};
   return server::run_server(std::move(o));
 }
 

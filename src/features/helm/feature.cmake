@@ -1,1 +1,1 @@
-skiff_module(features/helm COLD MODULES controller daemon)
+skiff_module(features/helm COLD MODULES controller daemon apiserver)

@@ -9,12 +9,12 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 
 namespace skiff::helm {
 namespace {
 
-HelmSettings helm_settings(const daemon::ServerOptions& options, const std::string& job_image) {
+HelmSettings helm_settings(const daemon::NodeOptions& options, const std::string& job_image) {
   HelmSettings out;
   out.job_image = job_image;
   out.api_port = options.https_port;
@@ -44,11 +44,10 @@ class HelmFeature final : public Feature {
     if (role != Role::server) return;
     flags.group("Add-ons");
     flags.add("helm-job-image", &job_image_, "IMAGE",
-              "image that installs HelmCharts that set no jobImage (default " + job_image_ + ")");
+              "image that installs HelmCharts that set no jobImage (default {})");
   }
 
-  Result<void> add_controllers(const daemon::ServerOptions& server,
-                               Controllers& out) const override {
+  Result<void> add_controllers(const daemon::NodeOptions& server, Controllers& out) const override {
     if (server.disabled(component().name)) return {};
     const auto make = [this, &server](controllers::Context context) {
       return make_helm_controller(context, helm_settings(server, job_image_));

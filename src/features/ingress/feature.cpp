@@ -20,23 +20,24 @@
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/features/ingress/classes.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/feature/builtin_objects.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_view text) {
-  std::pair<std::uint16_t, std::uint16_t> ports;
-  const char* end = text.data() + text.size();
-  const auto first = std::from_chars(text.data(), end, ports.first);
-  const bool comma = first.ec == std::errc() && first.ptr != end && *first.ptr == ',';
-  const auto second = std::from_chars(comma ? first.ptr + 1 : end, end, ports.second);
-  const bool good = comma && second.ec == std::errc() && second.ptr == end;
-  if (good && ports.first > 0 && ports.second > 0 && ports.first != ports.second) return ports;
-  return Error{Code::bad_request,
-               "--ingress-ports " + std::string(text) + ": expected two ports, such as 80,443"};
-}
+struct IngressPortsFlag {
+  std::uint16_t http = 80;
+  std::uint16_t https = 443;
+
+  static Result<IngressPortsFlag> parse(std::string_view text) {
+    const auto first = cmdutil::kPortNumber(next_token(text, ','));
+    const auto second = cmdutil::kPortNumber(text);
+    if (first && second && *first != *second) return IngressPortsFlag{*first, *second};
+    return bad_request("expected two ports, such as 80,443");
+  }
+  std::string to_string() const { return fmt::format("{},{}", http, https); }
+};
 
 Task<Result<void>> remove_builtin_objects(client::Client* client) {
   const client::Ref ingresses = client::ref_of<networkingv1::Ingress>();
@@ -97,20 +98,13 @@ class IngressFeature final : public Feature {
 
   void add_flags(cmdutil::Flags& flags, Role) override {
     flags.group("Networking");
-    flags.add(
-        "ingress-ports", &ports_, "HTTP,HTTPS",
-        "ingress controller ports on this node, opened once an Ingress exists (default 80,443)");
+    flags.add("ingress-ports", &ports_, "HTTP,HTTPS",
+              "ingress controller ports on this node, opened once an Ingress exists (default {})");
     flags.add("ingress-log", &log_file_, "FILE",
               "ingress access log file; none to disable (default DATA_DIR/logs/ingress.log)");
   }
 
-  Result<void> check_flags() override {
-    SKIFF_CHECK(parse_ingress_ports(ports_));
-    return {};
-  }
-
-  Result<void> add_controllers(const daemon::ServerOptions& server,
-                               Controllers& out) const override {
+  Result<void> add_controllers(const daemon::NodeOptions& server, Controllers& out) const override {
     if (!server.disabled("ingress")) {
       out.push_back({"gateway-controller", kControllerAccount, make_gateway_controller});
       out.push_back({"ingress-controller", kControllerAccount, make_ingress_controller});
@@ -145,7 +139,7 @@ class IngressFeature final : public Feature {
     return {};
   }
 
-  void add_node_controllers(const daemon::ServerOptions& node, Controllers& out) const override {
+  void add_node_controllers(const daemon::NodeOptions& node, Controllers& out) const override {
     const std::string node_name = node.disabled("kubelet") ? "" : node.node_name;
     if (node.disabled("ingress")) {
       const auto make = [node_name](controllers::Context c) {
@@ -156,9 +150,10 @@ class IngressFeature final : public Feature {
     }
     Options options;
     options.node_name = node_name;
-    options.address = node.bind_address;
-    std::tie(options.http_port, options.https_port) = parse_ingress_ports(ports_).value();
-    options.cluster_domain = node.cluster_domain;
+    options.address = node.bind_address.to_string();
+    options.http_port = ports_.http;
+    options.https_port = ports_.https;
+    options.cluster_domain = node.cluster.domain;
     if (log_file_ != "none") {
       options.log_file = log_file_.empty() ? node.data_dir + "/logs/ingress.log" : log_file_;
     }
@@ -172,7 +167,7 @@ class IngressFeature final : public Feature {
   }
 
  private:
-  std::string ports_ = "80,443";
+  IngressPortsFlag ports_;
   std::string log_file_;
 };
 

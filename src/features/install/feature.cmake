@@ -1,1 +1,1 @@
-skiff_module(features/install COLD MODULES agent store)
+skiff_module(features/install COLD MODULES server)

@@ -2,7 +2,7 @@
 #include "skiff/features/install/feature.hpp"
 
 #include "commands.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -19,7 +19,7 @@ class InstallFeature final : public Feature {
         {"uninstall", uninstall_main, Command::Section::nodes, "remove the service and its data"}};
   }
 
-  void on_ready(const daemon::ServerOptions& options) const override {
+  void on_ready(const daemon::NodeOptions& options) const override {
     confirm_upgrade(options.data_dir);
   }
 };

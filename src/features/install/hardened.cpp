@@ -4,13 +4,12 @@
 
 #include <algorithm>
 
-#include "skiff/api/client/endpoints.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/program.hpp"
+#include "skiff/program/agent/options.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/flag_list.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -24,7 +23,7 @@ constexpr std::string_view kAgentOnly[] = {"data-dir", "node-name", "autonomous"
 
 // The names that k3s has for these are valid for both roles.
 bool is_node_component(std::string_view name) {
-  return daemon::is_agent_component(name) || name == "coredns" || name == "traefik";
+  return agent::is_agent_component(name) || name == "coredns" || name == "traefik";
 }
 
 Result<void> divide_components(const std::string& list, HardenedSettings& out) {
@@ -50,7 +49,7 @@ Result<HardenedSettings> divide_settings(const api::Value& given, const Hardened
       continue;
     }
     if (std::ranges::count(kAgentOnly, name) == 0) out.control_plane.set(name, value);
-    if (daemon::is_agent_flag(name) && std::ranges::count(kControlPlaneOnly, name) == 0) {
+    if (agent::is_agent_flag(name) && std::ranges::count(kControlPlaneOnly, name) == 0) {
       out.agent.set(name, value);
     }
   }
@@ -67,29 +66,23 @@ Result<HardenedSettings> divide_settings(const api::Value& given, const Hardened
   return out;
 }
 
-Result<void> check_hardened_options(const daemon::ServerOptions& control_plane,
-                                    const daemon::ServerOptions& agent) {
-  if (std::ranges::count(control_plane.encrypt, "secrets") == 0) {
+Result<void> check_hardened_options(const server::ServerOptions& control_plane,
+                                    const std::string& agent_name) {
+  if (std::ranges::count(control_plane.membership.encryption.resources, "secrets") == 0) {
     return bad_request("--hardened encrypts Secrets; add secrets to --encrypt");
   }
-  if (std::ranges::count(control_plane.tls_san, agent.node_name) > 0) {
-    return bad_request("--tls-san reserves the name " + agent.node_name +
+  if (std::ranges::count(control_plane.certificates.tls_san, agent_name) > 0) {
+    return bad_request("--tls-san reserves the name " + agent_name +
                        " for the control plane; give the node another --node-name");
   }
-  if (control_plane.https_port < 1024) {
+  if (control_plane.node.https_port < 1024) {
     return bad_request("--hardened needs an --https-port of 1024 or above");
   }
   return {};
 }
 
-std::string local_url(const daemon::ServerOptions& control_plane) {
-  const std::string host =
-      control_plane.binds_one_address() ? control_plane.bind_address : "127.0.0.1";
-  return "https://" + client::host_and_port(host, control_plane.https_port);
-}
-
 // It names the files, because the control plane renews them.
-Result<void> write_admin_kubeconfig(const daemon::ServerOptions& control_plane) {
+Result<void> write_admin_kubeconfig(const daemon::NodeOptions& control_plane) {
   constexpr std::string_view kFormat = R"(apiVersion: v1
 kind: Config
 clusters:
@@ -109,8 +102,9 @@ contexts:
     user: skiff-admin
 current-context: skiff
 )";
-  return files::write_private(cmdutil::kHardenedKubeconfig,
-                              fmt::format(kFormat, local_url(control_plane), kControlPlaneDataDir));
+  return files::write_private(
+      cmdutil::kHardenedKubeconfig,
+      fmt::format(kFormat, control_plane.local_url(), kControlPlaneDataDir));
 }
 
 Result<std::string> create_agent_token() {

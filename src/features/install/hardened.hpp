@@ -6,7 +6,7 @@
 #include <string>
 
 #include "skiff/api/value.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::install {
 
@@ -27,13 +27,11 @@ struct HardenedSettings {
 Result<HardenedSettings> divide_settings(const api::Value& given, const HardenedSettings& saved,
                                          const std::string& node_name);
 // Fails with bad_request if the two would not work together, or would not encrypt Secrets.
-Result<void> check_hardened_options(const daemon::ServerOptions& control_plane,
-                                    const daemon::ServerOptions& agent);
+Result<void> check_hardened_options(const server::ServerOptions& control_plane,
+                                    const std::string& agent_name);
 
-// Where the control plane is reached from its own machine.
-std::string local_url(const daemon::ServerOptions& control_plane);
 // Writes cmdutil::kHardenedKubeconfig.
-Result<void> write_admin_kubeconfig(const daemon::ServerOptions& control_plane);
+Result<void> write_admin_kubeconfig(const daemon::NodeOptions& control_plane);
 // Returns a short-lived join token for the agent. The control plane must be ready.
 Result<std::string> create_agent_token();
 

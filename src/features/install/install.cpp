@@ -18,6 +18,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/kernel.hpp"
 #include "skiff/program/agent/addresses.hpp"
+#include "skiff/program/agent/options.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
@@ -25,9 +26,10 @@
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
+#include "skiff/program/server/options.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -80,9 +82,14 @@ std::vector<std::string> as_flags(const Value& settings) {
 // The service does not inherit this command's environment, so its settings are saved like flags.
 Result<std::vector<std::string>> with_environment(std::vector<std::string> flags, bool agent) {
   const Value given = as_settings(flags);
-  for (const auto& [name, value] :
-       daemon::settings_in_environment(cmdutil::environment_variables(), agent)) {
-    if (!given.has(name)) flags.push_back("--" + name + "=" + value);
+  agent::AgentOptions of_agent;
+  server::ServerOptions of_server;
+  const Value variables = daemon::settings_in_environment(
+      agent ? daemon::flags_of(of_agent) : daemon::flags_of(of_server),
+      cmdutil::environment_variables());
+  for (const auto& [name, value] : variables.members()) {
+    if (!given.has(name))
+      flags.push_back(fmt::format("--{}={}", std::string_view(name), value.as_string()));
   }
   const Value saved = as_settings(flags);
   if (saved.has("config")) {
@@ -161,7 +168,7 @@ Task<bool> probe_api(Env env, std::string kubeconfig, const char* path) {
 
 // An agent that has not joined yet may wait for its server for any time, so it only has to run,
 // unless that server is on this machine.
-Task<bool> wait_ready(Env env, const ServiceManager* service, daemon::ServerOptions options) {
+Task<bool> wait_ready(Env env, const ServiceManager* service, daemon::NodeOptions options) {
   const bool must_join = options.agent && (service->is_hardened() || has_joined(options.data_dir));
   const TimePoint deadline = env.clock->now() + kServiceTimeout;
   while (env.clock->now() < deadline) {
@@ -232,13 +239,19 @@ const char* program_of(Installer installer) {
   return installer == Installer::package ? kPackagedProgram : kInstalledProgram;
 }
 
+// What an installation needs to know of a server's or an agent's options.
+struct ServiceOptions : daemon::NodeOptions {
+  bool builtin_runtime = true;
+  std::string joined_server;  // by a server
+};
+
 struct Installation {
   Installer installer = Installer::skiff;
   std::vector<std::string> flags;
-  daemon::ServerOptions options;  // with `flags` applied
+  ServiceOptions options;  // with `flags` applied
   // The same for a hardened installation's control plane. The above are then the agent's.
   std::vector<std::string> control_plane_flags;
-  std::optional<daemon::ServerOptions> control_plane;
+  std::optional<server::ServerOptions> control_plane;
 
   bool has_server() const { return !options.agent || control_plane; }
   std::string kubeconfig() const {
@@ -246,15 +259,20 @@ struct Installation {
   }
 };
 
-Result<daemon::ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
-  return agent ? daemon::parse_agent_options(flags) : daemon::parse_server_options(flags);
+Result<ServiceOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
+  if (agent) {
+    SKIFF_TRY(const auto o, agent::parse_agent_options(flags));
+    return ServiceOptions{o.node, o.worker.runtime_socket.empty(), ""};
+  }
+  SKIFF_TRY(const auto o, server::parse_server_options(flags));
+  return ServiceOptions{o.node, o.worker.runtime_socket.empty(), o.membership.join.server};
 }
 
 // Starts the service with the installed configuration and waits until it is ready.
 Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
   const std::vector<std::string> config_flags{"--config", cmdutil::kInstalledConfig};
-  SKIFF_CO_TRY(const daemon::ServerOptions options, parse_options(agent, config_flags));
-  daemon::exempt_cluster_from_proxy(options);
+  SKIFF_CO_TRY(const ServiceOptions options, parse_options(agent, config_flags));
+  daemon::exempt_cluster_from_proxy(options, options.joined_server);
   if (service->is_hardened()) {
     SKIFF_CO_CHECK(co_await start_control_plane(env, service, options.data_dir));
   }
@@ -277,7 +295,7 @@ Result<void> write_settings(const Installation& requested) {
   SKIFF_CHECK(write_config(cmdutil::kInstalledConfig, requested.flags));
   if (requested.control_plane) {
     SKIFF_CHECK(write_config(kControlPlaneConfig, requested.control_plane_flags));
-    SKIFF_CHECK(write_admin_kubeconfig(*requested.control_plane));
+    SKIFF_CHECK(write_admin_kubeconfig(requested.control_plane->node));
   }
   SKIFF_CHECK(daemon::save_proxy_environment(kEnvironmentFile));
   for (const sys::HostChange& file : created) {
@@ -292,7 +310,7 @@ Result<void> restart_services(ServiceManager& service) {
 }
 
 ServiceSpec service_spec(const Installation& requested, Upgrade::Scope scope = {}) {
-  const daemon::ServerOptions& options = requested.options;
+  const daemon::NodeOptions& options = requested.options;
   ServiceSpec spec;
   spec.hardened = requested.control_plane.has_value();
   spec.command = std::string(kInstalledProgram) + (options.agent ? " agent" : " server") +
@@ -390,7 +408,7 @@ Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent)
 }
 
 Task<Result<void>> install(Env env, ServiceManager* service, Installation requested) {
-  const daemon::ServerOptions& options = requested.options;
+  const daemon::NodeOptions& options = requested.options;
   std::error_code ec;
   const bool in_place = fs::equivalent(kOwnProgram, kInstalledProgram, ec);
   SKIFF_CO_CHECK(record_binaries());
@@ -427,13 +445,12 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
 }
 
 // Required settings may come from an earlier installation or a drop-in file.
-Result<daemon::ServerOptions> parse_with_saved(bool agent, std::vector<std::string> flags,
-                                               const std::string& config) {
+std::vector<std::string> with_saved(std::vector<std::string> flags, const std::string& config) {
   std::error_code ec;
   if (fs::exists(config, ec) || fs::exists(config + ".d", ec)) {
     flags.insert(flags.end(), {"--config", config});
   }
-  return parse_options(agent, flags);
+  return flags;
 }
 
 // Divides `out.flags` between the two services.
@@ -446,14 +463,14 @@ Result<void> plan_control_plane(Installation& out) {
                        kControlPlaneConfig);
   }
   const auto current =
-      parse_with_saved(true, {"--server=https://unused"}, cmdutil::kInstalledConfig);
+      parse_options(true, with_saved({"--server=https://unused"}, cmdutil::kInstalledConfig));
   if (!current) return annotate(current.error(), "the agent's settings");
   SKIFF_TRY(HardenedSettings settings,
             divide_settings(as_settings(out.flags), saved, current->node_name));
   out.control_plane_flags = as_flags(settings.control_plane);
   SKIFF_TRY(out.control_plane,
-            parse_with_saved(false, out.control_plane_flags, kControlPlaneConfig));
-  const std::string url = local_url(*out.control_plane);
+            server::parse_server_options(with_saved(out.control_plane_flags, kControlPlaneConfig)));
+  const std::string url = out.control_plane->node.local_url();
   if (saved.agent["server"].as_string() != url) settings.agent.set("server", url);
   out.flags = as_flags(settings.agent);
   return {};
@@ -484,8 +501,9 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
   Installation out;
   SKIFF_TRY(out.flags, with_environment(std::move(flags), mode == Mode::agent));
   if (mode == Mode::hardened) SKIFF_CHECK(plan_control_plane(out));
-  SKIFF_TRY(out.options, parse_with_saved(agent, out.flags, cmdutil::kInstalledConfig));
-  if (out.control_plane) SKIFF_CHECK(check_hardened_options(*out.control_plane, out.options));
+  SKIFF_TRY(out.options, parse_options(agent, with_saved(out.flags, cmdutil::kInstalledConfig)));
+  if (out.control_plane)
+    SKIFF_CHECK(check_hardened_options(*out.control_plane, out.options.node_name));
   std::error_code ec;
   const bool has_ca_key = fs::exists(out.options.data_dir + "/pki/ca.key", ec);
   if (agent && has_ca_key) {
@@ -497,10 +515,11 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
                                      (has_control_plane_data() ? "--hardened" : "--agent") +
                                      ", or run skiff uninstall first"};
   }
-  if (!out.options.disabled("kubelet") && out.options.container_runtime_socket.empty()) {
+  if (!out.options.disabled("kubelet") && out.options.builtin_runtime) {
     SKIFF_CHECK(sys::check_kernel());
   }
-  if (!agent) SKIFF_CHECK(agent::check_cidrs_of_new_cluster(out.options));
+  if (!agent && out.options.joined_server.empty())
+    SKIFF_CHECK(agent::check_cidrs_of_new_cluster(out.options));
   return out;
 }
 

@@ -15,7 +15,6 @@
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "upgrade.hpp"
 

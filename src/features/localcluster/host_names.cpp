@@ -7,7 +7,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 #include "skiff/lib/linux/resolv_conf.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -133,13 +133,13 @@ std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& s
 }
 
 std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& settings) {
-  const auto options = daemon::parse_server_options(settings.server_flags);
+  const auto options = server::parse_server_options(settings.server_flags);
   if (!options) return {};
   const auto destinations = known_destinations();
   std::vector<std::string> out;
-  const auto check = [&](const char* what, const std::string& text, const std::string& remedy) {
-    const auto ranges = netlink::Ranges::parse(text);
-    for (const Prefix& range : ranges ? ranges->list : std::vector<Prefix>()) {
+  const auto check = [&](const char* what, const netlink::Ranges& ranges,
+                         const std::string& remedy) {
+    for (const Prefix& range : ranges.list) {
       const auto hidden = std::ranges::find_if(destinations, [&](const auto& destination) {
         const Prefix& other = destination.first;
         return range.contains(other.address) || other.contains(range.address);
@@ -150,8 +150,10 @@ std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& set
     }
   };
   check("node", kBridgeNetwork, "");
-  check("pod", options->cluster_cidr, "; create the cluster with -- --cluster-cidr CIDR");
-  check("Service", options->service_cidr, "; create the cluster with -- --service-cidr CIDR");
+  check("pod", options->node.cluster.cluster_cidr,
+        "; create the cluster with -- --cluster-cidr CIDR");
+  check("Service", options->node.cluster.service_cidr,
+        "; create the cluster with -- --service-cidr CIDR");
   return out;
 }
 

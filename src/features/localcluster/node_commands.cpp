@@ -18,7 +18,7 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -151,16 +151,15 @@ Result<void> mount_text_over(const cmdutil::LocalCluster& cluster, const std::st
 // Resolves names as a pod in the namespace "default" does.
 Result<void> use_cluster_dns(const cmdutil::LocalCluster& cluster) {
   SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
-  SKIFF_TRY(const auto options, daemon::parse_server_options(settings.server_flags));
-  const std::string servers =
-      options.nameservers.empty() ? options.cluster_dns() : options.nameservers;
+  SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
+  const daemon::Addresses& given = options.node.cluster.nameservers;
+  const daemon::Addresses servers = given.empty() ? options.node.cluster_dns() : given;
   if (servers.empty()) return unavailable("the cluster's DNS is disabled");
-  const std::string& domain = options.cluster_domain;
+  const std::string& domain = options.node.cluster.domain;
   std::string resolv_conf = "search default.svc." + domain + " svc." + domain + " " + domain;
   for (const std::string& host_domain : host_search_domains()) resolv_conf += " " + host_domain;
   resolv_conf += "\noptions ndots:5\n";
-  for (const auto& server : split_nonempty<std::string>(servers, ","))
-    resolv_conf += "nameserver " + server + "\n";
+  for (const auto& server : servers) resolv_conf += "nameserver " + server.to_string() + "\n";
   if (::unshare(CLONE_NEWNS) != 0 || ::mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0)
     return errno_error(errno, "failed to create a mount namespace");
   SKIFF_CHECK(mount_text_over(cluster, "/etc/resolv.conf", resolv_conf));

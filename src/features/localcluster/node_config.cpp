@@ -12,9 +12,9 @@
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/agent/options.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
-#include "skiff/program/daemon/flag_list.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -78,7 +78,7 @@ Result<std::vector<std::string>> merge_server_flags(const std::vector<std::strin
                                                     const std::vector<std::string>& args) {
   std::map<std::string, std::string> merged;
   for (const auto* list : {&stored, &args}) {
-    SKIFF_TRY(const auto flags, daemon::list_server_flags(*list));
+    SKIFF_TRY(const auto flags, server::list_server_flags(*list));
     for (const FlagSetting& flag : flags) merged[flag.name] = convert_paths(flag, absolute_path);
   }
   merged.erase("config");
@@ -92,11 +92,11 @@ Result<std::vector<std::string>> merge_server_flags(const std::vector<std::strin
 }
 
 Result<void> check_server_flags(const std::vector<std::string>& flags) {
-  SKIFF_TRY(const daemon::ServerOptions options, daemon::parse_server_options(flags));
-  if (options.disabled("kubelet")) {
+  SKIFF_TRY(const auto options, server::parse_server_options(flags));
+  if (options.node.disabled("kubelet")) {
     return bad_request("--disable kubelet cannot be set for a local cluster; use skiff server");
   }
-  const std::string manifests = daemon::server_flag_value(options, "manifests");
+  const std::string manifests = server::server_flag_value(options, "manifests");
   for (const std::string& directory : split_nonempty<std::string>(manifests, ",")) {
     std::error_code ec;
     if (std::filesystem::is_directory(directory, ec)) continue;
@@ -106,7 +106,7 @@ Result<void> check_server_flags(const std::vector<std::string>& flags) {
 }
 
 Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::string>& flags) {
-  SKIFF_TRY(const auto settings, daemon::list_server_flags(flags));
+  SKIFF_TRY(const auto settings, server::list_server_flags(flags));
   std::vector<std::string> out;
   for (const FlagSetting& flag : settings) {
     convert_paths(flag, [&](const std::string& path) { return out.emplace_back(path); });
@@ -117,19 +117,17 @@ Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::st
 Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
                                       const cmdutil::LocalClusterSettings& settings, int number,
                                       const std::string& login_token) {
-  SKIFF_TRY(const auto flags, daemon::list_server_flags(settings.server_flags));
-  SKIFF_TRY(const daemon::ServerOptions options,
-            daemon::parse_server_options(settings.server_flags));
+  SKIFF_TRY(const auto flags, server::list_server_flags(settings.server_flags));
+  SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   api::Value config = api::Value::object();
   for (const FlagSetting& flag : flags) {
     // An agent's --token is its join token.
-    if (number != 1 && (!daemon::is_agent_flag(flag.name) || flag.name.starts_with("token")))
+    if (number != 1 && (!agent::is_agent_flag(flag.name) || flag.name.starts_with("token")))
       continue;
     std::string value = convert_paths(flag, cmdutil::path_on_node);
     if (number != 1 && flag.name == "disable") {
-      std::vector<std::string> components = options.disable;  // with aliases resolved
-      std::erase_if(components,
-                    [](const std::string& c) { return !daemon::is_agent_component(c); });
+      std::vector<std::string> components = options.node.disable;  // with aliases resolved
+      std::erase_if(components, [](const std::string& c) { return !agent::is_agent_component(c); });
       value = join(components, ",");
     }
     config.set(flag.name, std::move(value));
@@ -141,11 +139,12 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   config.set("node-label", join(labels, ","));
   if (number == 1) {
     std::vector<std::string> names = api_server_names(settings);
-    names.insert(names.end(), options.tls_san.begin(), options.tls_san.end());
+    names.insert(names.end(), options.certificates.tls_san.begin(),
+                 options.certificates.tls_san.end());
     config.set("tls-san", join(names, ","));
   }
   const std::string directory = cluster.file(cmdutil::node_name(number));
-  SKIFF_TRY(api::Value kubelet, kubelet_configuration(options.kubelet_config));
+  SKIFF_TRY(api::Value kubelet, kubelet_configuration(options.worker.kubelet_config));
   for (const auto& [resource, amount] : size_of_node(settings, number)) {
     kubelet.member("skiff.io/capacity").set(resource, amount);
   }

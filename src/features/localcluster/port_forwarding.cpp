@@ -6,8 +6,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/daemon/flag_list.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 
@@ -98,10 +97,9 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
     if (!sockets) return annotate(sockets.error(), "--publish " + text);
     forward(port, std::move(*sockets), target);
   }
-  SKIFF_TRY(const daemon::ServerOptions options,
-            daemon::parse_server_options(settings.server_flags));
-  const std::string ingress_ports = daemon::server_flag_value(options, "ingress-ports");
-  ingress_enabled_ = !ingress_ports.empty() && !options.disabled("ingress");
+  SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
+  const std::string ingress_ports = server::server_flag_value(options, "ingress-ports");
+  ingress_enabled_ = !ingress_ports.empty() && !options.node.disabled("ingress");
   std::string_view rest = ingress_ports;
   for (const char* name : {"http", "https"}) {
     const std::uint16_t port = parse_integer<std::uint16_t>(next_token(rest, ',')).value_or(0);

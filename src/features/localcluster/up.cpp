@@ -37,8 +37,8 @@
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/commands/commands.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
+#include "skiff/program/server/options.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -253,8 +253,8 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
 
 // Manifests for kind and minikube name their class. A class that the user has defined is kept.
 Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<std::string> flags) {
-  SKIFF_CO_TRY(const daemon::ServerOptions options, daemon::parse_server_options(flags));
-  if (options.disabled("local-storage")) co_return Result<void>();
+  SKIFF_CO_TRY(const auto options, server::parse_server_options(flags));
+  if (options.node.disabled("local-storage")) co_return Result<void>();
   Value storage_class = wellknown::local_path_class();
   const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
   metadata.set_name("standard").clear_annotations();  // local-path remains the default

@@ -1,1 +1,1 @@
-skiff_module(features/manifests COLD MODULES controller daemon)
+skiff_module(features/manifests COLD MODULES controller daemon registry)

@@ -108,8 +108,8 @@ class WriteReport {
 
 Result<std::vector<Plan::Section>> preview_writes(const K3sDirectory& k3s, const Plan& plan) {
   server::Preview preview;
-  SKIFF_TRY(preview.options, daemon::parse_server_options(plan.settings.to_flags()));
-  preview.options.data_dir = k3s.path() + "/server";  // it has the charts in `static`
+  SKIFF_TRY(preview.options, server::parse_server_options(plan.settings.to_flags()));
+  preview.options.node.data_dir = k3s.path() + "/server";  // it has the charts in `static`
   preview.records = to_records(plan.objects, 1);
   preview.ca_pem = plan.keys.at("ca.crt") + plan.keys.at("ca-trust.crt");
   preview.make_controller = [&](Env env, registry::Registry& registry) {

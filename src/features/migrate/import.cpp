@@ -116,9 +116,7 @@ Result<void> stage_files(const K3sDirectory& k3s, const Plan& plan, const std::s
 }
 
 Task<Result<void>> stage_database(Env env, Plan* plan, std::string stage) {
-  const std::vector<std::string> flags{"--data-dir", stage};
-  SKIFF_CO_TRY(const daemon::ServerOptions options, daemon::parse_server_options(flags));
-  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
+  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, {.data_dir = stage}));
   store::SqliteOptions sqlite;
   sqlite.path = stage + "/state.db";
   sqlite.encryptor = encryption->encryptor();

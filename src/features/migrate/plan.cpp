@@ -15,7 +15,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 #include "volumes.hpp"
 
 namespace skiff::migrate {
@@ -164,7 +164,7 @@ void add_service_ranges(Plan& plan) {
     if (!object.is<ServiceCIDR>() || object.view().name() != "kubernetes") continue;
     const std::string ranges =
         join(api::to_vector(ServiceCIDR(object.document).spec().cidrs()), ",");
-    if (ranges != daemon::ServerOptions().service_cidr)
+    if (ranges != daemon::ClusterSettings().service_cidr.to_string())
       plan.settings.values["service-cidr"] = ranges;
   }
 }
@@ -285,7 +285,7 @@ std::vector<std::string> find_host_problems(const Plan& plan) {
       out.push_back("run systemctl disable " + service + ", or both will start at the next boot");
     }
   }
-  if (const auto options = daemon::parse_server_options(plan.settings.to_flags()); !options) {
+  if (const auto options = server::parse_server_options(plan.settings.to_flags()); !options) {
     out.push_back("correct the settings: " + options.error().message);
   }
   return out;

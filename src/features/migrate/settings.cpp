@@ -5,7 +5,7 @@
 
 #include "k3s_directory.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -66,7 +66,7 @@ bool translate_component_flag(std::string_view argument, Settings& out) {
   const std::string name(next_token(value, '='));
   const std::string flags[] = {"--help", "--" + name + "=" + std::string(value)};
   if (std::ranges::none_of(kPrefixes, [&](auto prefix) { return name.starts_with(prefix); }) ||
-      !daemon::parse_server_options(flags)) {
+      !server::parse_server_options(flags)) {
     return false;
   }
   out.values[name] = value;

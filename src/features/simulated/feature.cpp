@@ -28,19 +28,14 @@ class SimulatedFeature final : public Feature {
     if (role != Role::server) return;
     flags.group("Simulation");
     flags.add("sim-nodes", &nodes_, "N",
-              "number of simulated nodes to add to the cluster (default 0)");
+              "number of simulated nodes to add to the cluster (default {})",
+              cmdutil::Between<std::int64_t>{0, 1'000'000});
     flags.add("sim-pods", &rules_file_, "FILE",
               "file with rules for how pods on simulated nodes start, exit and fail");
   }
 
-  Result<void> check_flags() override {
-    constexpr std::int64_t kMaxNodes = 1'000'000;
-    if (nodes_ >= 0 && nodes_ <= kMaxNodes) return {};
-    return bad_request("--sim-nodes: expected a number from 0 to 1000000");
-  }
-
   // Also runs without nodes, to delete those of an earlier start.
-  Result<void> add_controllers(const daemon::ServerOptions&, Controllers& out) const override {
+  Result<void> add_controllers(const daemon::NodeOptions&, Controllers& out) const override {
     SKIFF_TRY(const Options options, load_options());
     out.push_back({"simulated-nodes", kAccount, [options](controllers::Context c) {
                      return controllers::make_controller<Nodes>(c.env, *c.client, *c.informers,

@@ -147,14 +147,14 @@ std::string source_address_for(const std::string& address) {
   return source ? source->to_string() : "";
 }
 
-bool choose_ip_family(daemon::ServerOptions& options) {
-  const daemon::ServerOptions defaults;
-  if (options.cluster_cidr != defaults.cluster_cidr ||
-      options.service_cidr != defaults.service_cidr) {
+bool choose_ip_family(daemon::NodeOptions& options) {
+  const daemon::ClusterSettings defaults;
+  daemon::ClusterSettings& cluster = options.cluster;
+  if (cluster.cluster_cidr != defaults.cluster_cidr ||
+      cluster.service_cidr != defaults.service_cidr) {
     return false;
   }
-  const bool detects =
-      options.node_ip.empty() && !options.disabled("kubelet") && !options.disabled("network");
+  const bool detects = options.ips.empty() && options.runs_pod_network();
   const bool recorded = ::access((options.data_dir + kIpv6OnlyFile).c_str(), F_OK) == 0;
   if (!recorded && !(detects && has_only_ipv6())) return false;
   if (!recorded && has_cluster(options.data_dir)) {
@@ -163,10 +163,10 @@ bool choose_ip_family(daemon::ServerOptions& options) {
         "this cluster uses IPv4, but the machine has only IPv6; pods cannot reach other machines");
     return false;
   }
-  const std::string dns_before = options.default_dns_addresses();
-  options.default_to_ipv6();
+  cluster.default_to_ipv6();
   // With --disable coredns, pods use the default address.
-  if (options.nameservers == dns_before) options.nameservers = options.default_dns_addresses();
+  if (cluster.nameservers == defaults.dns_addresses())
+    cluster.nameservers = cluster.dns_addresses();
   return true;
 }
 
@@ -174,13 +174,6 @@ Result<void> record_ipv6_only(const std::string& data_dir) {
   const std::string path = data_dir + kIpv6OnlyFile;
   if (::access(path.c_str(), F_OK) == 0) return {};
   return files::write_private(path, "");
-}
-
-Result<void> check_advertise_address(const daemon::ServerOptions& options) {
-  const std::string& given = options.advertise_address;
-  if (given.empty() || options.advertised_ip() == given) return {};
-  return bad_request("--advertise-address " + given +
-                     ": expected the IP family of the first range of --service-cidr");
 }
 
 Task<std::vector<IpAddress>> resolve_servers(Env env, std::vector<std::string> urls) {
@@ -206,35 +199,17 @@ Task<std::vector<IpAddress>> resolve_servers(Env env, std::vector<std::string> u
   co_return out;
 }
 
-bool uses_ipv6(const daemon::ServerOptions& options) {
-  return (options.cluster_cidr + options.service_cidr).find(':') != std::string::npos;
-}
-
-void find_node_addresses(daemon::ServerOptions& options, const netlink::Ranges& cluster,
-                         const std::string& pod_bridge) {
-  if (options.node_ip.empty()) {
-    const bool v6 = !cluster.empty() && cluster.list.front().address.v6;
-    options.node_ip = host_address(pod_bridge, v6);
-    if (options.node_ip.empty()) return;
-  }
-  const bool v6 = options.node_ip.find(':') != std::string::npos;
-  if (options.second_node_ip.empty() && cluster.of(!v6) != nullptr) {
-    options.second_node_ip = host_address(pod_bridge, !v6);
-  }
-}
-
-Result<void> check_cidrs_of_new_cluster(const daemon::ServerOptions& options) {
-  const bool is_new =
-      options.server.empty() && ::access((options.data_dir + "/pki").c_str(), F_OK) != 0;
-  if (!is_new || options.disabled("kubelet") || options.disabled("network")) return {};
-  if (options.pod_network == "cni") return {};  // its interfaces cannot be told from the host's
-  for (const auto& [flag, text] : {std::pair("--cluster-cidr", options.cluster_cidr),
-                                   std::pair("--service-cidr", options.service_cidr)}) {
-    SKIFF_TRY(const netlink::Ranges ranges, netlink::Ranges::parse(text));
+Result<void> check_cidrs_of_new_cluster(const daemon::NodeOptions& options) {
+  const bool is_new = ::access((options.data_dir + "/pki").c_str(), F_OK) != 0;
+  if (!is_new || !options.runs_pod_network()) return {};
+  if (options.cluster.uses_cni()) return {};  // its interfaces cannot be told from the host's
+  for (const auto& [flag, ranges] : {std::pair("--cluster-cidr", options.cluster.cluster_cidr),
+                                     std::pair("--service-cidr", options.cluster.service_cidr)}) {
     const std::string address = network::find_overlap(ranges);
     if (address.empty()) continue;
-    return Error{Code::conflict, flag + (" " + text) + " contains this machine's address " +
-                                     address + "; choose another range"};
+    return Error{Code::conflict,
+                 fmt::format("{} {} contains this machine's address {}; choose another range", flag,
+                             ranges.to_string(), address)};
   }
   return {};
 }
@@ -271,6 +246,11 @@ Task<void> wait_for_source_change(Env env, std::string current, std::vector<std:
     if (in_a_row == 2)
       log::info("agent", "no server answers on the new route; keeping the node IP");
   }
+}
+
+void add_node_ip(daemon::Addresses& ips, const std::string& address) {
+  const auto parsed = IpAddress::parse(address);
+  if (parsed && std::ranges::count(ips, parsed->v6, &IpAddress::v6) == 0) ips.push_back(*parsed);
 }
 
 }  // namespace skiff::agent

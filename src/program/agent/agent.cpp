@@ -18,12 +18,11 @@
 #include "skiff/program/daemon/root_keyring.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/supervision.hpp"
+#include "skiff/program/daemon/zpages.hpp"
 #include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 namespace {
-
-using netlink::Ranges;
 
 std::string any_host_address() {
   const std::string v4 = host_address("skiff0");
@@ -32,11 +31,13 @@ std::string any_host_address() {
 
 class Agent {
  public:
-  Agent(asio::io_context& io, daemon::ServerOptions options)
-      : options_(std::move(options)),
+  Agent(asio::io_context& io, const AgentOptions& options)
+      : options_(options),
+        node_(options.node),
+        urls_(options.servers),
         blocking_(3),
-        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
-                     options_.data_dir, options_.node_name),
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_}, node_.data_dir,
+                     node_.node_name),
         env_(supervision_.env()),
         tasks_(env_.executor) {
     daemon::publish_process_metrics(metrics_);
@@ -46,13 +47,14 @@ class Agent {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
     // Joining waits for as long as no server is reachable.
     const auto started = co_await race_for(start(), wait_for(&signals));
-    if (started) daemon::report_start(options_.data_dir, *started);
+    if (started) daemon::report_start(node_.data_dir, *started);
     if (started && !*started) {
       *exit_code = 1;
     } else if (started) {
-      for (const auto& feature : options_.features) feature->on_ready(options_);
+      for (const auto& feature : node_.features) feature->on_ready(node_);
       log::info("agent", "node joined the cluster",
-                {{"node", options_.node_name}, {"server", options_.server}});
+                {{"node", node_.node_name},
+                 {"server", connection_ ? connection_->server() : urls_.front()}});
       auto signaled = wait_for(&signals);
       if (node_ip_detected_) {
         auto address_changed = watch_address(exit_code);
@@ -79,30 +81,31 @@ class Agent {
 
   // Watches for a node IP change, which invalidates the certificate, routes and statuses.
   Task<void> watch_address(int* exit_code) {
-    if (options_.node_ip == "127.0.0.1") {  // the machine had no link at startup
+    if (node_.node_ip() == "127.0.0.1") {  // the machine had no link at startup
       while (any_host_address().empty()) co_await clock_.sleep_for(3s);
     } else {
-      const auto urls = kubeconfig_ ? std::vector(1, options_.server) : options_.servers;
-      auto lost = wait_for_address_loss(&clock_, options_.node_ip, "skiff0", false);
+      auto lost = wait_for_address_loss(&clock_, node_.node_ip(), "skiff0", false);
       auto rerouted =
-          wait_for_source_change(env_, options_.node_ip, urls, addresses_.server_addresses);
+          wait_for_source_change(env_, node_.node_ip(), urls_, addresses_.server_addresses);
       co_await race(std::move(lost), std::move(rerouted));
     }
-    log::info("agent", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
+    log::info("agent", "node IP address changed; restarting", {{"old_address", node_.node_ip()}});
     *exit_code = daemon::kRestartExitCode;
   }
 
   Task<Result<void>> start() {
-    SKIFF_CO_CHECK(daemon::claim_data_dir(options_.data_dir));
-    SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, options_.data_dir));
-    daemon::free_space_if_full(options_.data_dir);
-    if (options_.kubelet_only()) {
+    // A failing command is reported before the node joins. A generated key needs the lock first.
+    if (!options_.encryption_keys_command.empty()) SKIFF_CO_CHECK(read_root_keys());
+    SKIFF_CO_CHECK(daemon::claim_data_dir(node_.data_dir));
+    SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
+    daemon::free_space_if_full(node_.data_dir);
+    if (!options_.kubeconfig.file.empty()) {
       SKIFF_CO_CHECK(co_await start_with_kubeconfig());
     } else {
       SKIFF_CO_CHECK(co_await start_with_servers());
     }
     supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
-      group.spawn("disk reserve", daemon::restore_reserve(env_, options_.data_dir));
+      group.spawn("disk reserve", daemon::restore_reserve(env_, node_.data_dir));
     });
     supervise(env_, "memory-trimming", tasks_, [this](TaskGroup& group) {
       group.spawn("trim memory", daemon::trim_memory(&clock_));
@@ -111,40 +114,42 @@ class Agent {
   }
 
   Task<Result<void>> start_with_servers() {
-    addresses_.server_addresses = co_await resolve_servers(env_, options_.servers);
+    addresses_.server_addresses = co_await resolve_servers(env_, urls_);
     choose_node_ip();
-    choose_second_node_ip();
-    connection_ = &exits_.make<ServerConnection>(env_, clock_, options_);
+    // Whether the cluster has both families is known after joining; the certificate has to name all
+    // addresses before.
+    add_node_ip(node_.ips, host_address("skiff0", !node_.ips.front().v6));
+    connection_ = &exits_.make<ServerConnection>(env_, clock_, node_, urls_, options_.token);
     SKIFF_CO_CHECK(co_await connection_->open());
     SKIFF_CO_CHECK(apply_settings());
     SKIFF_CO_CHECK(open_offline_cache());
     // Every agent caches what the pod network needs, so that static pods start without a server.
     client::Client* pods_client = &connection_->client();
-    if (options_.autonomous) pods_client = offline_client_;
-    worker_ =
-        &exits_.make<Worker>(env_, exits_, options_, addresses_, *pods_client, offline_client_);
+    if (options_.worker.kubelet.autonomous) pods_client = offline_client_;
+    worker_ = &exits_.make<Worker>(env_, exits_, node_, worker_options(), addresses_, *pods_client,
+                                   offline_client_);
     worker_->problems().add_source([this]() -> NodeProblems::Problem {
       if (!offline_store_->failing()) return {};
       return {"failed to write the offline cache, so pods may not start without a server",
-              "free disk space in " + options_.data_dir + ", and see the log"};
+              "free disk space in " + node_.data_dir + ", and see the log"};
     });
     SKIFF_CO_CHECK(co_await start_worker());
-    connection_->start(tasks_, addresses_.cluster,
+    connection_->start(tasks_, node_.cluster.cluster_cidr,
                        [this] { worker_->set_identity(worker_identity()); });
     co_return Result<void>();
   }
 
   Task<Result<void>> start_with_kubeconfig() {
-    kubeconfig_ = &exits_.make<KubeconfigConnection>(env_, options_);
-    SKIFF_CO_TRY(options_.server, co_await kubeconfig_->load());
-    addresses_.server_addresses = co_await resolve_servers(env_, {options_.server});
+    kubeconfig_ = &exits_.make<KubeconfigConnection>(env_, node_, options_.kubeconfig);
+    SKIFF_CO_TRY(urls_.emplace_back(), co_await kubeconfig_->load());
+    addresses_.server_addresses = co_await resolve_servers(env_, urls_);
     choose_node_ip();
-    const bool v6 = (options_.node_ip + options_.second_node_ip).find(':') != std::string::npos;
-    if (v6 && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
-    daemon::exempt_cluster_from_proxy(options_);
+    if (std::ranges::any_of(node_.ips, &netlink::IpAddress::v6)) node_.listen_on_ipv6();
+    daemon::exempt_cluster_from_proxy(node_);
     SKIFF_CO_CHECK(co_await kubeconfig_->open());
     addresses_.cluster_dns = kubeconfig_->cluster_dns();
-    worker_ = &exits_.make<Worker>(env_, exits_, options_, addresses_, kubeconfig_->client());
+    worker_ = &exits_.make<Worker>(env_, exits_, node_, worker_options(), addresses_,
+                                   kubeconfig_->client());
     worker_->problems().add_source([this] { return kubeconfig_->problem(); });
     SKIFF_CO_CHECK(co_await start_worker());
     kubeconfig_->start(tasks_, [this] { worker_->set_identity(worker_identity()); });
@@ -172,69 +177,62 @@ class Agent {
     co_return co_await worker_->start(tasks_);
   }
 
+  Result<void> read_root_keys() {
+    SKIFF_TRY(keyring_,
+              daemon::RootKeyring::open(node_.data_dir, "", options_.encryption_keys_command));
+    return {};
+  }
+
   Result<void> open_offline_cache() {
-    auto keyring = daemon::RootKeyring::open(options_);
-    if (!keyring && options_.encryption_keys_command.empty()) {
-      log::warn("agent", "replacing the key of the offline cache", {{"error", keyring.error()}});
+    if (const Result<void> read = keyring_ ? Result<void>() : read_root_keys(); !read) {
+      log::warn("agent", "replacing the key of the offline cache", {{"error", read.error()}});
       std::error_code ec;
-      std::filesystem::remove(options_.data_dir + "/pki/encryption.keys", ec);
-      keyring = daemon::RootKeyring::open(options_);
+      std::filesystem::remove(node_.data_dir + "/pki/encryption.keys", ec);
+      SKIFF_CHECK(read_root_keys());
     }
-    if (!keyring) return keyring.error();
-    SKIFF_TRY(const auto keys, keyring->get_or_generate_root_keys(random_));
-    offline_store_ =
-        &exits_.make<OfflineStore>(env_, options_.data_dir + "/offline", keys, options_.autonomous);
+    SKIFF_TRY(const auto keys, keyring_->get_or_generate_root_keys(random_));
+    offline_store_ = &exits_.make<OfflineStore>(env_, node_.data_dir + "/offline", keys,
+                                                options_.worker.kubelet.autonomous);
     offline_store_->load();
     exits_.defer_task("the offline cache", [this] { return offline_store_->flush(); });
-    offline_client_ = &exits_.make<OfflineClient>(env_, connection_->client(), *offline_store_,
-                                                  options_.node_name);
+    offline_client_ =
+        &exits_.make<OfflineClient>(env_, connection_->client(), *offline_store_, node_.node_name);
     return {};
   }
 
   void choose_node_ip() {
-    node_ip_detected_ = options_.node_ip.empty();
+    daemon::Addresses& ips = node_.ips;
+    node_ip_detected_ = ips.empty();
     for (const netlink::IpAddress& server : addresses_.server_addresses) {
       if (server.loopback()) continue;  // other machines could not reach that source address
-      if (options_.node_ip.empty()) options_.node_ip = source_address_for(server.to_string());
+      if (ips.empty()) add_node_ip(ips, source_address_for(server.to_string()));
     }
-    if (options_.node_ip.empty()) options_.node_ip = any_host_address();
-    if (options_.node_ip.empty()) options_.node_ip = "127.0.0.1";
-  }
-
-  // Whether the cluster has both families is known after joining; the certificate has to name all
-  // addresses before.
-  void choose_second_node_ip() {
-    const bool v6 = options_.node_ip.find(':') != std::string::npos;
-    if (options_.second_node_ip.empty()) {
-      options_.second_node_ip = host_address("skiff0", !v6);
-    }
+    if (ips.empty()) add_node_ip(ips, any_host_address());
+    if (ips.empty()) add_node_ip(ips, "127.0.0.1");
   }
 
   // Adopts the servers' network settings.
   Result<void> apply_settings() {
-    const api::Value& s = connection_->identity().settings;
-    options_.cluster_cidr = s["cluster-cidr"].as_string();
-    options_.service_cidr = s["service-cidr"].as_string();
-    options_.cluster_domain = s["cluster-domain"].as_string();
-    if (options_.nameservers.empty()) options_.nameservers = s["cluster-dns"].as_string();
-    for (const std::string_view component : split_nonempty(s["disable"].as_string(), ",")) {
-      options_.disable.emplace_back(component);
+    const api::Value& settings = connection_->identity().settings;
+    SKIFF_CHECK(node_.cluster.adopt(settings));
+    for (const std::string_view component : split_nonempty(settings["disable"].as_string(), ",")) {
+      node_.disable.emplace_back(component);
     }
-    if (options_.pod_network.empty()) options_.pod_network = s["pod-network"].as_string_or("plain");
-    if (options_.pod_network_mtu == 0) {
-      const std::string& mtu = s["pod-network-mtu"].as_string();
-      options_.pod_network_mtu = parse_integer<std::int64_t>(mtu).value_or(0);
-    }
-    if (options_.pod_network_addresses.empty()) {
-      options_.pod_network_addresses = s["pod-network-addresses"].as_string();
-    }
-    daemon::exempt_cluster_from_proxy(options_);
-    SKIFF_TRY(addresses_.cluster, Ranges::parse(options_.cluster_cidr));
-    SKIFF_TRY(addresses_.service, Ranges::parse(options_.service_cidr));
-    const auto second = netlink::IpAddress::parse(options_.second_node_ip);
-    if (second && addresses_.cluster.of(second->v6) == nullptr) options_.second_node_ip.clear();
-    if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
+    daemon::exempt_cluster_from_proxy(node_);
+    if (node_.cluster.cluster_cidr.of(node_.ips.back().v6) == nullptr) node_.ips.resize(1);
+    if (node_.cluster.uses_ipv6()) node_.listen_on_ipv6();
     return {};
+  }
+
+  WorkerOptions worker_options() const {
+    WorkerOptions out = options_.worker;
+    out.kubelet.zpages =
+        std::make_shared<daemon::ZPages>(&clock_, daemon::ZPages::Component::kubelet, [this] {
+          AgentOptions shown = options_;
+          shown.node = node_;
+          return daemon::flags_of(shown).values();
+        });
+    return out;
   }
 
   joining::KubeletIdentity worker_identity() const {
@@ -244,7 +242,9 @@ class Agent {
   }
 
   UniqueFd data_lock_;
-  daemon::ServerOptions options_;
+  const AgentOptions& options_;
+  daemon::NodeOptions node_;       // with the detected addresses and the cluster's settings
+  std::vector<std::string> urls_;  // of --server, or that in --kubeconfig
   bool node_ip_detected_ = false;  // the node IP was autodetected
   RealClock machine_clock_;
   OffsetClock clock_{machine_clock_};
@@ -255,6 +255,7 @@ class Agent {
   Env env_;
   TaskGroup tasks_;
   WorkerAddresses addresses_;
+  std::optional<daemon::RootKeyring> keyring_;
   daemon::ExitStack exits_{clock_};  // owns the following
   ServerConnection* connection_ = nullptr;
   KubeconfigConnection* kubeconfig_ = nullptr;  // used in place of connection_
@@ -265,8 +266,12 @@ class Agent {
 
 }  // namespace
 
-int run_agent(daemon::ServerOptions options) {
-  return daemon::run_process<Agent>(std::move(options));
+int run_agent(AgentOptions options) {
+  log::set_level(options.process.log_level);
+  const Result<void> loaded = options.worker.load_files(options.node);
+  if (loaded) return daemon::run_process<Agent>(options.node.data_dir, options);
+  daemon::report_start(options.node.data_dir, loaded);
+  return 1;
 }
 
 }  // namespace skiff::agent

@@ -96,14 +96,14 @@ Task<Result<pki::KeyPair>> request_serving_certificate(Env env, client::Client* 
 }
 
 // Never a loopback address, for which the certificate would pass for a server's.
-std::vector<std::string> certified_addresses(const daemon::ServerOptions& options) {
-  if (options.node_ip == "127.0.0.1") return {};
-  std::vector<std::string> out{options.node_ip};
-  if (!options.second_node_ip.empty()) out.push_back(options.second_node_ip);
+std::vector<std::string> certified_addresses(const daemon::NodeOptions& options) {
+  if (options.node_ip() == "127.0.0.1") return {};
+  std::vector<std::string> out{options.node_ip()};
+  if (!options.second_node_ip().empty()) out.push_back(options.second_node_ip());
   return out;
 }
 
-bool covers_node_addresses(const pki::KeyPair& pair, const daemon::ServerOptions& options) {
+bool covers_node_addresses(const pki::KeyPair& pair, const daemon::NodeOptions& options) {
   const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
   return certificate && certificate->ip_addresses() == certified_addresses(options);
 }

@@ -6,7 +6,7 @@
 
 #include "skiff/api/client/client.hpp"
 #include "skiff/lib/pki/certificate.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 
 namespace skiff::agent {
 
@@ -23,7 +23,7 @@ Task<Result<pki::KeyPair>> request_serving_certificate(Env env, client::Client* 
                                                        std::vector<std::string> addresses);
 
 // The IP addresses that belong in the node's serving certificate.
-std::vector<std::string> certified_addresses(const daemon::ServerOptions& options);
-bool covers_node_addresses(const pki::KeyPair& pair, const daemon::ServerOptions& options);
+std::vector<std::string> certified_addresses(const daemon::NodeOptions& options);
+bool covers_node_addresses(const pki::KeyPair& pair, const daemon::NodeOptions& options);
 
 }  // namespace skiff::agent

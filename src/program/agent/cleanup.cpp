@@ -19,7 +19,6 @@
 #include "skiff/program/agent/node_runtime.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 
 namespace skiff::agent {

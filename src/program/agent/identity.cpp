@@ -21,14 +21,14 @@ namespace {
 
 using api::Value;
 
-std::string pki_dir(const daemon::ServerOptions& options) { return options.data_dir + "/pki"; }
-std::string settings_file(const daemon::ServerOptions& options) {
+std::string pki_dir(const daemon::NodeOptions& options) { return options.data_dir + "/pki"; }
+std::string settings_file(const daemon::NodeOptions& options) {
   return options.data_dir + "/agent.json";
 }
 
 // The node's name is bound to this key, so the key is saved before its first use and never changes.
 Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
-                                                const daemon::ServerOptions& options) {
+                                                const daemon::NodeOptions& options) {
   const std::string path = pki_dir(options) + "/node.key";
   const Result<std::string> pem = files::read(path);
   if (!pem && pem.error().code != Code::not_found) return pem.error();
@@ -43,14 +43,14 @@ Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
 }
 
 Task<Result<pki::KeyPair>> certify_node_key(Env env, client::Client* client,
-                                            daemon::ServerOptions options) {
+                                            daemon::NodeOptions options) {
   SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
   co_return co_await request_client_certificate(env, client, options.node_name, key);
 }
 
 // `refusal` is the error of the attempt with the token; it explains how to release the name.
 Task<Result<pki::KeyPair>> certify_imported_node(Env env, client::ClusterAccess access,
-                                                 daemon::ServerOptions options, Error refusal) {
+                                                 daemon::NodeOptions options, Error refusal) {
   const auto imported = pki::load_key_pair(pki_dir(options), daemon::kImportedNodePair);
   if (!imported && imported.error().code == Code::not_found) co_return refusal;
   Result<pki::KeyPair> pair = imported;
@@ -68,7 +68,7 @@ Task<Result<pki::KeyPair>> certify_imported_node(Env env, client::ClusterAccess 
 // An address may be refused because another machine has it too, as happens behind NAT. The API
 // server verifies kubelets by name, so a certificate without addresses still works.
 Task<Result<pki::KeyPair>> certify_kubelet(Env env, client::Client* client,
-                                           daemon::ServerOptions options) {
+                                           daemon::NodeOptions options) {
   std::vector<std::string> addresses = certified_addresses(options);
   auto pair = co_await request_serving_certificate(env, client, options.node_name, addresses);
   if (pair || pair.error().code != Code::forbidden || addresses.empty()) co_return pair;
@@ -96,14 +96,14 @@ Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
   return ca ? Result<void>() : annotate(ca.error(), directory + "/ca.crt");
 }
 
-Result<std::string> ca_in_kubeconfig(const daemon::ServerOptions& options) {
+Result<std::string> ca_in_kubeconfig(const daemon::NodeOptions& options) {
   SKIFF_TRY(const Value config, client::read_kubeconfig_file(options.kubeconfig()));
   const auto cluster = api::clientcmdv1::Config(config).clusters()[0].cluster();
   return base64_decode(cluster.certificate_authority_data());
 }
 
 // The kubeconfig is replaced atomically, so it is complete even after an interrupted renewal.
-Result<void> restore_credentials(const daemon::ServerOptions& options) {
+Result<void> restore_credentials(const daemon::NodeOptions& options) {
   SKIFF_TRY(const Value config, client::read_kubeconfig_file(options.kubeconfig()));
   const auto user = api::clientcmdv1::Config(config).users()[0].user();
   pki::KeyPair pair;
@@ -156,7 +156,7 @@ bool NodeIdentity::valid_at(WallTime when) const {
   return certificate && certificate->not_before() <= when && when < certificate->not_after();
 }
 
-bool NodeIdentity::has_addresses(const daemon::ServerOptions& options) const {
+bool NodeIdentity::has_addresses(const daemon::NodeOptions& options) const {
   return covers_node_addresses(serving, options);
 }
 
@@ -169,7 +169,7 @@ client::ClusterAccess NodeIdentity::access(const std::string& server) const {
   return out;
 }
 
-Result<NodeIdentity> load_node_identity(const daemon::ServerOptions& options) {
+Result<NodeIdentity> load_node_identity(const daemon::NodeOptions& options) {
   const std::string directory = pki_dir(options);
   std::error_code ec;
   if (std::filesystem::exists(directory + "/ca.key", ec)) {
@@ -209,16 +209,17 @@ Result<NodeIdentity> load_node_identity(const daemon::ServerOptions& options) {
   return out;
 }
 
-Result<std::string> token_for_joining(const daemon::ServerOptions& options) {
+Result<std::string> token_for_joining(const daemon::NodeOptions& options,
+                                      const std::string& token) {
   const std::string directory = pki_dir(options);
   std::error_code ec;
   const bool joined = std::filesystem::exists(directory + "/ca.crt", ec) ||
                       std::filesystem::exists(directory + "/node.crt", ec);
-  if (!joined || !daemon::is_shared_token(options.token)) return options.token;
+  if (!joined || !daemon::is_shared_token(token)) return token;
   for (const Result<std::string>& pem :
        {files::read(directory + "/ca.crt"), ca_in_kubeconfig(options)}) {
     const auto ca = pem ? pki::Certificate::from_pem(*pem) : pem.error();
-    if (ca) return joining::pin_shared_token(options.token, ca->fingerprint());
+    if (ca) return joining::pin_shared_token(token, ca->fingerprint());
   }
   return invalid(directory +
                  "/ca.crt is unusable, and a pre-shared secret alone does not identify the "
@@ -227,7 +228,7 @@ Result<std::string> token_for_joining(const daemon::ServerOptions& options) {
                  directory);
 }
 
-void save_node_certificates(const daemon::ServerOptions& options, NodeIdentity& identity) {
+void save_node_certificates(const daemon::NodeOptions& options, NodeIdentity& identity) {
   Result<void> saved = pki::save_key_pair(pki_dir(options), "node", identity.client);
   if (saved) saved = pki::save_key_pair(pki_dir(options), "kubelet", identity.serving);
   if (!saved && identity.saved) {
@@ -237,18 +238,18 @@ void save_node_certificates(const daemon::ServerOptions& options, NodeIdentity& 
   identity.saved = saved.has_value();
 }
 
-Result<void> save_node_settings(const daemon::ServerOptions& options, const Value& settings) {
+Result<void> save_node_settings(const daemon::NodeOptions& options, const Value& settings) {
   return files::write_private(settings_file(options), api::to_json(settings));
 }
 
-Task<Result<NodeIdentity>> renew_node_identity(Env env, daemon::ServerOptions options,
-                                               NodeIdentity old, bool all) {
+Task<Result<NodeIdentity>> renew_node_identity(Env env, daemon::NodeOptions options,
+                                               std::string server, NodeIdentity old, bool all) {
   const WallTime now = env.clock->wall();
   if (!old.valid_at(now)) {
-    SKIFF_CO_TRY(old.client, co_await renew_expired(env, options.server, old));
+    SKIFF_CO_TRY(old.client, co_await renew_expired(env, server, old));
     all = true;
   }
-  client::HttpClient client(env, old.access(options.server));
+  client::HttpClient client(env, old.access(server));
   NodeIdentity out = old;
   if (all || renewal_time(old.client, old.ca_pem) <= now) {
     SKIFF_CO_TRY(out.client, co_await certify_node_key(env, &client, options));
@@ -264,12 +265,13 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, daemon::ServerOptions op
   co_return out;
 }
 
-Task<Result<NodeIdentity>> join_as_node(Env env, daemon::ServerOptions options, Value server_info) {
-  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options.token));
+Task<Result<NodeIdentity>> join_as_node(Env env, daemon::NodeOptions options, std::string server,
+                                        std::string join_token, Value server_info) {
+  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(join_token));
   NodeIdentity out;
   out.ca_pem = server_info["ca"].as_string();
   out.settings = server_info["settings"];
-  client::ClusterAccess access = out.access(options.server);
+  client::ClusterAccess access = out.access(server);
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;
   client::HttpClient client(env, access);
@@ -288,7 +290,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, daemon::ServerOptions options, 
   SKIFF_CO_CHECK(files::write_public(directory + "/ca.crt", out.ca_pem));
   SKIFF_CO_CHECK(save_node_settings(options, out.settings));
   SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
-  co_return co_await renew_node_identity(env, options, std::move(out), false);
+  co_return co_await renew_node_identity(env, options, server, std::move(out), false);
 }
 
 }  // namespace skiff::agent

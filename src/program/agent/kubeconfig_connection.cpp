@@ -128,19 +128,18 @@ bool has_joined_with_kubeconfig(const std::string& data_dir) {
 }
 
 Task<Result<std::string>> KubeconfigConnection::load() {
-  if (file_exists(options_.data_dir + "/pki/ca.crt")) {
-    co_return Error{Code::conflict, options_.data_dir +
+  if (file_exists(node_.data_dir + "/pki/ca.crt")) {
+    co_return Error{Code::conflict, node_.data_dir +
                                         " belongs to a node of a skiff cluster: use another "
                                         "--data-dir with --kubeconfig"};
   }
-  const std::string saved_path = options_.kubeconfig();
-  if (has_joined_with_kubeconfig(options_.data_dir) && file_exists(saved_path)) {
+  const std::string saved_path = node_.kubeconfig();
+  if (has_joined_with_kubeconfig(node_.data_dir) && file_exists(saved_path)) {
     Result<ClusterAccess> saved = co_await client::load_kubeconfig(env_, saved_path, "");
-    const auto certificate =
-        saved ? node_certificate_in(*saved, options_.node_name) : saved.error();
+    const auto certificate = saved ? node_certificate_in(*saved, node_.node_name) : saved.error();
     if (!certificate) co_return annotate(certificate.error(), saved_path);
     if (*certificate) access_ = std::move(*saved);
-    cluster_dns_ = read_join_record(options_.data_dir)["cluster-dns"].as_string();
+    cluster_dns_ = read_join_record(node_.data_dir)["cluster-dns"].as_string();
   }
   saved_ = !access_.tls.identity.empty();
   SKIFF_CO_CHECK(co_await read_given_kubeconfig());
@@ -150,19 +149,19 @@ Task<Result<std::string>> KubeconfigConnection::load() {
 // The file is read again before each renewal, so that an administrator can replace an expired token
 // or certificate. It may be deleted once the node has joined, as kubeadm does.
 Task<Result<void>> KubeconfigConnection::read_given_kubeconfig() {
-  const std::string path = options_.join_kubeconfig;
+  const std::string path = options_.file;
   const auto current = Certificate::from_pem(access_.tls.identity.certificate_pem);
   bootstrap_.reset();
   if (current && !file_exists(path)) co_return Result<void>();
   Result<ClusterAccess> given = co_await client::load_kubeconfig(env_, path, "");
   const Result<void> usable = given ? check_access(*given) : given.error();
-  const auto offered = usable ? node_certificate_in(*given, options_.node_name) : usable.error();
+  const auto offered = usable ? node_certificate_in(*given, node_.node_name) : usable.error();
   if (!offered) co_return annotate(offered.error(), "--kubeconfig");
   if (current && !share_a_ca(given->tls.ca_pem, access_.tls.ca_pem)) {
     co_return Error{Code::conflict,
                     "--kubeconfig has the CA of another cluster; to leave the "
                     "old one, remove " +
-                        options_.kubeconfig()};
+                        node_.kubeconfig()};
   }
   if (!*offered) bootstrap_ = *given;
   const bool is_better =
@@ -175,15 +174,15 @@ Task<Result<void>> KubeconfigConnection::read_given_kubeconfig() {
 
 Task<Result<void>> KubeconfigConnection::open() {
   const bool is_first_start = !saved_;
-  daemon::JoinWait wait(options_.data_dir);
+  daemon::JoinWait wait(node_.data_dir);
   wait.report("connecting to " + access_.server + "; kubectl get csr may show a pending request");
   for (Backoff backoff(1s, 10s);;) {
     const Result<void> joined = co_await join(is_first_start);
     if (joined) break;
     if (joined.error().code == Code::unauthorized) {
-      co_return annotate(joined.error(),
-                         "failed to join; put a valid bootstrap token or node certificate in " +
-                             options_.join_kubeconfig);
+      co_return annotate(
+          joined.error(),
+          "failed to join; put a valid bootstrap token or node certificate in " + options_.file);
     }
     if (!is_transient(joined.error())) co_return annotate(joined.error(), "failed to join");
     log::warn("agent", "failed to join; retrying", {{"error", joined.error()}});
@@ -192,14 +191,14 @@ Task<Result<void>> KubeconfigConnection::open() {
   }
   // A full disk must not stop a node that has joined, because only a kubelet can free space.
   if (const Result<void> written = save(); !written && is_first_start) co_return written;
-  if (auto stored = pki::load_key_pair(options_.data_dir + "/pki", "kubelet")) {
+  if (auto stored = pki::load_key_pair(node_.data_dir + "/pki", "kubelet")) {
     serving_ = std::move(*stored);
   }
   // The kubelet's API does not wait for the approval of a request.
   const auto serving = Certificate::from_pem(serving_.certificate_pem);
   if (serving && env_.clock->wall() < serving->not_after() &&
-      serving->dns_names() == std::vector{options_.node_name} &&
-      covers_node_addresses(serving_, options_)) {
+      serving->dns_names() == std::vector{node_.node_name} &&
+      covers_node_addresses(serving_, node_)) {
     co_return Result<void>();
   }
   co_return sign_serving_certificate();
@@ -231,7 +230,7 @@ Task<Result<void>> KubeconfigConnection::request_certificate() {
   SKIFF_CO_TRY(
       const pki::KeyPair pair,
       co_await with_timeout(*env_.clock, kApprovalTimeout, "waiting for a certificate",
-                            request_client_certificate(env_, &requester, options_.node_name,
+                            request_client_certificate(env_, &requester, node_.node_name,
                                                        pki::PrivateKey::generate(*env_.random))));
   const http::TlsIdentity issued = joining::tls_identity(pair);
   SKIFF_CO_CHECK(http::check_identity(issued));
@@ -254,7 +253,7 @@ Task<Result<void>> KubeconfigConnection::find_cluster_dns() {
 Result<void> KubeconfigConnection::use_certificate() {
   if (!client_) client_ = std::make_unique<client::HttpClient>(env_, access_, "skiff-agent");
   SKIFF_CHECK(client_->set_access(access_));
-  SKIFF_TRY(client_ca_pem_, client_ca_of(access_, options_.kubelet_client_ca, env_.clock->wall()));
+  SKIFF_TRY(client_ca_pem_, client_ca_of(access_, options_.client_ca, env_.clock->wall()));
   return {};
 }
 
@@ -262,10 +261,10 @@ Result<void> KubeconfigConnection::use_certificate() {
 Result<void> KubeconfigConnection::save() {
   saved_ = false;
   const Value record = Value::object({{"kubeconfig", true}, {"cluster-dns", cluster_dns_}});
-  SKIFF_CHECK(write_if_changed(options_.data_dir + "/agent.json", api::to_json(record)));
-  SKIFF_CHECK(write_if_changed(options_.kubeconfig(), kubeconfig_of(access_)));
-  const daemon::NodeRecord node{options_.node_name, ""};
-  SKIFF_CHECK(node.write(options_.data_dir));
+  SKIFF_CHECK(write_if_changed(node_.data_dir + "/agent.json", api::to_json(record)));
+  SKIFF_CHECK(write_if_changed(node_.kubeconfig(), kubeconfig_of(access_)));
+  const daemon::NodeRecord node{node_.node_name, ""};
+  SKIFF_CHECK(node.write(node_.data_dir));
   saved_ = true;
   return {};
 }
@@ -274,13 +273,13 @@ Result<void> KubeconfigConnection::save() {
 Result<void> KubeconfigConnection::sign_serving_certificate() {
   const auto ca = pki::CertificateAuthority::create(*env_.clock, *env_.random, kSelfSigner);
   pki::LeafOptions leaf;
-  leaf.subject.common_name = options_.node_name;
-  leaf.dns_names = {options_.node_name};
-  leaf.ip_addresses = certified_addresses(options_);
+  leaf.subject.common_name = node_.node_name;
+  leaf.dns_names = {node_.node_name};
+  leaf.ip_addresses = certified_addresses(node_);
   leaf.server = true;
   SKIFF_TRY(serving_, ca.issue(*env_.clock, *env_.random, leaf));
   serving_.certificate_pem += ca.certificate().to_pem();
-  const Result<void> written = pki::save_key_pair(options_.data_dir + "/pki", "kubelet", serving_);
+  const Result<void> written = pki::save_key_pair(node_.data_dir + "/pki", "kubelet", serving_);
   if (!written) {
     log::error("agent", "failed to save the serving certificate", {{"error", written.error()}});
   }
@@ -355,11 +354,11 @@ WallTime KubeconfigConnection::serving_certificate_due_at() const {
 Task<Result<void>> KubeconfigConnection::renew_serving_certificate() {
   if (!options_.rotate_server_certificates) co_return sign_serving_certificate();
   SKIFF_CO_TRY(pki::KeyPair pair,
-               co_await request_serving_certificate(env_, client_.get(), options_.node_name,
-                                                    certified_addresses(options_)));
+               co_await request_serving_certificate(env_, client_.get(), node_.node_name,
+                                                    certified_addresses(node_)));
   SKIFF_CO_CHECK(http::check_identity(joining::tls_identity(pair)));
   serving_ = std::move(pair);
-  co_return pki::save_key_pair(options_.data_dir + "/pki", "kubelet", serving_);
+  co_return pki::save_key_pair(node_.data_dir + "/pki", "kubelet", serving_);
 }
 
 joining::KubeletIdentity KubeconfigConnection::identity() const {

@@ -12,8 +12,8 @@
 #include <string>
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/program/agent/options.hpp"
 #include "skiff/program/agent/problems.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
@@ -23,14 +23,14 @@ bool has_joined_with_kubeconfig(const std::string& data_dir);
 
 class KubeconfigConnection {
  public:
-  // `options` outlives this object.
-  KubeconfigConnection(Env env, const daemon::ServerOptions& options)
-      : env_(env), options_(options) {}
+  // Both options outlive this object.
+  KubeconfigConnection(Env env, const daemon::NodeOptions& node, const KubeconfigOptions& options)
+      : env_(env), node_(node), options_(options) {}
 
   // Reads the credentials without a request, and returns the API server's URL. Call first. Errors
   // of this function and the next are one user-facing line.
   Task<Result<std::string>> load();
-  // Joins the cluster; options.node_ip must be known. Waits for the API server only at the first
+  // Joins the cluster; the node's IPs must be known. Waits for the API server only at the first
   // start, or if the node's certificate has expired. Must succeed before the calls below.
   Task<Result<void>> open();
   // Rotates certificates until `group` is cancelled; this object outlives it. `identity_changed` is
@@ -71,7 +71,8 @@ class KubeconfigConnection {
   Task<Result<void>> renew_serving_certificate();
 
   Env env_;
-  const daemon::ServerOptions& options_;
+  const daemon::NodeOptions& node_;
+  const KubeconfigOptions& options_;
   client::ClusterAccess access_;  // without an identity until the node has a certificate
   std::optional<client::ClusterAccess> bootstrap_;  // a credential that is not the node's
   bool saved_ = false;                              // the data directory has the current state

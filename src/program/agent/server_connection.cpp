@@ -12,11 +12,15 @@
 
 namespace skiff::agent {
 
-ServerConnection::ServerConnection(Env env, OffsetClock& clock, daemon::ServerOptions& options)
+ServerConnection::ServerConnection(Env env, OffsetClock& clock, const daemon::NodeOptions& options,
+                                   const std::vector<std::string>& servers, std::string token)
     : env_(env),
       clock_(clock),
       options_(options),
-      servers_(env, clock, options.servers, options.data_dir + "/servers"),
+      configured_(servers),
+      token_(std::move(token)),
+      server_(servers.front()),
+      servers_(env, clock, servers, options.data_dir + "/servers"),
       changed_(env.executor) {}
 
 Task<Result<void>> ServerConnection::open() {
@@ -30,8 +34,7 @@ Task<Result<void>> ServerConnection::open() {
     found = co_await obtain_identity();
   }
   SKIFF_CO_TRY(identity_, std::move(found));
-  client_ =
-      std::make_unique<client::HttpClient>(env_, identity_.access(options_.server), "skiff-agent");
+  client_ = std::make_unique<client::HttpClient>(env_, identity_.access(server_), "skiff-agent");
   co_return Result<void>();
 }
 
@@ -60,7 +63,7 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
   constexpr Duration kServerTimeout = 5s;
   auto known = load_node_identity(options_);
   const bool corrupt = !known && known.error().code == Code::invalid;
-  if (corrupt && !options_.token.empty()) {
+  if (corrupt && !token_.empty()) {
     log::warn("agent", "the node's credentials are unusable; joining again",
               {{"error", known.error()}});
   } else if (!known && known.error().code != Code::not_found) {
@@ -69,22 +72,21 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
   const bool has_settings = known && known->settings.is_object();
   const bool complete = has_settings && !known->serving.certificate_pem.empty();
   if (complete && known->valid_at(clock_.wall())) co_return known;
-  if (!known && options_.token.empty()) {
+  if (!known && token_.empty()) {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create --agent on a server"};
   }
   daemon::JoinWait wait(options_.data_dir);
-  wait.report("connecting to " + options_.server);
+  wait.report("connecting to " + server_);
   std::string cluster_id;
   if (known) {
     SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(known->ca_pem));
     cluster_id = ca.fingerprint();
   } else {
-    SKIFF_CO_TRY(options_.token, token_for_joining(options_));
-    SKIFF_CO_TRY(options_.token,
-                 co_await joining::resolve_join_token(env_, options_.servers, options_.token,
-                                                      joining::JoinRole::agent, &wait));
-    SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options_.token));
+    SKIFF_CO_TRY(token_, token_for_joining(options_, token_));
+    SKIFF_CO_TRY(token_, co_await joining::resolve_join_token(env_, configured_, token_,
+                                                              joining::JoinRole::agent, &wait));
+    SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(token_));
     cluster_id = token.cluster_id;
   }
   const Duration timeout = has_settings ? kServerTimeout : Duration(24h);
@@ -98,22 +100,23 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
     co_return known;
   }
   if (!server_info) co_return server_info.error();
-  options_.server = servers_.current();
+  server_ = servers_.current();
   wait.report("the node's certificates are not issued yet; on a server, run skiff kubectl get csr");
-  if (!known) co_return co_await join_as_node(env_, options_, std::move(*server_info));
+  if (!known)
+    co_return co_await join_as_node(env_, options_, server_, token_, std::move(*server_info));
   if (!has_settings) {
     known->settings = (*server_info)["settings"];
     SKIFF_CO_CHECK(save_node_settings(options_, known->settings));
   }
   if (complete && known->valid_at(clock_.wall())) co_return known;
-  co_return co_await renew_node_identity(env_, options_, std::move(*known), false);
+  co_return co_await renew_node_identity(env_, options_, server_, std::move(*known), false);
 }
 
 // Each server opens connections of its own to kubelets.
 void ServerConnection::open_tunnels() {
   joining::TunnelOptions o;
-  o.kubelet_host = options_.binds_one_address() ? options_.bind_address : "127.0.0.1";
-  o.kubelet_port = static_cast<std::uint16_t>(options_.kubelet_port);
+  o.kubelet_host = options_.local_address();
+  o.kubelet_port = options_.kubelet_port;
   o.pods = pod_cidrs_;
   for (const std::string& server : servers_.all()) {
     auto& tunnel = tunnels_[server];
@@ -126,7 +129,7 @@ void ServerConnection::open_tunnels() {
 }
 
 void ServerConnection::switch_server() {
-  options_.server = servers_.current();
+  server_ = servers_.current();
   const Result<void> switched = apply_identity(identity_);
   if (!switched)
     log::error("agent", "failed to switch to the new server", {{"error", switched.error()}});
@@ -165,7 +168,7 @@ Task<void> ServerConnection::rotate_certificates() {
       co_await race(std::move(due), changed_.wait());
       continue;
     }
-    auto renewed = co_await renew_node_identity(env_, options_, identity_, false);
+    auto renewed = co_await renew_node_identity(env_, options_, server_, identity_, false);
     if (renewed) renewed->ca_pem = identity_.ca_pem;  // it may have changed meanwhile
     const Result<void> applied = renewed ? apply_identity(*renewed) : renewed.error();
     if (!applied) joining::count_renewal_errors(env_, 1);
@@ -195,7 +198,7 @@ Task<void> ServerConnection::rotate_certificates() {
 // must not stop the agent, because only a running kubelet can free space.
 void ServerConnection::write_files() const {
   const std::string kubeconfig =
-      joining::make_kubeconfig(identity_.ca_pem, "node", identity_.client, options_.server);
+      joining::make_kubeconfig(identity_.ca_pem, "node", identity_.client, server_);
   const daemon::NodeRecord record{options_.node_name, ""};
   for (const Result<void>& written :
        {record.write(options_.data_dir), files::write_private(options_.kubeconfig(), kubeconfig)}) {
@@ -205,7 +208,7 @@ void ServerConnection::write_files() const {
 }
 
 Result<void> ServerConnection::apply_identity(const NodeIdentity& renewed) {
-  SKIFF_CHECK(client_->set_access(renewed.access(options_.server)));
+  SKIFF_CHECK(client_->set_access(renewed.access(server_)));
   identity_ = renewed;
   write_files();
   identity_changed_();

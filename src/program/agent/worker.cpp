@@ -12,7 +12,6 @@
 #include "skiff/api/wellknown/autonomous_node.hpp"
 #include "skiff/api/wellknown/cluster_versions.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/users.hpp"
@@ -26,7 +25,6 @@
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/version.hpp"
-#include "skiff/program/daemon/zpages.hpp"
 #include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
@@ -74,53 +72,7 @@ std::string ensure_pod_log_dir(const std::string& data_dir) {
   return fallback;
 }
 
-// Applies the KubeletConfiguration file, then the flags.
-Result<void> configure(const daemon::ServerOptions& options, kubelet::Options& o) {
-  o.eviction_hard =
-      kubelet::default_eviction_hard(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
-  if (!options.kubelet_config.empty()) {
-    const auto text = files::read(options.kubelet_config);
-    if (!text) return annotate(text.error(), "--kubelet-config");
-    const auto ignored = kubelet::read_configuration(*text, o);
-    if (!ignored) return annotate(ignored.error(), options.kubelet_config);
-    std::string names;
-    for (const std::string& name : *ignored) names += (names.empty() ? "" : ", ") + name;
-    if (!names.empty()) {
-      log::warn("agent", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
-    }
-  }
-  if (options.seccomp_default) o.seccomp_default = true;
-  o.pod_security = options.node_pod_security_level;
-  if (o.pod_security != api::pod_security::Level::privileged) o.node_log_dir.clear();
-  if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
-  if (o.log_dir.empty()) o.log_dir = ensure_pod_log_dir(options.data_dir);
-  // The kubelet would create them without a record. It reports a failure for each pod.
-  (void)sys::create_host_directories(o.log_dir);
-  (void)sys::create_host_directories(std::filesystem::path(o.log_dir).parent_path() / "containers");
-  if (!options.credential_providers.empty()) {
-    auto read = kubelet::read_credential_providers(options.credential_providers,
-                                                   options.credential_provider_dir);
-    if (!read) return annotate(read.error(), "--image-credential-provider-config");
-    o.credential_providers = std::move(*read);
-  }
-  for (const std::string& label : options.node_labels) {
-    const std::size_t equals = label.find('=');
-    o.node_labels[label.substr(0, equals)] = label.substr(equals + 1);
-  }
-  o.node_taints.insert(o.node_taints.end(), options.node_taints.begin(), options.node_taints.end());
-  return {};
-}
-
-Result<void> add_registries(const std::string& given, runtime::ImageOptions& options) {
-  const std::string path = given.empty() ? "/etc/skiff/registries.yaml" : given;
-  const auto text = files::read(path);
-  if (!text && given.empty() && text.error().code == Code::not_found) return {};
-  if (!text) return annotate(text.error(), "--registries");
-  const Result<void> read = runtime::read_registries(*text, options);
-  return read ? read : Result<void>(annotate(read.error(), path));
-}
-
-bool changes_host(const daemon::ServerOptions& options) {
+bool changes_host(const daemon::NodeOptions& options) {
   return ::geteuid() == 0 && !(options.disabled("kubelet") && options.disabled("proxy"));
 }
 
@@ -131,41 +83,43 @@ Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
 
 }  // namespace
 
-Worker::Worker(Env env, daemon::ExitStack& exits, const daemon::ServerOptions& options,
-               WorkerAddresses addresses, client::Client& client, client::Client* informer_client)
+Worker::Worker(Env env, daemon::ExitStack& exits, const daemon::NodeOptions& node,
+               WorkerOptions options, WorkerAddresses addresses, client::Client& client,
+               client::Client* informer_client)
     : env_(env),
       exits_(exits),
-      options_(options),
+      node_(node),
+      options_(std::move(options)),
       addresses_(std::move(addresses)),
       client_(client),
       informers_(component_env(env, "node-informers"),
                  informer_client != nullptr ? *informer_client : client),
-      problems_(env, client, options.node_name) {}
+      problems_(env, client, node.node_name) {}
 Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const joining::KubeletIdentity& identity) {
-  if (options_.disabled("kubelet") && ::geteuid() != 0) {
+  if (node_.disabled("kubelet") && ::geteuid() != 0) {
     log::info("agent", "running without root: the service proxy and the Ingress proxy are off");
     co_return Result<void>();
   }
-  if (changes_host(options_)) {
-    begin_host_record(options_.data_dir);
+  if (changes_host(node_)) {
+    begin_host_record(node_.data_dir);
     disable_route_localnet();  // until the proxy has written its rules
   }
-  const bool has_pod_network = !options_.disabled("kubelet") && !options_.disabled("network");
-  if (options_.kubelet_only()) {
+  const bool has_pod_network = node_.runs_pod_network();
+  if (kubelet_only()) {
     nftables_ = false;  // all rules are the cluster's
-  } else if (has_pod_network || !options_.disabled("proxy")) {
+  } else if (has_pod_network || !node_.disabled("proxy")) {
     SKIFF_CO_CHECK(detect_nftables());
   }
-  if (has_pod_network && options_.pod_network == "cni" && !options_.kubelet_only())
-    component_pods_ = std::make_unique<NodeComponentPods>(env_, options_.node_name);
-  if (!options_.disabled("proxy")) {
+  if (has_pod_network && node_.cluster.uses_cni() && !kubelet_only())
+    component_pods_ = std::make_unique<NodeComponentPods>(env_, node_.node_name);
+  if (!node_.disabled("proxy")) {
     watch_server_addresses();
     make_proxy();
   }
-  if (!options_.kubelet_only()) make_feature_controllers();
-  if (!options_.disabled("kubelet")) {
+  if (!kubelet_only()) make_feature_controllers();
+  if (!node_.disabled("kubelet")) {
     if (const Result<void> open = make_dns(); !open) {
       log::warn("agent", "failed to start cluster DNS; pods on this node cannot resolve Services",
                 {{"error", open.error()}});
@@ -188,9 +142,9 @@ Task<Result<void>> Worker::make(const joining::KubeletIdentity& identity) {
 
 void Worker::add_problem_sources() {
   client::ListOptions readable;  // upstream's Node authorizer lets a node read only itself
-  if (options_.kubelet_only()) readable.field_selector = "metadata.name=" + options_.node_name;
+  if (kubelet_only()) readable.field_selector = "metadata.name=" + node_.node_name;
   problems_.expect_node(client::TypedInformer<api::corev1::Node>(informers_, readable));
-  if (options_.kubelet_only() && kubelet_options_.cluster_dns.empty()) {
+  if (kubelet_only() && options_.kubelet.cluster_dns.empty()) {
     const NodeProblems::Problem problem{
         "pods use the host's name servers, because there is no Service kube-system/kube-dns",
         "restart skiff once it exists, or set --cluster-dns"};
@@ -218,11 +172,11 @@ void Worker::add_problem_sources() {
     return {"failed to write the rules for NetworkPolicies, so they may not be enforced",
             "remove the cause, which that node's log names; skiff retries"};
   });
-  problems_.report_overlap_with(addresses_.cluster);
-  problems_.report_overlap_with(addresses_.service);
+  problems_.report_overlap_with(node_.cluster.cluster_cidr);
+  problems_.report_overlap_with(node_.cluster.service_cidr);
   problems_.add_source([this] {
     if (!network_->ready() || !network_->failure().empty()) return NodeProblems::Problem();
-    return check_route_to_pods(network_->gateway(), addresses_.cluster);
+    return check_route_to_pods(network_->gateway(), node_.cluster.cluster_cidr);
   });
   problems_.add_source([this, retried_problem] {
     return retried_problem("failed to restore the pod network: ", network_->failure());
@@ -237,7 +191,7 @@ void Worker::add_problem_sources() {
 }
 
 Task<Result<void>> Worker::start(TaskGroup& group) {
-  if (changes_host(options_)) exits_.defer(disable_route_localnet);
+  if (changes_host(node_)) exits_.defer(disable_route_localnet);
   if (test_pods_) exits_.defer_task("test pods", [this] { return test_pods_->remove_pods(); });
   exits_.defer_join("node components", group);
   supervise(env_, "node-informers", group, [this](TaskGroup& tasks) { informers_.start(tasks); });
@@ -277,7 +231,7 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
       tasks.spawn("preload images",
-                  preload_images(env_, &node_images(), &problems_, options_.data_dir + "/preload"));
+                  preload_images(env_, &node_images(), &problems_, node_.data_dir + "/preload"));
     });
   }
   co_return Result<void>();
@@ -306,10 +260,10 @@ void Worker::create_kubelet() {
   network::PodNetwork* network = pod_network();
   if (component_pods_ && network != nullptr) {
     component_pods_->set_network(*std::exchange(network, component_pods_.get()));
-    kubelet_options_.builtin_pods = component_pods_->manifests();
+    options_.kubelet.builtin_pods = component_pods_->manifests();
   }
   kubelet_ = std::make_unique<kubelet::Kubelet>(env, client_, informers_, *runtime_, node_images(),
-                                                network, kubelet_options_);
+                                                network, options_.kubelet);
 }
 
 Task<void> Worker::kill_pods() {
@@ -328,8 +282,8 @@ Task<void> Worker::stop_kubelet() {
 }
 
 void Worker::set_identity(const joining::KubeletIdentity& identity) {
-  kubelet_options_.tls = kubelet_tls(identity);
-  kubelet_options_.client_identity = joining::tls_identity(identity.client);
+  options_.kubelet.tls = kubelet_tls(identity);
+  options_.kubelet.client_identity = joining::tls_identity(identity.client);
   if (!kubelet_) return;
   if (const auto ok =
           kubelet_->set_tls(kubelet_tls(identity), joining::tls_identity(identity.client));
@@ -346,13 +300,12 @@ void Worker::FeatureController::create() {
 
 void Worker::make_feature_controllers() {
   Feature::Controllers descriptors;
-  if (!options_.disabled("kubelet")) {
+  if (!node_.disabled("kubelet")) {
     descriptors.push_back({"load-balancer-ports", "", [this](controllers::Context context) {
-                             return make_balancer_ports(context, options_.node_name);
+                             return make_balancer_ports(context, node_.node_name);
                            }});
   }
-  for (const auto& feature : options_.features)
-    feature->add_node_controllers(options_, descriptors);
+  for (const auto& feature : node_.features) feature->add_node_controllers(node_, descriptors);
   for (const controllers::ControllerDescriptor& descriptor : descriptors) {
     const controllers::Context context{component_env(env_, descriptor.name), &client_, &informers_,
                                        nullptr, component_pods_.get()};
@@ -363,18 +316,14 @@ void Worker::make_feature_controllers() {
 
 Task<Result<void>> Worker::open_images() {
   for (bool reported = false;; reported = true) {
-    SKIFF_CO_TRY(const bool locked, try_lock_images(options_.data_dir));
+    SKIFF_CO_TRY(const bool locked, try_lock_images(node_.data_dir));
     if (locked) break;
     if (!reported)
       log::info("agent", "waiting for another skiff process to release the image store lock");
     co_await env_.clock->sleep_for(100ms);
   }
-  runtime::ImageOptions image_options;
-  image_options.root = options_.data_dir + "/images";
-  image_options.default_registry = options_.default_registry;
-  SKIFF_CO_CHECK(add_registries(options_.registries, image_options));
-  images_ = std::make_unique<runtime::ImageStore>(component_env(env_, "images"),
-                                                  std::move(image_options));
+  options_.images.root = node_.data_dir + "/images";
+  images_ = std::make_unique<runtime::ImageStore>(component_env(env_, "images"), options_.images);
   runtime::ImageConfig demo = demo_image();
   std::error_code ec;
   const std::string program = std::filesystem::read_symlink("/proc/self/exe", ec);
@@ -392,15 +341,16 @@ Task<Result<void>> Worker::open_images() {
 
 Task<Result<void>> Worker::make_runtime() {
   const Env env = component_env(env_, "runtime");
-  const std::string& socket = options_.container_runtime_socket;
+  const std::string& socket = options_.runtime_socket;
   if (!uses_cri()) SKIFF_CO_CHECK(sys::check_kernel());
   SKIFF_CO_CHECK(co_await open_images());
-  SKIFF_CO_CHECK(co_await switch_runtime(env, options_.data_dir, socket));
+  SKIFF_CO_CHECK(co_await switch_runtime(env, node_.data_dir, socket));
   if (uses_cri()) {
-    const runtime::RemoteOptions remote = remote_options(options_.data_dir, socket);
-    SKIFF_CO_TRY(cri_images_, runtime::make_remote_images(env, remote, options_.default_registry));
+    const runtime::RemoteOptions remote = remote_options(node_.data_dir, socket);
+    SKIFF_CO_TRY(cri_images_,
+                 runtime::make_remote_images(env, remote, options_.images.default_registry));
   }
-  auto created = make_node_runtime(env, options_.data_dir, socket);
+  auto created = make_node_runtime(env, node_.data_dir, socket);
   if (!created) {
     log::warn(
         "agent",
@@ -425,48 +375,50 @@ Task<Result<void>> Worker::make_runtime() {
 Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity) {
   SKIFF_CO_CHECK(co_await make_runtime());
   if (!runtime_) co_return Result<void>();
-  if (!options_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());
+  if (!node_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());
 
-  kubelet::Options o;
-  o.node_name = options_.node_name;
-  o.node_ip = options_.node_ip;
-  o.second_node_ip = options_.second_node_ip;
-  o.external_ips = options_.node_external_ips;
-  o.root_dir = options_.data_dir + "/kubelet";
-  o.storage_dir = options_.data_dir + "/storage";
-  o.memory_dir = daemon::runtime_state_dir(options_.data_dir) + "/volumes";
-  o.node_log_dir = "/var/log";
-  o.deleted_volume_retention = options_.deleted_volume_age;
-  o.cluster_dns = options_.kubelet_only() ? addresses_.cluster_dns : options_.cluster_dns();
+  kubelet::Options& o = options_.kubelet;
+  o.node_name = node_.node_name;
+  o.node_ip = node_.node_ip();
+  o.second_node_ip = node_.second_node_ip();
+  for (const auto& ip : node_.external_ips) o.external_ips.push_back(ip.to_string());
+  o.root_dir = node_.data_dir + "/kubelet";
+  o.storage_dir = node_.data_dir + "/storage";
+  o.memory_dir = daemon::runtime_state_dir(node_.data_dir) + "/volumes";
+  if (o.cluster_dns == WorkerOptions::kFromCluster) {
+    o.cluster_dns =
+        kubelet_only() ? addresses_.cluster_dns : daemon::comma_separated(node_.cluster_dns());
+  }
+  if (!node_.cluster.nameservers.empty())
+    o.cluster_dns = daemon::comma_separated(node_.cluster.nameservers);
   o.policies = policies_.get();
-  o.static_pods = options_.data_dir + "/static-pods";
-  o.cluster_domain = options_.cluster_domain;
+  if (o.cluster_domain == WorkerOptions::kFromCluster) o.cluster_domain = node_.cluster.domain;
   o.version = daemon::kubernetes_version();
-  o.default_registry = options_.default_registry;
-  o.upstream_cluster = options_.kubelet_only();
+  o.default_registry = options_.images.default_registry;
   if (o.upstream_cluster) o.api_clients.clear();  // the cluster authorizes its API server
   if (!o.upstream_cluster) add_network_annotations(o);
-  o.zpages = daemon::kubelet_zpages(env_.clock, &options_);
-  o.autonomous = options_.autonomous;
-  o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";
+  o.node_annotations[wellknown::kAutonomousNode] = o.autonomous ? "true" : "";
   o.node_annotations[wellknown::kClusterVersionsAnnotation] =
       wellknown::cluster_versions_annotation();
-  if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
-  o.port = static_cast<std::uint16_t>(options_.kubelet_port);
-  o.bind_address = options_.bind_address;
+  if (!node_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
+  for (const auto& [key, value] : options_.labels) o.node_labels[key] = value;
+  o.port = node_.kubelet_port;
+  o.bind_address = node_.bind_address.to_string();
   o.tls = kubelet_tls(identity);
   o.client_identity = joining::tls_identity(identity.client);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);
-  o.root_alias = ensure_kubelet_alias(o.root_dir, options_.data_dir == cmdutil::default_data_dir());
-  SKIFF_CO_CHECK(configure(options_, o));
+  o.root_alias = ensure_kubelet_alias(o.root_dir, node_.data_dir == cmdutil::default_data_dir());
+  if (o.log_dir.empty()) o.log_dir = ensure_pod_log_dir(node_.data_dir);
+  // The kubelet would create them without a record. It reports a failure for each pod.
+  (void)sys::create_host_directories(o.log_dir);
+  (void)sys::create_host_directories(std::filesystem::path(o.log_dir).parent_path() / "containers");
   o.reuse_last_image =
-      options_.autonomous || !options_.agent || o.node_labels.contains(wellknown::kLocalCluster);
+      o.autonomous || !node_.agent || o.node_labels.contains(wellknown::kLocalCluster);
   const Result<void> limited = co_await runtime_->limit_all_pods(kubelet::limits_of_all_pods(o));
   if (!limited)
     log::warn("agent", "failed to enforce the reserved resources", {{"error", limited.error()}});
-  kubelet_options_ = std::move(o);
-  if (!options_.kubelet_only()) make_test_pods(kDemoImage);
+  if (!kubelet_only()) make_test_pods(kDemoImage);
   create_kubelet();
   exits_.defer([this] { kubelet_.reset(); });  // before its runtime is closed
   co_return Result<void>();

@@ -15,41 +15,32 @@
 namespace skiff::agent {
 namespace {
 
-std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
-  std::vector<netlink::IpAddress> out;
-  for (const std::string_view text : split_nonempty(list, ",")) {
-    if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
-  }
-  return out;
-}
-
 // With --disable network-policy, the administrator has already chosen not to rely on skiff.
-bool leaves_policies_to_plugin(const daemon::ServerOptions& options) {
-  return options.pod_network == "cni" && !options.disabled("network") &&
+bool leaves_policies_to_plugin(const daemon::NodeOptions& options) {
+  return options.cluster.uses_cni() && !options.disabled("network") &&
          !options.disabled("network-policy");
 }
 
-std::vector<netlink::IpAddress> node_ips_of(const daemon::ServerOptions& options) {
-  return addresses_in(options.node_ip + "," + options.second_node_ip);
-}
-
-network::Underlay underlay_of(const daemon::ServerOptions& options) {
+network::Underlay underlay_of(const daemon::NodeOptions& options) {
   network::Underlay out;
-  if (options.pod_network == "vxlan") out.encapsulation = network::Encapsulation::vxlan;
-  if (options.pod_network == "wireguard") out.encapsulation = network::Encapsulation::wireguard;
-  if (const auto address = netlink::IpAddress::parse(options.node_ip)) out.node_ip = *address;
-  out.mtu = static_cast<std::uint32_t>(options.pod_network_mtu);
+  if (options.cluster.pod_network == daemon::PodNetwork::vxlan)
+    out.encapsulation = network::Encapsulation::vxlan;
+  if (options.cluster.pod_network == daemon::PodNetwork::wireguard)
+    out.encapsulation = network::Encapsulation::wireguard;
+  out.node_ip = options.ips.front();
+  out.mtu = options.cluster.mtu;
   return out;
 }
 
-std::vector<netlink::Prefix> node_port_ranges_of(const daemon::ServerOptions& options) {
+std::vector<netlink::Prefix> node_port_ranges_of(const daemon::NodeOptions& options,
+                                                 const std::vector<NodePortAddresses>& entries) {
   std::vector<netlink::Prefix> out;
-  for (const std::string& text : options.nodeport_addresses) {
-    if (const auto range = netlink::Prefix::parse(text)) {
+  for (const auto& [range] : entries) {
+    if (range) {
       out.push_back(*range);
       continue;
     }
-    for (const netlink::IpAddress& primary : node_ips_of(options)) {
+    for (const netlink::IpAddress& primary : options.ips) {
       out.push_back({primary, static_cast<std::uint8_t>(primary.v6 ? 128 : 32)});
     }
   }
@@ -58,27 +49,23 @@ std::vector<netlink::Prefix> node_port_ranges_of(const daemon::ServerOptions& op
 
 // A server's own pods do not use its advertised address: many NAT routers do not send packets back
 // to where they came from.
-network::AddressMap own_server_alias(const daemon::ServerOptions& options) {
-  const auto advertised = netlink::IpAddress::parse(options.advertised_ip());
+network::AddressMap own_server_alias(const daemon::NodeOptions& options) {
+  const auto advertised = options.advertised_ip();
   if (!advertised || options.advertised_url().empty()) return {};
   const auto listening =
-      options.binds_one_address() ? addresses_in(options.bind_address) : node_ips_of(options);
+      options.binds_one_address() ? daemon::Addresses{options.bind_address} : options.ips;
   for (const netlink::IpAddress& own : listening) {
     if (own.v6 == advertised->v6 && !own.loopback()) return {{*advertised, own}};
   }
   return {};
 }
 
-network::CniOptions cni_options_of(const daemon::ServerOptions& options,
-                                   const netlink::Ranges& cluster) {
-  network::CniOptions o;
-  o.config_dir = options.cni_config_dir;
-  o.plugin_dirs = options.cni_plugin_dirs;
+network::CniOptions cni_options_of(const daemon::NodeOptions& options, network::CniOptions o) {
+  const netlink::Ranges& cluster = options.cluster.cluster_cidr;
   o.state_dir = options.data_dir + "/cni";
   o.host_ports = options.disabled("proxy");
   // Where the cluster's ranges are unknown, the node's first family decides, as upstream.
-  o.v6_first = cluster.list.empty() ? options.node_ip.find(':') != std::string::npos
-                                    : cluster.list.front().address.v6;
+  o.v6_first = cluster.list.empty() ? options.ips.front().v6 : cluster.list.front().address.v6;
   return o;
 }
 
@@ -94,7 +81,7 @@ controllers::ComponentPods::Spec dns_pod() {
   return spec;
 }
 
-std::string plugin_socket_of(const daemon::ServerOptions& options) {
+std::string plugin_socket_of(const daemon::NodeOptions& options) {
   return daemon::runtime_state_dir(options.data_dir) + "/cni.sock";
 }
 
@@ -104,7 +91,7 @@ Result<void> Worker::detect_nftables() {
   const Result<void> supported = proxy::check();
   nftables_ = supported.has_value();
   if (nftables_) return supported;
-  if (options_.proxy_mode == "nftables") {
+  if (options_.proxy_mode == ProxyMode::nftables) {
     return annotate(supported.error(), "--proxy-mode nftables");
   }
   log::warn("agent",
@@ -115,13 +102,13 @@ Result<void> Worker::detect_nftables() {
 }
 
 bool Worker::uses_userspace_proxy() const {
-  return !nftables_ || options_.proxy_mode == "userspace";
+  return !nftables_ || options_.proxy_mode == ProxyMode::userspace;
 }
 
 void Worker::watch_server_addresses() {
   using api::corev1::Node;
-  if (!options_.agent) {
-    server_aliases_ = own_server_alias(options_);
+  if (!node_.agent) {
+    server_aliases_ = own_server_alias(node_);
     return;
   }
   client::TypedInformer<Node>(informers_)
@@ -139,15 +126,13 @@ void Worker::watch_server_addresses() {
 void Worker::make_proxy() {
   const Env env = component_env(env_, "proxy");
   const ComponentScope scope(env);
-  proxy::Options o;
+  proxy::Options o = options_.proxy;
   o.userspace = uses_userspace_proxy();
-  o.node_name = options_.node_name;
-  o.cluster_cidr = addresses_.cluster;
-  o.health_address = options_.bind_address;
+  o.node_name = node_.node_name;
+  o.cluster_cidr = node_.cluster.cluster_cidr;
+  o.health_address = node_.bind_address.to_string();
   o.health_port = proxy::kHealthPort;
-  o.node_port_ranges = node_port_ranges_of(options_);
-  o.conntrack_max_per_core = options_.conntrack_max_per_core;
-  o.conntrack_min = options_.conntrack_min;
+  o.node_port_ranges = node_port_ranges_of(node_, options_.node_port_addresses);
   proxy_ = std::make_unique<proxy::Proxy>(env, informers_, std::move(o));
   proxy_->set_apiserver_aliases(server_aliases_);
 }
@@ -156,12 +141,12 @@ Result<void> Worker::make_dns() {
   const Env env = component_env(env_, "dns");
   const ComponentScope scope(env);
   dns::Options o;
-  o.addresses = addresses_in(options_.cluster_dns());
+  o.addresses = node_.cluster_dns();
   if (o.addresses.empty()) return {};
-  o.node_name = options_.node_name;
-  o.domain = options_.cluster_domain;
-  o.cluster_cidr = addresses_.cluster;
-  o.service_cidr = addresses_.service;
+  o.node_name = node_.node_name;
+  o.domain = node_.cluster.domain;
+  o.cluster_cidr = node_.cluster.cluster_cidr;
+  o.service_cidr = node_.cluster.service_cidr;
   if (component_pods_ && nftables_) o.pod = &component_pods_->add(dns_pod());
   auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
   if (const Result<void> open = server->listen(); !open) {
@@ -181,74 +166,74 @@ Task<Result<void>> Worker::make_network() {
     problems_.add({"only pods with hostNetwork run: " + supported.error().message, kRestartAdvice});
     co_return Result<void>();
   }
-  if (options_.pod_network == "cni") {
+  if (node_.cluster.uses_cni()) {
     co_await make_cni_network();
     co_return Result<void>();
   }
   network::Options o;
-  o.cluster_cidr = addresses_.cluster;
-  o.service_cidr = addresses_.service;
+  o.cluster_cidr = node_.cluster.cluster_cidr;
+  o.service_cidr = node_.cluster.service_cidr;
   o.node_addresses = addresses_.node_addresses;
   o.nftables = nftables_;
-  o.underlay = underlay_of(options_);
+  o.underlay = underlay_of(node_);
   network_ = std::make_unique<network::Network>(env_, std::move(o));
   co_await make_extensible_network();
   if (uses_cri()) cri_network_ = make_cri_network(env_, *runtime_, network_.get());
   network::RouteOptions route_options;
-  route_options.node_name = options_.node_name;
-  route_options.cluster_cidr = addresses_.cluster;
-  route_options.underlay = underlay_of(options_);
-  route_options.external_ips = options_.pod_network_addresses == "external";
+  route_options.node_name = node_.node_name;
+  route_options.cluster_cidr = node_.cluster.cluster_cidr;
+  route_options.underlay = underlay_of(node_);
+  route_options.external_ips = node_.cluster.addresses == daemon::AddressType::external;
   route_options.publish_other_addresses = addresses_.node_ip_detected;
   route_options.server_addresses = addresses_.server_addresses;
   routes_ = std::make_unique<network::RouteController>(env_, client_, informers_,
                                                        std::move(route_options));
   const Result<void> opened = co_await routes_->open();
-  if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
+  if (!opened)
+    co_return annotate(opened.error(), "--pod-network " + node_.cluster.pod_network_name());
   network::PolicyOptions policy_options;
-  policy_options.node_name = options_.node_name;
-  policy_options.cluster_dns = addresses_in(options_.cluster_dns());
-  policy_options.cluster_cidr = addresses_.cluster;
+  policy_options.node_name = node_.node_name;
+  policy_options.cluster_dns = node_.cluster_dns();
+  policy_options.cluster_cidr = node_.cluster.cluster_cidr;
   policy_options.nftables = nftables_;
-  if (!options_.disabled("network-policy")) {
+  if (!node_.disabled("network-policy")) {
     const Env env = component_env(env_, "network-policy");
     const ComponentScope scope(env);
     policies_ =
         std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
   }
-  const firewall::PodTraffic traffic{addresses_.cluster};
-  firewall_ = std::make_unique<network::HostFirewall>(env_, informers_, options_.node_name, traffic,
+  const firewall::PodTraffic traffic{node_.cluster.cluster_cidr};
+  firewall_ = std::make_unique<network::HostFirewall>(env_, informers_, node_.node_name, traffic,
                                                       nftables_);
   pod_cidr_ = std::make_unique<PodCidr>(
-      env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
+      env_, client_, informers_, node_.node_name, node_.data_dir + "/pod-range",
       [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
   co_return co_await pod_cidr_->begin();
 }
 
 Task<void> Worker::make_extensible_network() {
   network::PluginOptions o;
-  o.cni = cni_options_of(options_, addresses_.cluster);
-  o.socket = plugin_socket_of(options_);
-  o.node_name = options_.node_name;
-  o.install_at_start =
-      uses_cri() || options_.cni_config_dir != daemon::ServerOptions().cni_config_dir;
+  o.cni = cni_options_of(node_, options_.cni);
+  o.socket = plugin_socket_of(node_);
+  o.node_name = node_.node_name;
+  o.install_at_start = uses_cri() || options_.cni.config_dir != WorkerOptions().cni.config_dir;
   extensible_network_ =
       std::make_unique<network::ExtensibleNetwork>(env_, informers_, *network_, std::move(o));
   return extensible_network_->open(sandbox_ids());
 }
 
 Task<void> Worker::make_cni_network() {
-  if (leaves_policies_to_plugin(options_)) {
+  if (leaves_policies_to_plugin(node_)) {
     log::warn("agent",
               "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
               "does, add --disable network-policy to turn off this warning");
   }
-  network::remove_plugin_config(options_.cni_config_dir, plugin_socket_of(options_));
+  network::remove_plugin_config(options_.cni.config_dir, plugin_socket_of(node_));
   if (uses_cri()) {
     cri_network_ = make_cri_network(env_, *runtime_, nullptr);
     co_return;
   }
-  cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(options_, addresses_.cluster));
+  cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(node_, options_.cni));
   co_await cni_->open(sandbox_ids());
 }
 
@@ -266,13 +251,14 @@ std::set<std::string> Worker::sandbox_ids() const {
 
 Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
   const bool inside = std::ranges::all_of(ranges.list, [this](const auto& range) {
-    return addresses_.cluster.contains(range.address);
+    return node_.cluster.cluster_cidr.contains(range.address);
   });
-  if (!inside || ranges.list.size() != addresses_.cluster.list.size()) {
+  if (!inside || ranges.list.size() != node_.cluster.cluster_cidr.list.size()) {
     log::warn("agent",
               "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
               "allocate new ones",
-              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", addresses_.cluster.to_string()}});
+              {{"podCIDRs", ranges.to_string()},
+               {"clusterCIDR", node_.cluster.cluster_cidr.to_string()}});
   }
   SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
   std::set<std::string> live = sandbox_ids();
@@ -283,16 +269,15 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
 void Worker::add_network_annotations(kubelet::Options& kubelet) const {
   auto& annotations = kubelet.node_annotations;
   annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
-  annotations[wellknown::kNetworkPolicyByPlugin] =
-      leaves_policies_to_plugin(options_) ? "true" : "";
+  annotations[wellknown::kNetworkPolicyByPlugin] = leaves_policies_to_plugin(node_) ? "true" : "";
   const auto reserve = [&annotations](const char* owner, bool enabled, const std::string& ports) {
     annotations[wellknown::reserved_ports_annotation(owner)] = enabled ? ports : "";
   };
   using wellknown::port_name;
-  reserve("api-server", !options_.agent, port_name("TCP", options_.https_port));
-  reserve("kubelet", true, port_name("TCP", options_.kubelet_port));
+  reserve("api-server", !node_.agent, port_name("TCP", node_.https_port));
+  reserve("kubelet", true, port_name("TCP", node_.kubelet_port));
   reserve("service-proxy", proxy_ != nullptr, port_name("TCP", proxy::kHealthPort));
-  const bool wireguard = options_.pod_network == "wireguard";
+  const bool wireguard = node_.cluster.pod_network == daemon::PodNetwork::wireguard;
   reserve("pod-network", routes_ != nullptr,
           port_name("UDP", wireguard ? network::kWireGuardPort : network::kVxlanPort));
   reserve("cluster-dns", dns_ != nullptr,

@@ -15,10 +15,9 @@ namespace {
 // The longest wait for a test pod's mirror pod or Service. The probes show if either is missing.
 constexpr Duration kTestObjectTimeout = 5s;
 
-void append_addresses(std::string_view list, std::vector<netlink::IpAddress>& out) {
-  for (const std::string_view text : split_nonempty(list, ",")) {
-    const auto address = netlink::IpAddress::parse(text);
-    if (address && !address->loopback()) out.push_back(*address);
+void append_addresses(const daemon::Addresses& list, std::vector<netlink::IpAddress>& out) {
+  for (const netlink::IpAddress& address : list) {
+    if (!address.loopback()) out.push_back(address);
   }
 }
 
@@ -151,20 +150,19 @@ void Worker::make_test_pods(std::string image) {
   o.uses_cri = uses_cri();
   o.image = [this, image] { return images_->resolve(image); };
   o.check_node = [this] {
-    return check_pod_prerequisites(env_, &client_, &kubelet_options_,
-                                   options_.data_dir + "/images");
+    return check_pod_prerequisites(env_, &client_, &options_.kubelet, node_.data_dir + "/images");
   };
   const bool has_cni_plugin = !network_ && pod_network() != nullptr;
   // A plugin may translate Service addresses itself, and would not know this Service.
-  const bool has_service = network_ && !options_.disabled("proxy");
+  const bool has_service = network_ && !node_.disabled("proxy");
   if (has_cni_plugin) {
     o.on_create = [this, image](const TestPodInfo* pod) {
-      return create_test_mirror(env_, &client_, test_mirror(pod->id, options_.node_name, image));
+      return create_test_mirror(env_, &client_, test_mirror(pod->id, node_.node_name, image));
     };
     o.on_removed = [this](std::string id) {
       return delete_test_mirror(env_, &client_, std::move(id));
     };
-    kubelet_options_.is_test_pod = [this](const std::string& id) {
+    options_.kubelet.is_test_pod = [this](const std::string& id) {
       return test_pods_->contains(id);
     };
   } else if (has_service) {
@@ -173,24 +171,21 @@ void Worker::make_test_pods(std::string image) {
   }
   o.describe_node = [this, has_cni_plugin, has_service] {
     TestPodInfo info;
-    append_addresses(options_.cluster_dns(), info.dns_servers);
-    info.cluster_domain = options_.cluster_domain;
-    const auto bound = netlink::IpAddress::parse(options_.bind_address);
-    const bool everywhere = !bound || bound->unspecified();
-    append_addresses(
-        everywhere ? options_.node_ip + "," + options_.second_node_ip : options_.bind_address,
-        info.host_addresses);
+    append_addresses(node_.cluster_dns(), info.dns_servers);
+    info.cluster_domain = node_.cluster.domain;
+    append_addresses(node_.binds_one_address() ? daemon::Addresses{node_.bind_address} : node_.ips,
+                     info.host_addresses);
     info.has_cni_plugin = has_cni_plugin;
     // No Service is given the first address of a range.
-    for (const netlink::Prefix& range : addresses_.service.list) {
+    for (const netlink::Prefix& range : node_.cluster.service_cidr.list) {
       if (has_service) info.service_addresses.push_back(first_address(range));
     }
-    info.has_service_proxy = !options_.disabled("proxy");
-    info.ca_pem = kubelet_options_.tls.client_ca_pem;
+    info.has_service_proxy = !node_.disabled("proxy");
+    info.ca_pem = options_.kubelet.tls.client_ca_pem;
     return info;
   };
   test_pods_ = std::make_shared<TestPods>(env_, *runtime_, std::move(o));
-  kubelet_options_.test_pods = test_pods_;
+  options_.kubelet.test_pods = test_pods_;
 }
 
 }  // namespace skiff::agent

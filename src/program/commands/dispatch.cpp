@@ -25,7 +25,6 @@
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/command_line.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/server/server.hpp"
 #include "version.hpp"
@@ -52,20 +51,20 @@ int server_main(std::vector<std::string> args) {
     args.erase(args.begin());
     return cmdutil::run_command(server_remove_main, {"skiff server remove", std::move(args)});
   }
-  auto options = daemon::parse_server_options(args, cmdutil::environment_variables());
+  auto options = server::parse_server_options(args, cmdutil::environment_variables());
   if (!options) return report_invalid_options(args, options.error());
-  if (options->help) {
-    std::fputs(daemon::server_help().c_str(), stdout);
+  if (options->process.help) {
+    std::fputs(server::server_help().c_str(), stdout);
     return 0;
   }
   return server::run_server(std::move(*options));
 }
 
 int agent_main(std::vector<std::string> args) {
-  auto options = daemon::parse_agent_options(args, cmdutil::environment_variables());
+  auto options = agent::parse_agent_options(args, cmdutil::environment_variables());
   if (!options) return report_invalid_options(args, options.error());
-  if (options->help) {
-    std::fputs(daemon::agent_help().c_str(), stdout);
+  if (options->process.help) {
+    std::fputs(agent::agent_help().c_str(), stdout);
     return 0;
   }
   return agent::run_agent(std::move(*options));

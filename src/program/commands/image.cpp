@@ -29,7 +29,6 @@
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/process.hpp"
 
 namespace skiff::commands {

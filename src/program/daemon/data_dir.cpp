@@ -14,7 +14,6 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/storage/store/rejoin_advice.hpp"
 
 namespace skiff::daemon {
 namespace {
@@ -106,25 +105,6 @@ Result<void> forget_datastore(const std::string& data_dir) {
   return NodeRecord{NodeRecord::read(data_dir).node_name, ""}.write(data_dir);
 }
 
-Result<void> check_state_is_present(const ServerOptions& options) {
-  const std::string& directory = options.data_dir;
-  const std::string datastore = NodeRecord::read(directory).datastore;
-  std::vector<const char*> required;
-  // Both files are written only after a database was created.
-  const bool had_database = !datastore.empty() || is_present(directory + "/state.db-mark");
-  // A member of a Raft cluster may get its database back from the others.
-  if (had_database && datastore != "raft") required.push_back("/state.db");
-  if (!datastore.empty()) {
-    required.insert(required.end(), {"/pki/ca.crt", "/pki/ca.key", "/pki/service-account.key"});
-  }
-  if (datastore == "raft") required.insert(required.end(), {"/server.json", "/raft"});
-  for (const char* name : required) {
-    const Result<void> present = check_not_lost(directory + name);
-    if (!present) return with_recovery_advice(present.error(), options);
-  }
-  return {};
-}
-
 Result<void> check_not_lost(const std::string& path) {
   if (!is_missing_or_empty(path)) return {};
   return invalid(path + " is missing or empty, but this data directory has held a cluster");
@@ -147,25 +127,6 @@ Result<std::string> archive_damaged_database(const std::string& data_dir) {
     if (ec) return errno_error(ec.value(), "failed to move " + data_dir + name);
   }
   return directory();
-}
-
-Error with_recovery_advice(Error error, const ServerOptions& options) {
-  const std::string& data_dir = options.data_dir;
-  const bool member =
-      is_present(data_dir + "/server.json") || NodeRecord::read(data_dir).datastore == "raft";
-  if (member) {
-    error.message += "; if another server is intact, run skiff server remove " + options.node_name +
-                     " there (or skiff server --cluster-reset, if the intact servers are no "
-                     "majority), and rejoin this one (" +
-                     store::kRejoinAdvice + "); if none is, move " + data_dir +
-                     "/server.json and " + data_dir +
-                     "/raft away, and start with --cluster-init after a restore";
-  }
-  for (const auto& feature : options.features) {
-    const std::string advice = feature->recovery_advice(options);
-    if (!advice.empty()) error.message += "; " + advice;
-  }
-  return error;
 }
 
 void free_space_if_full(const std::string& data_dir) {

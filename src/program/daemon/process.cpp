@@ -30,16 +30,6 @@
 
 namespace skiff::daemon {
 
-bool set_log_level(const std::string& name) {
-  const auto level = log::parse_level(name);
-  if (level) {
-    log::set_level(*level);
-  } else {
-    std::fprintf(stderr, "skiff: %s\n", level.error().message.c_str());
-  }
-  return level.has_value();
-}
-
 void raise_file_limit() {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;

@@ -29,14 +29,12 @@ Result<void> append_variable(std::string& text, const std::string& name) {
 
 }  // namespace
 
-void exempt_cluster_from_proxy(const ServerOptions& options) {
-  std::vector<std::string> list{
-      ".svc",          "." + options.cluster_domain, options.cluster_cidr, options.service_cidr,
-      options.node_ip, options.second_node_ip};
-  if (options.binds_one_address()) list.push_back(options.bind_address);
-  // Servers replicate over direct connections, so they also join directly.
-  const auto server = http::Url::parse(options.server);
-  if (server && !options.agent) list.push_back(server->host);
+void exempt_cluster_from_proxy(const NodeOptions& node, const std::string& joined_server) {
+  std::vector<std::string> list{".svc", "." + node.cluster.domain,
+                                node.cluster.cluster_cidr.to_string(),
+                                node.cluster.service_cidr.to_string(), comma_separated(node.ips)};
+  if (node.binds_one_address()) list.push_back(node.bind_address.to_string());
+  if (const auto server = http::Url::parse(joined_server)) list.push_back(server->host);
   std::erase(list, "");
   http::set_proxy_exceptions(join(list, ","));
 }

@@ -37,16 +37,17 @@ RootKeyring::RootKeyring(pki::EncryptionKeys keys, std::string origin)
   set_root_keys(std::move(keys));
 }
 
-Result<RootKeyring> RootKeyring::open(const ServerOptions& options) {
+Result<RootKeyring> RootKeyring::open(const std::string& data_dir, const std::string& file,
+                                      const std::string& command) {
   RootKeyring out(pki::EncryptionKeys(), "");
-  if (!options.encryption_keys.empty()) {
-    out.location_ = options.encryption_keys;
-  } else if (!options.encryption_keys_command.empty()) {
+  if (!file.empty()) {
+    out.location_ = file;
+  } else if (!command.empty()) {
     out.source_ = Source::command;
-    out.location_ = options.encryption_keys_command;
+    out.location_ = command;
   } else {
     out.source_ = Source::generated;
-    out.location_ = options.data_dir + "/pki/encryption.keys";
+    out.location_ = data_dir + "/pki/encryption.keys";
   }
   SKIFF_TRY(pki::EncryptionKeys keys, out.read_root_keys());
   out.set_root_keys(std::move(keys));

@@ -77,26 +77,27 @@ LeafOptions client_leaf(std::string name, std::vector<std::string> organizations
 }
 
 // A server that listens on one address needs that address in its certificate.
-void add_bind_address(const daemon::ServerOptions& options, LeafOptions& leaf) {
-  if (options.binds_one_address() && netlink::IpAddress::parse(options.bind_address)) {
-    leaf.ip_addresses.push_back(options.bind_address);
+void add_bind_address(const daemon::NodeOptions& node, LeafOptions& leaf) {
+  if (node.binds_one_address()) {
+    leaf.ip_addresses.push_back(node.bind_address.to_string());
   }
 }
 
-LeafOptions server_leaf(const daemon::ServerOptions& options, const std::string& service_ip) {
+LeafOptions server_leaf(const daemon::NodeOptions& node, const CertificateOptions& options) {
   LeafOptions leaf;
   leaf.subject = {"kube-apiserver", {}};
   leaf.server = true;
   leaf.dns_names = {"localhost",
-                    options.node_name,
+                    node.node_name,
                     "kubernetes",
                     "kubernetes.default",
                     "kubernetes.default.svc",
-                    "kubernetes.default.svc." + options.cluster_domain};
-  leaf.ip_addresses = {"127.0.0.1", "::1", options.node_ip, options.second_node_ip, service_ip};
-  add_bind_address(options, leaf);
-  leaf.ip_addresses.push_back(options.advertise_address);
-  for (const std::string& ip : options.node_external_ips) leaf.ip_addresses.push_back(ip);
+                    "kubernetes.default.svc." + node.cluster.domain};
+  leaf.ip_addresses = {"127.0.0.1", "::1", node.node_ip(), node.second_node_ip(),
+                       netlink::nth_address(node.cluster.service_cidr.list.front(), 1).to_string()};
+  add_bind_address(node, leaf);
+  if (node.advertise_address) leaf.ip_addresses.push_back(node.advertise_address->to_string());
+  for (const auto& ip : node.external_ips) leaf.ip_addresses.push_back(ip.to_string());
   for (const std::string& name : options.tls_san) {
     (netlink::IpAddress::parse(name) ? leaf.ip_addresses : leaf.dns_names).push_back(name);
   }
@@ -121,7 +122,7 @@ Result<std::string> load_or_create_key(const Env& env, const std::string& path) 
   return pem;
 }
 
-Result<void> load_provided(const daemon::ProvidedIdentity& provided, Identity& identity) {
+Result<void> load_provided(const ProvidedIdentity& provided, Identity& identity) {
   if (!provided.certificate.empty()) {
     SKIFF_TRY(identity.server.certificate_pem, files::read(provided.certificate));
     SKIFF_TRY(identity.server.key_pem, files::read(provided.key));
@@ -138,9 +139,9 @@ Result<void> load_provided(const daemon::ProvidedIdentity& provided, Identity& i
 
 }  // namespace
 
-Result<Identity> load_or_create_identity(const Env& env, const daemon::ServerOptions& options,
-                                         const std::string& service_ip) {
-  const std::string directory = options.data_dir + "/pki";
+Result<Identity> load_or_create_identity(const Env& env, const daemon::NodeOptions& node,
+                                         const CertificateOptions& options) {
+  const std::string directory = node.data_dir + "/pki";
   SKIFF_TRY(
       const CertificateAuthority ca,
       CertificateAuthority::load_or_create(*env.clock, *env.random, directory, "ca", "skiff-ca"));
@@ -154,7 +155,7 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::ServerOpt
   out.cluster_id = ca.certificate().fingerprint();
   std::map<std::string, KeyPair> issued;
   SKIFF_TRY(out.server,
-            load_or_issue(env, ca, directory, "server", server_leaf(options, service_ip), issued));
+            load_or_issue(env, ca, directory, "server", server_leaf(node, options), issued));
   out.server.certificate_pem += trust.cross_certificates_pem;
   SKIFF_TRY(out.admin, load_or_issue(env, ca, directory, "admin",
                                      client_leaf("system:admin", {"system:masters"}), issued));
@@ -162,18 +163,18 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::ServerOpt
             load_or_issue(env, ca, directory, "node-api-user",
                           client_leaf("kube-apiserver-kubelet-client", {}), issued));
   SKIFF_TRY(out.peer, load_or_issue(env, ca, directory, "peer",
-                                    client_leaf(options.node_name, {"skiff:servers"}), issued));
+                                    client_leaf(node.node_name, {"skiff:servers"}), issued));
   SKIFF_TRY(const CertificateAuthority proxy_ca, load_or_create_front_proxy_ca(env, directory));
   out.front_proxy_ca_pem = proxy_ca.certificate().to_pem();
   SKIFF_TRY(out.front_proxy, load_or_issue(env, proxy_ca, directory, "front-proxy-client",
                                            client_leaf("front-proxy-client", {}), issued));
   LeafOptions kubelet;
-  kubelet.subject = {"system:node:" + options.node_name, {"system:nodes"}};
+  kubelet.subject = {"system:node:" + node.node_name, {"system:nodes"}};
   kubelet.server = true;
-  kubelet.dns_names = {options.node_name};
-  kubelet.ip_addresses = {options.node_ip, "127.0.0.1"};
-  if (!options.second_node_ip.empty()) kubelet.ip_addresses.push_back(options.second_node_ip);
-  add_bind_address(options, kubelet);
+  kubelet.dns_names = {node.node_name};
+  kubelet.ip_addresses = {node.node_ip(), "127.0.0.1"};
+  if (!node.second_node_ip().empty()) kubelet.ip_addresses.push_back(node.second_node_ip());
+  add_bind_address(node, kubelet);
   SKIFF_TRY(out.kubelet, load_or_issue(env, ca, directory, "kubelet", kubelet, issued));
   // On a full or read-only disk, the certificates are used from memory and reissued at the next
   // start.
@@ -192,15 +193,15 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::ServerOpt
   return out;
 }
 
-Task<void> rotate_identity(Env env, daemon::ServerOptions options, std::string service_ip,
+Task<void> rotate_identity(Env env, daemon::NodeOptions node, CertificateOptions options,
                            WallTime renew_at, std::function<void(const Identity&)> renewed) {
   constexpr Duration kRetryDelay = 10min;
   joining::count_renewal_errors(env, 0);
   for (;;) {
     co_await env.clock->sleep_until_wall(renew_at);
     const WallTime now = env.clock->wall();
-    const Result<Identity> fresh = co_await env.blocking->run(
-        [&] { return load_or_create_identity(env, options, service_ip); });
+    const Result<Identity> fresh =
+        co_await env.blocking->run([&] { return load_or_create_identity(env, node, options); });
     if (!fresh || fresh->renew_at <= now) {
       const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;

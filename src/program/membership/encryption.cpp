@@ -81,17 +81,29 @@ class Encryption::StoreEncryptor final : public store::DataKeyEncryptor {
       std::make_shared<SharedKeys>(std::make_shared<const pki::EncryptionKeys>());
 };
 
-Result<std::unique_ptr<Encryption>> Encryption::open(Env env,
-                                                     const daemon::ServerOptions& options) {
-  SKIFF_TRY(RootKeyring keyring, RootKeyring::open(options));
+Result<void> EncryptionOptions::check_source() const {
+  if (keys_file.empty() || keys_command.empty()) return {};
+  return bad_request("--encryption-keys and --encryption-keys-command are mutually exclusive");
+}
+
+Result<void> EncryptionOptions::check_resources() const {
+  if (resources.empty()) return bad_request("--encrypt: expected resources, or none");
+  if (resources == std::vector<std::string>{"none"}) return {};
+  for (const std::string& resource : resources) SKIFF_CHECK(check_can_be_encrypted(resource));
+  return {};
+}
+
+Result<std::unique_ptr<Encryption>> Encryption::open(Env env, const EncryptionOptions& options) {
+  SKIFF_CHECK(options.check_source());
+  SKIFF_CHECK(options.check_resources());
+  SKIFF_TRY(RootKeyring keyring,
+            RootKeyring::open(options.data_dir, options.keys_file, options.keys_command));
   Encryption out(std::move(keyring));
   out.clock_ = env.clock;
   out.random_ = env.random;
   out.node_name_ = options.node_name;
-  if (options.encrypt != std::vector<std::string>{"none"}) {
-    out.resources_.insert(options.encrypt.begin(), options.encrypt.end());
-  }
-  for (const std::string& resource : out.resources_) SKIFF_CHECK(check_can_be_encrypted(resource));
+  out.resources_.insert(options.resources.begin(), options.resources.end());
+  out.resources_.erase("none");
   return std::make_unique<Encryption>(std::move(out));
 }
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "datastore.hpp"
 #include "raft_membership.hpp"
 #include "skiff/controlplane/apiserver/node_bindings.hpp"
 #include "skiff/lib/base/contain.hpp"
@@ -38,40 +37,41 @@ AdvertisedUrls advertised_by(const std::vector<etcd::Candidate>& candidates) {
 
 }  // namespace
 
-EtcdMembership::EtcdMembership(Env env, daemon::ServerOptions options)
-    : env_(env), options_(std::move(options)), tasks_(env.executor) {}
+EtcdMembership::EtcdMembership(Env env, daemon::NodeOptions node, Options options)
+    : env_(env), node_(std::move(node)), options_(std::move(options)), tasks_(env.executor) {}
 
 Task<Result<void>> EtcdMembership::prepare() {
-  const std::string& directory = options_.data_dir;
+  const std::string& directory = node_.data_dir;
   if (path_exists(directory + "/server.json")) {
     co_return Error{
         Code::conflict,
         directory + " belongs to a Raft cluster member; use another --data-dir with etcd"};
   }
   if (path_exists(directory + "/pki/ca.crt")) co_return Result<void>();
-  SKIFF_CO_TRY(const etcd::EtcdOptions settings, etcd_options(options_, ""));
+  const etcd::EtcdOptions& settings = options_.etcd;
   SKIFF_CO_TRY(const std::string cluster, co_await etcd::read_cluster_id(env_, settings));
   const std::string location = "\"" + settings.prefix + "\" in etcd";
-  if (options_.server.empty()) {
+  if (options_.join.server.empty()) {
     if (cluster.empty()) co_return Result<void>();
     co_return Error{Code::conflict,
                     location + " already contains a cluster (" + abbreviate(cluster) +
                         "); to join it, set --server https://SERVER:6443 and --token (from skiff "
                         "token create); to create another, set --datastore-prefix"};
   }
-  if (options_.token.empty()) {
+  if (options_.join.token.empty()) {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create on an existing server"};
   }
-  std::vector<std::string> servers(1, options_.server);
-  daemon::JoinWait wait(options_.data_dir);
-  SKIFF_CO_TRY(options_.token,
-               co_await joining::resolve_join_token(env_, std::move(servers), options_.token,
+  std::vector<std::string> servers(1, options_.join.server);
+  daemon::JoinWait wait(node_.data_dir);
+  SKIFF_CO_TRY(options_.join.token,
+               co_await joining::resolve_join_token(env_, std::move(servers), options_.join.token,
                                                     joining::JoinRole::server, &wait));
-  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options_.token));
+  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options_.join.token));
   bool same = token.cluster_id == cluster;
   if (!same && !cluster.empty()) {  // the CA may have been rotated
-    const auto server_info = co_await joining::request_ca(env_, options_.server, token.cluster_id);
+    const auto server_info =
+        co_await joining::request_ca(env_, options_.join.server, token.cluster_id);
     same = server_info && (*server_info)["cluster"].as_string() == cluster;
   }
   if (!same) {
@@ -82,18 +82,19 @@ Task<Result<void>> EtcdMembership::prepare() {
             ", but the token belongs to " + abbreviate(token.cluster_id) +
             "; use the same --datastore and --datastore-prefix as the existing servers"};
   }
-  co_return co_await join_cluster(env_, options_, "");
+  co_return co_await join_cluster(env_, &node_, &options_, "");
 }
 
 Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
-  SKIFF_TRY(settings_, etcd_options(options_, identity.permanent_id));
-  const ServerRecord me{options_.node_name, "", options_.own_url(), daemon::kubernetes_version(),
-                        options_.advertised_url()};
-  SKIFF_TRY(election_, etcd::open_election(component_env(env_, "leader-election"), settings_,
+  options_.etcd.cluster = identity.permanent_id;
+  options_.etcd.lease = 6s;  // a new leader must be able to start a pod within 10 seconds
+  const ServerRecord me{node_.node_name, "", node_.own_url(), daemon::kubernetes_version(),
+                        node_.advertised_url()};
+  SKIFF_TRY(election_, etcd::open_election(component_env(env_, "leader-election"), options_.etcd,
                                            me.name, me.to_json()));
-  if (path_exists(options_.data_dir + "/state.db")) {
+  if (path_exists(node_.data_dir + "/state.db")) {
     log::warn("membership", "ignoring the local database because the datastore is etcd",
-              {{"file", options_.data_dir + "/state.db"}});
+              {{"file", node_.data_dir + "/state.db"}});
   }
   peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = peer_tls(identity)});
   return nullptr;
@@ -105,7 +106,7 @@ Result<void> EtcdMembership::set_identity(const Identity& identity) {
 
 Result<std::unique_ptr<store::Log>> EtcdMembership::open_log(
     std::shared_ptr<const store::Encryptor> encryptor) {
-  etcd::EtcdOptions settings = settings_;
+  etcd::EtcdOptions settings = options_.etcd;
   settings.encryptor = std::move(encryptor);
   return etcd::open_etcd_log(env_, std::move(settings));
 }
@@ -125,7 +126,7 @@ Task<void> EtcdMembership::leave_election() {
 Task<void> EtcdMembership::reconcile_endpoints() {
   for (;;) {
     while (!election_->is_leader()) co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
-    ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
+    ApiServerEndpoints endpoints(*registry_, *peers_, node_.own_url());
     while (election_->is_leader()) {
       const registry::LeadershipPtr term =
           std::make_shared<LeadershipTerm>(registry_->store(), election_.get());
@@ -157,7 +158,7 @@ api::Value EtcdMembership::describe(const etcd::Candidate& c) const {
   api::Value out = api::Value::object({{"name", c.name},
                                        {"address", record ? record->address : ""},
                                        {"role", c.is_leader ? "leader" : "follower"},
-                                       {"self", c.name == options_.node_name},
+                                       {"self", c.name == node_.node_name},
                                        {"healthy", true}});
   out.set("version", record ? record->version : "");
   return out;
@@ -170,7 +171,7 @@ Task<Result<void>> EtcdMembership::remove(std::string /*name*/) {
 
 Task<api::Value> EtcdMembership::report() {
   api::Value out = co_await status();
-  out.set("datastore", options_.datastore);
+  out.set("datastore", options_.datastore.to_string());
   co_return out;
 }
 
@@ -182,11 +183,11 @@ Task<api::Value> EtcdMembership::status() {
   if (all) {
     for (const etcd::Candidate& c : *all) {
       servers.push_back(describe(c));
-      listed = listed || c.name == options_.node_name;
+      listed = listed || c.name == node_.node_name;
     }
   }
   if (!listed) {
-    const ServerRecord me{options_.node_name, "", options_.own_url(), daemon::kubernetes_version()};
+    const ServerRecord me{node_.node_name, "", node_.own_url(), daemon::kubernetes_version()};
     const etcd::Candidate self{me.name, me.to_json(), false};
     servers.push_back(describe(self));
   }
@@ -199,7 +200,7 @@ Task<api::Value> EtcdMembership::status() {
     out.set("error", all.error().message);
   }
   for (const std::string& name : apiserver::NodeBindings(*registry_).server_names()) {
-    const bool present = !all || name == options_.node_name ||
+    const bool present = !all || name == node_.node_name ||
                          std::ranges::count(*all, name, &etcd::Candidate::name) > 0;
     if (!present) out.member("absentServers").push_back(name);
   }

@@ -10,16 +10,16 @@
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/http/client.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/membership.hpp"
+#include "skiff/program/membership/options.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
 
 namespace skiff::membership {
 
 class EtcdMembership final : public ClusterMembership {
  public:
-  EtcdMembership(Env env, daemon::ServerOptions options);
+  EtcdMembership(Env env, daemon::NodeOptions node, Options options);
 
   // Call before creating certificates. A data directory without keys gets them from --server.
   // Without that flag, new keys may be generated only if etcd holds no cluster.
@@ -50,8 +50,8 @@ class EtcdMembership final : public ClusterMembership {
   api::Value describe(const etcd::Candidate& candidate) const;
 
   Env env_;
-  daemon::ServerOptions options_;
-  etcd::EtcdOptions settings_;
+  daemon::NodeOptions node_;
+  Options options_;
   std::unique_ptr<etcd::Election> election_;
   std::unique_ptr<http::Client> peers_;  // for readiness probes
   TaskGroup tasks_;

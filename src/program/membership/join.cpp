@@ -5,7 +5,6 @@
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
-#include "skiff/program/daemon/flag_list.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/joining/token.hpp"
@@ -31,10 +30,9 @@ Task<Result<api::Value>> send_join_request(Env env, std::string ca_pem,
 }
 
 // Fetches the CA certificate and verifies it against the token's hash.
-Task<Result<std::string>> fetch_ca(Env env, daemon::ServerOptions options,
-                                   joining::JoinToken token) {
+Task<Result<std::string>> fetch_ca(Env env, std::string server, joining::JoinToken token) {
   SKIFF_CO_TRY(const api::Value response,
-               co_await joining::request_ca(env, options.server, token.cluster_id));
+               co_await joining::request_ca(env, server, token.cluster_id));
   // Report clock skew explicitly instead of as a certificate validity error.
   const auto theirs = parse_clamped_time(response["time"].as_string());
   if (theirs) {
@@ -44,9 +42,9 @@ Task<Result<std::string>> fetch_ca(Env env, daemon::ServerOptions options,
   co_return response["ca"].as_string();
 }
 
-Result<void> save_keys(const daemon::ServerOptions& options, const api::Value& response,
+Result<void> save_keys(const std::string& data_dir, const api::Value& response,
                        const joining::JoinToken& token, const Encryption& encryption) {
-  const std::string directory = options.data_dir + "/pki";
+  const std::string directory = data_dir + "/pki";
   const pki::KeyPair ca{response["ca"].as_string(), response["caKey"].as_string()};
   SKIFF_TRY(const auto cluster_ca, pki::CertificateAuthority::load(ca));
   const std::string trusted =
@@ -68,23 +66,6 @@ Result<void> save_keys(const daemon::ServerOptions& options, const api::Value& r
 
 }  // namespace
 
-api::Value cluster_settings(const daemon::ServerOptions& o) {
-  api::Value settings = api::Value::object({{"cluster-cidr", o.cluster_cidr},
-                                            {"service-cidr", o.service_cidr},
-                                            {"service-node-port-range", o.node_ports},
-                                            {"cluster-domain", o.cluster_domain},
-                                            {"pod-network", o.pod_network}});
-  if (!o.nameservers.empty()) settings.set("cluster-dns", o.nameservers);
-  if (o.pod_network_mtu != 0) settings.set("pod-network-mtu", std::to_string(o.pod_network_mtu));
-  if (o.pod_network_addresses == "external") settings.set("pod-network-addresses", "external");
-  std::vector<std::string> disabled;
-  for (const auto& c : daemon::feature_components(o.features, true)) {
-    if (o.disabled(c.name)) disabled.push_back(c.name);
-  }
-  if (!disabled.empty()) settings.set("disable", skiff::join(disabled, ","));
-  return settings;
-}
-
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
   for (const api::Member& m : cluster.members()) {
     const std::string flag{std::string_view(m.name)};
@@ -97,29 +78,30 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
   return {};
 }
 
-Task<Result<void>> join_cluster(Env env, daemon::ServerOptions options, std::string id) {
-  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options.token));
-  SKIFF_CO_TRY(const std::string ca, co_await fetch_ca(env, options, token));
+Task<Result<void>> join_cluster(Env env, const daemon::NodeOptions* node, const Options* options,
+                                std::string id) {
+  SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options->join.token));
+  SKIFF_CO_TRY(const std::string ca, co_await fetch_ca(env, options->join.server, token));
   api::Value body = api::Value::object({{"token", token.id + "." + token.secret},
-                                        {"name", options.node_name},
+                                        {"name", node->node_name},
                                         {"id", id},
-                                        {"address", options.own_url()},
+                                        {"address", node->own_url()},
                                         {"time", format_time(env.clock->wall())},
                                         {"version", daemon::kubernetes_version()}});
-  body.set("settings", cluster_settings(options));
+  body.set("settings", node->shared_settings());
   body.set("clusterVersions", ClusterVersions::supported().to_string());
-  SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options));
+  SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options->encryption));
   for (const std::string& key : encryption->root_keys().ids())
     body.member("rootKeys").push_back(key);
   body.set("ownRootKeys", encryption->source() != Encryption::Source::generated);
   http::ClientRequest request;
   request.method = http::Method::post;
-  request.url = options.server + "/skiff/v1/join";
+  request.url = options->join.server + "/skiff/v1/join";
   request.headers.add("Content-Type", "application/json");
   request.body = api::to_json(body);
   SKIFF_CO_TRY(const api::Value response, co_await send_join_request(env, ca, std::move(request)));
   co_return co_await env.blocking->run(
-      [&] { return save_keys(options, response, token, *encryption); });
+      [&] { return save_keys(node->data_dir, response, token, *encryption); });
 }
 
 }  // namespace skiff::membership

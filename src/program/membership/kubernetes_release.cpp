@@ -167,28 +167,68 @@ Task<Result<void>> move_cluster(Env env, store::Store* store, std::string server
   }
 }
 
+struct ReleaseParser {
+  Result<Release> operator()(std::string_view text) const { return api::parse_release(text); }
+  static std::string text(Release release) { return release.text(); }
+};
+
+struct GatesParser {
+  Result<api::GateSettings> operator()(std::string_view text) const {
+    return api::parse_gate_settings(text);
+  }
+  static std::string text(const api::GateSettings& gates) {
+    std::vector<std::string> parts;
+    for (const auto& [name, enabled] : gates) parts.push_back(fmt::format("{}={}", name, enabled));
+    return skiff::join(parts, ",");
+  }
+};
+
 }  // namespace
 
-Result<void> assume_release(const daemon::ServerOptions& options) {
-  if (options.emulated_version.empty()) return {};
-  SKIFF_TRY(const Release release, api::parse_release(options.emulated_version));
-  return api::emulate({release});
+void ReleaseOptions::add_flags(cmdutil::Flags& f) {
+  f.add("emulated-version", &release, "VERSION",
+        fmt::format("Kubernetes version to behave as, from {} to {}; an existing cluster can move "
+                    "by one version (default: the cluster's version, or {} for a new cluster)",
+                    api::kOldestRelease.text(), api::kNewestRelease.text(),
+                    api::kDefaultRelease.text()),
+        ReleaseParser());
+  f.add("feature-gates", &gates, "NAME=BOOL,...",
+        "Kubernetes features to enable or disable (default: as in the emulated version)",
+        GatesParser());
 }
 
-Task<Result<void>> select_release(Env env, store::Store* store,
-                                  const daemon::ServerOptions* options) {
+Result<void> ReleaseOptions::check() const {
+  for (const auto& [name, enabled] : gates) {
+    Result<void> valid = api::check_gate(release.value_or(api::kDefaultRelease), name, enabled);
+    for (Release other = api::kOldestRelease; !release && other <= api::kNewestRelease;
+         ++other.minor) {
+      if (api::check_gate(other, name, enabled)) valid = Result<void>();
+    }
+    if (!valid) return annotate(valid.error(), "--feature-gates");
+  }
+  return {};
+}
+
+std::string ReleaseOptions::gates_text() const { return GatesParser::text(gates); }
+
+Result<void> assume_release(const ReleaseOptions& options) {
+  return options.release ? api::emulate({*options.release}) : Result<void>();
+}
+
+Task<Result<void>> select_release(Env env, store::Store* store, std::string server_name,
+                                  ReleaseOptions options) {
   static_assert(api::kDefaultRelease == kUnrecordedRelease,
                 "a new cluster must now record the default release");
   SKIFF_CO_TRY(const RecordedRelease recorded, read_release(*store));
   api::Emulation target;
   target.release = recorded.release;
-  SKIFF_CO_TRY(target.gates, api::parse_gate_settings(options->feature_gates));
-  if (!options->emulated_version.empty()) {
-    SKIFF_CO_TRY(target.release, api::parse_release(options->emulated_version));
+  target.gates = options.gates;
+  if (options.release) {
+    target.release = *options.release;
     SKIFF_CO_CHECK(apply_emulation(target));  // a wrong gate must not leave the cluster moved
-    SKIFF_CO_TRY(const bool stays, needs_no_move(*store, options->node_name, target.release));
+    SKIFF_CO_TRY(const bool stays, needs_no_move(*store, server_name, target.release));
     if (!stays) {
-      SKIFF_CO_CHECK(co_await move_cluster(env, store, options->node_name, target));
+      SKIFF_CO_CHECK(co_await move_cluster(env, store, server_name, target));
     }
   }
   co_return apply_emulation(target);

@@ -1,6 +1,5 @@
 #include "skiff/program/membership/membership.hpp"
 
-#include "datastore.hpp"
 #include "etcd_membership.hpp"
 #include "raft_membership.hpp"
 #include "skiff/program/daemon/version.hpp"
@@ -10,12 +9,15 @@ namespace {
 
 class SingleServer final : public ClusterMembership {
  public:
-  SingleServer(Env env, daemon::ServerOptions options) : env_(env), options_(std::move(options)) {}
+  SingleServer(Env env, daemon::NodeOptions node, Options options)
+      : env_(env), node_(std::move(node)), options_(std::move(options)) {}
 
   Result<std::unique_ptr<store::Log>> open_log(
       std::shared_ptr<const store::Encryptor> encryptor) override {
-    if (options_.datastore == "memory") return store::make_memory_log();
-    return store::open_sqlite_log(env_, sqlite_options(options_, std::move(encryptor)));
+    if (!options_.uses_sqlite()) return store::make_memory_log();
+    store::SqliteOptions sqlite = options_.sqlite;
+    sqlite.encryptor = std::move(encryptor);
+    return store::open_sqlite_log(env_, std::move(sqlite));
   }
   bool shared() const override { return false; }
   Task<Result<void>> admit(ServerRecord /*record*/) override {
@@ -29,8 +31,8 @@ class SingleServer final : public ClusterMembership {
  private:
   api::Value status() const {
     api::Value server =
-        api::Value::object({{"name", options_.node_name},
-                            {"address", options_.own_url()},
+        api::Value::object({{"name", node_.node_name},
+                            {"address", node_.own_url()},
                             {"role", "alone"},
                             {"self", true},
                             {"healthy", !registry_->store().append_error().has_value()},
@@ -40,12 +42,13 @@ class SingleServer final : public ClusterMembership {
     api::Value out = api::Value::object();
     out.set("quorum", true);
     out.set("servers", api::Value::array({std::move(server)}));
-    out.set("datastore", options_.datastore);
+    out.set("datastore", options_.datastore.to_string());
     return out;
   }
 
   Env env_;
-  daemon::ServerOptions options_;
+  daemon::NodeOptions node_;
+  Options options_;
 };
 
 }  // namespace
@@ -66,10 +69,12 @@ Task<void> ClusterMembership::leave_election() { co_return; }
 Task<void> ClusterMembership::transfer_leadership() { co_return; }
 Task<void> ClusterMembership::stop() { co_return; }
 
-std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::ServerOptions& options) {
-  if (options.external_datastore()) return std::make_unique<EtcdMembership>(env, options);
-  if (RaftMembership::is_selected(options)) return std::make_unique<RaftMembership>(env, options);
-  return std::make_unique<SingleServer>(env, options);
+std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
+                                                   const Options& options) {
+  if (options.uses_etcd()) return std::make_unique<EtcdMembership>(env, node, options);
+  if (RaftMembership::is_selected(node, options))
+    return std::make_unique<RaftMembership>(env, node, options);
+  return std::make_unique<SingleServer>(env, node, options);
 }
 
 }  // namespace skiff::membership

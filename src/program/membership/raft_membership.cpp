@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "datastore.hpp"
 #include "replaced_members.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -13,6 +12,7 @@
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/apiserver_endpoints.hpp"
 #include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/recovery.hpp"
 #include "skiff/storage/store/format.hpp"
 #include "skiff/storage/store/rejoin_advice.hpp"
 
@@ -112,19 +112,19 @@ std::vector<ServerRecord> server_records(const store::Store& store) {
   return out;
 }
 
-RaftMembership::RaftMembership(Env env, daemon::ServerOptions options)
-    : env_(env), options_(std::move(options)) {}
+RaftMembership::RaftMembership(Env env, daemon::NodeOptions node, Options options)
+    : env_(env), node_(std::move(node)), options_(std::move(options)) {}
 RaftMembership::~RaftMembership() = default;
 
-bool RaftMembership::is_selected(const daemon::ServerOptions& options) {
-  return options.cluster_init || options.cluster_reset || !options.server.empty() ||
-         path_exists(membership_path(options.data_dir));
+bool RaftMembership::is_selected(const daemon::NodeOptions& node, const Options& options) {
+  return options.cluster_init || options.cluster_reset || !options.join.server.empty() ||
+         path_exists(membership_path(node.data_dir));
 }
 
 Result<void> RaftMembership::check_new_directory() const {
   for (const char* name : {"/state.db", "/pki/ca.crt"}) {
-    if (!path_exists(options_.data_dir + name)) continue;
-    return Error{Code::conflict, options_.data_dir +
+    if (!path_exists(node_.data_dir + name)) continue;
+    return Error{Code::conflict, node_.data_dir +
                                      " already contains a cluster; omit --server to start it, or "
                                      "join with another --data-dir; " +
                                      store::kRejoinAdvice};
@@ -133,13 +133,13 @@ Result<void> RaftMembership::check_new_directory() const {
 }
 
 Task<Result<void>> RaftMembership::prepare() {
-  const auto known = RaftMemberState::read(options_.data_dir);
+  const auto known = RaftMemberState::read(node_.data_dir);
   if (!known && known.error().code != Code::not_found) co_return known.error();
-  const bool bootstraps = options_.server.empty();
+  const bool bootstraps = options_.join.server.empty();
   if (known) {
     me_ = *known;
     if (me_.removed) co_return removal_error();
-    if (me_.name != options_.node_name) {
+    if (me_.name != node_.node_name) {
       co_return Error{Code::conflict, "this data directory belongs to server " + me_.name +
                                           "; start it with --node-name " + me_.name};
     }
@@ -151,29 +151,30 @@ Task<Result<void>> RaftMembership::prepare() {
   } else if (options_.cluster_reset) {
     co_return Error{
         Code::conflict,
-        options_.data_dir +
+        node_.data_dir +
             " does not belong to a high-availability cluster; start without --cluster-reset"};
   } else {
-    me_ = {options_.node_name, raft::random_id(*env_.random), !bootstraps, !bootstraps, false};
+    me_ = {node_.node_name, raft::random_id(*env_.random), !bootstraps, !bootstraps, false};
     if (!bootstraps) SKIFF_CO_CHECK(check_new_directory());
   }
   first_start_ = true;
-  if (bootstraps) co_return me_.write(options_.data_dir);
-  if (options_.token.empty()) {
+  if (bootstraps) co_return me_.write(node_.data_dir);
+  if (options_.join.token.empty()) {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create on an existing server"};
   }
-  std::vector<std::string> servers(1, options_.server);
-  daemon::JoinWait wait(options_.data_dir);
-  SKIFF_CO_TRY(options_.token,
-               co_await joining::resolve_join_token(env_, std::move(servers), options_.token,
+  std::vector<std::string> servers(1, options_.join.server);
+  daemon::JoinWait wait(node_.data_dir);
+  SKIFF_CO_TRY(options_.join.token,
+               co_await joining::resolve_join_token(env_, std::move(servers), options_.join.token,
                                                     joining::JoinRole::server, &wait));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
-  SKIFF_CO_CHECK(me_.write(options_.data_dir));
-  const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));
+  SKIFF_CO_CHECK(me_.write(node_.data_dir));
+  const Result<void> joined =
+      co_await join_cluster(env_, &node_, &options_, std::to_string(me_.id));
   if (!joined) co_return joined.error();
   me_.joining = false;
-  co_return me_.write(options_.data_dir);
+  co_return me_.write(node_.data_dir);
 }
 
 Result<http::Handler*> RaftMembership::connect(const Identity& identity) {
@@ -187,17 +188,18 @@ Result<http::Handler*> RaftMembership::connect(const Identity& identity) {
 
 Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
     std::shared_ptr<const store::Encryptor> encryptor) {
-  if (options_.datastore != "sqlite") {
-    return Error{Code::conflict, options_.data_dir +
+  if (!options_.uses_sqlite()) {
+    return Error{Code::conflict, node_.data_dir +
                                      " belongs to a Raft cluster member; remove --datastore " +
-                                     options_.datastore};
+                                     options_.datastore.to_string()};
   }
-  store::SqliteOptions sqlite = sqlite_options(options_, encryptor);
+  store::SqliteOptions sqlite = options_.sqlite;
+  sqlite.encryptor = encryptor;
   // Acknowledged writes are already durable in the Raft log.
   sqlite.durability = store::Durability::relaxed;
   raft::RaftOptions o;
   o.encryptor = std::move(encryptor);
-  const bool had_database = !daemon::NodeRecord::read(options_.data_dir).datastore.empty();
+  const bool had_database = !daemon::NodeRecord::read(node_.data_dir).datastore.empty();
   if (const Result<void> present = daemon::check_not_lost(sqlite.path); had_database && !present) {
     o.inner_open_error =
         make_error(Code::invalid, store::kDamagedDatabase, present.error().message);
@@ -210,7 +212,7 @@ Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
   }
   if (!o.inner) o.inner = store::make_memory_log();
   o.recreate_inner = [this, sqlite]() -> Result<std::unique_ptr<store::Log>> {
-    SKIFF_TRY(const std::string directory, daemon::archive_damaged_database(options_.data_dir));
+    SKIFF_TRY(const std::string directory, daemon::archive_damaged_database(node_.data_dir));
     log::warn("membership", "moved the damaged database away", {{"directory", directory}});
     return store::open_sqlite_log(env_, sqlite);
   };
@@ -229,7 +231,7 @@ Task<void> RaftMembership::wait_until_verified() {
     const Error waiting =
         unavailable(status.failure + "; do the following only if all servers run or are lost");
     log::error("membership", "this server cannot start yet",
-               {{"error", daemon::with_recovery_advice(waiting, options_)}});
+               {{"error", with_recovery_advice(waiting, node_)}});
   }
 }
 
@@ -261,18 +263,18 @@ Result<void> RaftMembership::set_identity(const Identity& identity) {
 
 Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o) {
   raft::EntriesOptions entries;
-  entries.directory = options_.data_dir + "/raft";
-  if (options_.durability == "relaxed") entries.durability = store::Durability::relaxed;
+  entries.directory = node_.data_dir + "/raft";
+  entries.durability = options_.sqlite.durability;
   SKIFF_TRY(entries_, raft::open_raft_entries(env_, std::move(entries)));
   o.id = me_.id;
-  o.address = options_.own_url();
+  o.address = node_.own_url();
   o.start = options_.cluster_reset ? raft::Start::reset
             : me_.joined_existing  ? raft::Start::join
                                    : raft::Start::bootstrap;
   o.network = network_.get();
   o.entries = entries_.get();
-  if (options_.raft_election_duration > Duration::zero()) {
-    o.election_timeout = options_.raft_election_duration;
+  if (options_.election_timeout) {
+    o.election_timeout = *options_.election_timeout;
     o.heartbeat = std::min(o.heartbeat, o.election_timeout / 3);
   }
 #if defined(__SANITIZE_THREAD__)
@@ -322,8 +324,8 @@ std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
 // Updates this server's member record. The first server does not join, so it creates its own.
 Task<void> RaftMembership::register_member() {
   store::Store& store = registry_->store();
-  const ServerRecord me{me_.name, std::to_string(me_.id), options_.own_url(),
-                        daemon::kubernetes_version(), options_.advertised_url()};
+  const ServerRecord me{me_.name, std::to_string(me_.id), node_.own_url(),
+                        daemon::kubernetes_version(), node_.advertised_url()};
   for (;;) {
     const std::string key = std::string(kServerRecords) + me.name;
     const auto existing = store.get(key);
@@ -358,7 +360,7 @@ Task<void> RaftMembership::become_voter() {
 bool RaftMembership::record_removal() {
   if (me_.removed || log_->status().state != "removed") return me_.removed;
   me_.removed = true;
-  if (const auto ok = me_.write(options_.data_dir); !ok) {
+  if (const auto ok = me_.write(node_.data_dir); !ok) {
     log::warn("membership", "failed to record this server's removal", {{"error", ok.error()}});
   }
   return true;
@@ -372,7 +374,8 @@ Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
 // A ready server at a member's address may belong to another cluster, after a reset or a restore.
 // A member that has not answered a new leader yet stays listed for a while, but is not added.
 std::vector<std::string> RaftMembership::members_in_contact(Duration leading_for) const {
-  const Duration limit = std::max(kMaxTimeWithoutContact, 2 * options_.raft_election_duration);
+  const Duration limit =
+      std::max(kMaxTimeWithoutContact, 2 * options_.election_timeout.value_or(0s));
   const std::vector<std::string> published = published_servers(*registry_);
   const AdvertisedUrls advertised(server_records(registry_->store()));
   std::vector<std::string> out;
@@ -390,12 +393,12 @@ Task<void> RaftMembership::reconcile_endpoints() {
   for (;;) {
     while (store.leader_role() != store::LeaderRole::leader) co_await store.leader_changed();
     const TimePoint elected = env_.clock->now();
-    ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
+    ApiServerEndpoints endpoints(*registry_, *peers_, node_.own_url());
     while (store.leader_role() == store::LeaderRole::leader) {
       std::vector<std::string> members = members_in_contact(env_.clock->now() - elected);
       const registry::LeadershipPtr term = std::make_shared<LeadershipTerm>(store, nullptr);
       AdvertisedUrls advertised(server_records(store));
-      advertised.set(options_.own_url(), options_.advertised_url());  // its record may be older
+      advertised.set(node_.own_url(), node_.advertised_url());  // its record may be older
       const Result<void> synced =
           co_await endpoints.sync(std::move(members), std::move(advertised), term);
       // A single server needs no polling.

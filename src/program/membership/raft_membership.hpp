@@ -9,9 +9,9 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/membership.hpp"
+#include "skiff/program/membership/options.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/raft/raft.hpp"
 
@@ -37,11 +37,11 @@ std::vector<ServerRecord> server_records(const store::Store& store);
 
 class RaftMembership final : public ClusterMembership {
  public:
-  RaftMembership(Env env, daemon::ServerOptions options);
+  RaftMembership(Env env, daemon::NodeOptions node, Options options);
   ~RaftMembership() override;
 
   // Whether `options` or the data directory select Raft.
-  static bool is_selected(const daemon::ServerOptions& options);
+  static bool is_selected(const daemon::NodeOptions& node, const Options& options);
 
   // Determines this server's ID, joining the cluster if it is new. Call before creating
   // certificates, because a joining server receives the cluster CA here.
@@ -91,7 +91,8 @@ class RaftMembership final : public ClusterMembership {
   std::optional<raft::PeerStatus> find(raft::Id id) const;
 
   Env env_;
-  daemon::ServerOptions options_;
+  daemon::NodeOptions node_;
+  Options options_;
   RaftMemberState me_;
   bool first_start_ = false;
   std::string permanent_id_;

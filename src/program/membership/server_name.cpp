@@ -23,10 +23,8 @@ Task<void> record_server_name(registry::Registry* registry, std::string name,
 }  // namespace
 
 Task<Result<void>> reserve_server_name(registry::Registry* registry, TaskGroup* group,
-                                       const daemon::ServerOptions* options,
-                                       const Identity* identity) {
+                                       std::string name, const Identity* identity) {
   apiserver::NodeBindings bindings(*registry);
-  const std::string name = options->node_name;
   SKIFF_CO_CHECK(co_await bindings.check_server(name));
   SKIFF_CO_TRY(const auto certificate,
                pki::Certificate::from_pem(identity->server.certificate_pem));

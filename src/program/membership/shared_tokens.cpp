@@ -104,9 +104,10 @@ Task<Result<void>> rotate_shared_token(Env env, client::Client* client, JoinRole
   co_return co_await record_shared_token(client, role);
 }
 
-SharedTokens::SharedTokens(Env env, const daemon::ServerOptions& options,
+SharedTokens::SharedTokens(Env env, std::string server_name, const JoinOptions& options,
                            registry::Registry& registry, std::string ca_pem, std::string cluster_id)
     : env_(env),
+      server_name_(std::move(server_name)),
       options_(options),
       registry_(registry),
       ca_pem_(std::move(ca_pem)),
@@ -159,7 +160,7 @@ void SharedTokens::append_warnings(api::Value& warnings) const {
     if (shared && shared->secret == stored_field(registry_, role, kSecretField)) continue;
     const std::string what = fmt::format(
         "--{}token of server {} is not the cluster's pre-shared token, and has no effect",
-        agent ? "agent-" : "", options_.node_name);
+        agent ? "agent-" : "", server_name_);
     const std::string advice = fmt::format(
         "correct or remove the setting and restart that server, or change the cluster's token with "
         "skiff token rotate{} --new-token SECRET, which needs at least 16 characters",

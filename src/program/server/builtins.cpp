@@ -63,10 +63,10 @@ Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
   co_return Result<void>();
 }
 
-Task<Result<void>> sync_once(client::Client* client, const daemon::ServerOptions* options) {
+Task<Result<void>> sync_once(client::Client* client, const daemon::NodeOptions* options) {
   const bool storage = !options->disabled("local-storage");
   SKIFF_CO_CHECK(co_await sync_storage_class(client, storage));
-  const std::string dns = options->cluster_dns();
+  const std::string dns = daemon::comma_separated(options->cluster_dns());
   SKIFF_CO_CHECK(co_await sync_dns(client, dns));
   if (options->disabled("servicelb")) {
     SKIFF_CO_CHECK(co_await clear_load_balancer_addresses(client, client::resources::kServices));
@@ -76,7 +76,7 @@ Task<Result<void>> sync_once(client::Client* client, const daemon::ServerOptions
 
 }  // namespace builtins
 
-Task<void> sync_builtins(Env env, client::Client* client, const daemon::ServerOptions* options) {
+Task<void> sync_builtins(Env env, client::Client* client, const daemon::NodeOptions* options) {
   return retry_builtin_sync(env, [=] { return builtins::sync_once(client, options); });
 }
 

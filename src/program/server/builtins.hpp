@@ -3,13 +3,13 @@
 
 #include "skiff/api/client/client.hpp"
 #include "skiff/lib/base/env.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 
 namespace skiff::server {
 
 // Removes what disabled add-ons have written, and recreates the default StorageClass. Leaves other
 // programs' objects alone. Retries until it succeeds; run it whenever a server becomes the leader.
 // `client` has full permissions. Both pointees outlive the task.
-Task<void> sync_builtins(Env env, client::Client* client, const daemon::ServerOptions* options);
+Task<void> sync_builtins(Env env, client::Client* client, const daemon::NodeOptions* options);
 
 }  // namespace skiff::server

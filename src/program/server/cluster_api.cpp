@@ -32,12 +32,13 @@ Error unknown_path() { return {Code::not_found, "unknown skiff API path"}; }
 
 }  // namespace
 
-ClusterApi::ClusterApi(Env env, const daemon::ServerOptions& options,
+ClusterApi::ClusterApi(Env env, const daemon::NodeOptions& options,
                        const membership::Identity& identity, registry::Registry& registry,
                        membership::Encryption& encryption,
-                       membership::ClusterMembership& membership)
+                       membership::ClusterMembership& membership, std::string feature_gates)
     : env_(env),
       options_(options),
+      feature_gates_(std::move(feature_gates)),
       identity_(identity),
       registry_(registry),
       encryption_(encryption),
@@ -56,7 +57,7 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
   if (path == "/skiff/v1/ca" && method == http::Method::get) {
     api::Value out =
         api::Value::object({{"ca", identity_.ca_pem}, {"time", format_time(env_.clock->wall())}});
-    out.set("settings", membership::cluster_settings(options_));
+    out.set("settings", options_.shared_settings());
     out.set("cluster", identity_.permanent_id);
     note_other_cluster(*request);
     co_return out;
@@ -129,8 +130,7 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const auto theirs = parse_clamped_time((*body)["time"].as_string());
   if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
   SKIFF_CO_CHECK(joining::check_clocks(*theirs, env_.clock->wall()));
-  SKIFF_CO_CHECK(
-      membership::check_settings((*body)["settings"], membership::cluster_settings(options_)));
+  SKIFF_CO_CHECK(membership::check_settings((*body)["settings"], options_.shared_settings()));
   SKIFF_CO_TRY(const auto supported,
                ClusterVersions::parse((*body)["clusterVersions"].as_string()));
   SKIFF_CO_TRY(const auto cluster_version, store::read_cluster_version(registry_.store()));
@@ -242,8 +242,8 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   Response out = co_await servers(local);
   if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
   if (!out) co_return out;
-  out->set("settings", common_settings(options_, identity_));
-  if (!local) co_await compare_settings(env_, &options_, &identity_, &*out);
+  out->set("settings", common_settings(options_, feature_gates_, identity_));
+  if (!local) co_await compare_settings(env_, options_.node_name, &identity_, &*out);
   if (env_.clock->now() < other_cluster_until_) {
     const std::string advice = fmt::format(
         "if skiff status on that machine confirms it, remove the member there and rejoin it; {}",

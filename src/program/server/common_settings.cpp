@@ -26,14 +26,14 @@ std::set<std::string> differing_settings(const api::Value& mine, const api::Valu
 
 }  // namespace
 
-api::Value common_settings(const daemon::ServerOptions& options,
+api::Value common_settings(const daemon::NodeOptions& options, const std::string& feature_gates,
                            const membership::Identity& identity) {
-  api::Value out = membership::cluster_settings(options);
+  api::Value out = options.shared_settings();
   // The leader creates or removes their objects.
   for (const char* component : {"servicelb", "local-storage"}) {
     out.set(fmt::format("disable {}", component), options.disabled(component));
   }
-  out.set("feature-gates", options.feature_gates);
+  out.set("feature-gates", feature_gates);
   out.set("pki/ca.crt", identity.cluster_id);
   if (const auto key = pki::PrivateKey::from_pem(identity.service_account_key_pem)) {
     out.set("pki/service-account.key", key->public_key().id());
@@ -41,12 +41,12 @@ api::Value common_settings(const daemon::ServerOptions& options,
   return out;
 }
 
-Task<void> compare_settings(Env env, const daemon::ServerOptions* options,
-                            const membership::Identity* identity, api::Value* status) {
+Task<void> compare_settings(Env env, std::string own_name, const membership::Identity* identity,
+                            api::Value* status) {
   const api::Value servers = (*status)["servers"];
   for (const api::Value& server : servers.items()) {
     const std::string& name = server["name"].as_string();
-    if (name == options->node_name || !server["healthy"].as_bool()) continue;
+    if (name == own_name || !server["healthy"].as_bool()) continue;
     http::ClientOptions client_options;
     client_options.tls = membership::peer_tls(*identity);
     http::Client client(env, std::move(client_options));
@@ -58,8 +58,8 @@ Task<void> compare_settings(Env env, const daemon::ServerOptions* options,
     if (!theirs || !theirs->has("settings")) continue;
     const auto names = differing_settings((*status)["settings"], (*theirs)["settings"]);
     if (names.empty()) continue;
-    const std::string what = fmt::format("servers {} and {} differ in {}", options->node_name, name,
-                                         fmt::join(names, ", "));
+    const std::string what =
+        fmt::format("servers {} and {} differ in {}", own_name, name, fmt::join(names, ", "));
     status->member("warnings")
         .push_back(api::Value::object(
             {{"what", what},

@@ -8,11 +8,11 @@
 namespace skiff::server {
 
 // Maps the name of each flag or file to its value or its public fingerprint.
-api::Value common_settings(const daemon::ServerOptions& options,
+api::Value common_settings(const daemon::NodeOptions& options, const std::string& feature_gates,
                            const membership::Identity& identity);
 
 // Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own.
-Task<void> compare_settings(Env env, const daemon::ServerOptions* options,
-                            const membership::Identity* identity, api::Value* status);
+Task<void> compare_settings(Env env, std::string own_name, const membership::Identity* identity,
+                            api::Value* status);
 
 }  // namespace skiff::server

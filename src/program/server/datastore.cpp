@@ -3,7 +3,7 @@
 #include "connection_threads.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/supervisor.hpp"
-#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/membership/recovery.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "tls_options.hpp"
 
@@ -15,17 +15,25 @@ Result<T> Datastore::with_advice(Result<T> result) const {
   if (result || !has_database()) return result;
   const Code code = result.error().code;
   if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
-  return daemon::with_recovery_advice(result.error(), options_);
+  return membership::with_recovery_advice(result.error(), node_);
 }
 
-Task<Result<void>> Datastore::open(daemon::ExitStack* exits, std::string service_ip) {
-  if (has_database()) SKIFF_CO_CHECK(daemon::check_state_is_present(options_));
-  membership = membership::make_membership(critical_component_env(env_, "store"), options_);
+Result<void> Datastore::read_own_keys() {
+  if (!options_.encryption.has_own_keys()) return {};
+  SKIFF_TRY(encryption, membership::Encryption::open(env_, options_.encryption));
+  return {};
+}
+
+Task<Result<void>> Datastore::open(daemon::ExitStack* exits) {
+  if (has_database()) SKIFF_CO_CHECK(membership::check_state_is_present(node_));
+  membership = membership::make_membership(critical_component_env(env_, "store"), node_, options_);
   exits->defer_task("connections to other servers", [this] { return membership->stop(); });
   SKIFF_CO_CHECK(co_await membership->prepare());
   SKIFF_CO_TRY(identity,
-               with_advice(membership::load_or_create_identity(env_, options_, service_ip)));
-  SKIFF_CO_TRY(encryption, membership::Encryption::open(env_, options_));
+               with_advice(membership::load_or_create_identity(env_, node_, certificates_)));
+  if (!encryption) {  // generated keys may have come with the join
+    SKIFF_CO_TRY(encryption, membership::Encryption::open(env_, options_.encryption));
+  }
   exits->defer_task("the store", [this] { return close_store(); });
   exits->defer_task("open connections", [this] { return disconnect(); });
   SKIFF_CO_TRY(http::Handler * peers, membership->connect(identity));
@@ -45,8 +53,8 @@ Task<Result<void>> Datastore::open(daemon::ExitStack* exits, std::string service
 Result<void> Datastore::listen() {
   const Env env = component_env(env_, "apiserver");
   http::ServerOptions o;
-  o.address = options_.bind_address;
-  o.port = static_cast<std::uint16_t>(options_.https_port);
+  o.address = node_.bind_address.to_string();
+  o.port = node_.https_port;
   o.tls = api_tls(identity);
   o.format_rejection = apiserver::ApiServer::format_rejection;
   o.name = "apiserver";

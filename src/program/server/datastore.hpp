@@ -14,14 +14,18 @@ namespace skiff::server {
 // Use on the event loop.
 class Datastore {
  public:
-  // `options` outlives this.
-  Datastore(Env env, const daemon::ServerOptions& options) : env_(env), options_(options) {}
+  // All options outlive this.
+  Datastore(Env env, const daemon::NodeOptions& node, const membership::Options& options,
+            const membership::CertificateOptions& certificates)
+      : env_(env), node_(node), options_(options), certificates_(certificates) {}
 
+  // Reads the user's root keys, if there are any. Writes nothing. Blocks.
+  Result<void> read_own_keys();
   // Joins the cluster if need be, and sets the members below. `exits` closes what was opened.
-  Task<Result<void>> open(daemon::ExitStack* exits, std::string service_ip);
+  Task<Result<void>> open(daemon::ExitStack* exits);
   // Passes the leadership on, and then closes the port. Does nothing if that is not open.
   Task<void> disconnect();
-  bool has_database() const { return options_.datastore == "sqlite"; }
+  bool has_database() const { return options_.uses_sqlite(); }
 
   membership::Identity identity;
   std::unique_ptr<membership::Encryption> encryption;
@@ -37,7 +41,9 @@ class Datastore {
   Task<void> close_store();
 
   Env env_;
-  const daemon::ServerOptions& options_;
+  const daemon::NodeOptions& node_;
+  const membership::Options& options_;
+  const membership::CertificateOptions& certificates_;
   std::unique_ptr<BatchPool> batch_pool_;
 };
 

@@ -45,8 +45,8 @@ struct Leader::Components {
 };
 
 Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
-               const daemon::ServerOptions& options, scheduler::Options scheduler,
-               Feature::Controllers feature_controllers, const membership::Identity& identity,
+               const daemon::NodeOptions& options, scheduler::Options scheduler,
+               controllers::Options controllers, const membership::Identity& identity,
                etcd::Election* election, Feature::ServerScope scope)
     : env_(env),
       registry_(registry),
@@ -54,16 +54,10 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       options_(options),
       autoscaler_api_(api, "system:serviceaccount:kube-system:horizontal-pod-autoscaler",
                       {"system:serviceaccounts", "system:serviceaccounts:kube-system"}),
-      autoscaler_period_(options.autoscaler_interval),
-      cluster_cidr_(options.cluster_cidr),
-      cluster_dns_(options.cluster_dns()),
-      run_controllers_(!options.disabled("controllers")),
-      run_scheduler_(!options.disabled("scheduler")),
       scheduler_options_(std::move(scheduler)),
-      feature_controllers_(std::move(feature_controllers)),
+      controller_options_(std::move(controllers)),
       scope_(scope),
       identity_(identity),
-      pki_directory_(options.data_dir + "/pki"),
       election_(election),
       leader_tasks_(env.executor),
       election_tasks_(env.executor) {}
@@ -134,23 +128,22 @@ Names retained_controllers() {
 }  // namespace
 
 controllers::Options Leader::controller_options() const {
-  controllers::Options o;
+  controllers::Options o = controller_options_;
   o.ca_pem = identity_.published_ca_pem;
   o.front_proxy = [this] { return joining::tls_identity(identity_.front_proxy); };
-  o.cluster_cidr = cluster_cidr_;
-  o.cluster_dns = cluster_dns_;
-  o.autoscaler_period = autoscaler_period_;
+  o.cluster_cidr = options_.cluster.cluster_cidr.to_string();
+  o.cluster_dns = daemon::comma_separated(options_.cluster_dns());
   o.read_api = [this](std::string path, controllers::ApiQuery query) {
     return autoscaler_api_.get(std::move(path), std::move(query));
   };
-  if (!run_controllers_) o.disabled = all_except(retained_controllers());
+  if (options_.disabled("controllers")) o.disabled = all_except(retained_controllers());
   if (!scope_.controllers) o.disabled = all_except(apiserver_controllers());
   if (!scope_.reaches_cluster) {  // missing heartbeats must not cause evictions
     o.disabled.insert({"nodelifecycle", "taint-eviction", "apiservice-availability"});
   }
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
-  if (scope_.controllers) o.additional = feature_controllers_;
-  const auto pair = pki::load_key_pair(pki_directory_, "ca");
+  if (!scope_.controllers) o.additional.clear();
+  const auto pair = pki::load_key_pair(options_.data_dir + "/pki", "ca");
   auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
   if (authority) {
     o.authority = std::move(*authority);
@@ -163,7 +156,7 @@ controllers::Options Leader::controller_options() const {
 
 void Leader::start_components() {
   components_ = std::make_unique<Components>(env_, registry_, api_, election_);
-  for (const controllers::ControllerDescriptor& controller : feature_controllers_) {
+  for (const controllers::ControllerDescriptor& controller : controller_options_.additional) {
     if (!controller.privileged) continue;
     components_->accounts[controller.account] = std::make_unique<registry::DirectClient>(
         registry_, registry::master_user("system:" + controller.account), components_->fenced);
@@ -180,7 +173,7 @@ void Leader::start_components() {
         scheduler_env, components_->scheduler_client, components_->informers, scheduler_options_);
     return Result<void>();
   };
-  if (run_scheduler_) make_scheduler().value();
+  if (!options_.disabled("scheduler")) make_scheduler().value();
   supervise(env_, "leader-informers", leader_tasks_,
             [this](TaskGroup& group) { components_->informers.start(group); });
   components_->controllers->start(leader_tasks_);

@@ -11,7 +11,7 @@
 #include "skiff/controlplane/controllers/controllers.hpp"
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/controlplane/scheduler/scheduler.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
 
@@ -19,11 +19,11 @@ namespace skiff::server {
 
 class Leader {
  public:
-  // `registry`, `api`, `identity` (which may be renewed meanwhile) and `election` (null: follow the
-  // store's leadership) outlive this.
+  // `registry`, `api`, `options`, `identity` (which may be renewed meanwhile) and `election` (null:
+  // follow the store's leadership) outlive this.
   Leader(Env env, registry::Registry& registry, http::Handler& api,
-         const daemon::ServerOptions& options, scheduler::Options scheduler,
-         Feature::Controllers feature_controllers, const membership::Identity& identity,
+         const daemon::NodeOptions& options, scheduler::Options scheduler,
+         controllers::Options controllers, const membership::Identity& identity,
          etcd::Election* election, Feature::ServerScope scope);
   ~Leader();
 
@@ -44,18 +44,12 @@ class Leader {
   Env env_;
   registry::Registry& registry_;
   http::Handler& api_;
-  const daemon::ServerOptions options_;
+  const daemon::NodeOptions& options_;
   LoopbackClient autoscaler_api_;
-  Duration autoscaler_period_;
-  std::string cluster_cidr_;
-  std::string cluster_dns_;
-  bool run_controllers_;
-  bool run_scheduler_;
   scheduler::Options scheduler_options_;
-  Feature::Controllers feature_controllers_;
+  controllers::Options controller_options_;
   Feature::ServerScope scope_;
   const membership::Identity& identity_;
-  std::string pki_directory_;
   etcd::Election* election_;
   bool stopping_ = false;
   std::unique_ptr<Components> components_;

@@ -7,8 +7,7 @@ namespace {
 
 class NetworkWarnings final : public registry::AdmissionPlugin {
  public:
-  explicit NetworkWarnings(const daemon::ServerOptions& options)
-      : serves_dns_(!options.disabled("dns")) {}
+  explicit NetworkWarnings(bool serves_dns) : serves_dns_(serves_dns) {}
 
   bool handles(const api::Resource& resource) const override {
     return serves_dns_ && resource.is("", "configmaps");
@@ -38,9 +37,8 @@ class NetworkWarnings final : public registry::AdmissionPlugin {
 
 }  // namespace
 
-std::shared_ptr<registry::AdmissionPlugin> make_network_warnings(
-    const daemon::ServerOptions& options) {
-  return std::make_shared<NetworkWarnings>(options);
+std::shared_ptr<registry::AdmissionPlugin> make_network_warnings(bool serves_dns) {
+  return std::make_shared<NetworkWarnings>(serves_dns);
 }
 
 }  // namespace skiff::server

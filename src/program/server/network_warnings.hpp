@@ -4,11 +4,9 @@
 #include <memory>
 
 #include "skiff/controlplane/registry/admission.hpp"
-#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::server {
 
-std::shared_ptr<registry::AdmissionPlugin> make_network_warnings(
-    const daemon::ServerOptions& options);
+std::shared_ptr<registry::AdmissionPlugin> make_network_warnings(bool serves_dns);
 
 }  // namespace skiff::server

@@ -19,11 +19,13 @@ store::Revision max_preview_writes(std::size_t objects) {
 }
 
 Task<Result<void>> run_control_plane(Env env, store::Store* store, const Preview* preview) {
-  Feature::Controllers controllers;
-  for (const auto& feature : preview->options.features) {
-    SKIFF_CO_CHECK(feature->add_controllers(preview->options, controllers));
+  const daemon::NodeOptions& node = preview->options.node;
+  controllers::Options controllers = preview->options.controllers;
+  for (const auto& feature : node.features) {
+    SKIFF_CO_CHECK(feature->add_controllers(node, controllers.additional));
   }
-  SKIFF_CO_TRY(registry::Options settings, registry_options_of(preview->options));
+  registry::Options settings = registry_options_of(node);
+  SKIFF_CO_TRY(settings.admission, preview->options.access.read_admission());
   registry::Registry registry(env, *store, std::move(settings));
   TaskGroup tasks(env.executor);
   const Result<void> started = co_await registry.start(tasks);
@@ -33,14 +35,14 @@ Task<Result<void>> run_control_plane(Env env, store::Store* store, const Preview
   apiserver::ApiServer api(env, registry, nullptr, std::move(api_options));
   membership::Identity identity;
   identity.published_ca_pem = preview->ca_pem;
-  Leader leader(env, registry, api, preview->options, scheduler::Options(), std::move(controllers),
-                identity, nullptr, {.addons = false, .reaches_cluster = false});
+  Leader leader(env, registry, api, node, scheduler::Options(), std::move(controllers), identity,
+                nullptr, {.addons = false, .reaches_cluster = false});
   registry::DirectClient client(registry, registry::master_user("system:builtin-addons"));
   const auto controller = preview->make_controller(env, registry);
   if (started) {
     api.start(tasks);
     leader.start();
-    tasks.spawn("built-in add-ons", sync_builtins(env, &client, &preview->options));
+    tasks.spawn("built-in add-ons", sync_builtins(env, &client, &node));
     controller->start(tasks);
     co_await env.clock->sleep_for(kPreviewDuration);
     co_await leader.stop();

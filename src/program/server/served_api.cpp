@@ -3,8 +3,6 @@
 #include "network_warnings.hpp"
 #include "registry_options.hpp"
 #include "skiff/program/agent/problems.hpp"
-#include "skiff/program/daemon/access_options.hpp"
-#include "skiff/program/daemon/token_file.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/daemon/zpages.hpp"
 #include "skiff/program/joining/shared_token.hpp"
@@ -19,7 +17,7 @@ namespace {
 
 using membership::TunnelServer;
 
-Result<apiserver::TokenOptions> token_options_of(const daemon::ServerOptions& options,
+Result<apiserver::TokenOptions> token_options_of(const ServerOptions& options,
                                                  const membership::Identity& identity) {
   SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity.service_account_key_pem));
   apiserver::TokenOptions out{std::move(key), {}, "", {}};
@@ -27,9 +25,9 @@ Result<apiserver::TokenOptions> token_options_of(const daemon::ServerOptions& op
     if (other.id() == out.signing_key.public_key().id()) continue;
     out.older_keys.push_back(other);
   }
-  out.issuer = options.provided.service_account_issuer;
+  out.issuer = options.certificates.provided.service_account_issuer;
   if (out.issuer.empty()) {
-    out.issuer = "https://kubernetes.default.svc." + options.cluster_domain;
+    out.issuer = "https://kubernetes.default.svc." + options.node.cluster.domain;
   }
   return out;
 }
@@ -37,23 +35,23 @@ Result<apiserver::TokenOptions> token_options_of(const daemon::ServerOptions& op
 Result<apiserver::Options> api_options_of(const ApiInputs& in,
                                           const Feature::ServerContext& context,
                                           TunnelServer& tunnels) {
-  const daemon::ServerOptions& options = in.options;
+  const ServerOptions& options = in.options;
   const membership::Identity& identity = context.identity;
   apiserver::Options o;
   o.git_version = daemon::kubernetes_version();
   o.isolated = !in.scope.reaches_cluster;
   o.tunnel_endpoint = std::bind_front(&TunnelServer::local_endpoint, &tunnels);
   o.kubelet_tls = kubelet_client_tls(identity);
-  o.own_node = options.node_name;
-  if (options.binds_one_address()) o.own_node_address = options.bind_address;
-  SKIFF_CHECK(daemon::add_token_file(options.access->token_file, o.static_tokens));
+  o.own_node = options.node.node_name;
+  if (options.node.binds_one_address()) o.own_node_address = options.node.bind_address.to_string();
+  o.static_tokens = options.access.static_tokens;
   o.client_ca_pem = identity.client_ca_pem;
   o.front_proxy = joining::tls_identity(identity.front_proxy);
   o.front_proxy_ca_pem = identity.front_proxy_ca_pem;
   o.checks.push_back({"membership", [in] { return in.datastore.membership->check(); }});
   o.checks.push_back({"components", [in] { return in.supervision.check(); }});
-  o.admission_plugins.push_back(make_network_warnings(options));
-  for (const auto& feature : options.features) {
+  o.admission_plugins.push_back(make_network_warnings(!options.node.disabled("dns")));
+  for (const auto& feature : options.node.features) {
     in.exits.defer([feature] { feature->stop_server(); });
     feature->add_admission_plugins(context, o.admission_plugins);
     SKIFF_CHECK(feature->add_routes(context, o));
@@ -71,13 +69,16 @@ void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer&
   for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
     served.server.mount(std::string(path), &served.cluster);
   }
-  auto& tokens = in.exits.make<membership::SharedTokens>(env, in.options, served.context.registry,
-                                                         identity.ca_pem, identity.cluster_id);
+  auto& tokens = in.exits.make<membership::SharedTokens>(
+      env, in.options.node.node_name, in.options.membership.join, served.context.registry,
+      identity.ca_pem, identity.cluster_id);
   mux.mount(joining::kTokenProofsPath, &tokens);
   supervise(env, "shared-tokens", served.tasks,
             [&tokens](TaskGroup& group) { group.spawn("pre-shared tokens", tokens.initialize()); });
   served.server.mount(joining::kTunnelPath, &tunnels);
-  auto& zpages = in.exits.own(daemon::apiserver_zpages(env.clock, &in.options));
+  auto& zpages =
+      in.exits.make<daemon::ZPages>(env.clock, daemon::ZPages::Component::apiserver,
+                                    [&options = in.options] { return flag_values(options); });
   for (const char* path : {"/flagz", "/statusz"}) served.server.mount(path, &zpages);
   mux.mount("/", &served.server);
 
@@ -95,7 +96,7 @@ void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer&
 }  // namespace
 
 Task<Result<ServedApi>> serve_api(ApiInputs in) {
-  const daemon::ServerOptions& options = in.options;
+  const ServerOptions& options = in.options;
   daemon::ExitStack& exits = in.exits;
   Datastore& datastore = in.datastore;
   const Env env = in.supervision.env();
@@ -103,7 +104,8 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
 
   SKIFF_CO_TRY(auto token_options, token_options_of(options, datastore.identity));
   auto& tokens = exits.make<apiserver::ServiceAccountTokens>(env, std::move(token_options));
-  SKIFF_CO_TRY(registry::Options settings, registry_options_of(options));
+  registry::Options settings = registry_options_of(options.node);
+  settings.admission = options.access.admission;
   settings.shared = datastore.membership->shared();
   settings.tokens = &tokens;
   auto& registry = exits.make<registry::Registry>(api_env, *datastore.store, std::move(settings));
@@ -111,23 +113,23 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
   exits.defer_join("the registry", tasks);
   SKIFF_CO_CHECK(co_await registry.start(tasks));
   if (in.scope.node) {
-    SKIFF_CO_CHECK(
-        co_await membership::reserve_server_name(&registry, &tasks, &options, &datastore.identity));
+    SKIFF_CO_CHECK(co_await membership::reserve_server_name(
+        &registry, &tasks, options.node.node_name, &datastore.identity));
   }
 
-  SKIFF_CO_TRY(auto access_settings, daemon::access_settings(*options.access, options.data_dir));
-  SKIFF_CO_TRY(auto made, co_await apiserver::Access::make(api_env, std::move(access_settings)));
+  SKIFF_CO_TRY(auto made, co_await apiserver::Access::make(api_env, options.access.settings));
   auto& access = exits.own(std::move(made));
   auto& tunnels = exits.make<TunnelServer>(component_env(env, "tunnel"), registry);
-  const Feature::ServerContext context{env,      options, datastore.identity, *datastore.encryption,
-                                       registry, in.scope};
+  const Feature::ServerContext context{
+      env, options.node, datastore.identity, *datastore.encryption, registry, in.scope};
   SKIFF_CO_TRY(apiserver::Options api_options, api_options_of(in, context, tunnels));
   api_options.access = &access;
   auto& server =
       exits.make<apiserver::ApiServer>(api_env, registry, &tokens, std::move(api_options));
   datastore.membership->set_registry(registry);
-  auto& cluster = exits.make<ClusterApi>(env, options, datastore.identity, registry,
-                                         *datastore.encryption, *datastore.membership);
+  auto& cluster =
+      exits.make<ClusterApi>(env, options.node, datastore.identity, registry, *datastore.encryption,
+                             *datastore.membership, options.release.gates_text());
   const ServedApi served{context, server, cluster, tasks};
   mount_endpoints(in, served, tunnels);
   supervise(env, "apiserver", tasks, [&access, &server](TaskGroup& group) {

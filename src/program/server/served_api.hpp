@@ -5,6 +5,7 @@
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/program/daemon/supervision.hpp"
 #include "skiff/program/server/cluster_api.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::server {
 
@@ -18,7 +19,7 @@ struct ServedApi {
 
 // All that is referred to outlives the unwinding of `exits`.
 struct ApiInputs {
-  const daemon::ServerOptions& options;
+  const ServerOptions& options;
   Feature::ServerScope scope;
   daemon::Supervision& supervision;
   Datastore& datastore;  // open

@@ -4,14 +4,14 @@
 
 #include "aggregated_client.hpp"
 #include "failover_client.hpp"
-#include "first_start.hpp"
 #include "leader.hpp"
+#include "prepare_start.hpp"
 #include "served_api.hpp"
-#include "skiff/api/client/endpoints.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
+#include "skiff/program/agent/options.hpp"
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -19,30 +19,26 @@
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/process_metrics.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
-#include "skiff/program/daemon/scheduler_options.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/supervision.hpp"
+#include "skiff/program/daemon/zpages.hpp"
 #include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/cluster_version.hpp"
 #include "skiff/program/membership/kubernetes_release.hpp"
-#include "skiff/storage/store/format.hpp"
 #include "tls_options.hpp"
 
 namespace skiff::server {
 namespace {
 
-using netlink::IpAddress;
-using netlink::Prefix;
-using netlink::Ranges;
-
 class Server {
  public:
-  Server(asio::io_context& io, daemon::ServerOptions options)
-      : options_(std::move(options)),
+  Server(asio::io_context& io, const ServerOptions& options, const HostChoices& host)
+      : options_(options),
+        host_(host),
         blocking_(3),
-        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
-                     options_.data_dir, options_.node_name),
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_}, node_.data_dir,
+                     node_.node_name),
         env_(supervision_.env()),
         tasks_(env_.executor),
         stop_signal_(env_.executor),
@@ -52,17 +48,17 @@ class Server {
 
   Task<void> run(int* exit_code) {
     const Result<void> started = co_await start();
-    daemon::report_start(options_.data_dir, started);
+    daemon::report_start(node_.data_dir, started);
     if (!started) {
       *exit_code = 1;
-    } else if (options_.cluster_reset) {
+    } else if (options_.membership.cluster_reset) {
       std::printf(
           "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
           "then rejoin the other servers: see docs/guides/high-availability.md.\n");
     } else {
-      for (const auto& feature : options_.features) feature->on_ready(options_);
+      for (const auto& feature : node_.features) feature->on_ready(node_);
       log::info("server", "skiff is ready",
-                {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
+                {{"server", node_.local_url()}, {"kubeconfig", node_.kubeconfig()}});
       loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
       while (!stop_requested_) co_await stop_signal_.wait();
       if (!datastore_.membership->was_removed()) log::info("server", "stopping; pods keep running");
@@ -78,54 +74,31 @@ class Server {
     shutdown_timer_.cancel();
     if (!datastore_.membership || !datastore_.membership->was_removed()) co_return;
     // The cluster replaces these pods, and no kubelet will run here to learn of it.
-    const Result<void> done = co_await agent::remove_all_pods(env_, options_.data_dir);
+    const Result<void> done = co_await agent::remove_all_pods(env_, node_.data_dir);
     if (done) co_return;
     log::error("server", "failed to remove this server's pods", {{"error", done.error()}});
     *exit_code = 1;
   }
 
  private:
-  std::string server_url() const {
-    const std::string& address = options_.bind_address;
-    const std::string host = address == "0.0.0.0" || address == "::" ? "127.0.0.1" : address;
-    return "https://" + client::host_and_port(host, options_.https_port);
-  }
-
   Task<Result<void>> start() {
     Feature::ServerScope scope;
-    for (const auto& feature : options_.features) feature->narrow_scope(scope);
-    SKIFF_CO_CHECK(membership::assume_release(options_));
-    const bool ipv6_only = agent::choose_ip_family(options_);
-    SKIFF_CO_CHECK(agent::check_advertise_address(options_));
-    SKIFF_CO_TRY(addresses_.cluster, Ranges::parse(options_.cluster_cidr));
-    SKIFF_CO_TRY(addresses_.service, Ranges::parse(options_.service_cidr));
-    if (agent::uses_ipv6(options_) && options_.bind_address == "0.0.0.0")
-      options_.bind_address = "::";
-    if (runs_network()) SKIFF_CO_CHECK(check_cluster_range(addresses_.cluster));
-    SKIFF_CO_CHECK(agent::check_cidrs_of_new_cluster(options_));
-    choose_node_ip();
-    daemon::exempt_cluster_from_proxy(options_);
-    SKIFF_CO_TRY(scheduler::Options scheduler,
-                 daemon::load_scheduler_options(options_.scheduler_config, options_.features));
-    Feature::Controllers controllers;
-    for (const auto& feature : options_.features) {
-      SKIFF_CO_CHECK(feature->add_controllers(options_, controllers));
-    }
-    if (datastore_.has_database()) {  // before anything is written to the data directory
-      SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
-    }
-    SKIFF_CO_CHECK(check_port_of_new_server(options_));
-    SKIFF_CO_CHECK(daemon::claim_data_dir(options_.data_dir));
-    SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, options_.data_dir));
-    if (ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(options_.data_dir));
-    daemon::free_space_if_full(options_.data_dir);
-    SKIFF_CO_CHECK(co_await datastore_.open(&exits_, service_ip()));
-    if (options_.cluster_reset) co_return Result<void>();
+    for (const auto& feature : node_.features) feature->narrow_scope(scope);
+    daemon::exempt_cluster_from_proxy(node_, options_.membership.join.server);
+    SKIFF_CO_CHECK(datastore_.read_own_keys());
+    SKIFF_CO_CHECK(co_await check_access_files(env_, options_.access.settings));
+    SKIFF_CO_CHECK(daemon::claim_data_dir(node_.data_dir));
+    SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
+    if (host_.ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(node_.data_dir));
+    daemon::free_space_if_full(node_.data_dir);
+    SKIFF_CO_CHECK(co_await datastore_.open(&exits_));
+    if (options_.membership.cluster_reset) co_return Result<void>();
     datastore_.mux.explain_unavailability([this] { return datastore_.membership->check(); });
     SKIFF_CO_CHECK(co_await datastore_.membership->wait_for_state(datastore_.store.get()));
     SKIFF_CO_CHECK(co_await membership::adopt_cluster_version(&clock_, datastore_.store.get(),
                                                               datastore_.membership.get()));
-    SKIFF_CO_CHECK(co_await membership::select_release(env_, datastore_.store.get(), &options_));
+    SKIFF_CO_CHECK(co_await membership::select_release(env_, datastore_.store.get(),
+                                                       node_.node_name, options_.release));
     SKIFF_CO_CHECK(co_await datastore_.encryption->initialize(datastore_.store.get()));
     const auto node_warnings = [this](api::Value& warnings) {
       if (worker_) worker_->problems().append_unpublished(warnings);
@@ -135,22 +108,17 @@ class Server {
     handle_signals(api);
     api.server.set_ready();
     SKIFF_CO_CHECK(write_startup_files());
-    const Result<void> started =
-        co_await start_components(api, std::move(scheduler), std::move(controllers));
+    const Result<void> started = co_await start_components(api);
     exits_.defer([api] { api.server.set_ready(false); });
     co_return started;
   }
 
-  std::string service_ip() const {
-    return netlink::nth_address(addresses_.service.list.front(), 1).to_string();
-  }
-
   // A full disk must not prevent the start, because only a running kubelet can free space.
   Result<void> write_startup_files() {
-    daemon::NodeRecord record{options_.node_name, ""};
+    daemon::NodeRecord record{node_.node_name, ""};
     if (datastore_.has_database())
       record.datastore = datastore_.membership->shared() ? "raft" : "sqlite";
-    for (const Result<void>& written : {record.write(options_.data_dir), write_kubeconfigs()}) {
+    for (const Result<void>& written : {record.write(node_.data_dir), write_kubeconfigs()}) {
       if (written) continue;
       if (written.error().code != Code::unavailable) return written;
       log::error("server", "failed to write a file; continuing", {{"error", written.error()}});
@@ -158,39 +126,18 @@ class Server {
     return {};
   }
 
-  void choose_node_ip() {
-    addresses_.node_ip_detected = options_.node_ip.empty() && runs_network();
-    agent::find_node_addresses(options_, addresses_.cluster, "skiff0");
-    if (!options_.node_ip.empty()) return;
-    if (!runs_network() || options_.pod_network == "cni") {
-      options_.node_ip = "127.0.0.1";
-      return;
-    }
-    // A machine without a link uses the pod bridge's address, which it and its pods can reach.
-    for (const Prefix& range : addresses_.cluster.list) {
-      const IpAddress first = netlink::nth_address(range, 1);
-      addresses_.node_addresses.push_back(first);
-      (options_.node_ip.empty() ? options_.node_ip : options_.second_node_ip) = first.to_string();
-    }
-  }
-
-  bool runs_network() const {
-    return !options_.disabled("network") && !options_.disabled("kubelet");
-  }
-
   Result<void> write_kubeconfigs() {
     const std::string text =
         joining::make_kubeconfig(datastore_.identity.published_ca_pem, "skiff-admin",
-                                 datastore_.identity.admin, server_url());
-    SKIFF_CHECK(files::write_private(options_.kubeconfig(), text));
+                                 datastore_.identity.admin, node_.local_url());
+    SKIFF_CHECK(files::write_private(node_.kubeconfig(), text));
     if (!options_.write_kubeconfig.empty()) {
       SKIFF_CHECK(cmdutil::export_kubeconfig(options_.write_kubeconfig, text));
     }
     return {};
   }
 
-  Task<Result<void>> start_components(ServedApi api, scheduler::Options scheduler,
-                                      Feature::Controllers controllers) {
+  Task<Result<void>> start_components(ServedApi api) {
     registry::Registry& registry = api.context.registry;
     auto& client =
         exits_.make<registry::DirectClient>(registry, registry::master_user("skiff:supervisor"));
@@ -198,14 +145,14 @@ class Server {
     supervision_.start(tasks_, client, false);
     exits_.defer_task("etcd leader election",
                       [this] { return datastore_.membership->leave_election(); });
-    auto& leader = exits_.make<Leader>(env_, registry, api.server, options_, std::move(scheduler),
-                                       std::move(controllers), datastore_.identity,
+    auto& leader = exits_.make<Leader>(env_, registry, api.server, node_, options_.scheduler,
+                                       options_.controllers, datastore_.identity,
                                        datastore_.membership->election(), api.context.scope);
     leader.start();
     exits_.defer_task("controllers and scheduler", [&leader] { return leader.stop(); });
     if (api.context.scope.node) SKIFF_CO_CHECK(co_await start_node(api));
     start_maintenance(api);
-    for (const auto& feature : options_.features) {
+    for (const auto& feature : node_.features) {
       SKIFF_CO_CHECK(feature->start_server(api.context, tasks_));
     }
     supervise(env_, "memory-trimming", tasks_, [this](TaskGroup& group) {
@@ -215,20 +162,34 @@ class Server {
     co_return Result<void>();
   }
 
+  agent::WorkerOptions worker_options() const {
+    agent::WorkerOptions out = options_.worker;
+    out.kubelet.zpages =
+        std::make_shared<daemon::ZPages>(&clock_, daemon::ZPages::Component::kubelet, [this] {
+          agent::AgentOptions defaults;
+          const cmdutil::Flags of_agents = daemon::flags_of(defaults);
+          auto values = flag_values(options_);
+          std::erase_if(values, [&](const auto& flag) { return !of_agents.has(flag.name); });
+          return values;
+        });
+    return out;
+  }
+
   Task<Result<void>> start_node(ServedApi api) {
     registry::Registry& registry = api.context.registry;
     const registry::DirectClient::Options own_node{.lists_without_quorum = true};
     auto& local = exits_.make<AggregatedClient>(registry, api.server,
-                                                registry::node_user(options_.node_name), own_node);
+                                                registry::node_user(node_.node_name), own_node);
     client::Client* client = &local;
     if (datastore_.membership->shared()) {
       client = failover_ = &exits_.make<FailoverClient>(env_, local, registry, api.server,
-                                                        options_.own_url(), datastore_.identity);
+                                                        node_.own_url(), datastore_.identity);
       exits_.defer_join("node failover", tasks_);
       supervise(env_, "node-failover", tasks_,
                 [this](TaskGroup& group) { group.spawn("node failover", failover_->run()); });
     }
-    worker_ = &exits_.make<agent::Worker>(env_, exits_, options_, addresses_, *client);
+    worker_ = &exits_.make<agent::Worker>(env_, exits_, node_, worker_options(), host_.addresses,
+                                          *client);
     exits_.defer([this] { worker_ = nullptr; });  // status requests continue
     const joining::KubeletIdentity identity = datastore_.identity.for_kubelet();
     SKIFF_CO_CHECK(co_await worker_->make(identity));
@@ -244,16 +205,17 @@ class Server {
     supervise(env_, "encryption", api.tasks,
               [api](TaskGroup& group) { api.cluster.key_rotation().start(group); });
     supervise(env_, "certificates", tasks_, [this, api](TaskGroup& group) {
-      group.spawn("certificates", membership::rotate_identity(
-                                      env_, options_, service_ip(), datastore_.identity.renew_at,
-                                      std::bind_front(&Server::apply_identity, this, &api.server)));
+      group.spawn("certificates",
+                  membership::rotate_identity(
+                      env_, node_, options_.certificates, datastore_.identity.renew_at,
+                      std::bind_front(&Server::apply_identity, this, &api.server)));
     });
     if (datastore_.has_database()) {
       supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
-        group.spawn("disk reserve", daemon::restore_reserve(env_, options_.data_dir));
+        group.spawn("disk reserve", daemon::restore_reserve(env_, node_.data_dir));
       });
     }
-    if (!addresses_.node_ip_detected) return;
+    if (!host_.addresses.node_ip_detected) return;
     supervise(env_, "node-address", api.tasks,
               [this](TaskGroup& group) { group.spawn("own address", watch_address()); });
   }
@@ -262,7 +224,7 @@ class Server {
   Task<void> watch_version() {
     const Error error = co_await membership::follow_cluster_version(&clock_, datastore_.store.get(),
                                                                     datastore_.membership.get());
-    daemon::report_start(options_.data_dir, error);
+    daemon::report_start(node_.data_dir, error);
     exit_code_ = 1;
     request_stop();
   }
@@ -294,9 +256,10 @@ class Server {
   Task<void> watch_address() {
     // A single server falls back to the bridge's address, unless it has that already: the bridge
     // may take long to appear. A server with peers keeps its address while it has no other.
-    const bool falls_back = !datastore_.membership->shared() && addresses_.node_addresses.empty();
-    co_await agent::wait_for_address_loss(&clock_, options_.node_ip, "skiff0", falls_back);
-    log::info("server", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
+    const bool falls_back =
+        !datastore_.membership->shared() && host_.addresses.node_addresses.empty();
+    co_await agent::wait_for_address_loss(&clock_, node_.node_ip(), "skiff0", falls_back);
+    log::info("server", "node IP address changed; restarting", {{"old_address", node_.node_ip()}});
     if (exit_code_ == 0) exit_code_ = daemon::kRestartExitCode;
     if (stop_signals_) stop_signals_->clear();  // a signal now ends the process instead
     request_stop();
@@ -334,7 +297,9 @@ class Server {
   }
 
   UniqueFd data_lock_;
-  daemon::ServerOptions options_;
+  const ServerOptions& options_;
+  const daemon::NodeOptions& node_ = options_.node;
+  const HostChoices& host_;
   RealClock clock_;
   SystemRandom random_;
   metrics::Registry metrics_;
@@ -348,8 +313,7 @@ class Server {
   std::optional<asio::signal_set> stop_signals_, reload_signals_;
   bool stop_requested_ = false;
   int exit_code_ = 0;  // after a requested stop
-  agent::WorkerAddresses addresses_;
-  Datastore datastore_{env_, options_};
+  Datastore datastore_{env_, node_, options_.membership, options_.certificates};
   daemon::ExitStack exits_{clock_};     // owns all other components
   FailoverClient* failover_ = nullptr;  // null unless the datastore is shared
   agent::Worker* worker_ = nullptr;
@@ -357,8 +321,12 @@ class Server {
 
 }  // namespace
 
-int run_server(daemon::ServerOptions options) {
-  return daemon::run_process<Server>(std::move(options));
+int run_server(ServerOptions options) {
+  log::set_level(options.process.log_level);
+  const Result<HostChoices> host = prepare_start(options);
+  if (host) return daemon::run_process<Server>(options.node.data_dir, options, *host);
+  daemon::report_start(options.node.data_dir, host.error());
+  return 1;
 }
 
 }  // namespace skiff::server

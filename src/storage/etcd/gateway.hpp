@@ -15,9 +15,6 @@
 
 namespace skiff::etcd {
 
-// Validates the options. Errors are user-facing.
-Result<void> check_options(const EtcdOptions& options);
-
 // Reads a streamed response with one message per line.
 class LineReader {
  public:

@@ -42,7 +42,7 @@ def api(api_server):
     [
         ("--data-dri x", "did you mean --data-dir"),
         ("--https-port many", "--https-port"),
-        ("--disable everything", "unknown component"),
+        ("--disable everything", "expected scheduler, controllers"),
         ("--config /no/such/file", "file not found"),
     ],
 )

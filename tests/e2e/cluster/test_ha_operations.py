@@ -190,7 +190,7 @@ def test_election_timeout_can_be_set(cluster):
     a, b, _ = cluster
     for server in cluster:
         server.kill()
-    assert "100ms to 60s" in a.refused("--raft-election-timeout", "5")
+    assert "100ms to 1m" in a.refused("--raft-election-timeout", "5")
     a.begin("--raft-election-timeout", "60s")
     wait_for("the API of a", lambda: local_status(a))
     cluster.cut(a)

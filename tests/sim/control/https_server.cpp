@@ -5,13 +5,12 @@
 namespace skiff::sim {
 namespace {
 
-constexpr const char* kServiceIp = "10.96.0.1";
-
-daemon::ServerOptions server_options(const std::string& directory) {
-  daemon::ServerOptions options;
+daemon::NodeOptions server_options(const std::string& directory) {
+  daemon::NodeOptions options;
   options.data_dir = directory;
   options.node_name = "server";
-  options.node_ip = kServerAddress;
+  options.ips = {*netlink::IpAddress::parse(kServerAddress)};
+  options.cluster.service_cidr = *netlink::Ranges::parse("10.96.0.0/16");
   return options;
 }
 
@@ -28,14 +27,17 @@ membership::Identity make_identity(const std::string& directory) {
   VirtualClock clock;
   SeededRandom random(1);
   const Env env{Executor(), &clock, &random};
-  return membership::load_or_create_identity(env, server_options(directory), kServiceIp).value();
+  return membership::load_or_create_identity(env, server_options(directory), {}).value();
 }
 
 HttpsServer::HttpsServer(Env env, SimCluster& cluster, TaskGroup& tasks)
     : identity_(cluster.identity),
       options_(server_options(cluster.directory)),
-      encryption_(membership::Encryption::open(env, options_).value()),
-      membership_(membership::make_membership(env, options_)),
+      encryption_(
+          membership::Encryption::open(
+              env, {.data_dir = cluster.directory, .resources = {"none"}, .node_name = "server"})
+              .value()),
+      membership_(membership::make_membership(env, options_, {})),
       cluster_api_(env, options_, identity_, *cluster.registry, *encryption_, *membership_),
       tunnels_(env, *cluster.registry),
       api_(env, *cluster.registry, cluster.tokens.get(), api_options()),
@@ -48,7 +50,7 @@ HttpsServer::HttpsServer(Env env, SimCluster& cluster, TaskGroup& tasks)
   api_.start(tasks);
   server_.listen().value();
   tasks.spawn("certificates",
-              membership::rotate_identity(env, options_, kServiceIp, identity_.renew_at,
+              membership::rotate_identity(env, options_, {}, identity_.renew_at,
                                           [this](const auto& fresh) { adopt(fresh); }));
 }
 

@@ -24,7 +24,7 @@ class HttpsServer {
   void adopt(const membership::Identity& fresh);
 
   membership::Identity& identity_;
-  daemon::ServerOptions options_;
+  daemon::NodeOptions options_;
   std::unique_ptr<membership::Encryption> encryption_;
   std::unique_ptr<membership::ClusterMembership> membership_;
   server::ClusterApi cluster_api_;

@@ -24,16 +24,13 @@ runtime::ImageOptions image_options(const std::string& directory) {
   return options;
 }
 
-daemon::ServerOptions agent_options(const Machine& machine, const std::string& token) {
-  daemon::ServerOptions options;
+daemon::NodeOptions agent_options(const Machine& machine) {
+  daemon::NodeOptions options;
   options.agent = true;
   options.data_dir = machine.directory;
   options.node_name = machine.clock.name();
-  options.node_ip = "192.0.2.1" + machine.number;
-  options.bind_address = "127.0.1.1" + machine.number;
-  options.server = "https://198.51.100.1" + machine.number + ":" + std::to_string(kServerPort);
-  options.servers = {options.server};
-  options.token = token;
+  options.ips = {*netlink::IpAddress::parse("192.0.2.1" + machine.number)};
+  options.bind_address = *netlink::IpAddress::parse("127.0.1.1" + machine.number);
   return options;
 }
 
@@ -61,13 +58,13 @@ struct Machine::Pods final : http::Handler {
 
 // What the agent's process holds in memory.
 struct Machine::Components {
-  Components(Machine& machine, const std::string& token)
-      : clock(machine.clock), env(machine.env), options(agent_options(machine, token)) {
+  Components(Machine& machine)
+      : clock(machine.clock), env(machine.env), options(agent_options(machine)) {
     env.clock = &clock;
   }
   OffsetClock clock;
   Env env;
-  daemon::ServerOptions options;
+  daemon::NodeOptions options;
   std::unique_ptr<agent::ServerConnection> connection;
   std::unique_ptr<client::InformerFactory> informers;
   std::unique_ptr<kubelet::Kubelet> kubelet;
@@ -121,9 +118,11 @@ Task<void> Machine::start() {
 
 Task<void> Machine::start_agent() {
   for (;;) {
-    components_ = std::make_unique<Components>(*this, cluster_.join_token);
+    components_ = std::make_unique<Components>(*this);
     Components& c = *components_;
-    c.connection = std::make_unique<agent::ServerConnection>(c.env, c.clock, c.options);
+    const std::vector servers{fmt::format("https://198.51.100.1{}:{}", number, kServerPort)};
+    c.connection = std::make_unique<agent::ServerConnection>(c.env, c.clock, c.options, servers,
+                                                             cluster_.join_token);
     const Result<void> opened = co_await c.connection->open();
     if (opened) break;
     // The process would exit, and the service manager would start it again.
@@ -143,7 +142,7 @@ Task<void> Machine::start_kubelet() {
   Components& c = *components_;
   kubelet::Options options;
   options.node_name = clock.name();
-  options.node_ip = c.options.node_ip;
+  options.node_ip = c.options.node_ip();
   options.node_labels["kubelet"] = "real";
   options.root_dir = directory + "/kubelet";
   options.storage_dir = directory + "/storage";
@@ -153,7 +152,7 @@ Task<void> Machine::start_kubelet() {
   // The run must not depend on the real machine's free memory and disk space.
   options.eviction_hard.clear();
   options.image_gc_high = 100;
-  options.bind_address = c.options.bind_address;
+  options.bind_address = c.options.bind_address.to_string();
   options.tls = kubelet_tls(c.connection->identity());
   client::Client& client = connect(*cluster_.registry, registry::node_user(clock.name()));
   c.informers = std::make_unique<client::InformerFactory>(c.env, client);

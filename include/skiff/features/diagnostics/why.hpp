@@ -4,7 +4,6 @@
 #include <string>
 
 #include "skiff/api/client/http_client.hpp"
-#include "skiff/program/daemon/scheduler_options.hpp"
 
 namespace skiff::diagnostics {
 

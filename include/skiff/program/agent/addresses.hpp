@@ -5,7 +5,7 @@
 
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/linux/ranges.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 
 namespace skiff::agent {
 
@@ -21,23 +21,12 @@ std::string source_address_for(const std::string& address);
 // Gives the cluster IPv6 CIDRs, and returns true, if the flags leave the choice to skiff and the
 // machine had only IPv6 when the cluster was created. Call record_ipv6_only() in that case, so that
 // the choice does not change with the machine's addresses.
-bool choose_ip_family(daemon::ServerOptions& options);
+bool choose_ip_family(daemon::NodeOptions& options);
 Result<void> record_ipv6_only(const std::string& data_dir);
-
-// Fails if --advertise-address cannot be an endpoint of the Service default/kubernetes.
-Result<void> check_advertise_address(const daemon::ServerOptions& options);
 
 // Returns the IP addresses of an agent's servers, for each name IPv4 first. Omits names that do not
 // resolve within a few seconds.
 Task<std::vector<netlink::IpAddress>> resolve_servers(Env env, std::vector<std::string> urls);
-
-// Whether pods or services have IPv6 addresses.
-bool uses_ipv6(const daemon::ServerOptions& options);
-
-// Fills in node_ip, and second_node_ip where the pods have addresses of both families, with what
-// this machine has. `pod_bridge`: as above.
-void find_node_addresses(daemon::ServerOptions& options, const netlink::Ranges& cluster,
-                         const std::string& pod_bridge);
 
 // Returns when the host has permanently lost the address `current` and has another (with
 // `even_without_replacement`, even if it has none). A fallback address on `pod_bridge` counts as
@@ -52,7 +41,10 @@ Task<void> wait_for_source_change(Env env, std::string current, std::vector<std:
 
 // Fails if this start would create a cluster whose pod or Service CIDR contains an address of the
 // machine. Its routes could cut the machine off its network, and the CIDRs are hard to change
-// later.
-Result<void> check_cidrs_of_new_cluster(const daemon::ServerOptions& options);
+// later. Not for a server that joins another.
+Result<void> check_cidrs_of_new_cluster(const daemon::NodeOptions& options);
+
+// Appends `address`, a result of the functions above, unless it is "" or `ips` has its family.
+void add_node_ip(daemon::Addresses& ips, const std::string& address);
 
 }  // namespace skiff::agent

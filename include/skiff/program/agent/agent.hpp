@@ -2,11 +2,11 @@
 // as a server, and reaches the API over HTTPS.
 #pragma once
 
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/agent/options.hpp"
 
 namespace skiff::agent {
 
 // Runs until a termination signal. Returns the exit code.
-int run_agent(daemon::ServerOptions options);
+int run_agent(AgentOptions options);
 
 }  // namespace skiff::agent

@@ -15,9 +15,10 @@ namespace skiff::agent {
 
 class ServerConnection {
  public:
-  // `env.clock` must be `clock`. It and `options` outlive this object, which keeps `options.server`
-  // set to the current server.
-  ServerConnection(Env env, OffsetClock& clock, daemon::ServerOptions& options);
+  // `env.clock` must be `clock`. It and `options` outlive this object. `servers` are URLs, at least
+  // one. `token` is needed only to join.
+  ServerConnection(Env env, OffsetClock& clock, const daemon::NodeOptions& options,
+                   const std::vector<std::string>& servers, std::string token);
 
   // Loads the node's identity, or joins the cluster. Must succeed before any other call. Errors are
   // one user-facing line.
@@ -27,6 +28,7 @@ class ServerConnection {
   void start(TaskGroup& group, netlink::Ranges pod_cidrs, std::function<void()> identity_changed);
 
   const NodeIdentity& identity() const noexcept { return identity_; }
+  const std::string& server() const noexcept { return server_; }  // the current one
   // Always uses the current server and certificate.
   client::HttpClient& client() noexcept { return *client_; }
 
@@ -41,7 +43,10 @@ class ServerConnection {
 
   Env env_;
   OffsetClock& clock_;
-  daemon::ServerOptions& options_;
+  const daemon::NodeOptions& options_;
+  const std::vector<std::string> configured_;  // servers
+  std::string token_;
+  std::string server_;
   ServerList servers_;
   Signal changed_;  // the wall clock or the CA changed
   NodeIdentity identity_;

@@ -19,15 +19,13 @@
 #include "skiff/program/agent/pod_cidr.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/agent/test_pods.hpp"
+#include "skiff/program/agent/worker_options.hpp"
 #include "skiff/program/daemon/exit_stack.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 
 struct WorkerAddresses {
-  netlink::Ranges cluster;
-  netlink::Ranges service;
   // The node's addresses if it has no other link. They are assigned to the pod bridge.
   std::vector<netlink::IpAddress> node_addresses;
   bool node_ip_detected = false;  // of a server, which then publishes its other addresses
@@ -39,8 +37,9 @@ class Worker {
  public:
   // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
   // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
+  // The files of `options` must be loaded.
   // `exits` owns this, and stops it. Pods then keep running.
-  Worker(Env env, daemon::ExitStack& exits, const daemon::ServerOptions& options,
+  Worker(Env env, daemon::ExitStack& exits, const daemon::NodeOptions& node, WorkerOptions options,
          WorkerAddresses addresses, client::Client& client,
          client::Client* informer_client = nullptr);
   ~Worker();
@@ -82,7 +81,9 @@ class Worker {
   Task<Result<void>> make_kubelet(const joining::KubeletIdentity& identity);
   Task<Result<void>> open_images();
   Task<Result<void>> make_runtime();  // leaves runtime_ null if the host cannot run containers
-  bool uses_cri() const { return !options_.container_runtime_socket.empty(); }
+  bool uses_cri() const { return !options_.runtime_socket.empty(); }
+  // The node is only a kubelet and a container runtime, in another distribution.
+  bool kubelet_only() const { return options_.kubelet.upstream_cluster; }
   runtime::ImageService& node_images() { return cri_images_ ? *cri_images_ : *images_; }
   void create_kubelet();
   void add_problem_sources();
@@ -92,7 +93,8 @@ class Worker {
 
   Env env_;
   daemon::ExitStack& exits_;
-  const daemon::ServerOptions& options_;
+  const daemon::NodeOptions& node_;
+  WorkerOptions options_;
   WorkerAddresses addresses_;
   client::Client& client_;
   client::InformerFactory informers_;
@@ -116,7 +118,6 @@ class Worker {
   std::unique_ptr<dns::Server> dns_;
   std::vector<FeatureController> feature_controllers_;
   std::shared_ptr<TestPods> test_pods_;
-  kubelet::Options kubelet_options_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;
 };
 

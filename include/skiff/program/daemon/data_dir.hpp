@@ -5,7 +5,6 @@
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
-#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::daemon {
 
@@ -24,19 +23,12 @@ struct NodeRecord {
 // Keeps only the node name in the record. Call after the database was replaced deliberately.
 Result<void> forget_datastore(const std::string& data_dir);
 
-// Fails if a server has used the data directory and its Raft log, its cluster keys or, without
-// Raft, its database are gone. Starting would silently create a new cluster or split the existing
-// one.
-Result<void> check_state_is_present(const ServerOptions& options);
 // Fails if this file or directory, which the data directory has held, is missing or empty.
 Result<void> check_not_lost(const std::string& path);
 
 // Moves the files of the database, which must not be open, to DATA_DIR/damaged/N and returns that
 // directory. The first two databases are kept; later ones replace the third.
 Result<std::string> archive_damaged_database(const std::string& data_dir);
-
-// Appends to `error` how to recover the server's state.
-Error with_recovery_advice(Error error, const ServerOptions& options);
 
 // DATA_DIR/reserve holds a few megabytes and inodes, so that skiff can start on a full disk and
 // then evict pods and remove images.

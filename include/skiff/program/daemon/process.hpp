@@ -13,7 +13,6 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/base/watchdog.hpp"
 #include "skiff/lib/linux/memory_limit.hpp"
-#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::daemon {
 
@@ -50,9 +49,6 @@ Task<void> stop_all(TaskGroup* group, Clock* clock);
 // safe, because acknowledged writes are on disk and pods keep running.
 void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);
 
-// Sets the log level. Reports an invalid name on stderr.
-bool set_log_level(const std::string& name);
-
 // Returned instead of an exit code to request a re-exec.
 inline constexpr int kRestartExitCode = -1;
 // Executes this program with the arguments that it had. Returns 1 when that fails.
@@ -64,17 +60,15 @@ std::unique_ptr<Watchdog> start_watchdog(const std::string& data_dir);
 
 // Runs `Node` (the server or the agent) on the main event loop and returns the exit code.
 template <class Node>
-int run_process(ServerOptions options) {
-  if (!set_log_level(options.log_level)) return 1;
+int run_process(const std::string& data_dir, const auto&... arguments) {
   raise_file_limit();
   ::umask(022);  // files that pods read must not depend on the parent's umask
-  const std::string data_dir = options.data_dir;
   int exit_code = 0;
   {
     MemoryMonitor memory{sys::MemoryLimitReader()};
     const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
     asio::io_context io(1);
-    Node node(io, std::move(options));
+    Node node(io, arguments...);
     const std::unique_ptr<Watchdog> watchdog = start_watchdog(data_dir);
     if (!watchdog) return 1;
     run_to_completion(io, node.run(&exit_code));

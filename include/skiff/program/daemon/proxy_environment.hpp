@@ -4,12 +4,13 @@
 #include <string>
 #include <vector>
 
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 
 namespace skiff::daemon {
 
 // Exempts the cluster's CIDRs and names, and this node's addresses, on the calling thread's loop.
-void exempt_cluster_from_proxy(const ServerOptions& options);
+// Servers replicate over direct connections, so the URL that a server joins is exempt too.
+void exempt_cluster_from_proxy(const NodeOptions& node, const std::string& joined_server = "");
 
 // Saves this process's proxy and CA variables in `path`, with mode 0600, for a service that does
 // not inherit them. Keeps the file if no proxy variable is set. Both systemd and sh can read it.

@@ -5,8 +5,8 @@
 #include <memory>
 #include <string>
 #include "skiff/lib/base/atomic_shared_ptr.hpp"
+#include "skiff/lib/base/env.hpp"
 #include "skiff/lib/pki/encryption.hpp"
-#include "skiff/program/daemon/options.hpp"
 
 namespace skiff::daemon {
 
@@ -21,8 +21,9 @@ class RootKeyring {
   using SharedKeys = AtomicSharedPtr<const pki::EncryptionKeys>;
 
   // Reads the keys, and writes nothing: a generated key is made when it is first needed. Blocks.
-  // Fails with one line for the user.
-  static Result<RootKeyring> open(const ServerOptions& options);
+  // They are in `data_dir` if `file` and `command` are "". Fails with one line for the user.
+  static Result<RootKeyring> open(const std::string& data_dir, const std::string& file,
+                                  const std::string& command);
   // Holds `keys`, which errors attribute to `origin`.
   RootKeyring(pki::EncryptionKeys keys, std::string origin);
 

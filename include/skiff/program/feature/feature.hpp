@@ -19,12 +19,12 @@ namespace apiserver { struct Options; }
 namespace cmdutil { class CommandLine; class Flags; }
 namespace controllers { struct ControllerDescriptor; }
 namespace membership { class Encryption; struct Identity; }
-namespace daemon { struct ServerOptions; }
+namespace daemon { struct NodeOptions; }
 namespace registry { class AdmissionPlugin; class Registry; struct Extensions; }
 namespace scheduler { struct Options; }
 // clang-format on
 
-// An instance holds the values of its flags, so each ServerOptions has instances of its own. All
+// An instance holds the values of its flags, so each NodeOptions has instances of its own. All
 // hooks run on the main thread, feature by feature in the order of registration, and may block
 // unless they say otherwise. An error is one line for the user, and ends the start.
 class Feature {
@@ -56,7 +56,7 @@ class Feature {
     Invocation invocation = Invocation::subcommand;
   };
 
-  // What --disable can turn off. See ServerOptions::disabled().
+  // What --disable can turn off. See NodeOptions::disabled().
   struct Component {
     std::string name = {};  // "": none
     std::string alias = {};
@@ -78,7 +78,7 @@ class Feature {
   // The parts of a server. They are valid until stop_server() has returned.
   struct ServerContext {
     Env env;
-    const daemon::ServerOptions& options;
+    const daemon::NodeOptions& options;
     const membership::Identity& identity;
     const membership::Encryption& encryption;
     registry::Registry& registry;
@@ -100,11 +100,13 @@ class Feature {
   // Adds flags of `skiff server` or `skiff agent`, after choosing their heading with group(). They
   // can also be set in the configuration file and the environment.
   virtual void add_flags(cmdutil::Flags& /*flags*/, Role /*role*/) {}
-  // Validates their values. Not called for options that were built without parsing.
+  // Checks combinations of their values. Not called for options that were built without parsing.
   virtual Result<void> check_flags() { return {}; }
 
   // A server's startup, in this order.
 
+  // Checks the files that the flags name. The data directory has not been changed yet.
+  virtual Result<void> check_files() const { return {}; }
   // Turns parts of the server off, never on. A command that runs a special server does so with a
   // feature that it appends to that server's options.
   virtual void narrow_scope(ServerScope& /*scope*/) const {}
@@ -112,7 +114,7 @@ class Feature {
   virtual void add_scheduler_plugins(scheduler::Options& /*scheduler*/) const {}
   // Adds controllers that run on the leader. They are created again for each term and after each
   // failure. `options` and the feature outlive them. The data directory has not been changed yet.
-  virtual Result<void> add_controllers(const daemon::ServerOptions& /*options*/,
+  virtual Result<void> add_controllers(const daemon::NodeOptions& /*options*/,
                                        Controllers& /*controllers*/) const {
     return {};
   }
@@ -143,17 +145,17 @@ class Feature {
   virtual NodePredicate virtual_nodes() const { return nullptr; }
   // Adds controllers that run on every node, with the node's credentials. Their `account` is
   // unused, and their Context has no EventRecorder.
-  virtual void add_node_controllers(const daemon::ServerOptions& /*options*/,
+  virtual void add_node_controllers(const daemon::NodeOptions& /*options*/,
                                     Controllers& /*controllers*/) const {}
   // The process has completed its startup.
-  virtual void on_ready(const daemon::ServerOptions& /*options*/) const {}
+  virtual void on_ready(const daemon::NodeOptions& /*options*/) const {}
 
   // Reports.
 
   // Adds members to a server's /skiff/v1/status. Must not block.
   virtual void add_status(api::Value& /*status*/) const {}
   // How to recover a server whose state is lost or corrupt, or "".
-  virtual std::string recovery_advice(const daemon::ServerOptions& /*options*/) const { return {}; }
+  virtual std::string recovery_advice(const daemon::NodeOptions& /*options*/) const { return {}; }
 };
 
 using FeatureFactory = std::unique_ptr<Feature> (*)();

@@ -7,17 +7,29 @@
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/root_keyring.hpp"
 #include "skiff/storage/store/data_keys.hpp"
 #include "skiff/storage/store/store.hpp"
 
 namespace skiff::membership {
 
+struct EncryptionOptions {
+  std::string data_dir = {};  // has the root keys, unless one of the next two is set
+  std::string keys_file = {};
+  std::string keys_command = {};
+  std::vector<std::string> resources = {"secrets"};  // or only "none"
+  std::string node_name = {};                        // of a running server
+
+  bool has_own_keys() const { return !keys_file.empty() || !keys_command.empty(); }
+  // Encryption::open() calls both. The resources are those of the emulated release.
+  Result<void> check_source() const;
+  Result<void> check_resources() const;
+};
+
 class Encryption : public daemon::RootKeyring {
  public:
   // As RootKeyring::open(). `env.random` must be thread-safe.
-  static Result<std::unique_ptr<Encryption>> open(Env env, const daemon::ServerOptions& options);
+  static Result<std::unique_ptr<Encryption>> open(Env env, const EncryptionOptions& options);
   // Returns an encryptor that only decrypts. Its errors say that the keys are from `origin`.
   static store::EncryptorPtr decryptor(pki::EncryptionKeys root_keys, std::string origin);
 

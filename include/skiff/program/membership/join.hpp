@@ -7,20 +7,19 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/env.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/membership/options.hpp"
 
 namespace skiff::membership {
 
-// The settings that all servers of a cluster must share.
-api::Value cluster_settings(const daemon::ServerOptions& options);
 // Fails with conflict, naming the flag, if `mine` differs in one of the settings of `cluster`.
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
 
 // The cause of a conflict after which a joining server repeats its request.
 inline constexpr const char* kMembershipChangeInProgress = "MembershipChangeInProgress";
 
-// Joins through options.server and writes the received keys to DATA_DIR/pki. `id` is this server's
+// Joins through options->join and writes the received keys to DATA_DIR/pki. `id` is this server's
 // Raft ID. Writes nothing unless the request succeeds. Errors are one user-facing line.
-Task<Result<void>> join_cluster(Env env, daemon::ServerOptions options, std::string id);
+Task<Result<void>> join_cluster(Env env, const daemon::NodeOptions* node, const Options* options,
+                                std::string id);
 
 }  // namespace skiff::membership

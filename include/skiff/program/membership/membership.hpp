@@ -7,8 +7,8 @@
 
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/http/server.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/options.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
 #include "skiff/storage/store/cluster_version.hpp"
 
@@ -103,6 +103,7 @@ class ClusterMembership {
 };
 
 // The implementation that the flags and the data directory select.
-std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::ServerOptions& options);
+std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
+                                                   const Options& options);
 
 }  // namespace skiff::membership

@@ -9,7 +9,6 @@ namespace skiff::membership {
 // Fails if an agent holds this server's node name. Otherwise spawns a task in `group` that records
 // the reservation as soon as the store accepts writes. `registry` outlives that task.
 Task<Result<void>> reserve_server_name(registry::Registry* registry, TaskGroup* group,
-                                       const daemon::ServerOptions* options,
-                                       const Identity* identity);
+                                       std::string name, const Identity* identity);
 
 }  // namespace skiff::membership

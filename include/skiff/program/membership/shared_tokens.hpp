@@ -6,8 +6,8 @@
 
 #include "skiff/api/client/client.hpp"
 #include "skiff/lib/http/server.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/joining/token.hpp"
+#include "skiff/program/membership/options.hpp"
 
 namespace skiff::registry {
 class Registry;
@@ -27,8 +27,8 @@ Task<Result<void>> rotate_shared_token(Env env, client::Client* client, joining:
 class SharedTokens final : public http::Handler {
  public:
   // `options` and `registry` outlive this.
-  SharedTokens(Env env, const daemon::ServerOptions& options, registry::Registry& registry,
-               std::string ca_pem, std::string cluster_id);
+  SharedTokens(Env env, std::string server_name, const JoinOptions& options,
+               registry::Registry& registry, std::string ca_pem, std::string cluster_id);
 
   // Stores --token and --agent-token if their role has never had a secret, retrying until it
   // succeeds. Then logs the warnings.
@@ -41,7 +41,8 @@ class SharedTokens final : public http::Handler {
   Task<Result<void>> store_first_token(joining::JoinRole role);
 
   Env env_;
-  const daemon::ServerOptions& options_;
+  std::string server_name_;
+  const JoinOptions& options_;
   registry::Registry& registry_;
   std::string ca_pem_;
   std::string cluster_id_;

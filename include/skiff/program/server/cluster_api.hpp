@@ -35,10 +35,10 @@ class ClusterApi final : public http::Handler {
   static constexpr std::string_view kAuthorizedPaths[] = {
       "/skiff/v1/status", "/skiff/v1/servers/", "/skiff/v1/upgrade", "/skiff/v1/encryption"};
 
-  // All arguments outlive this.
-  ClusterApi(Env env, const daemon::ServerOptions& options, const membership::Identity& identity,
+  // The references outlive this. `feature_gates` is compared with the other servers' flag.
+  ClusterApi(Env env, const daemon::NodeOptions& options, const membership::Identity& identity,
              registry::Registry& registry, membership::Encryption& encryption,
-             membership::ClusterMembership& membership);
+             membership::ClusterMembership& membership, std::string feature_gates = "");
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   // `extend` adds what only this server knows to a status, which may be the leader's.
@@ -62,7 +62,8 @@ class ClusterApi final : public http::Handler {
   Task<Response> encryption(const http::Request* request);
 
   Env env_;
-  const daemon::ServerOptions& options_;
+  const daemon::NodeOptions& options_;
+  const std::string feature_gates_;
   const membership::Identity& identity_;
   registry::Registry& registry_;
   membership::Encryption& encryption_;

@@ -2,13 +2,13 @@
 #pragma once
 
 #include "skiff/api/controller/controller.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 #include "skiff/storage/store/log.hpp"
 
 namespace skiff::server {
 
 struct Preview {
-  daemon::ServerOptions options;       // files that they name are only read
+  ServerOptions options;               // files that they name are only read
   std::vector<store::Record> records;  // the state, by ascending revision; not empty
   std::string ca_pem;                  // which the controllers publish
   // Makes a controller that runs beside the leader's.

@@ -2,11 +2,11 @@
 // reverse.
 #pragma once
 
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::server {
 
 // Runs until SIGINT or SIGTERM. Returns the exit code, and prints any error on one line.
-int run_server(daemon::ServerOptions options);
+int run_server(ServerOptions options);
 
 }  // namespace skiff::server

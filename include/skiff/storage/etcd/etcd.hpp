@@ -86,4 +86,7 @@ class Election {
 Result<std::unique_ptr<Election>> open_election(Env env, EtcdOptions options, std::string candidate,
                                                 std::string metadata = "");
 
+// Validates the options. Errors are user-facing.
+Result<void> check_options(const EtcdOptions& options);
+
 }  // namespace skiff::etcd

@@ -230,7 +230,7 @@ Value aggregated(const std::vector<Group>& all, bool core, std::string_view vers
 
 // The version of aggregated discovery that the client prefers, or "" for legacy discovery.
 std::string wanted_version(const http::Request& request) {
-  for (const MediaRange& range : parse_accept(request.headers.get("Accept"))) {
+  for (const http::MediaRange& range : http::parse_accept(request.headers.get("Accept"))) {
     if (range.type != "application/json") continue;
     const std::string_view version = range.parameter("v");
     const bool discovery = range.parameter("g") == "apidiscovery.k8s.io" &&

@@ -40,7 +40,7 @@ Value bearer_token() {
 std::string_view response_type(const http::Request& request) {
   const std::string_view accept = request.headers.get("Accept");
   if (accept.empty()) return "application/json";
-  for (const MediaRange& range : parse_accept(accept)) {
+  for (const http::MediaRange& range : http::parse_accept(accept)) {
     if (range.type.starts_with(kProtobufV2)) return kProtobufResponse;
     if (range.type == "application/json" || range.type == "*/*" || range.type == "application/*") {
       return "application/json";

@@ -10,32 +10,6 @@ constexpr std::string_view kProtobuf = "application/vnd.kubernetes.protobuf";
 constexpr std::string_view kAccepted =
     "only the following media types are accepted: application/json, application/yaml";
 
-// Removes the text up to and including `separator` from `rest`, and returns that part trimmed.
-std::string_view next_part(std::string_view& rest, char separator) {
-  return trim(next_token(rest, separator));
-}
-
-MediaRange parse_range(std::string_view text) {
-  MediaRange range;
-  range.type = lower(next_part(text, ';'));
-  while (!text.empty()) {
-    std::string_view parameter = next_part(text, ';');
-    const std::string name = lower(next_part(parameter, '='));
-    std::string_view value = trim(parameter);
-    if (value.size() >= 2 && value.front() == '"' && value.back() == '"') {
-      value = value.substr(1, value.size() - 2);
-    }
-    if (name == "q") {
-      double q = 1;
-      std::from_chars(value.data(), value.data() + value.size(), q);
-      range.quality = q;
-    } else if (!name.empty()) {
-      range.parameters.emplace_back(name, std::string(value));
-    }
-  }
-  return range;
-}
-
 std::optional<Encoding> encoding_of(std::string_view type) {
   if (type == "application/json" || type == "*/*" || type == "application/*" || type.empty()) {
     return Encoding::json;
@@ -46,7 +20,7 @@ std::optional<Encoding> encoding_of(std::string_view type) {
   return std::nullopt;
 }
 
-std::optional<Form> form_of(const MediaRange& range, bool protobuf) {
+std::optional<Form> form_of(const http::MediaRange& range, bool protobuf) {
   const std::optional<Encoding> encoding =
       protobuf && range.type == kProtobuf ? Encoding::protobuf : encoding_of(range.type);
   if (!encoding) return std::nullopt;
@@ -86,31 +60,13 @@ std::string_view Form::content_type() const noexcept {
   return encoding == Encoding::json ? "application/json" : "application/yaml";
 }
 
-std::string_view MediaRange::parameter(std::string_view name) const noexcept {
-  for (const auto& [key, value] : parameters) {
-    if (key == name) return value;
-  }
-  return {};
-}
-
-std::vector<MediaRange> parse_accept(std::string_view header) {
-  std::vector<MediaRange> ranges;
-  while (!header.empty() && ranges.size() < 64) {
-    const std::string_view one = next_part(header, ',');
-    if (!one.empty()) ranges.push_back(parse_range(one));
-  }
-  std::stable_sort(ranges.begin(), ranges.end(),
-                   [](const MediaRange& a, const MediaRange& b) { return a.quality > b.quality; });
-  return ranges;
-}
-
 Result<Form> negotiate(const http::Request& request, bool transforms, bool protobuf) {
   const std::string_view accept = request.headers.get("Accept");
   std::optional<Form> form;
   if (accept.empty() || accept == "application/json" || accept == "*/*") {
     form.emplace();
   } else {
-    for (const MediaRange& range : parse_accept(accept)) {
+    for (const http::MediaRange& range : http::parse_accept(accept)) {
       if (range.quality > 0) form = form_of(range, protobuf);
       if (form && !transforms && form->shape != Shape::object) form.reset();
       if (form) break;
@@ -127,7 +83,7 @@ Result<Form> negotiate(const http::Request& request, bool transforms, bool proto
 
 Result<Encoding> body_encoding(const http::Request& request) {
   std::string_view header = request.headers.get("Content-Type");
-  const std::string_view given = next_part(header, ';');
+  const std::string_view given = trim(next_token(header, ';'));
   if (given == "application/json") return Encoding::json;  // fast path
   const auto encoding = encoding_of(lower(given));
   if (encoding && !given.ends_with('*')) return *encoding;

@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/http/accept.hpp"
 #include "skiff/lib/http/message.hpp"
 
 namespace skiff::apiserver {
@@ -20,15 +21,6 @@ struct Form {
   std::string_view meta_version = "meta.k8s.io/v1";
   std::string_view content_type() const noexcept;
 };
-
-// One entry of an Accept header. The type/subtype and the parameter names are in lower case.
-struct MediaRange {
-  std::string type;
-  std::vector<std::pair<std::string, std::string>> parameters;
-  double quality = 1;
-  std::string_view parameter(std::string_view name) const noexcept;
-};
-std::vector<MediaRange> parse_accept(std::string_view header);
 
 // Returns the acceptable format with the highest quality, or not_acceptable. `transforms` enables
 // Table and PartialObjectMetadata. If `protobuf` is false, a client's other accepted formats are

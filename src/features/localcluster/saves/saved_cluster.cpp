@@ -17,6 +17,7 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -40,10 +41,11 @@ template <class T>
 Result<T> with_database(const std::string& data_dir, std::vector<std::string> server_flags,
                         const std::function<Task<Result<T>>(Env, store::SqliteOptions)>& work) {
   server_flags.push_back("--data-dir=" + data_dir);
-  SKIFF_TRY(const daemon::ServerOptions options, daemon::parse_server_options(server_flags));
+  SKIFF_TRY(const auto options, server::parse_server_options(server_flags));
   Result<T> out = Error{Code::canceled, "interrupted"};
   const auto open = [&](Env env) -> Task<Result<T>> {
-    SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
+    SKIFF_CO_TRY(const auto encryption,
+                 membership::Encryption::open(env, options.membership.encryption));
     store::SqliteOptions sqlite;
     sqlite.path = data_dir + "/state.db";
     sqlite.encryptor = encryption->encryptor();
@@ -55,15 +57,14 @@ Result<T> with_database(const std::string& data_dir, std::vector<std::string> se
 
 Result<void> check_can_be_saved(const cmdutil::LocalCluster& cluster,
                                 const cmdutil::LocalClusterSettings& settings) {
-  SKIFF_TRY(const daemon::ServerOptions options,
-            daemon::parse_server_options(settings.server_flags));
-  if (!options.encryption_keys.empty() || !options.encryption_keys_command.empty()) {
+  SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
+  if (options.membership.encryption.has_own_keys()) {
     return bad_request(
         "the cluster has its own encryption keys, but a save holds Secrets in the clear; use skiff "
         "snapshot save");
   }
   const bool uses_raft = daemon::NodeRecord::read(cluster.file("node-1")).datastore == "raft";
-  if (options.datastore == "sqlite" && !options.cluster_init && !uses_raft) return {};
+  if (options.membership.uses_sqlite() && !options.membership.cluster_init && !uses_raft) return {};
   return bad_request(
       "the cluster uses --datastore or --cluster-init, whose state only skiff snapshot save can "
       "copy");

@@ -13,11 +13,11 @@ using namespace skiff::test;
 
 namespace {
 
-daemon::ServerOptions options_in(const Directory& directory) {
-  daemon::ServerOptions o;
+daemon::NodeOptions options_in(const Directory& directory) {
+  daemon::NodeOptions o;
   o.data_dir = directory.path;
   o.node_name = "n";
-  o.node_ip = "10.0.0.1";
+  o.ips = {*netlink::IpAddress::parse("10.0.0.1")};
   return o;
 }
 
@@ -25,8 +25,8 @@ std::string serial(const pki::KeyPair& pair) {
   return pki::Certificate::from_pem(pair.certificate_pem)->serial();
 }
 
-Identity load(Loop& loop, const daemon::ServerOptions& options) {
-  auto identity = load_or_create_identity(loop.env, options, "10.43.0.1");
+Identity load(Loop& loop, const daemon::NodeOptions& options, const CertificateOptions& more = {}) {
+  auto identity = load_or_create_identity(loop.env, options, more);
   REQUIRE(ok(identity));
   return std::move(*identity);
 }
@@ -36,14 +36,13 @@ Identity load(Loop& loop, const daemon::ServerOptions& options) {
 TEST_CASE("certificates are reused until their parameters change") {
   Loop loop;
   const Directory directory;
-  daemon::ServerOptions options = options_in(directory);
+  daemon::NodeOptions options = options_in(directory);
   const Identity first = load(loop, options);
   const Identity again = load(loop, options);
   CHECK(serial(again.server) == serial(first.server));
   CHECK(again.cluster_id == first.cluster_id);
   CHECK(again.cluster_id.size() == 64);
-  options.tls_san = {"api.example"};
-  const Identity named = load(loop, options);
+  const Identity named = load(loop, options, {.tls_san = {"api.example"}});
   CHECK(serial(named.server) != serial(first.server));
   CHECK(serial(named.admin) == serial(first.admin));
   CHECK(named.cluster_id == first.cluster_id);
@@ -52,7 +51,7 @@ TEST_CASE("certificates are reused until their parameters change") {
 TEST_CASE("a mismatched key and certificate are reissued") {
   Loop loop;
   const Directory directory;
-  const daemon::ServerOptions options = options_in(directory);
+  const daemon::NodeOptions options = options_in(directory);
   const Identity first = load(loop, options);
   // An interrupted renewal: the key is the new one, the certificate the old.
   SeededRandom other(9);
@@ -64,7 +63,7 @@ TEST_CASE("a mismatched key and certificate are reissued") {
   CHECK(serial(load(loop, options).admin) != serial(first.admin));
   // The CA is not regenerated, because that would invalidate the certificates it issued.
   REQUIRE(ok(files::write_private(directory.path + "/pki/ca.key", key)));
-  const auto refused = load_or_create_identity(loop.env, options, "10.43.0.1");
+  const auto refused = load_or_create_identity(loop.env, options, {});
   REQUIRE_FALSE(refused.has_value());
   CHECK(refused.error().message.find("ca.key does not match") != std::string::npos);
 }
@@ -73,10 +72,10 @@ TEST_CASE("certificates are renewed while the server runs, long before they expi
   Loop loop;
   Tasks tasks(loop);
   const Directory directory;
-  const daemon::ServerOptions options = options_in(directory);
+  const daemon::NodeOptions options = options_in(directory);
   const Identity first = load(loop, options);
   std::vector<Identity> renewed;
-  tasks.group.spawn("renew", rotate_identity(loop.env, options, "10.43.0.1", first.renew_at,
+  tasks.group.spawn("renew", rotate_identity(loop.env, options, {}, first.renew_at,
                                              [&](const Identity& i) { renewed.push_back(i); }));
   loop.run(std::chrono::hours(24 * 200));
   CHECK(renewed.empty());

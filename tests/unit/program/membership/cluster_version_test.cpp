@@ -42,7 +42,7 @@ TEST_CASE("cluster versions: every member must support the new one") {
 
 TEST_CASE("cluster versions: a server neither starts nor continues at an unsupported one") {
   test::Loop loop;
-  const auto membership = make_membership(loop.env, daemon::ServerOptions());
+  const auto membership = make_membership(loop.env, {}, {});
   auto store =
       test::finish(loop, store::Store::open(loop.env, store::make_memory_log(), {})).value();
   const auto adopt = [&] {

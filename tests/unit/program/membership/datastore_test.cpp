@@ -5,7 +5,8 @@
 #include <filesystem>
 #include <fstream>
 
-#include "datastore.hpp"
+#include "skiff/program/daemon/settings.hpp"
+#include "skiff/program/membership/options.hpp"
 
 namespace datastore_test {
 
@@ -20,30 +21,30 @@ TEST_CASE("etcd settings come from flags and the files that they name") {
     std::ofstream(dir + "/" + name) << text;
     return dir + "/" + name;
   };
-  daemon::ServerOptions options;
-  options.datastore = "https://a:2379,https://b:2379";
-  options.datastore_prefix = "/other";
-  options.datastore_ca = file("ca", "CA\n");
-  options.datastore_cert = file("cert", "CERT\n");
-  options.datastore_key = file("key", "KEY\n");
-  options.datastore_user = "skiff";
-  options.datastore_password_file = file("password", " pass word\r\n");
-  options.history_age = std::chrono::hours(1);
-  const auto read = etcd_options(options, "cafe");
-  REQUIRE(read.has_value());
-  CHECK(read->endpoints == std::vector<std::string>{"https://a:2379", "https://b:2379"});
-  CHECK(read->prefix == "/other");
-  CHECK(read->cluster == "cafe");
-  CHECK(read->tls.ca_pem == "CA\n");
-  CHECK(read->tls.identity.certificate_pem == "CERT\n");
-  CHECK(read->tls.identity.key_pem == "KEY\n");
-  CHECK(read->user == "skiff");
-  CHECK(read->password == " pass word");
-  CHECK(read->history == std::chrono::hours(1));
-  options.datastore_password_file = file("password", "\n");
-  CHECK(etcd_options(options, "").error().message.find("--datastore-password-file") == 0);
-  options.datastore_ca = dir + "/none";
-  CHECK(etcd_options(options, "").error().message.find("--datastore-cafile") == 0);
+  membership::Options options;
+  const std::vector<std::string> args{
+      "--datastore=https://a:2379,https://b:2379",
+      "--datastore-prefix=/other",
+      "--datastore-cafile=" + file("ca", "CA\n"),
+      "--datastore-certfile=" + file("cert", "CERT\n"),
+      "--datastore-keyfile=" + file("key", "KEY\n"),
+      "--datastore-user=skiff",
+      "--datastore-password-file=" + file("password", " pass word\r\n")};
+  REQUIRE(daemon::flags_of(options).parse(args).has_value());
+  REQUIRE(options.complete({.data_dir = dir}).has_value());
+  REQUIRE(options.load_files().has_value());
+  CHECK(options.etcd.endpoints == std::vector<std::string>{"https://a:2379", "https://b:2379"});
+  CHECK(options.etcd.prefix == "/other");
+  CHECK(options.etcd.tls.ca_pem == "CA\n");
+  CHECK(options.etcd.tls.identity.certificate_pem == "CERT\n");
+  CHECK(options.etcd.tls.identity.key_pem == "KEY\n");
+  CHECK(options.etcd.user == "skiff");
+  CHECK(options.etcd.password == " pass word");
+  CHECK(options.etcd.history == std::chrono::hours(1));
+  file("password", "\n");
+  CHECK(options.load_files().error().message.find("--datastore-password-file") == 0);
+  options.etcd_files.ca = dir + "/none";
+  CHECK(options.load_files().error().message.find("--datastore-cafile") == 0);
   std::filesystem::remove_all(dir);
 }
 

@@ -18,12 +18,7 @@ using namespace skiff::test;
 
 namespace {
 
-daemon::ServerOptions options_in(const Directory& directory) {
-  daemon::ServerOptions o;
-  o.data_dir = directory.path;
-  o.encrypt = {"secrets"};
-  return o;
-}
+EncryptionOptions options_in(const Directory& directory) { return {.data_dir = directory.path}; }
 
 std::unique_ptr<store::Store> make_store(Loop& loop) {
   auto opened = finish(loop, store::Store::open(loop.env, store::make_memory_log(), {}));
@@ -63,7 +58,7 @@ struct Members final : ClusterMembership {
 
 struct Cluster {
   struct Server {
-    Server(Cluster& c, const daemon::ServerOptions& options)
+    Server(Cluster& c, const EncryptionOptions& options)
         : encryption(*Encryption::open(c.loop.env, options).value()),
           keys(c.loop.env, encryption, *c.store, c.members, c.identity),
           tasks(c.loop) {
@@ -81,10 +76,10 @@ struct Cluster {
   Server& start(const std::string& name, const pki::EncryptionKeys& keys,
                 std::vector<std::string> resources = {"secrets"}) {
     write_keys(name, keys);
-    daemon::ServerOptions options;
+    EncryptionOptions options;
     options.node_name = name;
-    options.encryption_keys = directory.path + "/" + name;
-    options.encrypt = std::move(resources);
+    options.keys_file = directory.path + "/" + name;
+    options.resources = std::move(resources);
     members.names.insert(name);
     servers.erase(name);
     Server& server = servers.try_emplace(name, *this, options).first->second;
@@ -118,14 +113,14 @@ struct Cluster {
 TEST_CASE("encryption: kinds are named as kubectl names them") {
   Loop loop;
   const Directory directory;
-  daemon::ServerOptions options = options_in(directory);
-  options.encrypt = {"secrets", "deployments.apps"};
+  EncryptionOptions options = options_in(directory);
+  options.resources = {"secrets", "deployments.apps"};
   const auto encryptor = Encryption::open(loop.env, options).value()->encryptor();
   CHECK(encryptor->covers("/core/secrets/a/b"));
   CHECK(encryptor->covers("/apps/deployments/a/b"));
   CHECK_FALSE(encryptor->covers("/core/configmaps/a/b"));
   for (const char* kind : {"secret", "deployments", "leases.coordination.k8s.io", "events", ""}) {
-    options.encrypt = {kind};
+    options.resources = {kind};
     const auto refused = Encryption::open(loop.env, options);
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().message.starts_with(std::string("--encrypt ") + kind + ": "));
@@ -147,10 +142,10 @@ TEST_CASE("encryption: a root key is generated only for a new store, and is priv
 TEST_CASE("encryption: missing or invalid keys produce a one-line error") {
   Loop loop;
   const Directory directory;
-  daemon::ServerOptions options = options_in(directory);
-  options.encryption_keys = directory.path + "/nowhere";
+  EncryptionOptions options = options_in(directory);
+  options.keys_file = directory.path + "/nowhere";
   CHECK(Encryption::open(loop.env, options).error().message.find("/nowhere") != std::string::npos);
-  REQUIRE(ok(files::write_private(options.encryption_keys, "swordfish\n")));
+  REQUIRE(ok(files::write_private(options.keys_file, "swordfish\n")));
   const auto wrong = Encryption::open(loop.env, options);
   REQUIRE_FALSE(wrong.has_value());
   CHECK(wrong.error().message.find("line 1 is not a valid key") != std::string::npos);

@@ -15,11 +15,11 @@ using namespace skiff::membership;
 using namespace skiff::test;
 
 TEST_CASE("servers of one cluster must agree on its CIDRs") {
-  daemon::ServerOptions local;
-  daemon::ServerOptions cluster;
-  CHECK(ok(check_settings(cluster_settings(local), cluster_settings(cluster))));
-  cluster.service_cidr = "10.96.0.0/16";
-  const auto differs = check_settings(cluster_settings(local), cluster_settings(cluster));
+  daemon::NodeOptions local;
+  daemon::NodeOptions cluster;
+  CHECK(ok(check_settings(local.shared_settings(), cluster.shared_settings())));
+  cluster.cluster.service_cidr = *netlink::Ranges::parse("10.96.0.0/16");
+  const auto differs = check_settings(local.shared_settings(), cluster.shared_settings());
   REQUIRE_FALSE(differs.has_value());
   CHECK(differs.error().message ==
         "this cluster was started with --service-cidr 10.96.0.0/16, and this server "
@@ -67,12 +67,10 @@ TEST_CASE("cluster flags are checked against the data directory") {
     Loop loop;
     const Directory directory;
     if (row.state.id != 0) REQUIRE(ok(row.state.write(directory.path)));
-    daemon::ServerOptions options;
-    options.data_dir = directory.path;
-    options.node_name = "n";
+    membership::Options options;
     options.cluster_reset = row.cluster_reset;
-    options.server = row.server;
-    RaftMembership cluster(loop.env, options);
+    options.join.server = row.server;
+    RaftMembership cluster(loop.env, {.data_dir = directory.path, .node_name = "n"}, options);
     const auto refused = finish(loop, cluster.prepare());
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().message.starts_with(row.message));
@@ -81,12 +79,10 @@ TEST_CASE("cluster flags are checked against the data directory") {
   Loop loop;
   const Directory directory;
   REQUIRE(ok(files::write_private(directory.path + "/state.db", "x")));
-  daemon::ServerOptions options;
-  options.data_dir = directory.path;
-  options.node_name = "n";
-  options.server = "https://127.0.0.1:1";
-  options.token = "t";
-  RaftMembership cluster(loop.env, options);
+  membership::Options options;
+  options.join.server = "https://127.0.0.1:1";
+  options.join.token = "t";
+  RaftMembership cluster(loop.env, {.data_dir = directory.path, .node_name = "n"}, options);
   const auto refused = finish(loop, cluster.prepare());
   REQUIRE_FALSE(refused.has_value());
   CHECK(refused.error().message.find("already contains a cluster") != std::string::npos);

@@ -1,4 +1,4 @@
-#include "skiff/program/daemon/token_file.hpp"
+#include "token_file.hpp"
 
 #include <algorithm>
 #include <iterator>
@@ -6,7 +6,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 
-namespace skiff::daemon {
+namespace skiff::server {
 namespace {
 
 constexpr std::size_t kColumns = 3;  // excluding the optional groups
@@ -84,4 +84,4 @@ Result<void> add_token_file(const std::string& path, std::vector<apiserver::Stat
   return {};
 }
 
-}  // namespace skiff::daemon
+}  // namespace skiff::server

@@ -9,7 +9,7 @@
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/result.hpp"
 
-namespace skiff::daemon {
+namespace skiff::server {
 
 // Parses lines of TOKEN,NAME,UID with optional "GROUP,...". Lines without a token are skipped.
 // Fails with bad_request, naming the line.
@@ -18,4 +18,4 @@ Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view te
 // Appends the tokens in the file at `path`, unless that is "".
 Result<void> add_token_file(const std::string& path, std::vector<apiserver::StaticToken>& tokens);
 
-}  // namespace skiff::daemon
+}  // namespace skiff::server

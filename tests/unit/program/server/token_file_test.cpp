@@ -1,12 +1,12 @@
 // Tests parsing of --token-auth-file.
-#include "skiff/program/daemon/token_file.hpp"
+#include "token_file.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 
 namespace token_file_test {
 
 using namespace skiff;
-using namespace skiff::daemon;
+using namespace skiff::server;
 
 TEST_CASE("a token file defines users and groups") {
   const auto read = parse_token_file(

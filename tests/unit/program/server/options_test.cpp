@@ -4,13 +4,15 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "skiff/program/agent/options.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace options_test {
 
 using namespace skiff;
-using namespace skiff::daemon;
+using namespace skiff::server;
+using agent::parse_agent_options;
 
 namespace {
 
@@ -23,48 +25,48 @@ Result<ServerOptions> parse(const std::vector<std::string>& args) {
 TEST_CASE("default server options") {
   const auto o = parse({});
   REQUIRE(o.has_value());
-  CHECK(o->data_dir == cmdutil::default_data_dir());
-  CHECK_FALSE(o->node_name.empty());
-  CHECK(o->https_port == 6443);
-  CHECK(o->datastore == "sqlite");
-  CHECK(o->kubeconfig() == o->data_dir + "/kubeconfig");
-  CHECK_FALSE(o->disabled("proxy"));
+  CHECK(o->node.data_dir == cmdutil::default_data_dir());
+  CHECK_FALSE(o->node.node_name.empty());
+  CHECK(o->node.https_port == 6443);
+  CHECK(o->membership.uses_sqlite());
+  CHECK(o->node.kubeconfig() == o->node.data_dir + "/kubeconfig");
+  CHECK_FALSE(o->node.disabled("proxy"));
 }
 
 TEST_CASE("server flags are parsed") {
   const auto o = parse({"--data-dir", "/d", "--node-name=n", "--https-port", "7443", "--disable",
                         "proxy,kubelet", "--datastore", "memory", "--durability", "relaxed"});
   REQUIRE(o.has_value());
-  CHECK(o->data_dir == "/d");
-  CHECK(o->node_name == "n");
-  CHECK(o->https_port == 7443);
-  CHECK(o->disabled("proxy"));
-  CHECK(o->disabled("kubelet"));
-  CHECK_FALSE(o->disabled("scheduler"));
-  CHECK(o->history_age == std::chrono::hours(24));
-  CHECK(o->history_size == 256U << 20U);
-  CHECK(o->encrypt == std::vector<std::string>{"secrets"});
+  CHECK(o->node.data_dir == "/d");
+  CHECK(o->node.node_name == "n");
+  CHECK(o->node.https_port == 7443);
+  CHECK(o->node.disabled("proxy"));
+  CHECK(o->node.disabled("kubelet"));
+  CHECK_FALSE(o->node.disabled("scheduler"));
+  CHECK(o->membership.sqlite.history == std::chrono::hours(24));
+  CHECK(o->membership.sqlite.history_bytes == 256U << 20U);
+  CHECK(o->membership.encryption.resources == std::vector<std::string>{"secrets"});
   const auto more = parse({"--history", "90s", "--history-bytes", "0", "--encrypt",
                            "secrets,configmaps", "--datastore", "http://127.0.0.1:2379"});
   REQUIRE(more.has_value());
-  CHECK(more->history_age == std::chrono::seconds(90));
-  CHECK(more->history_size == 0);
-  CHECK(more->encrypt == std::vector<std::string>{"secrets", "configmaps"});
-  CHECK(more->external_datastore());
+  CHECK(more->membership.etcd.history == std::chrono::seconds(90));
+  CHECK(more->membership.sqlite.history_bytes == 0);
+  CHECK(more->membership.encryption.resources == std::vector<std::string>{"secrets", "configmaps"});
+  CHECK(more->membership.uses_etcd());
   const auto joining = parse({"--datastore", "http://127.0.0.1:2379", "--server", "https://a:6443",
                               "--token", "t", "--datastore-prefix", "/other"});
   REQUIRE(joining.has_value());
-  CHECK(joining->history_age == std::chrono::hours(1));
-  CHECK(joining->datastore_prefix == "/other");
+  CHECK(joining->membership.etcd.history == std::chrono::hours(1));
+  CHECK(joining->membership.etcd.prefix == "/other");
 }
 
 TEST_CASE("agent flags are parsed") {
   const auto agent = [](const std::vector<std::string>& args) { return parse_agent_options(args); };
   const auto o = agent({"--server", "https://a:6443/", "--token", "t", "--disable", "proxy"});
   REQUIRE(o.has_value());
-  CHECK(o->agent);
-  CHECK(o->server == "https://a:6443");
-  CHECK(o->disabled("proxy"));
+  CHECK(o->node.agent);
+  CHECK(o->servers == std::vector<std::string>{"https://a:6443"});
+  CHECK(o->node.disabled("proxy"));
   CHECK(agent({}).error().message.starts_with("skiff agent requires --server https://HOST:6443"));
   CHECK_FALSE(agent({"--server", "http://a:6443"}).has_value());
   CHECK_FALSE(agent({"--server", "https://a:6443", "--disable", "scheduler"}).has_value());
@@ -78,9 +80,9 @@ TEST_CASE("an agent with --kubeconfig leaves the network to the cluster") {
   };
   const auto o = with_kubeconfig({"--pod-network", "cni", "--cluster-dns", "10.96.0.10"});
   REQUIRE(o.has_value());
-  CHECK(o->kubelet_only());
-  CHECK(o->pod_network == "cni");
-  for (const char* name : {"proxy", "dns", "network-policy"}) CHECK(o->disabled(name));
+  CHECK(o->worker.kubelet.upstream_cluster);
+  CHECK(o->node.cluster.uses_cni());
+  for (const char* name : {"proxy", "dns", "network-policy"}) CHECK(o->node.disabled(name));
   for (const std::string flag :
        {"--server=https://a:6443", "--token=t", "--token-file=/t", "--autonomous=true",
         "--pod-network=vxlan", "--proxy-mode=nftables", "--deleted-volume-retention=1h"}) {
@@ -95,12 +97,19 @@ TEST_CASE("an agent with --kubeconfig leaves the network to the cluster") {
   CHECK(parse_agent_options(without).error().message == "--client-ca-file requires --kubeconfig");
 }
 
-TEST_CASE("duration flags are parsed") {
-  CHECK(parse_duration_flag("0").value() == Duration::zero());
-  CHECK(parse_duration_flag("7d").value() == std::chrono::hours(168));
-  for (const char* text : {"", "h", "-1h", "1.5h", "5", "1000001s", "5 h"}) {
-    CHECK_FALSE(parse_duration_flag(text).has_value());
-  }
+TEST_CASE("an agent takes the cluster's settings unless it overrides them") {
+  const auto server = parse({"--service-cidr=10.96.0.0/16", "--pod-network=vxlan",
+                             "--pod-network-mtu=1300", "--disable=coredns"});
+  api::Value settings = server.value().node.shared_settings();
+  settings.set("of-a-later-release", "x");
+  const std::vector<std::string> args{"--server=https://a:6443", "--pod-network=plain"};
+  daemon::ClusterSettings cluster = parse_agent_options(args).value().node.cluster;
+  REQUIRE(cluster.adopt(settings).has_value());
+  CHECK(cluster.service_cidr.to_string() == "10.96.0.0/16");
+  CHECK(daemon::comma_separated(cluster.nameservers) == "10.96.0.10");
+  CHECK(cluster.mtu == 1300);
+  CHECK(cluster.pod_network == daemon::PodNetwork::plain);
+  CHECK_FALSE(cluster.adopt(api::Value::object()).has_value());
 }
 
 TEST_CASE("invalid server flags produce a one-line error") {
@@ -110,20 +119,13 @@ TEST_CASE("invalid server flags produce a one-line error") {
   };
   const Row rows[] = {
       {{"extra"}, "unexpected argument \"extra\""},
-      {{"--https-port", "0"}, "--https-port and --kubelet-port must be between 1 and 65535"},
-      {{"--https-port", "70000"}, "--https-port and --kubelet-port must be between 1 and 65535"},
-      {{"--datastore", "etcd"},
-       "unknown --datastore \"etcd\": use sqlite, memory or an http(s):// etcd endpoint"},
+      {{"--https-port", "0"},
+       "invalid value \"0\" for --https-port: expected an integer from 1 to 65535"},
       {{"--datastore", "postgres://k3s:secret@db/k3s"},
-       "--datastore must not contain credentials or parameters: use sqlite, memory or an "
-       "http(s):// etcd endpoint with --datastore-user"},
-      {{"--history", "1y"},
-       "--history: \"1y\" is not a valid duration; use a value such as 90s, 30m, 24h or 7d"},
-      {{"--history", "99999999999999999999h"},
-       "--history: \"99999999999999999999h\" is not a valid duration; use a value such as 90s, "
-       "30m, 24h or 7d"},
-      {{"--history-bytes", "much"}, "--history-bytes much: expected a size such as 256Mi or 1G"},
-      {{"--history-bytes", "-1"}, "--history-bytes -1: expected a size such as 256Mi or 1G"},
+       "invalid value for --datastore: must not contain credentials or parameters: use sqlite, "
+       "memory or an http(s):// etcd endpoint with --datastore-user"},
+      {{"--history-bytes", "-1"},
+       "invalid value \"-1\" for --history-bytes: expected a size such as 256Mi or 1G"},
       {{"--encryption-keys", "a", "--encryption-keys-command", "b"},
        "--encryption-keys and --encryption-keys-command are mutually exclusive"},
       {{"--cluster-init", "--server", "https://a:6443"},
@@ -139,12 +141,14 @@ TEST_CASE("invalid server flags produce a one-line error") {
        "--datastore-user and --datastore-password-file must be set together"},
       {{"--datastore", "https://a:2379", "--datastore-keyfile", "k"},
        "--datastore-certfile and --datastore-keyfile must be set together"},
-      {{"--server", "10.0.0.1"}, "--server 10.0.0.1: expected https://HOST:PORT"},
+      {{"--server", "10.0.0.1"},
+       "invalid value \"10.0.0.1\" for --server: expected https://HOST:PORT"},
       {{"--raft-election-timeout", "50ms"},
-       "--raft-election-timeout 50ms: expected a duration from 100ms to 60s, such as 1500ms or 5s"},
+       "invalid value \"50ms\" for --raft-election-timeout: expected a duration from 100ms to 1m"},
       {{"--raft-election-timeout", "5s", "--datastore", "http://a:2379"},
        "--raft-election-timeout has no effect with --datastore http://a:2379"},
-      {{"--durability", "some"}, "unknown --durability \"some\": use full or relaxed"},
+      {{"--durability", "some"},
+       "invalid value \"some\" for --durability: expected full or relaxed"},
       {{"--dat-dir", "x"}, "unknown flag --dat-dir; did you mean --data-dir?"},
       {{"--config", "/nowhere/skiff.yaml"},
        "failed to read --config /nowhere/skiff.yaml: file not found or permission denied"},
@@ -156,7 +160,7 @@ TEST_CASE("invalid server flags produce a one-line error") {
   }
   const auto o = parse({"--disable", "gizmo"});
   REQUIRE_FALSE(o.has_value());
-  CHECK(o.error().message.starts_with("unknown component \"gizmo\" for --disable"));
+  CHECK(o.error().message.starts_with("invalid value \"gizmo\" for --disable"));
 }
 
 TEST_CASE("a configuration file sets options that flags do not") {
@@ -167,9 +171,9 @@ TEST_CASE("a configuration file sets options that flags do not") {
   std::ofstream(name) << "https-port: 7000\nnode-name: from-file\ndisable: [proxy]\n";
   const auto o = parse({"--config", name, "--https-port", "8000"});
   REQUIRE(o.has_value());
-  CHECK(o->https_port == 8000);
-  CHECK(o->node_name == "from-file");
-  CHECK(o->disabled("proxy"));
+  CHECK(o->node.https_port == 8000);
+  CHECK(o->node.node_name == "from-file");
+  CHECK(o->node.disabled("proxy"));
   std::ofstream(name) << "https-prot: 7000\n";
   const auto wrong = parse({"--config", name});
   REQUIRE_FALSE(wrong.has_value());
@@ -183,7 +187,7 @@ TEST_CASE("help names every flag") {
     CHECK(help.find(flag) != std::string::npos);
   const auto o = parse({"--help"});
   REQUIRE(o.has_value());
-  CHECK(o->help);
+  CHECK(o->process.help);
 }
 
 }  // namespace options_test

@@ -1,0 +1,42 @@
+// The flags for authentication, authorization, admission and audit, named as kube-apiserver's.
+#pragma once
+
+#include "skiff/controlplane/apiserver/access.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/controlplane/registry/admission_settings.hpp"
+#include "skiff/program/daemon/settings.hpp"
+
+namespace skiff::server {
+
+struct OidcOptions {
+  std::string issuer;
+  std::string client;
+  std::string ca;  // a file
+  std::string username_claim = "sub";
+  std::string username_prefix;  // "": ISSUER#, except for email addresses; "-": none
+  std::string groups_claim;
+  std::string groups_prefix;
+  std::vector<daemon::KeyValue> required;
+};
+
+struct AccessOptions {
+  apiserver::AccessSettings settings;
+  OidcOptions oidc;
+  std::string token_file;                      // token_file.hpp; "": none
+  std::vector<std::string> enabled_admission;  // plugins in addition to the defaults
+  std::vector<std::string> disabled_admission;
+  std::string admission_config;  // a file: AdmissionConfiguration
+
+  // Set by load_files().
+  std::vector<apiserver::StaticToken> static_tokens;
+  std::shared_ptr<const registry::AdmissionSettings> admission;
+
+  void add_flags(cmdutil::Flags& flags);
+  // Checks combinations of flags, and fills in the defaults in `data_dir`. Call once.
+  Result<void> complete(const std::string& data_dir);
+  // Reads the files but those in `settings`, which apiserver::Access reads. Blocks.
+  Result<void> load_files();
+  Result<std::shared_ptr<const registry::AdmissionSettings>> read_admission() const;
+};
+
+}  // namespace skiff::server

@@ -1,0 +1,173 @@
+#include "skiff/program/server/access_options.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/api/editors/config.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "token_file.hpp"
+
+namespace skiff::server {
+namespace {
+
+using api::Value;
+
+void add_audit_flags(cmdutil::Flags& f, apiserver::AuditSettings& o) {
+  constexpr cmdutil::Between<std::int64_t> kLimit{0, INT32_MAX};
+  f.group("Audit logging");
+  f.add("audit-policy-file", &o.policy_file, "FILE",
+        "audit policy file (default: log writes, reads of Secrets, and connections to pods)");
+  f.add(
+      "audit-log-path", &o.log_path, "FILE",
+      "audit log file; - for standard output, none to disable (default DATA_DIR/audit/audit.log)");
+  f.add("audit-log-maxsize", &o.max_size, "MB",
+        "size in MB at which the audit log is rotated (default {})", kLimit);
+  f.add("audit-log-maxbackup", &o.max_backups, "N",
+        "number of rotated audit log files to keep (default {})", kLimit);
+  f.add("audit-log-maxage", &o.max_age, "DAYS",
+        "number of days to keep rotated audit log files (default {})", kLimit);
+  f.add("audit-webhook-config-file", &o.webhook_config, "FILE",
+        "kubeconfig of a webhook that receives audit events");
+}
+
+void add_oidc_flags(cmdutil::Flags& f, OidcOptions& o) {
+  f.group("OIDC authentication");
+  f.add("oidc-issuer-url", &o.issuer, "URL",
+        "issuer URL of the OpenID Connect (OIDC) provider that authenticates users");
+  f.add("oidc-client-id", &o.client, "ID", "OIDC client ID; must match the token's aud claim");
+  f.add("oidc-ca-file", &o.ca, "FILE",
+        "CA bundle that verifies the OIDC provider (default: system CAs)");
+  f.add("oidc-username-claim", &o.username_claim, "CLAIM",
+        "OIDC claim used as the user name (default {})");
+  f.add(
+      "oidc-username-prefix", &o.username_prefix, "TEXT",
+      "prefix for OIDC user names; - for none (default ISSUER_URL#, or none for the email claim)");
+  f.add("oidc-groups-claim", &o.groups_claim, "CLAIM", "OIDC claim that lists the user's groups");
+  f.add("oidc-groups-prefix", &o.groups_prefix, "TEXT", "prefix for OIDC group names");
+  f.add("oidc-required-claim", &o.required, "CLAIM=VALUE,...",
+        "claims and values that an OIDC token must contain");
+}
+
+void add_authentication_flags(cmdutil::Flags& f, apiserver::AuthenticationSettings& o) {
+  f.group("OIDC authentication");
+  f.add("oidc-signing-algs", &o.algorithms, "NAME,...",
+        "accepted signing algorithms for OIDC tokens (default {})");
+  f.group("Authentication");
+  f.add("authentication-config", &o.config_file, "FILE",
+        "AuthenticationConfiguration file with JWT issuers, claim mappings and validation rules");
+  f.add("authentication-token-webhook-config-file", &o.webhook_config, "FILE",
+        "kubeconfig of a webhook that authenticates bearer tokens");
+  f.add("authentication-token-webhook-version", &o.webhook_version, "VERSION",
+        "TokenReview API version sent to the authentication webhook (default {})",
+        cmdutil::OneOf{"v1", "v1beta1"});
+  f.add("authentication-token-webhook-cache-ttl", &o.webhook_cache_ttl, "DURATION",
+        "how long to cache responses of the authentication webhook (default {})");
+}
+
+void add_authorization_flags(cmdutil::Flags& f, apiserver::AuthorizationSettings& o) {
+  f.group("Authorization");
+  f.add("authorization-config", &o.config_file, "FILE",
+        "AuthorizationConfiguration file with the ordered list of authorizers");
+  f.add("authorization-mode", &o.modes, "MODE,...",
+        "ordered list of authorizers: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny (default {})",
+        cmdutil::OneOf{"Node", "RBAC", "Webhook", "AlwaysAllow", "AlwaysDeny"});
+  f.add("authorization-webhook-config-file", &o.webhook_config, "FILE",
+        "kubeconfig of the authorization webhook, for --authorization-mode Webhook");
+  f.add("authorization-webhook-version", &o.webhook_version, "VERSION",
+        "SubjectAccessReview API version sent to the authorization webhook (default {})",
+        cmdutil::OneOf{"v1", "v1beta1"});
+  f.add("authorization-webhook-cache-authorized-ttl", &o.webhook_authorized_ttl, "DURATION",
+        "how long to cache requests that the authorization webhook allowed (default {})");
+  f.add("authorization-webhook-cache-unauthorized-ttl", &o.webhook_unauthorized_ttl, "DURATION",
+        "how long to cache requests that the authorization webhook denied (default {})");
+}
+
+// The --oidc-... flags as an entry of an AuthenticationConfiguration.
+Result<Value> oidc_entry(const OidcOptions& o) {
+  Value out;
+  if (o.issuer.empty()) return out;
+  const auto jwt = api::edit<api::configv1::JWTAuthenticator>(out);
+  jwt.issuer().set_url(o.issuer).audiences().add(o.client);
+  if (!o.ca.empty()) {
+    SKIFF_TRY(std::string pem, files::read(o.ca));
+    jwt.issuer().set_certificate_authority(std::move(pem));
+  }
+  std::string prefix = o.username_prefix;
+  if (prefix.empty() && o.username_claim != "email") prefix = o.issuer + "#";
+  if (prefix == "-") prefix.clear();
+  jwt.claim_mappings().username().set_claim(o.username_claim).set_prefix(Value(prefix));
+  if (!o.groups_claim.empty()) {
+    jwt.claim_mappings().groups().set_claim(o.groups_claim).set_prefix(Value(o.groups_prefix));
+  }
+  jwt.claim_validation_rules().reset();
+  for (const auto& [claim, value] : o.required) {
+    jwt.claim_validation_rules().add().set_claim(claim).set_required_value(value);
+  }
+  return out;
+}
+
+// A plugin's configuration may be in a separate file, relative to the one that names it.
+Result<Value> read_admission_config(const std::filesystem::path& file) {
+  SKIFF_TRY(Value document, cmdutil::read_yaml_file(file));
+  if (!document.is_object()) return document;
+  for (const auto plugin :
+       api::edit<api::configv1::AdmissionConfiguration>(document).plugins().items()) {
+    const std::string& path = plugin.view().path();
+    if (path.empty()) continue;
+    SKIFF_TRY(const Value configuration, cmdutil::read_yaml_file(file.parent_path() / path));
+    plugin.set_configuration(configuration);
+  }
+  return document;
+}
+
+}  // namespace
+
+void AccessOptions::add_flags(cmdutil::Flags& f) {
+  f.group("Admission control");
+  f.add("enable-admission-plugins", &enabled_admission, "NAME,...",
+        "admission plugins to enable in addition to the default ones");
+  f.add("disable-admission-plugins", &disabled_admission, "NAME,...",
+        "default admission plugins to disable");
+  f.add("admission-control-config-file", &admission_config, "FILE",
+        "AdmissionConfiguration file with admission plugin settings, such as Pod Security defaults "
+        "and exemptions");
+  add_audit_flags(f, settings.audit);
+  add_oidc_flags(f, oidc);
+  f.group("Authentication");
+  f.add("token-auth-file", &token_file, "FILE",
+        "static token file with one user per line: TOKEN,NAME,UID,\"GROUP,...\"");
+  add_authentication_flags(f, settings.authentication);
+  add_authorization_flags(f, settings.authorization);
+}
+
+Result<void> AccessOptions::complete(const std::string& data_dir) {
+  if (settings.audit.log_path.empty()) settings.audit.log_path = data_dir + "/audit/audit.log";
+  if (settings.audit.log_path == "none") settings.audit.log_path.clear();
+  if (oidc.issuer.empty() != oidc.client.empty()) {
+    return bad_request("--oidc-issuer-url and --oidc-client-id must be set together");
+  }
+  const bool webhook = std::ranges::count(settings.authorization.modes, "Webhook") != 0;
+  if (webhook != settings.authorization.webhook_config.empty()) return {};
+  return bad_request(
+      "--authorization-mode Webhook and --authorization-webhook-config-file must be set together");
+}
+
+Result<void> AccessOptions::load_files() {
+  SKIFF_TRY(settings.authentication.jwt, oidc_entry(oidc));
+  SKIFF_CHECK(add_token_file(token_file, static_tokens));
+  SKIFF_TRY(admission, read_admission());
+  return {};
+}
+
+Result<std::shared_ptr<const registry::AdmissionSettings>> AccessOptions::read_admission() const {
+  Value configuration;
+  if (!admission_config.empty()) {
+    SKIFF_TRY(configuration, read_admission_config(admission_config));
+  }
+  SKIFF_TRY(auto plugins,
+            registry::admission_settings(enabled_admission, disabled_admission, configuration));
+  return std::make_shared<const registry::AdmissionSettings>(std::move(plugins));
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,99 @@
+#include "skiff/program/server/options.hpp"
+
+#include <fmt/format.h>
+
+#include "skiff/lib/base/files.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
+
+namespace skiff::server {
+
+void ServerOptions::add_flags(cmdutil::Flags& f) {
+  node.add_flags(f);
+  process.add_flags(f);
+  f.group("API server");
+  f.add("tls-san", &certificates.tls_san, "NAME,...",
+        "additional host names or IP addresses (SANs) for the API server certificate");
+  f.add("write-kubeconfig", &write_kubeconfig, "FILE",
+        "write a copy of the admin kubeconfig to this file");
+  release.add_flags(f);
+  worker.add_flags(f);
+  membership.add_flags(f);
+  f.group("Scheduling and autoscaling");
+  f.add("scheduler-config", &scheduler_config, "FILE",
+        "KubeSchedulerConfiguration file with scheduler profiles, plugins and extenders");
+  f.add("horizontal-pod-autoscaler-sync-period", &controllers.autoscaler_period, "DURATION",
+        "interval between HorizontalPodAutoscaler (HPA) evaluations (default {})",
+        cmdutil::AtLeast<Duration>{1s});
+  access.add_flags(f);
+  node.add_feature_flags(f);
+}
+
+Result<void> ServerOptions::load_files() {
+  SKIFF_TRY(scheduler, load_scheduler_options(scheduler_config, node.features));
+  SKIFF_CHECK(access.load_files());
+  SKIFF_CHECK(membership.load_files());
+  for (const auto& feature : node.features) SKIFF_CHECK(feature->check_files());
+  return worker.load_files(node);
+}
+
+Result<ServerOptions> parse_server_options(std::span<const std::string> args,
+                                           std::span<const std::string> environment) {
+  ServerOptions o;
+  cmdutil::Flags flags = daemon::flags_of(o);
+  SKIFF_CHECK(daemon::read_settings(flags, o.process, args, environment));
+  if (o.process.help) return o;
+  SKIFF_CHECK(o.node.complete());
+  SKIFF_CHECK(o.membership.complete(o.node));
+  SKIFF_CHECK(o.access.complete(o.node.data_dir));
+  SKIFF_CHECK(o.release.check());
+  SKIFF_CHECK(o.worker.check(o.node));
+  if (!flags.given("deleted-volume-retention") && o.membership.history > Duration::zero()) {
+    o.worker.kubelet.deleted_volume_retention = *o.membership.history;
+  }
+  return o;
+}
+
+std::string server_help() {
+  ServerOptions defaults;
+  return "usage: skiff server [FLAGS]\n\nRuns the control plane and a node.\n\n" +
+         daemon::flags_of(defaults).help();
+}
+
+Result<std::vector<cmdutil::Flags::Setting>> list_server_flags(std::span<const std::string> args) {
+  ServerOptions options;
+  cmdutil::Flags flags = daemon::flags_of(options);
+  SKIFF_CHECK(daemon::read_settings(flags, options.process, args, {}));
+  return flags.settings();
+}
+
+std::vector<cmdutil::Flags::Setting> flag_values(ServerOptions options) {
+  return daemon::flags_of(options).values();
+}
+
+std::string server_flag_value(const ServerOptions& options, std::string_view name) {
+  for (const cmdutil::Flags::Setting& flag : flag_values(options)) {
+    if (flag.name == name) return flag.value;
+  }
+  return "";
+}
+
+Result<scheduler::Options> load_scheduler_options(const std::string& file,
+                                                  const Features& features) {
+  scheduler::Options out;
+  for (const auto& feature : features) feature->add_scheduler_plugins(out);
+  if (file.empty()) return out;
+  const std::string flag = "--scheduler-config " + file;
+  const auto document = cmdutil::read_yaml_file(file);
+  if (!document) return annotate(document.error(), "--scheduler-config");
+  const auto read_pem = [](const std::string& base64, const std::string& path) {
+    return path.empty() ? base64_decode(base64) : files::read(path);
+  };
+  auto configuration = scheduler::Configuration::parse(*document, read_pem);
+  if (!configuration) return annotate(configuration.error(), flag);
+  out.configuration = std::move(*configuration);
+  const Result<void> valid = scheduler::Scheduler::check(out);
+  if (!valid) return annotate(valid.error(), flag);
+  return out;
+}
+
+}  // namespace skiff::server

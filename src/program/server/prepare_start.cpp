@@ -1,0 +1,83 @@
+#include "prepare_start.hpp"
+
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <boost/asio/ip/tcp.hpp>
+
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/program/agent/addresses.hpp"
+#include "skiff/storage/store/format.hpp"
+
+namespace skiff::server {
+namespace {
+
+// Leaves errors other than a port in use to the real listener.
+Result<void> check_port_of_new_server(const daemon::NodeOptions& options) {
+  boost::system::error_code ec;
+  const auto address = boost::asio::ip::make_address(options.bind_address.to_string(), ec);
+  if (ec || ::access((options.data_dir + "/pki").c_str(), F_OK) == 0) return {};
+  const boost::asio::ip::tcp::endpoint at(address, options.https_port);
+  const UniqueFd probe(::socket(at.protocol().family(), SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int on = 1;
+  ::setsockopt(probe.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  if (::bind(probe.get(), at.data(), static_cast<socklen_t>(at.size())) == 0 ||
+      errno != EADDRINUSE) {
+    return {};
+  }
+  return Error{Code::conflict, "address already in use: " + options.bind_address.to_string() + ":" +
+                                   std::to_string(options.https_port) +
+                                   "; stop the other program, or use --https-port"};
+}
+
+agent::WorkerAddresses choose_node_ips(daemon::NodeOptions& node) {
+  const netlink::Ranges& pods = node.cluster.cluster_cidr;
+  daemon::Addresses& ips = node.ips;
+  agent::WorkerAddresses out;
+  out.node_ip_detected = ips.empty() && node.runs_pod_network();
+  if (ips.empty()) agent::add_node_ip(ips, agent::host_address("skiff0", pods.list[0].address.v6));
+  if (!ips.empty()) {
+    if (pods.of(!ips[0].v6)) agent::add_node_ip(ips, agent::host_address("skiff0", !ips[0].v6));
+  } else if (!node.runs_pod_network() || node.cluster.uses_cni()) {
+    agent::add_node_ip(ips, "127.0.0.1");
+  } else {
+    // A machine without a link uses the pod bridge's address, which it and its pods can reach.
+    for (const netlink::Prefix& range : pods.list) ips.push_back(netlink::nth_address(range, 1));
+    out.node_addresses = ips;
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<HostChoices> prepare_start(ServerOptions& options) {
+  daemon::NodeOptions& node = options.node;
+  const membership::Options& state = options.membership;
+  SKIFF_CHECK(membership::assume_release(options.release));
+  SKIFF_CHECK(state.encryption.check_resources());
+  SKIFF_CHECK(options.load_files());
+  HostChoices host;
+  host.ipv6_only = agent::choose_ip_family(node);
+  if (node.advertise_address && node.advertised_ip() != node.advertise_address) {
+    return bad_request(fmt::format(
+        "--advertise-address {}: expected the IP family of the first range of --service-cidr",
+        node.advertise_address->to_string()));
+  }
+  if (node.cluster.uses_ipv6()) node.listen_on_ipv6();
+  if (state.join.server.empty()) SKIFF_CHECK(agent::check_cidrs_of_new_cluster(node));
+  host.addresses = choose_node_ips(node);
+  for (const auto& feature : node.features) {
+    SKIFF_CHECK(feature->add_controllers(node, options.controllers.additional));
+  }
+  if (state.uses_sqlite()) SKIFF_CHECK(store::reject_obsolete_database(state.sqlite.path));
+  SKIFF_CHECK(check_port_of_new_server(node));
+  return host;
+}
+
+Task<Result<void>> check_access_files(Env env, apiserver::AccessSettings settings) {
+  if (!settings.audit.log_path.empty()) settings.audit.log_path = "-";
+  SKIFF_CO_CHECK(co_await apiserver::Access::make(env, std::move(settings)));
+  co_return Result<void>();
+}
+
+}  // namespace skiff::server
