@@ -7,8 +7,8 @@
 #include "seeded_signatures.hpp"
 #include "shared_cluster.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/shared_tokens.hpp"
 #include "skiff/program/server/cluster_api.hpp"
 
 using namespace skiff;
@@ -41,20 +41,21 @@ void add_feature_routes(registry::Registry& registry, apiserver::Options& api) {
 struct Server {
   Server() {
     SKIFF_ASSERT(::mkdtemp(directory.data()) != nullptr, "a data directory");
-    const std::vector<std::string> flags = {"--data-dir", directory,   "--node-name",
-                                            "server",     "--node-ip", "192.0.2.10"};
-    options = daemon::parse_server_options(flags, {}).value();
+    options = {.data_dir = directory,
+               .node_name = "server",
+               .ips = {*netlink::IpAddress::parse("192.0.2.10")}};
     Env& env = cluster.env();
-    identity = membership::load_or_create_identity(env, options, "10.43.0.1").value();
-    encryption = membership::Encryption::open(env, options).value();
+    identity = membership::load_or_create_identity(env, options, {}).value();
+    encryption =
+        membership::Encryption::open(env, {.data_dir = directory, .node_name = "server"}).value();
     asio::co_spawn(env.executor, encryption->initialize(&cluster.registry().store()),
                    [](auto...) {});
     api.emplace(env, options, identity, cluster.registry(), *encryption, membership);
     for (const std::string_view path : server::ClusterApi::kAuthorizedPaths) mount(path);
     for (const std::string_view path : server::ClusterApi::kBootstrapPaths) mount(path);
-    const membership::JoinToken token{"", "abcdef", "0123456789abcdef"};
+    const joining::JoinToken token{"", "abcdef", "0123456789abcdef"};
     cluster.send("POST", "/api/v1/namespaces/kube-system/secrets",
-                 api::to_json(membership::token_secret(token, env.clock->wall() + 24h, "")));
+                 api::to_json(joining::token_secret(token, env.clock->wall() + 24h, "")));
     cluster.send("POST", "/api/v1/nodes", R"({"metadata":{"name":"a"}})");
   }
   ~Server() { std::filesystem::remove_all(directory); }
@@ -63,7 +64,7 @@ struct Server {
   std::string join_request() {
     return api::to_json(api::Value::object({{"token", "abcdef.0123456789abcdef"},
                                             {"time", format_time(cluster.clock().wall())},
-                                            {"settings", membership::cluster_settings(options)},
+                                            {"settings", options.shared_settings()},
                                             {"name", "b"},
                                             {"id", "2"},
                                             {"address", "https://192.0.2.11:6443"},
@@ -83,7 +84,7 @@ struct Server {
 
   std::string directory = "/tmp/skiff-fuzz-XXXXXX";
   test::Cluster cluster{{}, add_feature_routes};
-  daemon::ServerOptions options;
+  daemon::NodeOptions options;
   membership::Identity identity;
   std::unique_ptr<membership::Encryption> encryption;
   OpenMembership membership;

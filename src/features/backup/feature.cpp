@@ -4,7 +4,6 @@
 #include <optional>
 
 #include "commands.hpp"
-#include "fork_nodes.hpp"
 #include "routes.hpp"
 #include "server_snapshots.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
@@ -15,6 +14,8 @@ namespace {
 
 class BackupFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   std::vector<Command> commands() const override {
     return {{"fork", fork_main, Command::Section::management,
              "run a temporary copy of the cluster on another port"},
@@ -27,9 +28,9 @@ class BackupFeature final : public Feature {
   }
 
   Result<void> check_flags() override { return check_snapshot_flags(settings_); }
+  Result<void> check_files() const override { return check_snapshot_files(settings_.targets); }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
-    api.isolated = server.options.fork;
     ServerContext own = server;
     own.env.blocking = &thread_.emplace(1);
     SKIFF_TRY(snapshots_, ServerSnapshots::make(own, settings_));
@@ -41,17 +42,10 @@ class BackupFeature final : public Feature {
   Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
     supervise(server.env, "snapshots", group,
               [this, server](TaskGroup& tasks) { snapshots_->start(tasks, server.registry); });
-    if (!server.options.fork) return {};
-    fork_client_ = std::make_unique<registry::DirectClient>(server.registry,
-                                                            registry::master_user("skiff:fork"));
-    supervise(server.env, "fork-kubelets", group, [this, env = server.env](TaskGroup& tasks) {
-      tasks.spawn("pods of a fork", simulate_kubelets(env, fork_client_.get()));
-    });
     return {};
   }
 
   void stop_server() override {
-    fork_client_.reset();
     snapshots_.reset();
     thread_.reset();
   }
@@ -63,7 +57,7 @@ class BackupFeature final : public Feature {
     }
   }
 
-  std::string recovery_advice(const daemon::ServerOptions& server) const override {
+  std::string recovery_advice(const daemon::NodeOptions& server) const override {
     const std::string directory = settings_.directory_for(server.data_dir);
     const std::vector<std::string> snapshots = list_snapshots(directory);
     if (snapshots.empty()) {
@@ -81,7 +75,6 @@ class BackupFeature final : public Feature {
   SnapshotSettings settings_;
   std::optional<BlockingPool> thread_;  // for the snapshot directory, which may be a network mount
   std::unique_ptr<ServerSnapshots> snapshots_;
-  std::unique_ptr<registry::DirectClient> fork_client_;  // reports the status of a fork's pods
 };
 
 }  // namespace

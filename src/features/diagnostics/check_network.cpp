@@ -9,15 +9,15 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/api/wellknown/simulated_node.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/features/diagnostics/measurement.hpp"
 #include "skiff/features/diagnostics/workloads.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 #include "skiff/features/ingress/support.hpp"
 #include "skiff/node/network/explain.hpp"
 #include "skiff/node/network/routes.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
@@ -171,7 +171,7 @@ void report_encryption(const Cluster& cluster, CheckResults& results) {
   };
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
   for (const auto& node : cluster.nodes) {
-    if (wellknown::is_simulated(node->json())) continue;
+    if (wellknown::is_virtual(node->json())) continue;
     results.report(encrypts(node),
                    "node " + node->name() +
                        (encrypts(node) ? " encrypts pod traffic to other nodes"
@@ -203,7 +203,7 @@ void report_name_resolution(const Cluster& cluster, const Ptr<corev1::Pod>& pod,
 
 void report_cluster(const Cluster& cluster, CheckResults& results) {
   for (const auto& node : cluster.nodes) {
-    if (wellknown::is_simulated(node->json())) continue;
+    if (wellknown::is_virtual(node->json())) continue;
     const std::string& range = node->spec().pod_cidr();
     results.report(
         !range.empty(),
@@ -326,9 +326,8 @@ Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
 }
 
 Task<Result<void>> check(Env env, cmdutil::ClusterSelector selector,
-                         std::vector<std::string> endpoints, ProbeTimeoutFlag probe_timeout,
+                         std::vector<std::string> endpoints, std::chrono::milliseconds timeout,
                          CheckResults* results) {
-  SKIFF_CO_TRY(const auto timeout, probe_timeout.value());
   SKIFF_CO_TRY(auto access, co_await cmdutil::load_access(env, selector));
   client::HttpClient client(env, std::move(access));
   Cluster cluster;
@@ -347,37 +346,24 @@ Task<Result<void>> check(Env env, cmdutil::ClusterSelector selector,
 
 }  // namespace
 
-int check_network_main(std::vector<std::string> args) {
+Result<int> check_network_main(cmdutil::CommandLine& line) {
   cmdutil::ClusterSelector selector;
-  bool help = false;
-  cmdutil::Flags flags;
-  selector.add_flags(flags);
+  selector.add_flags(line);
   cmdutil::OutputFlag output;
-  output.add_to(flags);
-  ProbeTimeoutFlag probe_timeout;
-  probe_timeout.add_to(flags);
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (const auto valid = rest ? output.check() : rest.error(); !valid) {
-    std::fprintf(stderr, "skiff check network: %s\n", valid.error().message.c_str());
-    return 1;
-  }
-  const bool bad_usage = !rest->empty() && rest->size() != 2;
-  if (help || bad_usage) {
-    std::fprintf(
-        bad_usage ? stderr : stdout,
-        "usage: skiff check network            test the pod network, Services and Ingresses\n"
-        "       skiff check network FROM TO    check whether a pod (or \"outside\") may reach a\n"
-        "                                      pod or Service: NAMESPACE/NAME[:PORT]\n\n%s",
-        flags.help().c_str());
-    return bad_usage ? 1 : 0;
-  }
+  output.add_to(line);
+  const Duration& probe_timeout = add_probe_timeout_flag(line);
+  const char* usage =
+      "usage: skiff check network            test the pod network, Services and Ingresses\n"
+      "       skiff check network FROM TO    check whether a pod (or \"outside\") may reach a\n"
+      "                                      pod or Service: NAMESPACE/NAME[:PORT]\n";
+  SKIFF_TRY(const auto endpoints, line.parse(usage, {0, 2}));
+  if (endpoints.size() == 1) return line.usage_error();
   CheckResults results;
   results.json = output.json();
-  const int exit_code = cmdutil::run_command("check network", [&](Env env) {
-    return check(env, selector, *rest, probe_timeout, &results);
-  });
-  return results.failures > 0 ? 1 : exit_code;
+  const auto timeout = std::chrono::ceil<std::chrono::milliseconds>(probe_timeout);
+  SKIFF_CHECK(cmdutil::run_task(
+      [&](Env env) { return check(env, selector, endpoints, timeout, &results); }));
+  return results.failures > 0 ? 1 : 0;
 }
 
 }  // namespace skiff::diagnostics

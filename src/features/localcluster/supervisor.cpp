@@ -27,11 +27,11 @@
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/daemon/process.hpp"
-#include "skiff/program/membership/join.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -232,9 +232,9 @@ class Supervisor {
 
   Task<Result<std::string>> make_token() {
     SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client_->access().tls.ca_pem));
-    const membership::JoinToken token = membership::make_join_token(random_, ca.fingerprint());
-    api::Value secret = membership::token_secret(token, clock_.wall() + 1h, "skiff up",
-                                                 membership::JoinRole::agent);
+    const joining::JoinToken token = joining::make_join_token(random_, ca.fingerprint());
+    api::Value secret =
+        joining::token_secret(token, clock_.wall() + 1h, "skiff up", joining::JoinRole::agent);
     client::Ref ref = client::resources::kSecrets.in("kube-system");
     SKIFF_CO_CHECK(co_await client_->create(std::move(ref), std::move(secret)));
     co_return token.to_string();
@@ -393,20 +393,17 @@ void release_inherited_lock() {
   if (::dup2(null.get(), STDIN_FILENO) < 0) ::close(STDIN_FILENO);
 }
 
-int supervisor_main(std::vector<std::string> args) {
+Result<int> supervisor_main(cmdutil::CommandLine& line) {
   PortChoice choice;
-  cmdutil::Flags flags;
-  flags.add("fixed-port", &choice.fixed_port, "", "");
-  flags.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
-  const auto positional = flags.parse(args);
-  if (!positional || positional->size() < 3) return 1;
+  line.add("fixed-port", &choice.fixed_port, "", "");
+  line.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
+  line.set_name("skiff");
+  SKIFF_TRY(const auto words,
+            line.parse("skiff up starts this process.\n", {3, cmdutil::CommandLine::kUnlimited}));
   daemon::raise_file_limit();
   ::umask(022);
-  const auto code = run_supervisor(cmdutil::LocalCluster::at(positional->front()), (*positional)[1],
-                                   choice, {positional->begin() + 2, positional->end()});
-  if (code) return *code;
-  std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
-  return 1;
+  return run_supervisor(cmdutil::LocalCluster::at(words[0]), words[1], choice,
+                        {words.begin() + 2, words.end()});
 }
 
 }  // namespace skiff::localcluster

@@ -31,13 +31,14 @@
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/spawn.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/commands/commands.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
+#include "skiff/program/server/options.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -238,8 +239,8 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
 
 // Manifests for kind and minikube name their class. A class that the user has defined is kept.
 Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<std::string> flags) {
-  SKIFF_CO_TRY(const daemon::ServerOptions options, daemon::parse_server_options(flags));
-  if (options.disabled("local-storage")) co_return Result<void>();
+  SKIFF_CO_TRY(const auto options, server::parse_server_options(flags));
+  if (options.node.disabled("local-storage")) co_return Result<void>();
   Value storage_class = wellknown::local_path_class();
   const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
   metadata.set_name("standard").clear_annotations();  // local-path remains the default
@@ -431,21 +432,21 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
 
 }  // namespace
 
-int bring_up(const char* command, const UpArguments& requested, const ClusterLock* held) {
-  int code = cmdutil::run_command(command, [&](Env env) { return up(env, requested, held); });
+Result<int> bring_up(const UpArguments& requested, const ClusterLock* held) {
+  SKIFF_CHECK(cmdutil::run_task([&](Env env) { return up(env, requested, held); }));
   std::fflush(stdout);
   for (const std::string& image : requested.images) {
     const char* verb = image.starts_with('/') ? "import" : "load";
-    if (code == 0) code = commands::image_main({verb, "--cluster", requested.name, "--", image});
+    cmdutil::CommandLine line("skiff image", {verb, "--cluster", requested.name, "--", image});
+    const Result<int> loaded = commands::image_main(line);
+    if (!loaded) return annotate(loaded.error(), "--images " + image);
   }
-  return code;
+  return 0;
 }
 
-int up_main(std::vector<std::string> args) {
-  const auto requested = parse_up_arguments(std::move(args));
-  if (!requested) std::fprintf(stderr, "skiff up: %s\n", requested.error().message.c_str());
-  if (!requested) return 1;
-  return requested->help ? 0 : bring_up("up", *requested);
+Result<int> up_main(cmdutil::CommandLine& line) {
+  SKIFF_TRY(const UpArguments requested, parse_up_arguments(line));
+  return bring_up(requested);
 }
 
 }  // namespace skiff::localcluster

@@ -12,6 +12,8 @@ namespace {
 
 class ManifestsFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::stable; }
+
   void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role != Role::server) return;
     flags.group("Add-ons");
@@ -21,7 +23,7 @@ class ManifestsFeature final : public Feature {
   }
 
   Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
-    if (server.options.fork) return {};
+    if (!server.scope.addons) return {};
     const Env env = component_env(server.env, "manifests");
     const auto create = [this, env, server]() -> Result<void> {
       ManifestController::Options options;

@@ -3,7 +3,7 @@
 
 #include "commands.hpp"
 #include "separation.hpp"
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/controlplane/registry/extensions.hpp"
 #include "skiff/features/simulated/nodes.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
@@ -16,27 +16,26 @@ constexpr const char* kAccount = "simulated-node-controller";
 
 class SimulatedFeature final : public Feature {
  public:
+  Maturity maturity() const override { return Maturity::experimental; }
+
   std::vector<Command> commands() const override {
     return {{"sim", sim_main, Command::Section::development, "simulate a cluster in virtual time"}};
   }
+
+  NodePredicate virtual_nodes() const override { return is_simulated; }
 
   void add_flags(cmdutil::Flags& flags, Role role) override {
     if (role != Role::server) return;
     flags.group("Simulation");
     flags.add("sim-nodes", &nodes_, "N",
-              "number of simulated nodes to add to the cluster (default 0)");
+              "number of simulated nodes to add to the cluster (default {})",
+              cmdutil::Between<std::int64_t>{0, 1'000'000});
     flags.add("sim-pods", &rules_file_, "FILE",
               "file with rules for how pods on simulated nodes start, exit and fail");
   }
 
-  Result<void> check_flags() override {
-    constexpr std::int64_t kMaxNodes = 1'000'000;
-    if (nodes_ >= 0 && nodes_ <= kMaxNodes) return {};
-    return bad_request("--sim-nodes: expected a number from 0 to 1000000");
-  }
-
   // Also runs without nodes, to delete those of an earlier start.
-  Result<void> add_controllers(const daemon::ServerOptions&, Controllers& out) const override {
+  Result<void> add_controllers(const daemon::NodeOptions&, Controllers& out) const override {
     SKIFF_TRY(const Options options, load_options());
     out.push_back({"simulated-nodes", kAccount, [options](controllers::Context c) {
                      return controllers::make_controller<Nodes>(c.env, *c.client, *c.informers,

@@ -11,6 +11,7 @@
 #include <filesystem>
 #include <sstream>
 
+#include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -88,7 +89,7 @@ Result<HomeSharing> parse_home_sharing(std::string_view text) {
   for (std::size_t i = 0; i < std::size(kHomeSharingNames); ++i) {
     if (text == kHomeSharingNames[i]) return static_cast<HomeSharing>(i);
   }
-  return bad_request("--share-home " + std::string(text) + ": expected rw, ro or none");
+  return bad_request("expected rw, ro or none");
 }
 
 Result<PublishedPort> PublishedPort::parse(std::string_view text) {
@@ -98,8 +99,7 @@ Result<PublishedPort> PublishedPort::parse(std::string_view text) {
                     parse_integer<std::uint16_t>(ports.back()).value_or(0), iequals(rest, "udp")};
   const bool valid_protocol = rest.empty() || out.udp || iequals(rest, "tcp");
   if (valid_protocol && ports.size() <= 2 && out.host != 0 && out.cluster != 0) return out;
-  return bad_request("--publish " + std::string(text) +
-                     ": expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
+  return bad_request("expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
 }
 
 Result<NodeMount> NodeMount::parse(std::string_view text) {
@@ -169,8 +169,7 @@ std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
 }
 
 Result<Value> LocalCluster::read_kubeconfig() const {
-  SKIFF_TRY(const std::string text, files::read(kubeconfig()));
-  return api::parse_yaml(text);
+  return client::read_kubeconfig_file(kubeconfig());
 }
 
 std::string LocalCluster::context() const {
@@ -189,7 +188,7 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   auto document = api::parse_yaml(*text);
   if (!document) return annotate(document.error(), file(kSettingsFile));
   const Value& v = *document;
-  if (!v.has("registryPort") && !v.has("madeKubeconfig")) {
+  if (!v.has("registryPort")) {
     return Error{Code::invalid, file(kSettingsFile) + " was not written by skiff up"};
   }
   LocalClusterSettings s;
@@ -199,17 +198,18 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   s.registry_port = v["registryPort"].as_int(s.registry_port);
   s.home = v["home"].as_string();
   s.user = v["user"].as_int();
-  SKIFF_TRY(s.share_home, parse_home_sharing(v["shareHome"].as_string_or("rw")));
+  const auto share_home = parse_home_sharing(v["shareHome"].as_string_or("rw"));
+  if (!share_home)
+    return annotate(share_home.error(), std::string("shareHome in ") + kSettingsFile);
+  s.share_home = *share_home;
   s.logins = !v.has("logins") || v["logins"].as_bool();
   for (const auto& [key, list] : kListSettings) {
     for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());
   }
-  const auto add = [&](const Value& c, const std::string& name) {
-    s.contexts.push_back({c["kubeconfig"].as_string(), name, c["previousContext"].as_string(),
-                          c["madeKubeconfig"].as_bool()});
-  };
-  if (!v["kubeconfig"].as_string().empty()) add(v, context());  // written by an earlier version
-  for (const Value& c : v["contexts"].items()) add(c, c["name"].as_string());
+  for (const Value& c : v["contexts"].items()) {
+    s.contexts.push_back({c["kubeconfig"].as_string(), c["name"].as_string(),
+                          c["previousContext"].as_string(), c["madeKubeconfig"].as_bool()});
+  }
   return s;
 }
 

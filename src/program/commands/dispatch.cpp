@@ -20,12 +20,11 @@
 #include "skiff/program/agent/agent.hpp"
 #include "skiff/program/agent/component_pods.hpp"
 #include "skiff/program/agent/probes.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
-#include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/command_line.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/server/server.hpp"
 #include "version.hpp"
@@ -33,7 +32,9 @@
 namespace skiff::commands {
 namespace {
 
-using Command = Feature::Command;
+struct Command : Feature::Command {
+  bool experimental = false;
+};
 
 int report_invalid_options(const std::vector<std::string>& args, const Error& error) {
   // Nobody watches the installed service start, so skiff status has to show the error.
@@ -48,22 +49,22 @@ int report_invalid_options(const std::vector<std::string>& args, const Error& er
 int server_main(std::vector<std::string> args) {
   if (!args.empty() && args.front() == "remove") {
     args.erase(args.begin());
-    return server_remove_main(std::move(args));
+    return cmdutil::run_command(server_remove_main, {"skiff server remove", std::move(args)});
   }
-  auto options = daemon::parse_server_options(args, cmdutil::environment_variables());
+  auto options = server::parse_server_options(args, cmdutil::environment_variables());
   if (!options) return report_invalid_options(args, options.error());
-  if (options->help) {
-    std::fputs(daemon::server_help().c_str(), stdout);
+  if (options->process.help) {
+    std::fputs(server::server_help().c_str(), stdout);
     return 0;
   }
   return server::run_server(std::move(*options));
 }
 
 int agent_main(std::vector<std::string> args) {
-  auto options = daemon::parse_agent_options(args, cmdutil::environment_variables());
+  auto options = agent::parse_agent_options(args, cmdutil::environment_variables());
   if (!options) return report_invalid_options(args, options.error());
-  if (options->help) {
-    std::fputs(daemon::agent_help().c_str(), stdout);
+  if (options->process.help) {
+    std::fputs(agent::agent_help().c_str(), stdout);
     return 0;
   }
   return agent::run_agent(std::move(*options));
@@ -79,25 +80,30 @@ int unexpected_argument(const std::string& argument) {
 std::vector<Command> all_commands() {
   std::vector<Command> commands;
   for (const auto& feature : make_features()) {
-    std::ranges::move(feature->commands(), std::back_inserter(commands));
+    for (Feature::Command& command : feature->commands()) {
+      commands.push_back(
+          {std::move(command), feature->maturity() == Feature::Maturity::experimental});
+    }
   }
   using enum Command::Section;
-  commands.insert(
-      commands.end(),
-      {{"server", server_main, nodes, "run the control plane and a node in the foreground"},
-       {"agent", agent_main, nodes, "run an agent (worker) node in the foreground"},
-       {"token", token_main, nodes, "create or rotate a join token"},
-       {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
-       {"image", image_main, nodes, "import, load, pull, list and remove container images"},
-       {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
-       {"upgrade", upgrade_main, nodes, "show the progress of an upgrade, and finalize it"},
-       {"completion", completion_main, management, "print a shell completion script"},
-       {"version", version_main, troubleshooting, "print the version and the linked libraries"},
-       {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
-       {agent::kPauseCommand, agent::pause_container_main, hidden, "",
-        Command::Invocation::helper_process},
-       {agent::kProbeCommand, agent::network_probe_main, hidden, "",
-        Command::Invocation::helper_process}});
+  const Feature::Command built_in[] = {
+      {"server", cmdutil::with_raw_arguments<server_main>, nodes,
+       "run the control plane and a node in the foreground"},
+      {"agent", cmdutil::with_raw_arguments<agent_main>, nodes,
+       "run an agent (worker) node in the foreground"},
+      {"token", token_main, nodes, "create or rotate a join token"},
+      {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
+      {"image", image_main, nodes, "import, load, pull, list and remove container images"},
+      {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
+      {"upgrade", upgrade_main, nodes, "show the progress of an upgrade, and finalize it"},
+      {"completion", completion_main, management, "print a shell completion script"},
+      {"version", version_main, troubleshooting, "print the version and the linked libraries"},
+      {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
+      {agent::kPauseCommand, cmdutil::with_raw_arguments<agent::pause_container_main>, hidden, "",
+       Command::Invocation::helper_process},
+      {agent::kProbeCommand, agent::network_probe_main, hidden, "",
+       Command::Invocation::helper_process}};
+  for (const Feature::Command& command : built_in) commands.push_back({command});
   std::ranges::stable_sort(commands, {}, &Command::section);
   return commands;
 }
@@ -127,9 +133,13 @@ void print_usage(std::FILE* out, const std::vector<Command>& commands) {
     if (command.section == Command::Section::hidden) continue;
     if (section != command.section) std::fprintf(out, "\n%s:\n", heading_of(command.section));
     section = command.section;
-    std::fprintf(out, "  skiff %-11s %s\n", command.name.c_str(), command.summary.c_str());
+    std::fprintf(out, "  skiff %-11s %s%s\n", command.name.c_str(), command.summary.c_str(),
+                 command.experimental ? " (experimental)" : "");
   }
-  std::fputs("\nRun skiff COMMAND --help for the flags of a command.\n", out);
+  std::fputs(
+      "\nRun skiff COMMAND --help for the flags of a command.\n"
+      "Commands and flags are stable unless they are marked as experimental.\n",
+      out);
 }
 
 int unknown_command(const std::string& name, const std::vector<Command>& commands) {
@@ -173,7 +183,7 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   };
   const std::string command = argc > 1 ? argv[1] : "";
   if (const Command* helper = find(Command::Invocation::helper_process, command)) {
-    return helper->run(std::vector<std::string>(argv + 2, argv + argc));
+    return cmdutil::run_command(helper->run, {"skiff " + command, {argv + 2, argv + argc}});
   }
   escape_standard_streams();
   std::vector<std::string> args(argv + 1, argv + argc);
@@ -181,15 +191,17 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   const std::string executable = argc > 0 ? argv[0] : "skiff";
   const std::string name = executable.substr(executable.rfind('/') + 1);
   if (const Command* linked = find(Command::Invocation::executable_name, name)) {
-    return linked->run(std::move(args));
+    return cmdutil::run_command(linked->run, {name, std::move(args)});
   }
   if (!args.empty()) args.erase(args.begin());
   if (command == "--version") {
     args.emplace_back("--short");
-    return version_main(std::move(args));
+    return cmdutil::run_command(version_main, {"skiff version", std::move(args)});
   }
   if (const Command* known = find(Command::Invocation::subcommand, command)) {
-    return known->run(std::move(args));
+    const char* note =
+        known->experimental ? "This command is experimental, and may change in any release." : "";
+    return cmdutil::run_command(known->run, {"skiff " + command, std::move(args), note});
   }
   const bool help_requested = command == "help" || command == "--help" || command == "-h";
   if (!help_requested && !command.empty()) return unknown_command(command, commands);

@@ -10,16 +10,16 @@
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/http/client.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/membership.hpp"
+#include "skiff/program/membership/options.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
 
 namespace skiff::membership {
 
 class EtcdMembership final : public ClusterMembership {
  public:
-  EtcdMembership(Env env, daemon::ServerOptions options);
+  EtcdMembership(Env env, daemon::NodeOptions node, Options options);
 
   // Call before creating certificates. A data directory without keys gets them from --server.
   // Without that flag, new keys may be generated only if etcd holds no cluster.
@@ -34,6 +34,7 @@ class EtcdMembership final : public ClusterMembership {
   // While leader, keeps the endpoints of default/kubernetes set to the ready servers.
   void start(TaskGroup& group, std::function<void()> removed) override;
   Task<void> leave_election() override;
+  Task<void> stop() override { return leave_election(); }  // if the startup has failed before that
 
   // Fails with already_exists if a live server has that name.
   Task<Result<void>> admit(ServerRecord record) override;
@@ -49,8 +50,8 @@ class EtcdMembership final : public ClusterMembership {
   api::Value describe(const etcd::Candidate& candidate) const;
 
   Env env_;
-  daemon::ServerOptions options_;
-  etcd::EtcdOptions settings_;
+  daemon::NodeOptions node_;
+  Options options_;
   std::unique_ptr<etcd::Election> election_;
   std::unique_ptr<http::Client> peers_;  // for readiness probes
   TaskGroup tasks_;

@@ -4,7 +4,7 @@
 #include <memory>
 #include <string>
 
-#include "skiff/controlplane/controllers/controller.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 #include "skiff/node/dns/dns.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
@@ -19,14 +19,13 @@
 #include "skiff/program/agent/pod_cidr.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/agent/test_pods.hpp"
-#include "skiff/program/daemon/options.hpp"
-#include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/agent/worker_options.hpp"
+#include "skiff/program/daemon/exit_stack.hpp"
+#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 
 struct WorkerAddresses {
-  netlink::Ranges cluster;
-  netlink::Ranges service;
   // The node's addresses if it has no other link. They are assigned to the pod bridge.
   std::vector<netlink::IpAddress> node_addresses;
   bool node_ip_detected = false;  // of a server, which then publishes its other addresses
@@ -38,22 +37,21 @@ class Worker {
  public:
   // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
   // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
-  Worker(Env env, const daemon::ServerOptions& options, WorkerAddresses addresses,
-         client::Client& client, client::Client* informer_client = nullptr);
+  // The files of `options` must be loaded.
+  // `exits` owns this, and stops it. Pods then keep running.
+  Worker(Env env, daemon::ExitStack& exits, const daemon::NodeOptions& node, WorkerOptions options,
+         WorkerAddresses addresses, client::Client& client,
+         client::Client* informer_client = nullptr);
   ~Worker();
 
   // Creates the enabled components that the host supports, and logs those it does not.
-  Task<Result<void>> make(const membership::Identity& identity);
+  Task<Result<void>> make(const joining::KubeletIdentity& identity);
+  // All tasks of `group` are stopped with the components.
   Task<Result<void>> start(TaskGroup& group);
-  // Gracefully terminates pods, or does so if the host is shutting down. Call before
-  // stop_kubelet().
+  // Gracefully terminates pods, or does so if the host is shutting down.
   Task<void> kill_pods();
   Task<void> kill_pods_on_host_shutdown();
-  // Stops managing pods, which keep running. Call before the group is cancelled.
-  Task<void> stop_kubelet();
-  // Destroys the components and closes the runtime. Call after the group was joined.
-  Task<void> stop();
-  void set_identity(const membership::Identity& identity);
+  void set_identity(const joining::KubeletIdentity& identity);
   NodeProblems& problems() noexcept { return problems_; }
 
  private:
@@ -80,18 +78,23 @@ class Worker {
   network::PodNetwork* pod_network() const;  // null: there is none
   std::set<std::string> sandbox_ids() const;
   Task<Result<void>> open_network(netlink::Ranges ranges);
-  Task<Result<void>> make_kubelet(const membership::Identity& identity);
+  Task<Result<void>> make_kubelet(const joining::KubeletIdentity& identity);
   Task<Result<void>> open_images();
   Task<Result<void>> make_runtime();  // leaves runtime_ null if the host cannot run containers
-  bool uses_cri() const { return !options_.container_runtime_socket.empty(); }
+  bool uses_cri() const { return !options_.runtime_socket.empty(); }
+  // The node is only a kubelet and a container runtime, in another distribution.
+  bool kubelet_only() const { return options_.kubelet.upstream_cluster; }
   runtime::ImageService& node_images() { return cri_images_ ? *cri_images_ : *images_; }
   void create_kubelet();
   void add_problem_sources();
   void make_test_pods(std::string image);
   Task<Result<void>> start_kubelet(TaskGroup* parent);
+  Task<void> stop_kubelet();
 
   Env env_;
-  const daemon::ServerOptions& options_;
+  daemon::ExitStack& exits_;
+  const daemon::NodeOptions& node_;
+  WorkerOptions options_;
   WorkerAddresses addresses_;
   client::Client& client_;
   client::InformerFactory informers_;
@@ -100,9 +103,6 @@ class Worker {
   bool images_open_ = false;
   network::AddressMap server_aliases_;                 // see Proxy::set_apiserver_aliases()
   std::unique_ptr<NodeComponentPods> component_pods_;  // with --pod-network cni
-  std::unique_ptr<proxy::Proxy> proxy_;
-  std::unique_ptr<dns::Server> dns_;
-  std::vector<FeatureController> feature_controllers_;
   std::unique_ptr<runtime::ImageStore> images_;
   std::unique_ptr<runtime::ImageService> cri_images_;  // used in place of images_
   std::unique_ptr<runtime::Runtime> runtime_;
@@ -114,8 +114,10 @@ class Worker {
   std::unique_ptr<network::PolicyController> policies_;
   std::unique_ptr<network::HostFirewall> firewall_;
   std::unique_ptr<PodCidr> pod_cidr_;
+  std::unique_ptr<proxy::Proxy> proxy_;
+  std::unique_ptr<dns::Server> dns_;
+  std::vector<FeatureController> feature_controllers_;
   std::shared_ptr<TestPods> test_pods_;
-  kubelet::Options kubelet_options_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;
 };
 

@@ -7,8 +7,8 @@
 
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/http/server.hpp"
-#include "skiff/program/daemon/options.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/options.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
 #include "skiff/storage/store/cluster_version.hpp"
 
@@ -72,7 +72,7 @@ class ClusterMembership {
   // `removed` is called once if this server is removed from the cluster.
   virtual void start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {}
 
-  // Shutdown, in this order, also after a failed startup.
+  // Shutdown, in this order. After a failed startup, only stop() is certain to be called.
 
   virtual Task<void> leave_election();       // after the controllers have stopped
   virtual Task<void> transfer_leadership();  // before the port is closed, if the store is open
@@ -88,7 +88,7 @@ class ClusterMembership {
   // Applies renewed certificates to connections between servers.
   virtual Result<void> set_identity(const Identity& /*identity*/) { return {}; }
   // Lets the datastore use the formats of `version`, which this build supports.
-  virtual void set_cluster_version(store::ClusterVersion /*version*/) {}
+  virtual void set_cluster_version(ClusterVersion /*version*/) {}
   virtual Task<Result<void>> admit(ServerRecord record) = 0;
   virtual Task<Result<void>> remove(std::string name) = 0;
   // {"quorum": BOOL, "servers": [...], "datastore": TEXT}, as seen by this server.
@@ -103,6 +103,7 @@ class ClusterMembership {
 };
 
 // The implementation that the flags and the data directory select.
-std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::ServerOptions& options);
+std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
+                                                   const Options& options);
 
 }  // namespace skiff::membership

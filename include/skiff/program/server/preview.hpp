@@ -1,14 +1,14 @@
 // Finds out what a server would write if it started with a given state.
 #pragma once
 
-#include "skiff/controlplane/controllers/controller.hpp"
-#include "skiff/program/daemon/options.hpp"
+#include "skiff/api/controller/controller.hpp"
+#include "skiff/program/server/options.hpp"
 #include "skiff/storage/store/log.hpp"
 
 namespace skiff::server {
 
 struct Preview {
-  daemon::ServerOptions options;       // files that they name are only read
+  ServerOptions options;               // files that they name are only read
   std::vector<store::Record> records;  // the state, by ascending revision; not empty
   std::string ca_pem;                  // which the controllers publish
   // Makes a controller that runs beside the leader's.
@@ -22,7 +22,7 @@ struct StateChange {
 };
 
 // Runs the API server, the controllers and the scheduler in memory, for one minute of virtual time.
-// As in a fork, no node, pod or webhook is called, and nodes do not fail. Returns the changes in
+// No node, pod or webhook is called, and nodes do not fail. Returns the changes in
 // key order. Blocks, on an event loop of its own.
 Result<std::vector<StateChange>> preview_start(const Preview& preview);
 
