@@ -32,7 +32,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     if (!assembled) return 0;
     store::Revision last = 0;
     for (const store::Record& record : assembled->records) {
-      SKIFF_ASSERT(record.item->modified > last, "revisions grow");
+      SKIFF_ASSERT(record.item->modified >= last, "revisions do not decrease");
       last = record.item->modified;
     }
   }

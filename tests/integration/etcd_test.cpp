@@ -4,6 +4,7 @@
 #include "etcd_fixture.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/storage/store/data_keys.hpp"
+#include "support/transactions.hpp"
 
 using namespace skiff;
 using namespace skiff::etcd;
@@ -397,6 +398,27 @@ TEST_CASE("guards and the election term are checked with the write") {
     const auto newest = co_await a.log->barrier();
     co_await a.mirror.reach(newest.value());
     CHECK(a.mirror.items.at("/child")->modified == allowed.value());
+  };
+  fixture.run(body);
+}
+
+TEST_CASE("transactions over several keys") {
+  EtcdFixture fixture;
+  Server& reader = fixture.add();
+  const Env env = fixture.loop.env;
+  const auto open = [&] {
+    return store::Store::open(env, open_etcd_log(env, fixture.options()).value(), {});
+  };
+  auto body = [&]() -> Task<void> {
+    co_await fixture.begin(reader);
+    const auto one = (co_await open()).value(), other = (co_await open()).value();
+    const store::Revision start = one->revision();
+    co_await skiff::test::check_transactions(one.get(), other.get());
+    co_await skiff::test::check_concurrent_increments(one.get(), other.get());
+    const auto first = co_await reader.log->history({}, start, one->revision(), 1);
+    CHECK(first.value().size() == 3);
+    (co_await one->close()).value();
+    (co_await other->close()).value();
   };
   fixture.run(body);
 }

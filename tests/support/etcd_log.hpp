@@ -38,8 +38,9 @@ class Mirror final : public store::LogListener {
 
   void deliver(store::Records records) override {
     REQUIRE_FALSE(records->empty());
+    REQUIRE(records->front().item->modified > revision);
     for (const store::Record& record : *records) {
-      REQUIRE(record.item->modified > revision);
+      REQUIRE(record.item->modified >= revision);  // those of a transaction are equal
       revision = record.item->modified;
       delivered.push_back(record);
       apply(record);

@@ -52,8 +52,8 @@ StoredChange change_of(const api::ResourcePtr& resource, const store::Record& re
 
 // The newest changes that fit in a response, by revision.
 struct NewestChanges {
-  std::size_t limit = 0;  // 0: any number
-  std::map<Revision, StoredChange> changes;
+  std::size_t limit = 0;                          // 0: any number
+  std::multimap<Revision, StoredChange> changes;  // with etcd, a transaction has one revision
   std::size_t bytes = 0;
   Revision dropped = 0;  // changes up to here do not fit
   bool truncated = false;

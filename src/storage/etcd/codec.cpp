@@ -1,5 +1,7 @@
 #include "codec.hpp"
 
+#include "skiff/storage/store/transaction.hpp"
+
 namespace skiff::etcd {
 namespace {
 
@@ -124,7 +126,7 @@ Result<RecordAssembler::Assembled> RecordAssembler::feed(const WatchResponse& re
       has_newest_ = !event.erase;
       newest_ = event.kv;
     } else if (codec_.keys.is_object(event.kv.key)) {
-      if (changes_++ == 0) change_ = event;
+      if (changes_.size() <= store::kMaxTransactionKeys) changes_.push_back(event);
     }
   }
   if (!response.fragment) SKIFF_CHECK(finish(out));
@@ -133,19 +135,22 @@ Result<RecordAssembler::Assembled> RecordAssembler::feed(const WatchResponse& re
 
 Result<void> RecordAssembler::finish(Assembled& out) {
   finished_ = revision_;
-  const std::size_t changes = std::exchange(changes_, 0);
-  const bool by_skiff = std::exchange(has_newest_, false) && changes == 1;
-  if (changes == 0) return {};
-  bool consistent = by_skiff;
-  if (by_skiff && change_.erase) {
-    SKIFF_TRY(auto record, codec_.tombstone_record(newest_));
-    consistent = record.item->key == codec_.keys.store_key(change_.kv.key);
-    if (consistent) out.records.push_back(std::move(record));
-  } else if (by_skiff) {
-    SKIFF_TRY(auto record, codec_.record(change_.kv));
-    out.records.push_back(std::move(record));
+  const std::vector<WatchEvent> changes = std::exchange(changes_, {});
+  const bool by_skiff =
+      std::exchange(has_newest_, false) && changes.size() <= store::kMaxTransactionKeys;
+  std::vector<store::Record> records;
+  for (std::size_t i = 0; by_skiff && i < changes.size(); ++i) {
+    const WatchEvent& change = changes[i];
+    SKIFF_TRY(auto record,
+              change.erase ? codec_.tombstone_record(newest_) : codec_.record(change.kv));
+    if (record.item->key != codec_.keys.store_key(change.kv.key)) break;
+    records.push_back(std::move(record));
   }
-  if (!consistent) out.foreign_revision = revision_;
+  if (records.size() == changes.size()) {
+    out.records.insert(out.records.end(), records.begin(), records.end());
+  } else {
+    out.foreign_revision = revision_;
+  }
   return {};
 }
 

@@ -81,8 +81,8 @@ class Codec {
   std::unordered_map<std::string, store::Author> authors_;
 };
 
-// Converts watch events to records. Each revision is one transaction, which writes `newest` and an
-// object and may span several responses.
+// Converts watch events to records. Each revision is one transaction, which writes `newest` and
+// objects, and may span several responses.
 class RecordAssembler {
  public:
   explicit RecordAssembler(Codec& codec) : codec_(codec) {}
@@ -98,10 +98,9 @@ class RecordAssembler {
   Result<void> finish(Assembled& out);
 
   Codec& codec_;
-  Revision revision_ = 0;    // of the transaction being assembled
-  Revision finished_ = 0;    // everything up to here was delivered
-  std::size_t changes_ = 0;  // object events in that transaction
-  WatchEvent change_;        // the first of those
+  Revision revision_ = 0;            // of the transaction being assembled
+  Revision finished_ = 0;            // everything up to here was delivered
+  std::vector<WatchEvent> changes_;  // its events of objects
   bool has_newest_ = false;
   KeyValue newest_;
 };

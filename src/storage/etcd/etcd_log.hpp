@@ -29,6 +29,7 @@ class EtcdLog final : public store::Log {
 
   void attach(store::LogListener& listener) override { listener_ = &listener; }
   store::LeaderRole leader_role() const override;
+  bool may_lag() const override { return true; }
   Task<std::vector<Result<Revision>>> forward(std::vector<store::Op> ops) override;
   Task<Result<Revision>> barrier() override;
   Task<Result<void>> replace(Recovered at, std::vector<store::Record> state) override;
@@ -68,22 +69,23 @@ class EtcdLog final : public store::Log {
   };
   using JobPtr = std::shared_ptr<Job>;
   struct KeyState {
-    bool exists = false;
     Revision created = 0;
-    Revision modified = 0;
+    Revision modified = 0;  // 0: the key does not exist
     std::optional<Envelope> envelope;
   };
   struct WriteResult {
     bool stale_data_keys = false;  // nothing was written, because etcd has other data keys
-    Revision revision = 0;         // 0: the key was not as expected
-    KeyState found;
+    Revision revision = 0;         // 0: a comparison has failed
+    Revision found = 0;            // in that case, the modified revision of the Op's own key
   };
+  JobPtr take_job();
   Task<void> run_jobs();
   void finish(const JobPtr& job, Result<Revision> result);
   void fail_waiting(const Error& error);
   Task<Result<Revision>> commit_job(JobPtr job);
   Task<Result<KeyState>> read_key(std::string key, bool with_value);
-  Task<Result<WriteResult>> write(JobPtr job, KeyState known);
+  Task<Result<std::vector<store::Op>>> resolve_puts(JobPtr job);
+  Task<Result<WriteResult>> write(JobPtr job, KeyState known, std::vector<store::Op> puts);
   Task<Result<Revision>> find_own_write(std::string key, bool erase, std::uint64_t write_id);
   Result<void> copy_last_state(Envelope& tombstone, const store::Op& op,
                                const KeyState& known) const;

@@ -271,9 +271,11 @@ Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range ran
     if (response->canceled) co_return Error{Code::expired, response->reason};
     auto assembled = assembler.feed(*response);
     if (!assembled) co_return assembled.error();
-    for (store::Record& record : assembled->records) {
-      const Revision at = record.item->modified;
-      if (at <= until && range.contains(record.item->key)) out.push_back(std::move(record));
+    const std::vector<store::Record>& records = assembled->records;
+    for (std::size_t i = 0; i < records.size(); ++i) {
+      const Revision at = records[i].item->modified;
+      if (at <= until && range.contains(records[i].item->key)) out.push_back(records[i]);
+      if (i + 1 < records.size() && records[i + 1].item->modified == at) continue;
       if (at >= until || (limit != 0 && out.size() >= limit)) co_return out;
     }
     if (assembled->foreign_revision != 0) {

@@ -3,11 +3,12 @@
 #include <unordered_map>
 
 #include "etcd_log.hpp"
+#include "skiff/storage/store/transaction.hpp"
 
 namespace skiff::etcd {
 namespace {
 
-constexpr int kMaxAttempts = 64;            // conflict retries for an Op without a precondition
+constexpr int kMaxAttempts = 64;            // for an Op that has to read a key first
 constexpr Duration kDataKeysDelay = 100ms;  // for the watch to deliver new data keys
 constexpr std::size_t kMaxJobs = 50'000;
 constexpr std::size_t kMaxBytes = 256U << 20U;
@@ -16,15 +17,10 @@ using store::Op;
 
 std::string quoted(const Op& op) { return "\"" + op.key + "\""; }
 
-// Returns the error if the key's state violates the Op's precondition (store::Op::expect).
-std::optional<Error> rejection(const Op& op, bool exists, Revision modified) {
-  const bool erase = op.type == Op::Type::erase;
-  const bool must_exist = op.expect ? *op.expect != 0 : erase;
-  if (!exists && (must_exist || erase)) return Error{Code::not_found, quoted(op) + " not found"};
-  if (!exists || !op.expect || *op.expect == modified) return std::nullopt;
-  if (*op.expect == 0) return Error{Code::already_exists, quoted(op) + " already exists"};
-  return Error{Code::conflict, quoted(op) + " is at revision " + std::to_string(modified) +
-                                   ", not at " + std::to_string(*op.expect)};
+bool share_counter(const Op& a, const Op& b) {
+  constexpr auto kKey = &store::Increment::key;
+  return std::ranges::find_first_of(a.increments, b.increments, {}, kKey, kKey) !=
+         a.increments.end();
 }
 
 // With a fencing token, a failed transaction also reads the leader's key, to tell the causes apart.
@@ -74,7 +70,7 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
   }
   pending_jobs_ += jobs.size();
   pending_bytes_ += bytes;
-  for (std::size_t i = queue_.size(); i > 0 && workers_ < options_.connections; --i) {
+  for (std::size_t i = jobs.size(); i > 0 && workers_ < options_.connections; --i) {
     ++workers_;
     tasks_.spawn("etcd writer", run_jobs());
   }
@@ -85,11 +81,21 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
   co_return results;
 }
 
+// Jobs that share a counter run one after another, because all but one would have to start again.
+// The worker that ends one takes the next.
+EtcdLog::JobPtr EtcdLog::take_job() {
+  const auto ready = std::ranges::find_if(queue_, [&](const JobPtr& job) {
+    return std::ranges::none_of(
+        in_flight_, [&](const JobPtr& running) { return share_counter(job->op, running->op); });
+  });
+  if (ready == queue_.end()) return nullptr;
+  in_flight_.push_back(*ready);
+  queue_.erase(ready);
+  return in_flight_.back();
+}
+
 Task<void> EtcdLog::run_jobs() {
-  while (!queue_.empty()) {
-    const JobPtr job = std::move(queue_.front());
-    queue_.pop_front();
-    in_flight_.push_back(job);
+  while (const JobPtr job = take_job()) {
     Result<Revision> result = co_await commit_job(job);
     std::erase(in_flight_, job);
     if (job->next) queue_.push_front(job->next);
@@ -126,7 +132,6 @@ Task<Result<EtcdLog::KeyState>> EtcdLog::read_key(std::string key, bool with_val
   KeyState known;
   if (response->kvs.empty()) co_return known;
   const KeyValue& kv = response->kvs[0];
-  known.exists = true;
   known.created = kv.created;
   known.modified = kv.modified;
   if (!with_value) co_return known;
@@ -136,47 +141,56 @@ Task<Result<EtcdLog::KeyState>> EtcdLog::read_key(std::string key, bool with_val
   co_return known;
 }
 
+// Returns the further puts of the transaction. etcd cannot add, so each increment becomes a put
+// that expects the version that is read here.
+Task<Result<std::vector<Op>>> EtcdLog::resolve_puts(JobPtr job) {
+  std::vector<Op> puts = job->op.puts;
+  for (const store::Increment& increment : job->op.increments) {
+    SKIFF_CO_TRY(const KeyState counter, co_await read_key(increment.key, true));
+    SKIFF_CO_TRY(const std::string value,
+                 codec_.decrypt(increment.key, counter.envelope.value_or(Envelope())));
+    SKIFF_CO_TRY(Op put, store::resolve_increment(increment, value, counter.modified));
+    puts.push_back(std::move(put));
+  }
+  co_return puts;
+}
+
 // An Op with a precondition is one transaction. Other Ops, and erases (whose tombstone describes
 // the erased value), read the key first and use the result as their precondition, so that a retry
 // never writes twice.
 Task<Result<Revision>> EtcdLog::commit_job(JobPtr job) {
   const Op& op = job->op;
-  if (op.key.empty() ||
-      (op.revision_slot != store::kNoSlot && op.revision_slot > op.value.size())) {
-    co_return Error{Code::bad_request,
-                    quoted(op) + ": empty key, or revision slot beyond the value"};
-  }
+  SKIFF_CO_CHECK(store::check_well_formed(op));
   const bool erase = op.type == Op::Type::erase;
-  const bool needs_read = erase || !op.expect;
+  std::vector<Revision> refused;  // what the last attempt expected of the keys that it wrote
   for (int tries = 0; tries < kMaxAttempts; ++tries) {
     KeyState known;
-    if (needs_read) {
+    if (erase || !op.expect) {
       const bool with_value = erase && (op.value.empty() || op.attributes.empty());
-      auto seen = co_await read_key(op.key, with_value);
-      if (!seen) co_return seen.error();
-      if (auto rejected = rejection(op, seen->exists, seen->modified)) co_return *rejected;
-      known = std::move(*seen);
+      SKIFF_CO_TRY(known, co_await read_key(op.key, with_value));
+      SKIFF_CO_CHECK(store::check_expectation(op, known.modified));
     } else {
-      known.exists = *op.expect != 0;
       known.modified = *op.expect;
     }
-    const auto written = co_await write(job, std::move(known));
-    if (!written) co_return written.error();
-    if (written->revision != 0) co_return written->revision;
-    if (written->stale_data_keys) {
+    SKIFF_CO_TRY(std::vector<Op> puts, co_await resolve_puts(job));
+    std::vector<Revision> expected{known.modified};
+    for (const Op& put : puts) expected.push_back(*put.expect);
+    // What was read is unchanged, so it is one of the caller's conditions that has failed.
+    if (expected == refused) {
+      co_return Error{Code::conflict, quoted(op) + " depends on a key that has changed"};
+    }
+    SKIFF_CO_TRY(const WriteResult written, co_await write(job, std::move(known), std::move(puts)));
+    if (written.revision != 0) co_return written.revision;
+    if (written.stale_data_keys) {
       co_await env_.clock->sleep_for(kDataKeysDelay);
       continue;
     }
-    const KeyState& found = written->found;
-    if (auto rejected = rejection(op, found.exists, found.modified)) co_return *rejected;
-    if (!op.guards.empty()) {
-      co_return Error{Code::conflict, quoted(op) + " depends on a key that has changed"};
-    }
-    if (!needs_read) {
-      co_return Error{Code::conflict, quoted(op) + " was modified concurrently"};
-    }
+    SKIFF_CO_CHECK(store::check_expectation(op, written.found));
+    if (written.found == expected.front()) refused = std::move(expected);
   }
-  co_return Error{Code::too_many_requests, quoted(op) + " has too many concurrent modifications"};
+  // A busy counter may hide that a guard has failed, so the caller has to read again.
+  co_return Error{op.increments.empty() ? Code::too_many_requests : Code::conflict,
+                  quoted(op) + " has too many concurrent modifications"};
 }
 
 // An erase without a final value uses the last stored value.
@@ -197,7 +211,8 @@ Result<void> EtcdLog::copy_last_state(Envelope& tombstone, const Op& op,
   return {};
 }
 
-Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known) {
+Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known,
+                                                  std::vector<Op> puts) {
   const Op& op = job->op;
   const bool erase = op.type == Op::Type::erase;
   Envelope envelope = codec_.envelope(op);
@@ -213,15 +228,23 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known) {
   } else {
     txn.put(name, encode(envelope)).put(codec_.keys.newest, "");
   }
+  bool encrypted = envelope.encrypted;
+  for (const Op& put : puts) {
+    Envelope further = codec_.envelope(put);
+    further.time = envelope.time;
+    further.previous = *put.expect;
+    encrypted = encrypted || further.encrypted;
+    const std::string key = codec_.keys.object(put.key);
+    txn.require(key, "", *put.expect).put(key, encode(further));
+  }
   txn.else_range({name, "", 0, 1, true});
   add_conditions(txn, codec_.keys, op);
   // This server may not have seen a rotation yet, or a restore of etcd that has removed its key.
-  const Revision data_keys = envelope.encrypted ? codec_.data_keys_revision() : 0;
+  const Revision data_keys = encrypted ? codec_.data_keys_revision() : 0;
   if (data_keys != 0) {
     const std::string key = codec_.keys.object(store::kDataKeysKey);
     txn.require(key, "", data_keys).else_range({key, "", 0, 1, true});
   }
-  const std::uint64_t write_id = envelope.write_id;
   bool maybe_applied = false;
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_applied);
   if (!response) {
@@ -239,9 +262,7 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known) {
     co_return out;
   }
   if (maybe_applied) {
-    const auto own = co_await find_own_write(op.key, erase, write_id);
-    if (!own) co_return own.error();
-    out.revision = *own;
+    SKIFF_CO_TRY(out.revision, co_await find_own_write(op.key, erase, envelope.write_id));
     co_return out;
   }
   if (op.election_term != 0) {
@@ -254,10 +275,7 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known) {
     out.stale_data_keys = stored.empty() || stored[0].modified != data_keys;
   }
   if (!read->ranges.empty() && !read->ranges[0].kvs.empty()) {
-    const KeyValue& kv = read->ranges[0].kvs[0];
-    out.found.exists = true;
-    out.found.created = kv.created;
-    out.found.modified = kv.modified;
+    out.found = read->ranges[0].kvs[0].modified;
   }
   co_return out;
 }

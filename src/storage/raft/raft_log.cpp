@@ -335,7 +335,9 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
   for (std::size_t at = 0; at < all.size();) {
     std::size_t bytes = 0;
     std::size_t end = at;
-    while (end < all.size() && (end == at || bytes < options_.max_entry_bytes)) {
+    // The next leader may have only the first entries, so none ends within a transaction.
+    while (end < all.size() &&
+           (end == at || all[end - 1].continued || bytes < options_.max_entry_bytes)) {
       bytes += all[end].item->value.size() + all[end].item->key.size() + 128;
       ++end;
     }

@@ -55,6 +55,7 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> close() override;
   void attach(store::LogListener& listener) override { listener_ = &listener; }
   store::LeaderRole leader_role() const override;
+  bool may_lag() const override { return true; }
   Task<std::vector<Result<store::Revision>>> forward(std::vector<store::Op> ops) override;
   Task<Result<store::Revision>> barrier() override;
   Task<Result<void>> replace(Recovered at, std::vector<store::Record> state) override;

@@ -60,6 +60,7 @@ Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
     std::size_t bytes = 0;
     while (at < ops.size() && (batch.empty() || bytes < kForwardBytes)) {
       bytes += ops[at].value.size() + ops[at].key.size() + 128;
+      for (const Op& put : ops[at].puts) bytes += put.value.size();
       batch.push_back(std::move(ops[at++]));
     }
     const std::size_t count = batch.size();

@@ -33,15 +33,18 @@ std::size_t History::first_after(Revision revision) const {
   return static_cast<std::size_t>(it - changes_.begin());
 }
 
-std::size_t History::change_index_of(const Item& item) const {
-  const std::size_t i = first_after(item.modified - 1);
-  return i < changes_.size() && changes_[i].revision() == item.modified ? i : changes_.size();
+std::size_t History::find(std::string_view key, Revision revision) const {
+  for (std::size_t i = first_after(revision - 1); i < size() && changes_[i].revision() == revision;
+       ++i) {
+    if (changes_[i].item->key == key) return i;
+  }
+  return size();
 }
 
 ItemPtr History::version_at(const Slot& newest, Revision at) const {
   Slot slot = newest;
   while (slot.item && slot.item->modified > at) {
-    const std::size_t i = change_index_of(*slot.item);
+    const std::size_t i = find(slot.item->key, slot.item->modified);
     SKIFF_ASSERT(i < changes_.size(), "a version within the window has no change");
     slot = changes_[i].replaced;
   }
@@ -51,7 +54,7 @@ ItemPtr History::version_at(const Slot& newest, Revision at) const {
 void History::prepend_version(const Slot& newest, Slot older) {
   const Slot* slot = &newest;
   while (slot->item) {
-    const std::size_t i = change_index_of(*slot->item);
+    const std::size_t i = find(slot->item->key, slot->item->modified);
     if (i == changes_.size()) return;
     Change& change = changes_[i];
     slot = &change.replaced;

@@ -9,7 +9,7 @@
 
 namespace skiff::store {
 
-// One published Op.
+// One published record. With etcd, those of a transaction have the same revision.
 struct Change {
   ItemPtr item;
   Slot replaced;  // previous value; its item is null for a new key
@@ -48,6 +48,13 @@ class History {
   const Change& operator[](std::size_t i) const { return changes_[i]; }
   // The index of the first change with a greater revision; size() if there is none.
   std::size_t first_after(Revision revision) const;
+  // The index of the change that created this version; size() if it is not in the window.
+  std::size_t find(std::string_view key, Revision revision) const;
+  // Whether change `i` exists and has the revision of the one before. A reader that keeps its
+  // position as a revision must not stop between them.
+  bool continues_revision(std::size_t i) const {
+    return i > 0 && i < size() && changes_[i].revision() == changes_[i - 1].revision();
+  }
 
   // The version that the key of `newest` had at revision `at`; null when it had none.
   ItemPtr version_at(const Slot& newest, Revision at) const;
@@ -62,9 +69,6 @@ class History {
   }
 
  private:
-  // The index of the change that created `item`; size() if it is not in the window.
-  std::size_t change_index_of(const Item& item) const;
-
   std::deque<Change> changes_;
   std::size_t bytes_ = 0;
 };

@@ -1,5 +1,7 @@
 #include "mvcc_store.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <charconv>
 
@@ -9,6 +11,8 @@ namespace skiff::store {
 namespace {
 
 Error closed_error() { return {Code::unavailable, "the store is closed"}; }
+
+Revision revision_of(const Item* item) { return item != nullptr ? item->modified : 0; }
 
 // Inserts `revision` into `value` at `slot`. The result is long-lived, so it has little spare
 // capacity.
@@ -161,60 +165,79 @@ Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at
   return page;
 }
 
-const Slot* MvccStore::newest(std::string_view key) const {
-  if (!pending_.empty()) {
-    const auto it = pending_.find(key);
-    if (it != pending_.end()) return &it->second;
-  }
-  return index_.find(key);
+const Item* MvccStore::newest(std::string_view key) const {
+  const auto pending = pending_.empty() ? pending_.end() : pending_.find(key);
+  const Slot* slot = pending != pending_.end() ? &pending->second : index_.find(key);
+  return slot != nullptr && !slot->erased ? slot->item.get() : nullptr;
 }
 
 bool MvccStore::guard_holds(const Guard& guard) const {
-  if (guard.modified == 0) {
-    const Result<Page> page = range(guard.range, 1, 0);
-    return page && page->items.empty();
-  }
-  const Slot* slot = newest(guard.range.begin);
-  return slot != nullptr && !slot->erased && slot->item->modified == guard.modified;
+  if (revision_of(newest(guard.range.begin)) != guard.modified) return false;
+  if (guard.modified != 0) return true;
+  const Result<Page> page = range(guard.range, 1, 0);
+  return page && page->items.empty();
 }
 
-// Returns the slot that the Op supersedes (null or erased if none), or the reason for rejection.
-Result<const Slot*> MvccStore::check(const Op& op) const {
-  const auto quoted = [&] { return "\"" + op.key + "\""; };
+Result<void> MvccStore::check(const Op& op, const Item* before) const {
   if (op.value.size() > options_.max_value_bytes) {
-    return Error{Code::too_large, quoted() + " would have " + std::to_string(op.value.size()) +
-                                      " bytes; at most " +
-                                      std::to_string(options_.max_value_bytes) + " are allowed"};
+    return Error{Code::too_large, fmt::format("\"{}\" would have {} bytes; at most {} are allowed",
+                                              op.key, op.value.size(), options_.max_value_bytes)};
   }
-  if (op.key.empty() || (op.revision_slot != kNoSlot && op.revision_slot > op.value.size())) {
-    return Error{Code::bad_request, quoted() + ": empty key, or revision slot beyond the value"};
-  }
-  const Slot* slot = newest(op.key);
-  const bool exists = slot != nullptr && !slot->erased;
-  const bool must_exist = op.expect ? *op.expect != 0 : op.type == Op::Type::erase;
-  if (!exists && must_exist) return Error{Code::not_found, quoted() + " not found"};
-  if (op.expect && exists) {
-    if (*op.expect == 0) return Error{Code::already_exists, quoted() + " already exists"};
-    if (*op.expect != slot->item->modified) {
-      return Error{Code::conflict, quoted() + " is at revision " +
-                                       std::to_string(slot->item->modified) + ", not at " +
-                                       std::to_string(*op.expect)};
-    }
-  }
-  if (op.type == Op::Type::erase && !exists) {
-    return Error{Code::not_found, quoted() + " not found"};  // expect 0: nothing there to erase
-  }
-  for (const Guard& guard : op.guards) {
-    if (guard_holds(guard)) continue;
-    return Error{Code::conflict,
-                 quoted() + " depends on \"" + guard.range.begin + "\", which has changed"};
-  }
-  return slot;
+  return check_expectation(op, revision_of(before));
 }
 
-Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
-  SKIFF_TRY(const Slot* slot, check(op));
-  const Item* before = slot != nullptr && !slot->erased ? slot->item.get() : nullptr;
+// Changes neither the store nor `transaction` unless every condition holds.
+Result<ItemPtr> MvccStore::accept(Op&& transaction, Batch& batch) {
+  const auto changed = [&](const std::string& key) {
+    return Error{Code::conflict,
+                 fmt::format("\"{}\" depends on \"{}\", which has changed", transaction.key, key)};
+  };
+  SKIFF_CHECK(check_well_formed(transaction));
+  const Item* before = newest(transaction.key);
+  SKIFF_CHECK(check(transaction, before));
+  for (const Guard& guard : transaction.guards) {
+    if (!guard_holds(guard)) return changed(guard.range.begin);
+  }
+  std::vector<Op> puts = transaction.puts;
+  for (const Op& put : puts) {
+    const Result<void> checked = check(put, newest(put.key));
+    if (!checked) return is_rejection(checked.error()) ? changed(put.key) : checked.error();
+  }
+  for (const Increment& increment : transaction.increments) {
+    const Item* counter = newest(increment.key);
+    SKIFF_TRY(Op put, resolve_increment(increment, counter != nullptr ? counter->value : "",
+                                        revision_of(counter)));
+    puts.push_back(std::move(put));
+  }
+  try {
+    ItemPtr item = add_record(std::move(transaction), before, batch);
+    for (Op& put : puts) {
+      batch.records->back().continued = true;
+      before = newest(put.key);
+      add_record(std::move(put), before, batch);
+    }
+    return item;
+  } catch (const std::bad_alloc&) {
+    SKIFF_ASSERT(puts.empty(), "out of memory; a part of a transaction must not reach the log");
+    throw;
+  }
+}
+
+// The newest revision that is not durable yet among the keys that `transaction` names, or 0.
+Revision MvccStore::newest_pending(const Op& transaction) const {
+  Revision revision = 0;
+  const auto include = [&](const std::string& key) {
+    const auto it = pending_.find(key);
+    if (it != pending_.end()) revision = std::max(revision, it->second.item->modified);
+  };
+  include(transaction.key);
+  for (const Guard& guard : transaction.guards) include(guard.range.begin);
+  for (const Op& put : transaction.puts) include(put.key);
+  for (const Increment& increment : transaction.increments) include(increment.key);
+  return revision;
+}
+
+ItemPtr MvccStore::add_record(Op&& op, const Item* before, Batch& batch) {
   const bool erase = op.type == Op::Type::erase;
   auto item = std::make_shared<Item>();
   item->modified = ++last_assigned_;
@@ -233,7 +256,7 @@ Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
   batch.bytes += item->value.size() + item->key.size();
   Record record;
   record.item = item;
-  record.previous = before != nullptr ? before->modified : 0;
+  record.previous = revision_of(before);
   record.erase = erase;
   record.is_volatile = op.is_volatile;
   record.time = env_.clock->wall();
@@ -241,7 +264,7 @@ Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
   batch.records->push_back(std::move(record));
   pending_.erase(item->key);  // its node holds a view of the older item's key
   pending_.emplace(item->key, Slot{item, erase});
-  return ItemPtr(std::move(item));
+  return item;
 }
 
 // Not a coroutine itself: every write passes here, and a frame is an allocation.
@@ -290,9 +313,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit_locally(std::vector<Op> ops
     results.push_back(accept(std::move(op), *batch));
     if (results.back()) continue;
     // A refused Op is not moved from. NOLINTNEXTLINE(bugprone-use-after-move)
-    const auto it = pending_.find(op.key);
-    if (it != pending_.end())
-      conflicting_revision = std::max(conflicting_revision, it->second.item->modified);
+    conflicting_revision = std::max(conflicting_revision, newest_pending(op));
   }
   waiting_bytes_ += batch->bytes - bytes_before;
   if (batch->records->size() == records_before) {

@@ -13,6 +13,7 @@
 #include "history.hpp"
 #include "index.hpp"
 #include "skiff/storage/store/store.hpp"
+#include "skiff/storage/store/transaction.hpp"
 #include "watch_dispatcher.hpp"
 
 namespace skiff::store {
@@ -57,6 +58,7 @@ class MvccStore final : public Store {
                                             std::size_t limit) override;
   Task<Result<Revision>> barrier() override;
   LeaderRole leader_role() const override { return log_->leader_role(); }
+  bool may_lag() const override { return log_->may_lag(); }
   Task<void> leader_changed() override;
   Result<ItemPtr> get(std::string_view key, Revision at) const override;
   Result<Page> range(const Range& range, std::size_t limit, Revision at) const override;
@@ -100,10 +102,12 @@ class MvccStore final : public Store {
   Error future_revision_error(Revision at) const;
   Result<void> check_readable(Revision at) const;
 
-  const Slot* newest(std::string_view key) const;
+  const Item* newest(std::string_view key) const;  // durable or not; null if the key is absent
   bool guard_holds(const Guard& guard) const;
-  Result<const Slot*> check(const Op& op) const;
-  Result<ItemPtr> accept(Op&& op, Batch& batch);
+  Result<void> check(const Op& op, const Item* before) const;
+  Result<ItemPtr> accept(Op&& transaction, Batch& batch);
+  ItemPtr add_record(Op&& op, const Item* before, Batch& batch);
+  Revision newest_pending(const Op& transaction) const;
   Task<std::vector<Result<ItemPtr>>> commit_locally(std::vector<Op> ops);
   Task<std::vector<Result<ItemPtr>>> confirm_rejections(std::vector<Op> ops,
                                                         std::vector<Result<ItemPtr>> results);

@@ -71,16 +71,15 @@ Task<Result<std::vector<Record>>> MvccStore::history(Range range, Revision after
 void MvccStore::scan_window(const Range& range, Revision& cursor, Revision until, std::size_t limit,
                             std::vector<Record>& out) const {
   std::size_t i = history_.first_after(cursor);
-  for (std::size_t n = 0; n < kChangesPerIteration && i < history_.size(); ++n, ++i) {
+  for (std::size_t n = 0; i < history_.size(); ++n, ++i) {
+    const bool enough = n >= kChangesPerIteration || (limit != 0 && out.size() >= limit);
+    if (enough && !history_.continues_revision(i)) return;
     const Change& change = history_[i];
-    if (change.revision() > until || (limit != 0 && out.size() == limit)) {
-      cursor = until;
-      return;
-    }
+    if (change.revision() > until) break;
     cursor = change.revision();
     if (range.contains(change.item->key)) out.push_back(change.record());
   }
-  if (i == history_.size()) cursor = until;
+  cursor = until;
 }
 
 // --- Backfilling the window after a restart.
@@ -247,6 +246,7 @@ Task<void> MvccStore::trim(Revision revision) {
          history_.front().revision() <= revision) {
     for (std::size_t i = 0; i < kChangesPerIteration && !history_.empty(); ++i) {
       if (history_.front().revision() > revision) break;
+      while (history_.continues_revision(1)) drop_front();
       drop_front();
     }
     co_await yield();

@@ -6,15 +6,6 @@
 #include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::store {
-namespace {
-
-// These errors imply a state that the caller is likely to read next.
-bool depends_on_state(const Error& error) {
-  return error.code == Code::conflict || error.code == Code::already_exists ||
-         error.code == Code::not_found;
-}
-
-}  // namespace
 
 void MvccStore::deliver(Records records) {
   // Defer the records while older ones may still arrive, from replay() or from a pending append. A
@@ -126,7 +117,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
   bool rejected = false;
   for (const auto& result : results) {
     if (result) needed = std::max(needed, *result);
-    if (!result && depends_on_state(result.error())) rejected = true;
+    if (!result && is_rejection(result.error())) rejected = true;
   }
   std::optional<Error>
       lag_error;  // set if this server lags behind the state that caused a rejection
@@ -141,7 +132,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
     const auto& result = results[i];
     if (result && visible) {
       out.push_back(co_await find_version(std::move(keys[i]), *result));
-    } else if (result || (lag_error && depends_on_state(result.error()))) {
+    } else if (result || (lag_error && is_rejection(result.error()))) {
       out.push_back(annotate(*lag_error,
                              result ? "written, but not yet replicated to this server"
                                     : "rejected at a revision not yet replicated to this server"));
@@ -154,8 +145,8 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
 
 // The version made at `revision`, which is published.
 Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision) {
-  const std::size_t i = history_.first_after(revision - 1);
-  if (i < history_.size() && history_[i].revision() == revision) co_return history_[i].item;
+  const std::size_t i = history_.find(key, revision);
+  if (i < history_.size()) co_return history_[i].item;
   const Slot* slot = index_.find(key);
   if (slot != nullptr && slot->item->modified == revision) co_return slot->item;
   // The version is not in the window: it arrived in a snapshot or was already trimmed.

@@ -1,5 +1,7 @@
 // Saves a snapshot. Items are collected on the event loop, one slice per iteration, and a pool
 // thread encodes and writes them.
+#include <algorithm>
+
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/storage/store/data_keys.hpp"
 #include "skiff/storage/store/store.hpp"
@@ -38,6 +40,25 @@ Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr
   info.keys = items.size();
   info.bytes = file.size();
   return info;
+}
+
+// With etcd, the keys of a transaction share a revision, but a snapshot is restored into a log that
+// identifies records by it. All but one get a new revision, skiff's own keys rather than objects.
+// Returns the snapshot's revision.
+Revision make_revisions_unique(std::vector<ItemPtr>& items, Revision newest) {
+  std::vector<ItemPtr*> by_revision;
+  for (ItemPtr& item : items) by_revision.push_back(&item);
+  std::ranges::stable_sort(by_revision, {}, [](const ItemPtr* item) {
+    return std::pair((*item)->modified, (*item)->key.starts_with("/skiff/"));
+  });
+  Revision previous = 0;
+  for (ItemPtr* slot : by_revision) {
+    const Item& item = **slot;
+    if (std::exchange(previous, item.modified) != item.modified) continue;
+    *slot = std::make_shared<Item>(
+        Item{item.key, item.value, item.created, ++newest, item.attributes, {}});
+  }
+  return newest;
 }
 
 Error save_error(const Error& cause, const std::string& path) {
@@ -80,7 +101,9 @@ Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::strin
     if (more) co_await yield();
   }
   auto work = [path, items = std::move(items), revision, now, options] {
-    return save_items(path, items, revision, now, options);
+    std::vector<ItemPtr> unique = items;
+    const Revision newest = make_revisions_unique(unique, revision);
+    return save_items(path, unique, newest, now, options);
   };
   if (env.blocking == nullptr) co_return work();
   co_return co_await env.blocking->run(std::move(work));

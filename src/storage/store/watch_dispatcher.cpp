@@ -181,10 +181,9 @@ bool WatchDispatcher::matches(const Watcher& watcher, const Change& change) {
 }
 
 void WatchDispatcher::offer(Watcher& watcher, const Change& change) {
-  const Revision revision = change.revision();
-  if (watcher.end_error || revision <= watcher.options.after || revision == watcher.last_offered)
-    return;
-  watcher.last_offered = revision;
+  if (watcher.end_error || change.revision() <= watcher.options.after) return;
+  // A change may be found by several attributes.
+  if (!watcher.pending.empty() && watcher.pending.back().item == change.item) return;
   if (!watcher.needs_wakeup) {
     watcher.needs_wakeup = true;
     to_wake_.push_back(&watcher);
@@ -265,7 +264,7 @@ void WatchDispatcher::before_drop(const Change& change) {
   if (lagging_.members.empty()) return;
   for (Watcher* watcher : lagging_.members) {
     if (watcher->awaits_backfill || watcher->cursor >= change.revision()) continue;
-    watcher->cursor = change.revision();
+    if (!history_->continues_revision(1)) watcher->cursor = change.revision();
     if (matches(*watcher, change)) offer(*watcher, change);
   }
   end_batch(revision_);
@@ -273,8 +272,10 @@ void WatchDispatcher::before_drop(const Change& change) {
 
 void WatchDispatcher::catch_up(Watcher& watcher) {
   std::size_t i = history_->first_after(watcher.cursor);
-  const std::size_t stop = std::min(history_->size(), i + kCatchUpStep);
-  for (; i < stop && watcher.pending.size() < watcher.options.max_pending; ++i) {
+  const std::size_t stop = i + kCatchUpStep;
+  for (; i < history_->size(); ++i) {
+    const bool enough = i >= stop || watcher.pending.size() >= watcher.options.max_pending;
+    if (enough && !history_->continues_revision(i)) break;
     const Change& change = (*history_)[i];
     watcher.cursor = change.revision();
     if (!matches(watcher, change)) continue;

@@ -38,7 +38,6 @@ struct Watcher {
   WatchGroup* group = nullptr;
   std::size_t position = 0;   // in the group's members
   Revision cursor = 0;        // lagging: changes up to here were offered; ended: its final progress
-  Revision last_offered = 0;  // last change offered: one may be found by several attributes
   bool needs_wakeup = false;  // to be woken at the end of this batch
   bool awaits_backfill = false;  // lagging, and its start is not in the history yet
 };

@@ -50,11 +50,25 @@ struct Range {
 // A condition on other keys than the one that an Op writes.
 struct Guard {
   Range range;
-  // 0: the range has no key; a creation that is not durable yet may be missed. Otherwise the range
-  // is one key, which exists and has this modified revision.
+  // 0: the range has no key; in a range of several keys, a creation that is not durable yet may be
+  // missed. Otherwise the range is one key, which exists and has this modified revision.
   Revision modified = 0;
 };
 
+// A conditional addition to a counter: a key whose value is a decimal number, modulo 2^64. An
+// absent key counts as 0. Unlike compare-and-swap, it lets concurrent writers succeed up to a
+// bound.
+struct Increment {
+  std::string key;
+  std::uint64_t seen = 0;       // the value that the writer has read
+  std::uint64_t tolerance = 0;  // the condition: others have added at most this much since
+  std::uint64_t amount = 1;
+};
+
+// A write of one key. With its `guards`, `puts` and `increments` it is a transaction: either all
+// conditions hold and all keys are written, or nothing is. The keys become durable and visible
+// together, and watches get them in that order. Each has a revision of its own, except with etcd,
+// where they share one.
 struct Op {
   enum class Type : std::uint8_t { put, erase };
   Type type = Type::put;
@@ -72,12 +86,16 @@ struct Op {
   std::optional<Revision> expect;
   Attributes attributes;
   // Logged lazily and dropped when superseded: may be lost in a crash (Lease, Event). Within a
-  // process it behaves as any other.
+  // process it behaves as any other. The other keys of its transaction are not lost with it.
   bool is_volatile = false;
   // The user and field manager, recorded in the history. May be null.
   Author author;
   // Checked after `expect`, atomically with the write. The Op fails with conflict unless all hold.
   std::vector<Guard> guards;
+  // Further keys to write. Each has an `expect`, and no guards, puts or increments of its own. The
+  // transaction fails with conflict unless their conditions hold.
+  std::vector<Op> puts;
+  std::vector<Increment> increments;
   // With etcd, the fencing token of the writer (etcd::Election::term()), or 0 for none. The Op
   // fails with unavailable, and has no effect, once that term has ended. Other logs ignore it.
   Revision election_term = 0;

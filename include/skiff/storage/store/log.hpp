@@ -16,7 +16,7 @@
 
 namespace skiff::store {
 
-// One accepted Op as the log keeps it. Shares the bytes that readers see.
+// One written key as the log keeps it. Shares the bytes that readers see.
 struct Record {
   ItemPtr item;           // `item->modified` is the record's revision
   Revision previous = 0;  // the version this one supersedes; 0: the key did not exist
@@ -24,6 +24,8 @@ struct Record {
   bool is_volatile = false;
   WallTime time{};  // when it was accepted, by the accepting server's clock
   Author author;    // null: not known
+  // In append(): the next record belongs to the same transaction. Not stored.
+  bool continued = false;
 };
 // Shared so that a log with a thread of its own need not copy. Never empty.
 using Records = std::shared_ptr<const std::vector<Record>>;
@@ -84,11 +86,11 @@ class Log {
   // be written later and are dropped when superseded. Appends are not reordered; the caller may
   // have several in flight. After a failure nothing of the batch is readable in this process; the
   // next append tries again. Failures are Code::unavailable with a user-facing message. A shared
-  // log may fail an append and later deliver() it anyway.
+  // log may fail an append and later deliver() some or all of its transactions anyway.
   virtual Task<Result<void>> append(Records records) = 0;
 
   // Retained records of `range` with a revision in (after, until], oldest first, at most `limit`
-  // (0: all). expired when `after` < compacted.
+  // (0: all) and the rest of the last one's revision. expired when `after` < compacted.
   virtual Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                                     std::size_t limit) = 0;
   // The versions that the keys of `range` had at revision `at`, in key order, at most `limit` (0:
@@ -122,6 +124,8 @@ class Log {
 
   virtual void attach(LogListener& /*listener*/) {}  // before replay; the listener outlives the log
   virtual LeaderRole leader_role() const { return LeaderRole::leader; }
+  // Whether records can be committed without this store, so that barrier() has to ask.
+  virtual bool may_lag() const { return false; }
   // Sends Ops, in order, to the leader or external datastore and returns a result for each. The
   // records arrive through deliver(), possibly later. With unavailable, the outcome is unknown
   // unless the message says that nothing was sent.

@@ -1,9 +1,9 @@
 // The watchable store: an ordered map from keys to bytes with multi-version concurrency control. It
 // replaces etcd, as data store and as message bus, inside the process.
 //
-// One revision per successful Op, counting up; numbers are never used twice. An empty store is at
-// revision 1, so that 0 can mean "none". Reads and watches see exactly what is durable: an Op
-// becomes visible in the same event loop iteration in which the log reports it durable, and
+// One revision per written key (but see Op), counting up; numbers are never used twice. An empty
+// store is at revision 1, so that 0 can mean "none". Reads and watches see exactly what is durable:
+// an Op becomes visible in the same event loop iteration in which the log reports it durable, and
 // watchers are notified in that iteration too. Everything runs on the loop given at open(); nothing
 // here is thread-safe.
 #pragma once
@@ -102,6 +102,7 @@ class Store {
   virtual Task<Result<ItemPtr>> get_at(std::string key, Revision at) = 0;
   virtual Task<Result<Page>> range_at(Range range, std::size_t limit, Revision at) = 0;
   // Returns the oldest `limit` (0: all) records of `range` in (after, until], with author and time.
+  // Records that share a revision are returned together, even beyond the limit.
   // `until` 0 means the current revision. Fails with expired if `after` is older than compacted().
   virtual Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                                     std::size_t limit) = 0;
@@ -110,11 +111,15 @@ class Store {
   // makes a following read linearizable. Returns immediately on a single server. Fails with
   // unavailable without quorum.
   virtual Task<Result<Revision>> barrier() = 0;
+  // False if barrier() never has to wait, so that a caller may save the call.
+  virtual bool may_lag() const = 0;
   // Gets, or waits for a change of, where Ops are validated. Always LeaderRole::leader on a single
   // server.
   virtual LeaderRole leader_role() const = 0;
   virtual Task<void> leader_changed() = 0;
 
+  // Each Op is a transaction, whose result is the new version of its own key.
+  //
   // Checks each Op against all previously accepted Ops (durable or in flight), gives it its own
   // result and revision, and persists all in one append. A rejected Op (conflict, not_found,
   // already_exists, too_large) does not affect the others. Returns after they are durable and

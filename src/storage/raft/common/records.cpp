@@ -153,7 +153,8 @@ void put_ops(std::string& out, const std::vector<store::Op>& ops) {
     put_number(out, (op.type == store::Op::Type::erase ? 1U : 0U) | (op.is_volatile ? 2U : 0U) |
                         (op.expect ? 4U : 0U) | (op.author ? 8U : 0U) |
                         (op.revision_slot != store::kNoSlot ? 16U : 0U) |
-                        (op.guards.empty() ? 0U : 32U));
+                        (op.guards.empty() ? 0U : 32U) | (op.puts.empty() ? 0U : 64U) |
+                        (op.increments.empty() ? 0U : 128U));
     put_bytes(out, op.key);
     if (op.expect) put_signed(out, *op.expect);
     if (op.author) put_bytes(out, *op.author);
@@ -166,15 +167,27 @@ void put_ops(std::string& out, const std::vector<store::Op>& ops) {
       put_bytes(out, guard.range.end);
       put_signed(out, guard.modified);
     }
+    if (!op.puts.empty()) put_ops(out, op.puts);
+    if (!op.increments.empty()) put_number(out, op.increments.size());
+    for (const store::Increment& increment : op.increments) {
+      put_bytes(out, increment.key);
+      put_number(out, increment.seen);
+      put_number(out, increment.tolerance);
+      put_number(out, increment.amount);
+    }
   }
 }
 
-Result<std::vector<store::Op>> get_ops(WireReader& in) {
+namespace {
+
+// Fails on an unknown flag, which could be a condition that must not be ignored.
+std::vector<store::Op> read_ops(WireReader& in, std::uint64_t allowed_flags) {
   std::vector<store::Op> out;
   const std::size_t n = in.count();
   for (std::size_t i = 0; i < n && in.ok(); ++i) {
     store::Op op;
     const std::uint64_t flags = in.number();
+    if ((flags & ~allowed_flags) != 0) in.fail();
     op.type = (flags & 1U) != 0 ? store::Op::Type::erase : store::Op::Type::put;
     op.is_volatile = (flags & 2U) != 0;
     op.key = in.bytes();
@@ -197,8 +210,20 @@ Result<std::vector<store::Op>> get_ops(WireReader& in) {
       guard.modified = in.signed_number();
       if (!guard.range.end.empty() && guard.range.end <= guard.range.begin) in.fail();
     }
+    if ((flags & 64U) != 0 && in.ok()) op.puts = read_ops(in, 31U);  // which do not nest
+    const std::size_t increments = (flags & 128U) != 0 ? in.count() : 0;
+    for (std::size_t k = 0; k < increments && in.ok(); ++k) {
+      op.increments.push_back({std::string(in.bytes()), in.number(), in.number(), in.number()});
+    }
     out.push_back(std::move(op));
   }
+  return out;
+}
+
+}  // namespace
+
+Result<std::vector<store::Op>> get_ops(WireReader& in) {
+  std::vector<store::Op> out = read_ops(in, 255U);
   if (!in.ok()) return Error{Code::bad_request, "forwarded writes are corrupt"};
   return out;
 }

@@ -81,6 +81,20 @@ TEST_CASE("samples: a forwarded write and its results") {
   CHECK(decoded.at(1).error().code == Code::conflict);
 }
 
+TEST_CASE("samples: a forwarded transaction") {
+  store::Op op{.key = "/a", .puts = {{.key = "/b", .value = "v", .expect = 4}}};
+  op.increments = {{"/n", 1, 2, 3}};
+  std::string request, again, nested;
+  put_ops(request, {op});
+  check_sample("raft-transaction", request);
+  WireReader reader(request);
+  put_ops(again, get_ops(reader).value());
+  CHECK(again == request);
+  put_ops(nested, {{.key = "/c", .puts = {op}}});
+  WireReader nested_reader(nested);
+  CHECK_FALSE(get_ops(nested_reader).has_value());
+}
+
 TEST_CASE("samples: a snapshot chunk, a fragment and a state report") {
   const std::string records = sample_records();
   SnapshotChunk chunk;

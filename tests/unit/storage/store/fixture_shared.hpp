@@ -111,6 +111,7 @@ class SharedLog final : public Log {
 
   void attach(LogListener& listener) override { listener_ = &listener; }
   void notify_leader_changed() { listener_->leader_changed(); }  // call after changing the role
+  bool may_lag() const override { return true; }
   LeaderRole leader_role() const override {
     if (cut || state_->leader == 0) return LeaderRole::none;
     return state_->leader == number_ ? LeaderRole::leader : LeaderRole::follower;
