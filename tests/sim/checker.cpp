@@ -81,6 +81,10 @@ void Checker::acknowledged(int client, const Op& op, const store::ItemPtr& item,
 void Checker::refused(int client, const Op& op, Code code, Revision floor) {
   world_.count(Count::rejections);
   if (is_volatile_key(op.key)) return;
+  if (!op.puts.empty()) {
+    transactions_.erase(op.value);  // it must never appear
+    return;
+  }
   rejections_.push_back({client, op.key, op.type, op.expect, code, floor, newest()});
 }
 
@@ -285,8 +289,41 @@ void Checker::check_segment(const Segment& segment) {
   }
 }
 
+// Each transaction is in the history whole, where its conditions held, and no read saw a part of
+// it.
+void Checker::check_transactions() {
+  const auto& own = by_key_[kTransactionKeys[0]];
+  const auto& puts = by_key_[kTransactionKeys[1]];
+  const auto& counters = by_key_[kTransactionKeys[2]];
+  if (puts.size() != own.size() || counters.size() != own.size()) {
+    return world_.violation("transaction", "only a part of a transaction was committed");
+  }
+  for (std::size_t i = 0; i < own.size(); ++i) {
+    const Item &item = *own[i]->item, &put = *puts[i]->item, &counter = *counters[i]->item;
+    const auto report = [&](std::string_view what) {
+      world_.violation("transaction",
+                       fmt::format("the one at revision {} {}", item.modified, what));
+    };
+    if (put.modified != item.modified + 1 || counter.modified != item.modified + 2 ||
+        put.value != item.value || counter.value != fmt::to_string(i + 1)) {
+      return report("is not whole");
+    }
+    const auto sent = transactions_.find(item.value);
+    if (sent == transactions_.end()) return report("was refused");
+    const store::Increment& increment = sent->second.increments[0];
+    if (sent->second.puts[0].expect != puts[i]->previous ||
+        i - increment.seen > increment.tolerance) {
+      return report("was committed although a condition did not hold");
+    }
+    const auto read = std::ranges::lower_bound(reads_, item.modified, {}, &Read::revision);
+    if (read != reads_.end() && read->revision < counter.modified)
+      return report("was read in part");
+  }
+}
+
 void Checker::finish() {
   check_history();
+  check_transactions();
   for (const Rejection& rejection : rejections_) check_rejection(rejection);
   for (auto& [key, observations] : observations_) check_key(key, observations);
   for (const Segment& segment : segments_) check_segment(segment);

@@ -15,6 +15,9 @@ namespace skiff::sim {
 // Keys with this prefix may be lost in a crash, so most checks skip them.
 inline constexpr std::string_view kVolatilePrefix = "vol/";
 
+// Every transaction writes these keys: a unique value to the first two, and an increment.
+inline constexpr const char* kTransactionKeys[] = {"txn/own", "txn/put", "txn/counter"};
+
 class Checker {
  public:
   explicit Checker(World& world) : world_(world) {}
@@ -30,6 +33,7 @@ class Checker {
     Duration at{};
   };
   void acknowledged(int client, const store::Op& op, const store::ItemPtr& item, CallStart start);
+  void sending_transaction(const store::Op& op) { transactions_.emplace(op.value, op); }
   void refused(int client, const store::Op& op, Code code, store::Revision floor);
   struct Read {
     int client = 0;
@@ -90,6 +94,7 @@ class Checker {
 
   void add(int host, Version version);
   void check_history();
+  void check_transactions();
   void check_read(const Read& read, const std::map<std::string, const Version*>& state);
   void check_rejection(const Rejection& rejection);
   void check_key(const std::string& key, std::vector<Observation>& observations);
@@ -100,6 +105,7 @@ class Checker {
   std::map<std::string, std::vector<const Version*>> by_key_;  // made by check_history()
   std::map<store::Revision, std::string> acks_;                // value of each acknowledged write
   std::map<std::string, std::vector<Observation>> observations_;
+  std::map<std::string, store::Op> transactions_;  // by value
   store::Revision floor_ = 1;
   std::vector<Read> reads_;
   std::vector<Rejection> rejections_;

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "skiff/storage/store/transaction.hpp"
+
 namespace skiff::sim {
 
 using store::ItemPtr;
@@ -101,6 +103,7 @@ Op Client::make_op() {
 }
 
 void Client::remember_revision(const ItemPtr& item, bool erased) {
+  if (item->key == kTransactionKeys[2]) seen_counter_ = store::counter_value(item->value);
   Revision& seen = seen_[item->key];
   seen = erased ? 0 : std::max(seen, item->modified);
 }
@@ -172,12 +175,26 @@ Task<void> Client::write() {
   }
 }
 
-Task<void> Client::read() {
+Task<void> Client::transact() {
+  // Either condition may be outdated.
+  co_await read(rng_.chance(0.6) ? Range::prefix("txn/") : Range::key(kTransactionKeys[1]));
+  Op op;
+  op.key = kTransactionKeys[0];
+  // Often larger than a Raft entry should be.
+  op.value = fmt::format("{}.{}", host_, ++value_counter_) + std::string(rng_.below(6000), '.');
+  op.puts = {{.key = kTransactionKeys[1], .value = op.value, .expect = seen_[kTransactionKeys[1]]}};
+  op.increments = {{kTransactionKeys[2], seen_counter_, rng_.below(4), 1}};
+  context_.checker.sending_transaction(op);
+  co_await attempt({op});
+}
+
+Task<void> Client::read(std::optional<Range> wanted) {
   const std::size_t index = rng_.below(context_.servers.size());
   const bool linearizable = rng_.chance(0.7);
   Node& node = *context_.servers[linearizable ? index : rng_.below(context_.servers.size())];
   Range range = Range::key(key());
   if (rng_.chance(0.1)) range = Range::prefix(rng_.chance(0.5) ? "hot/" : "cold/");
+  if (wanted) range = *wanted;
   const bool single = range.end.back() == '\0';
   const Revision floor = context_.checker.floor();
   const Duration called = context_.world.now();
@@ -197,7 +214,9 @@ Task<void> Client::read() {
 
 Task<void> Client::run() {
   while (!context_.stopping) {
-    if (rng_.chance(0.6)) {
+    if (context_.transactions && rng_.chance(0.1)) {
+      co_await transact();
+    } else if (rng_.chance(0.6)) {
       co_await write();
     } else {
       co_await read();

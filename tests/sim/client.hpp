@@ -20,6 +20,7 @@ struct ClientContext {
   Checker& checker;
   std::vector<Node*> servers;  // that exist; some may be down
   bool stopping = false;       // clients end after their current call
+  bool transactions = false;
 };
 
 class Client {
@@ -39,7 +40,8 @@ class Client {
   Task<WriteOutcome> attempt(std::vector<store::Op> ops);
   WriteOutcome evaluate(const store::Op& op, const Result<store::ItemPtr>& result,
                         Checker::CallStart start);
-  Task<void> read();
+  Task<void> transact();
+  Task<void> read(std::optional<store::Range> wanted = {});
   void remember_revision(const store::ItemPtr& item, bool erased);
 
   ClientContext& context_;
@@ -47,6 +49,7 @@ class Client {
   Rng rng_;
   std::uint64_t value_counter_ = 0;
   std::map<std::string, store::Revision> seen_;  // newest known version of a key; 0: none
+  std::uint64_t seen_counter_ = 0;
   Duration mean_interval_;
   Duration timeout_;
   int preferred_server_ = 0;

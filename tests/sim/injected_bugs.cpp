@@ -16,9 +16,9 @@ using store::Recovered;
 using store::Revision;
 
 constexpr std::array<std::string_view, static_cast<std::size_t>(InjectedBug::last)> kNames = {
-    "none",           "early-ack",    "forget-vote",  "skip-on-resume",
-    "reuse-revision", "stale-read",   "two-leaders",  "snapshot-hole",
-    "false-bookmark", "local-limits", "blind-forward"};
+    "none",           "early-ack",    "forget-vote",   "skip-on-resume",
+    "reuse-revision", "stale-read",   "two-leaders",   "snapshot-hole",
+    "false-bookmark", "local-limits", "blind-forward", "torn-transaction"};
 
 // Forwards every call to the wrapped log.
 class Wrapper : public Log {
@@ -41,6 +41,7 @@ class Wrapper : public Log {
   Task<Result<void>> close() override { return log_->close(); }
   void attach(LogListener& listener) override { log_->attach(listener); }
   store::LeaderRole leader_role() const override { return log_->leader_role(); }
+  bool may_lag() const override { return log_->may_lag(); }
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
     return log_->forward(std::move(ops));
   }
@@ -106,6 +107,7 @@ class BlindForward final : public Wrapper {
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
     for (Op& op : ops) {
       if (op.expect != 0) op.expect.reset();
+      op.puts.clear();
     }
     return log_->forward(std::move(ops));
   }
@@ -116,9 +118,19 @@ class LocalLimits final : public Wrapper {
   using Wrapper::Wrapper;
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
     for (Op& op : ops) {
-      if (op.key.starts_with("/skiff/quota-reservations/")) op.value = "{}";
+      for (store::Increment& increment : op.increments) increment.amount = 0;
     }
     return log_->forward(std::move(ops));
+  }
+};
+
+class TornTransaction final : public Wrapper {
+ public:
+  using Wrapper::Wrapper;
+  Task<Result<void>> append(Records records) override {
+    auto separate = std::make_shared<std::vector<Record>>(*records);
+    for (Record& record : *separate) record.continued = false;
+    return log_->append(std::move(separate));
   }
 };
 
@@ -240,6 +252,8 @@ std::unique_ptr<Log> inject_bug(InjectedBug bug, std::unique_ptr<Log> log, World
       return std::make_unique<LocalLimits>(std::move(log));
     case InjectedBug::blind_forward:
       return std::make_unique<BlindForward>(std::move(log));
+    case InjectedBug::torn_transaction:
+      return std::make_unique<TornTransaction>(std::move(log));
     case InjectedBug::two_leaders:
       return std::make_unique<TwoLeaders>(std::move(log));
     case InjectedBug::snapshot_hole:

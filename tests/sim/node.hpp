@@ -20,16 +20,17 @@ namespace skiff::sim {
 // Bugs that the simulation can inject by wrapping a server's components, to test the checker.
 enum class InjectedBug : std::uint8_t {
   none,
-  early_ack,       // a write is acknowledged before it is on disk
-  forget_vote,     // a vote is not synced before it is sent
-  skip_on_resume,  // a watch that resumes leaves out an event
-  reuse_revision,  // after a restart, numbering begins too low
-  stale_read,      // a linearizable read skips the read barrier
-  two_leaders,     // a follower commits writes when it cannot reach the leader
-  snapshot_hole,   // an installed snapshot lacks a key
-  false_bookmark,  // a bookmark runs ahead of the events
-  local_limits,    // a follower's quota reservations are empty
-  blind_forward,   // a forwarded write loses its precondition
+  early_ack,         // a write is acknowledged before it is on disk
+  forget_vote,       // a vote is not synced before it is sent
+  skip_on_resume,    // a watch that resumes leaves out an event
+  reuse_revision,    // after a restart, numbering begins too low
+  stale_read,        // a linearizable read skips the read barrier
+  two_leaders,       // a follower commits writes when it cannot reach the leader
+  snapshot_hole,     // an installed snapshot lacks a key
+  false_bookmark,    // a bookmark runs ahead of the events
+  local_limits,      // a follower's increments add nothing
+  blind_forward,     // a forwarded write loses its precondition and its further puts
+  torn_transaction,  // a Raft entry may end within a transaction
   last
 };
 std::string_view name_of(InjectedBug bug);

@@ -21,7 +21,6 @@ Task<void> Node::start_api(ProcessPtr p) {
   api.tokens = std::make_unique<apiserver::ServiceAccountTokens>(
       p->env, apiserver::TokenOptions{pki::PrivateKey::generate(p->random)});
   registry::Options options;
-  options.shared = true;
   options.tokens = api.tokens.get();
   api.registry = std::make_unique<registry::Registry>(p->env, *p->store, options);
   const Result<void> started = co_await api.registry->start(p->tasks);

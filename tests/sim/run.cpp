@@ -77,6 +77,9 @@ class Run {
 };
 
 void Run::set_up() {
+  // Runs with another injected bug keep the workload for which their seeds were found.
+  context_.transactions =
+      options_.bug == InjectedBug::none || options_.bug == InjectedBug::torn_transaction;
   const std::size_t servers = options_.shared ? (rng_.chance(0.25) ? 5 : 3) : 1;
   for (std::size_t i = 0; i < servers; ++i) {
     nodes_.push_back(

@@ -91,9 +91,7 @@ std::string ApiServer::tenant(const http::Request& header) {
 
 void ApiServer::start(TaskGroup& group) {
   group.spawn("request pacing", state_->flow_control.pace());
-  if (state_->registry.options().shared) {
-    group.spawn("watches without a leader", state_->handlers.watch.end_watches_without_leader());
-  }
+  group.spawn("watches without a leader", state_->handlers.watch.end_watches_without_leader());
   if (state_->options.front_proxy_ca_pem.empty()) return;
   FrontProxyTrust trust{state_->options.client_ca_pem, state_->options.front_proxy_ca_pem};
   group.spawn("front proxy CA",

@@ -96,7 +96,7 @@ DirectClient::DirectClient(Registry& registry, User user, Options options)
 // An unknown resource or a refusal counts only if this server has caught up.
 Task<Result<Target>> DirectClient::target_of(std::string_view verb, const client::Ref* ref,
                                              const ListOptions* options) const {
-  for (bool current = !registry_.options().shared;; current = true) {
+  for (bool current = false;; current = true) {
     api::ResourcePtr resource = registry_.catalog().find(ref->group, ref->version, ref->resource);
     if (resource) {
       std::string ns = resource->namespaced ? ref->ns : "";

@@ -10,7 +10,6 @@
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "storage/keys.hpp"
-#include "write/allocations.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry {
@@ -75,24 +74,20 @@ Task<void> write_bootstrap_later(Core* core) {
     log::warn("registry", "failed to create bootstrap objects", {{"error", written.error()}});
     co_await core->env.clock->sleep_for(kRetryDelay);
   }
-  if (core->options.shared) co_await adopt_allocations(core);
 }
 
-// A new leader takes over the expiry of Events that other servers wrote.
-Task<void> adopt_peer_events(Core* core) {
+// A server that starts or becomes the leader takes over the expiry of all Events.
+Task<void> adopt_events(Core* core) {
+  const auto leads = [core] { return core->store.leader_role() == store::LeaderRole::leader; };
   for (;;) {
-    while (core->store.leader_role() != store::LeaderRole::leader) {
-      co_await core->store.leader_changed();
-    }
     schedule_event_expiry(*core);
-    while (core->store.leader_role() == store::LeaderRole::leader) {
-      co_await core->store.leader_changed();
-    }
+    while (leads()) co_await core->store.leader_changed();
+    while (!leads()) co_await core->store.leader_changed();
   }
 }
 
-// The server that wrote an Event expires it. In case it is down, any server removes overdue Events,
-// because an external datastore has no store leader to take them over.
+// The server that wrote an Event expires it. In case it is down, or the write was cancelled during
+// its commit, any server removes overdue Events.
 Task<void> adopt_overdue_events(Core* core) {
   constexpr Duration kOverdue = 5min;
   const Duration lifetime = core->options.event_ttl;
@@ -109,39 +104,22 @@ void spawn_restarting(Core* core, TaskGroup* group, const char* name, Task<void>
 
 Task<void> expire_events(Core* core) { return core->expiry.run(&core->store); }
 
-Task<Result<void>> start_shared_tasks_and_bootstrap(Core* core, TaskGroup* group) {
-  if (core->options.shared) {
-    spawn_restarting(core, group, "registry: services", watch_services);
-    spawn_restarting(core, group, "registry: events", adopt_peer_events);
-    spawn_restarting(core, group, "registry: overdue events", adopt_overdue_events);
-  }
-  // Without quorum or on a full disk, the server starts and writes these objects later.
-  const Result<void> written = co_await write_bootstrap(core);
-  if (!written && written.error().code != Code::unavailable) co_return written;
-  if (!written) {
-    spawn_restarting(core, group, "registry: bootstrap objects", write_bootstrap_later);
-  } else if (core->options.shared) {
-    co_await adopt_allocations(core);
-  }
-  co_return Result<void>();
-}
-
 }  // namespace
 
 Task<Result<void>> Registry::start(TaskGroup& group) {
   State& s = *state_;
   SKIFF_CO_TRY(ServiceAllocator services,
-               ServiceAllocator::make(*s.env.random, s.options.service_cidr,
+               ServiceAllocator::make(s.store, *s.env.random, s.options.service_cidr,
                                       s.options.node_port_min, s.options.node_port_max));
   s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services), group);
   connect_admission(*s.core, s.admission);
-  adopt_ranges(*s.core);
-  adopt_services(*s.core);
-  schedule_event_expiry(*s.core);
-  SKIFF_CO_CHECK(co_await start_shared_tasks_and_bootstrap(s.core.get(), &group));
-  spawn_restarting(s.core.get(), &group, "registry: service ranges", watch_ranges);
-  spawn_restarting(s.core.get(), &group, "registry: addresses", watch_addresses);
-  spawn_restarting(s.core.get(), &group, "registry: allocations", repair_allocations);
+  // Without quorum or on a full disk, the server starts and writes these objects later.
+  if (const Result<void> written = co_await write_bootstrap(s.core.get()); !written) {
+    if (written.error().code != Code::unavailable) co_return written;
+    spawn_restarting(s.core.get(), &group, "registry: bootstrap objects", write_bootstrap_later);
+  }
+  spawn_restarting(s.core.get(), &group, "registry: events", adopt_events);
+  spawn_restarting(s.core.get(), &group, "registry: overdue events", adopt_overdue_events);
   spawn_restarting(s.core.get(), &group, "event expiry", expire_events);
   spawn_restarting(s.core.get(), &group, "kubernetes service", ensure_kubernetes_service);
   co_return Result<void>();

@@ -39,18 +39,15 @@ class UndoPlugin final : public registry::AdmissionPlugin {
   bool needs_preparation(const RegistryWrite& write, const WriteContext& context) override {
     return write.type != RegistryWrite::Type::remove && is_undo(context);
   }
-  Task<Result<void>> prepare(std::vector<const RegistryWrite*> writes,
-                             WriteContext* context) override {
+  Task<Result<void>> prepare(const RegistryWrite* write, WriteContext* context) override {
     context->keep_managed_fields = true;
     const store::Revision revision = context->dry_run ? restored_revision(context->manager) : 0;
     if (revision <= 0 || !context->authorize_revision) co_return Result<void>();
     SKIFF_CO_CHECK(co_await context->authorize_revision(revision));
-    for (const RegistryWrite* write : writes) {
-      for (const std::string& key : prerequisites(*write)) {
-        if (store_.get(key)) continue;
-        const Result<store::ItemPtr> item = co_await store_.get_at(key, revision);
-        if (item) context->assumed_objects.push_back(*item);  // else admission reports it missing
-      }
+    for (const std::string& key : prerequisites(*write)) {
+      if (store_.get(key)) continue;
+      const Result<store::ItemPtr> item = co_await store_.get_at(key, revision);
+      if (item) context->assumed_objects.push_back(*item);  // else admission reports it missing
     }
     co_return Result<void>();
   }

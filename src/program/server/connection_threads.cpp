@@ -9,20 +9,18 @@
 namespace skiff::server {
 namespace {
 
-Result<std::size_t> thread_count(const char* variable,
-                                 std::size_t (*by_default)(std::size_t cpus,
-                                                           std::size_t memory_limit)) {
+Result<std::size_t> thread_count() {
   constexpr std::size_t kMax = 64;
-  if (const char* text = std::getenv(variable); text != nullptr && *text != 0) {
+  if (const char* text = std::getenv("SKIFF_CONNECTION_THREADS"); text != nullptr && *text != 0) {
     const auto count = parse_integer<std::size_t>(text);
     if (count && *count <= kMax) return *count;
-    return bad_request(std::string(variable) + ": expected a number from 0 to 64");
+    return bad_request("SKIFF_CONNECTION_THREADS: expected a number from 0 to 64");
   }
   cpu_set_t allowed;
   // The call fails only if the machine has more CPUs than the set can hold.
   const bool known = ::sched_getaffinity(0, sizeof allowed, &allowed) == 0;
   const int cpus = known ? CPU_COUNT(&allowed) : CPU_SETSIZE;
-  return by_default(static_cast<std::size_t>(cpus), MemoryMonitor::limit());
+  return default_connection_threads(static_cast<std::size_t>(cpus), MemoryMonitor::limit());
 }
 
 }  // namespace
@@ -35,8 +33,7 @@ std::size_t default_connection_threads(std::size_t cpus, std::size_t memory_limi
 }
 
 Result<http::ConnectionThreads> connection_threads() {
-  SKIFF_TRY(const std::size_t count,
-            thread_count("SKIFF_CONNECTION_THREADS", default_connection_threads));
+  SKIFF_TRY(const std::size_t count, thread_count());
   SKIFF_TRY(const Watchdog::Options main_loop, daemon::watchdog_options());
   struct Monitors {
     explicit Monitors(Duration timeout) : watchdog({.timeout = timeout}) {}
@@ -47,19 +44,6 @@ Result<http::ConnectionThreads> connection_threads() {
     return std::make_shared<Monitors>(timeout);
   };
   return http::ConnectionThreads{count, prepare};
-}
-
-std::size_t default_write_threads(std::size_t cpus, std::size_t memory_limit) {
-  constexpr std::size_t kMaxDefault = 2;
-  // The fibers' stacks take 256 MiB of RLIMIT_DATA.
-  constexpr std::size_t kMinMemory = std::size_t{3} << 30U;
-  return memory_limit < kMinMemory ? 0 : std::min(cpus / 2, kMaxDefault);
-}
-
-Result<std::unique_ptr<BatchPool>> write_threads(Executor loop) {
-  constexpr std::size_t kBatches = 4;
-  SKIFF_TRY(const std::size_t count, thread_count("SKIFF_WRITE_THREADS", default_write_threads));
-  return count == 0 ? nullptr : std::make_unique<BatchPool>(std::move(loop), count, kBatches);
 }
 
 }  // namespace skiff::server

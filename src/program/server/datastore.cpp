@@ -59,7 +59,6 @@ Result<void> Datastore::listen() {
   o.format_rejection = apiserver::ApiServer::format_rejection;
   o.name = "apiserver";
   SKIFF_TRY(http::ConnectionThreads threads, connection_threads());
-  SKIFF_TRY(batch_pool_, write_threads(env.executor));
   auto server = std::make_unique<http::ThreadedServer>(env, mux, std::move(o), std::move(threads));
   SKIFF_CHECK(server->listen());
   https = std::move(server);

@@ -2,7 +2,6 @@
 // port, because a replicated store cannot open before its peers are connected.
 #pragma once
 
-#include "skiff/lib/base/offload_batch.hpp"
 #include "skiff/lib/http/threaded_server.hpp"
 #include "skiff/program/daemon/exit_stack.hpp"
 #include "skiff/program/membership/encryption.hpp"
@@ -44,7 +43,6 @@ class Datastore {
   const daemon::NodeOptions& node_;
   const membership::Options& options_;
   const membership::CertificateOptions& certificates_;
-  std::unique_ptr<BatchPool> batch_pool_;
 };
 
 }  // namespace skiff::server

@@ -106,7 +106,6 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
   auto& tokens = exits.make<apiserver::ServiceAccountTokens>(env, std::move(token_options));
   registry::Options settings = registry_options_of(options.node);
   settings.admission = options.access.admission;
-  settings.shared = datastore.membership->shared();
   settings.tokens = &tokens;
   auto& registry = exits.make<registry::Registry>(api_env, *datastore.store, std::move(settings));
   auto& tasks = exits.make<TaskGroup>(api_env.executor);

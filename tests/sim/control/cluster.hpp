@@ -12,7 +12,6 @@
 #include "monitor.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/offload.hpp"
-#include "skiff/lib/base/offload_batch.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/program/agent/identity.hpp"
 #include "skiff/program/membership/certificates.hpp"
@@ -135,7 +134,6 @@ class SimCluster {
   metrics::Registry metrics;
   BlockingPool blocking{0};
   OffloadPool offload{2, [this] { return timeline.clock().sleep_for(1ms); }};
-  BatchPool batches{io.get_executor(), 0, 2};
   Env env;
   Monitor monitor;
   const std::string directory;

@@ -16,7 +16,7 @@ namespace skiff::registry {
 
 enum class Operation : std::uint8_t { create, update, remove, connect };
 
-class Reservations;
+struct Dependencies;
 
 // One write, as admission sees it. Everything it points to outlives the call it is passed to.
 struct AdmissionRequest {
@@ -28,7 +28,7 @@ struct AdmissionRequest {
   const Value* old = nullptr;                     // the existing object; null on create
   ObjectPtr before;                               // keeps `old` alive
   const DeleteOptions* delete_options = nullptr;  // set on remove
-  Reservations* reservations = nullptr;           // for the registry's own plugins
+  Dependencies* dependencies = nullptr;           // for the registry's own plugins
 
   const std::string& name() const {
     return target->name.empty() && object ? api::object_meta(object).name() : target->name;
@@ -70,10 +70,9 @@ class AdmissionPlugin {
 
   // Whether prepare() must run before this write is planned.
   virtual bool needs_preparation(const Registry::Write& write, const WriteContext& context);
-  // Waits for, loads or creates what such writes depend on. Called at most once for a batch, with
-  // no lock held. May change `context` for the rest of the batch. An error fails the whole batch.
-  virtual Task<Result<void>> prepare(std::vector<const Registry::Write*> writes,
-                                     WriteContext* context);
+  // Waits for, loads or creates what the write depends on. Called at most once for a write, with no
+  // lock held. May change `context`. An error fails the write.
+  virtual Task<Result<void>> prepare(const Registry::Write* write, WriteContext* context);
 
   // Whether mutate() and validate() are called for a kind, given in its storage version.
   virtual bool handles(const api::Resource& stored) const;

@@ -2,10 +2,10 @@
 // and the store.
 //
 // A write is drafted (resolved, patched, decoded, defaulted), admitted, finished (validated,
-// encoded) and committed with compare-and-swap. Unless dynamic admission applies or the write is
+// encoded) and committed as one transaction. Unless dynamic admission applies or the write is
 // large (base/offload.hpp), everything before the commit runs in one event loop iteration. Writes
-// to one object are serialized, so each replaces the version it was computed from. A failed
-// compare-and-swap restarts from the draft. Reads return the stored bytes, without parsing unless
+// to one object are serialized, so each replaces the version it was computed from. After a
+// conflict, it restarts from the request. Reads return the stored bytes, without parsing unless
 // the served version differs from the storage version.
 //
 // With several servers, the local copy may be behind. A write that commits is checked by the
@@ -200,9 +200,6 @@ struct Options {
   std::string advertise_address;
   int advertise_port = 6443;
   Duration event_ttl = std::chrono::hours(1);
-  // True if other servers write to the same store. In-memory allocations (addresses, ports) are
-  // then only hints, and the store enforces uniqueness.
-  bool shared = false;
   // If null, serviceaccounts/token returns 404; must outlive the registry.
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
@@ -225,10 +222,9 @@ class Registry {
   Registry(const Registry&) = delete;
   Registry& operator=(const Registry&) = delete;
 
-  // Rebuilds the address and port allocators, writes the bootstrap objects (namespaces, the
-  // kubernetes Service, priority classes, RBAC defaults) in one commit, and spawns event expiry in
-  // `group`. If the store is shared and has no leader yet, they are written later. Call once,
-  // before anything else; `group` must be joined before this object is destroyed.
+  // Writes the bootstrap objects (namespaces, the kubernetes Service, priority classes, RBAC
+  // defaults), or does so later if the store has no leader yet. Spawns event expiry in `group`.
+  // Call once, before anything else; `group` must be joined before this object is destroyed.
   Task<Result<void>> start(TaskGroup& group);
   // Connects the API server's authorizer and admission plugins, or null for none. Call while no
   // write is being admitted. It must outlive the registry's last write.
@@ -238,8 +234,7 @@ class Registry {
   // PodExecOptions or the like.
   Task<Result<void>> admit_connection(Target target, Value options, WriteContext context);
 
-  // Writes. Once a write has been passed to the store, it is completed even if the caller is
-  // cancelled. Before that, cancellation releases whatever it has reserved.
+  // Writes. One whose caller is cancelled takes effect whole or not at all.
   Task<Result<Written>> create(Target target, Value object, WriteContext context);
   Task<Result<Written>> update(Target target, Value object, WriteContext context);
   Task<Result<Written>> patch(Target target, api::PatchType type, Value patch,
@@ -249,8 +244,8 @@ class Registry {
   Task<Result<Listing>> remove_collection(Target target, ListOptions list_options,
                                           DeleteOptions options, WriteContext context);
 
-  // A batch of writes is committed together, each with its own result. Writes to the same object
-  // keep their order.
+  // The writes of a batch run concurrently, so they share appends to the log. Each has its own
+  // result. Writes to the same object keep their order.
   struct Write : api::WriteRequest {
     Target target;
   };
@@ -272,7 +267,7 @@ class Registry {
   // before the call. Free on a single server. Waits a few seconds for a leader, and then fails with
   // unavailable.
   Task<Result<void>> catch_up();
-  // Whether a read with this resourceVersion needs catch_up(): the store is shared, and the version
+  // Whether a read with this resourceVersion needs catch_up(): the store may lag, and the version
   // is empty or not present here yet.
   bool needs_catch_up(std::string_view resource_version) const;
 

@@ -201,7 +201,7 @@ Result<UserPtr> Authenticator::check_token(std::string_view token,
 }
 
 bool Authenticator::may_be_valid_elsewhere(std::string_view token) {
-  return registry_.options().shared && tokens_ && tokens_->verify(token, {}).has_value();
+  return registry_.store().may_lag() && tokens_ && tokens_->verify(token, {}).has_value();
 }
 
 Result<UserPtr> Authenticator::authenticate(const http::Request& request) {

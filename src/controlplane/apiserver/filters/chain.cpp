@@ -35,7 +35,7 @@ Task<void> FilterChain::handle(http::Request request, http::Exchange& exchange) 
   c.route = router_.find_route(c.info.path);
   set_route_attributes(c);
   c.audit_id = audit_id_of(c.request, *env_.random);
-  if (registry_.options().shared || uses_remote_auth()) {
+  if (registry_.store().may_lag() || uses_remote_auth()) {
     return with_async_auth(std::move(context), &exchange);
   }
   Result<void> allowed = check_locally(c);
@@ -101,7 +101,7 @@ Task<Result<void>> FilterChain::check_consistently(Context* c) {
 Task<void> FilterChain::with_async_auth(std::unique_ptr<Context> context,
                                         http::Exchange* exchange) {
   Result<void> allowed;
-  if (registry_.options().shared && has_credentials(context->request)) {
+  if (registry_.store().may_lag() && has_credentials(context->request)) {
     allowed = co_await check_consistently(context.get());
   } else {
     allowed = co_await check_access(context.get());

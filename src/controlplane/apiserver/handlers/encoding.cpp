@@ -5,7 +5,6 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
-#include "skiff/lib/base/offload_batch.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -17,12 +16,6 @@ Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
   std::function<Result<void>()> limited = [&] { return offload(std::ref(step), output); };
   if (!large) co_return limited();
   co_return co_await run_offloading(registry::tenant_of(c->user->name), std::move(limited));
-}
-
-Task<Result<void>> run_batched_step(std::function<Result<void>()> step) {
-  Result<void> result;
-  co_await run_batched(1, [&](std::size_t) { result = offload(std::ref(step)); });
-  co_return result;
 }
 
 // `bytes`: the size of the stored objects in `source`.
@@ -50,11 +43,7 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
 }  // namespace
 
 Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step) {
-  constexpr std::size_t kMinBatchedBytes = 1536;
-  const bool large = is_large_body(c->request.body);
-  if (!large && c->request.body.size() >= kMinBatchedBytes && should_batch(1))
-    return run_batched_step(std::move(step));
-  return run_step(c, large, StepOutput::document, std::move(step));
+  return run_step(c, is_large_body(c->request.body), StepOutput::document, std::move(step));
 }
 
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,

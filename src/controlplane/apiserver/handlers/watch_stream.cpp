@@ -306,7 +306,7 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
                     "application/vnd.kubernetes.protobuf"};
   }
   SKIFF_CO_TRY(const WatchRequest request, parse_options(*c, default_timeout_, *env_.random));
-  const bool requires_leader = registry_.options().shared && !allows_stale(c->request);
+  const bool requires_leader = registry_.store().may_lag() && !allows_stale(c->request);
   if (requires_leader && registry_.store().leader_role() == store::LeaderRole::none) {
     SKIFF_CO_CHECK(co_await registry_.catch_up());
   }

@@ -141,7 +141,7 @@ class StepsPlugin final : public AdmissionPlugin {
 
  private:
   Call call_of(const AdmissionRequest& r) const {
-    return {core_, *r.target, *r.resource, *r.context, *r.reservations};
+    return {core_, *r.target, *r.resource, *r.context, *r.dependencies};
   }
 
   Core& core_;
@@ -158,20 +158,16 @@ class NamespaceAutoProvision final : public AdmissionPlugin {
     return write.type == Registry::Write::Type::create && !context.dry_run && !context.bootstrap &&
            !ns.empty() && !core_.find("", "namespaces", "", ns);
   }
-  Task<Result<void>> prepare(std::vector<const Registry::Write*> writes,
-                             WriteContext* context) override {
-    for (const Registry::Write* first : writes) {
-      if (!needs_preparation(*first, *context)) continue;
-      Registry::Write write;
-      write.type = Registry::Write::Type::create;
-      write.target.resource = core_.catalog.find("", "v1", "namespaces");
-      api::edit<api::metav1::PartialObjectMetadata>(write.object)
-          .metadata()
-          .set_name(first->target.ns);
-      WriteContext internal;
-      // If this fails, the object is rejected because its namespace is missing.
-      (void)co_await write_one(&core_, std::move(write), std::move(internal));
-    }
+  Task<Result<void>> prepare(const Registry::Write* first, WriteContext*) override {
+    Registry::Write write;
+    write.type = Registry::Write::Type::create;
+    write.target.resource = core_.catalog.find("", "v1", "namespaces");
+    api::edit<api::metav1::PartialObjectMetadata>(write.object)
+        .metadata()
+        .set_name(first->target.ns);
+    WriteContext internal;
+    // If this fails, the object is rejected because its namespace is missing.
+    (void)co_await write_one(&core_, std::move(write), std::move(internal));
     co_return Result<void>();
   }
 
@@ -192,12 +188,10 @@ class DefaultAccountWait final : public AdmissionPlugin {
     return (name.empty() || name == "default") && core_.find("", "namespaces", "", t.ns) &&
            !core_.find("", "serviceaccounts", t.ns, "default");
   }
-  Task<Result<void>> prepare(std::vector<const Registry::Write*> writes,
-                             WriteContext* context) override {
+  Task<Result<void>> prepare(const Registry::Write* write, WriteContext* context) override {
     constexpr int kAttempts = 400;
     constexpr Duration kPollPeriod = 5ms;
-    const auto waits = [&](const Registry::Write* w) { return needs_preparation(*w, *context); };
-    for (int i = 0; i < kAttempts && std::ranges::any_of(writes, waits); ++i) {
+    for (int i = 0; i < kAttempts && needs_preparation(*write, *context); ++i) {
       co_await core_.env.clock->sleep_for(kPollPeriod);
     }
     co_return Result<void>();

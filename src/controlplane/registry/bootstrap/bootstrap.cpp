@@ -139,11 +139,10 @@ std::vector<Write> bootstrap_writes(const Core& core) {
   add(core, writes, kubernetes_service(core));
   add(core, writes, service_cidr(core));
   if (is_valid_endpoint(core.options.advertise_address)) {
-    // With high availability, the first server writes its own address and the leader maintains the
-    // list.
-    const bool single_server = !core.options.shared;
-    add(core, writes, kubernetes_endpoints(core), single_server);
-    add(core, writes, kubernetes_slice(core), single_server);
+    // The leader maintains this list. If there are other servers, it then adds them.
+    const bool leads = core.store.leader_role() == store::LeaderRole::leader;
+    add(core, writes, kubernetes_endpoints(core), leads);
+    add(core, writes, kubernetes_slice(core), leads);
   }
   add(core, writes,
       priority_class(
@@ -188,9 +187,6 @@ Task<void> ensure_kubernetes_service(Core* core) {
     const auto events = co_await (*watch)->next();
     if (!events) co_return;  // the store was closed: one key cannot fall behind
     if (events->back().type != store::Event::Type::erase) continue;
-    // The delete releases the address shortly after the event, so wait for that write to finish.
-    std::vector<std::string> keys{events->back().item->key};
-    { const KeyedMutex::Lock lock = co_await core->locks.lock_all(std::move(keys)); }
     if (auto ok = co_await write_bootstrap(core); !ok) {
       log::warn("registry", "failed to restore the kubernetes Service", {{"error", ok.error()}});
     }

@@ -7,7 +7,7 @@ namespace skiff::registry {
 bool AdmissionPlugin::needs_preparation(const Registry::Write&, const WriteContext&) {
   return false;
 }
-Task<Result<void>> AdmissionPlugin::prepare(std::vector<const Registry::Write*>, WriteContext*) {
+Task<Result<void>> AdmissionPlugin::prepare(const Registry::Write*, WriteContext*) {
   co_return Result<void>();
 }
 bool AdmissionPlugin::handles(const api::Resource&) const { return true; }

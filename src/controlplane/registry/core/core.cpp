@@ -34,11 +34,11 @@ std::vector<ItemPtr> Core::all(std::string_view group, std::string_view plural,
 }
 
 void Call::require_unchanged(const store::Item& item) const {
-  reservations.require({store::Range::key(item.key), item.modified});
+  dependencies.guards.push_back({store::Range::key(item.key), item.modified});
 }
 
 void Call::require_none(std::string_view plural) const {
-  reservations.require({store::Range::prefix(keys::of("", plural, target.ns, "")), 0});
+  dependencies.guards.push_back({store::Range::prefix(keys::of("", plural, target.ns, "")), 0});
 }
 
 }  // namespace skiff::registry

@@ -8,10 +8,10 @@
 #include <vector>
 
 #include "core/admission_chain.hpp"
+#include "core/dependencies.hpp"
 #include "core/event_expiry.hpp"
 #include "core/quota_usage.hpp"
 #include "core/read_barrier.hpp"
-#include "core/reservations.hpp"
 #include "core/service_allocator.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
@@ -62,7 +62,7 @@ struct Core {
         expiry(env_),
         quotas(store_),
         tasks(tasks_),
-        barrier(env_, options.shared ? &store_ : nullptr, tasks_) {}
+        barrier(env_, store_, tasks_) {}
 
   // The newest version of a stored object, or null.
   ItemPtr find(std::string_view group, std::string_view plural, std::string_view ns,
@@ -83,7 +83,7 @@ struct Call {
   const Target& target;
   const api::Resource& resource;  // as stored
   const WriteContext& context;
-  Reservations& reservations;
+  Dependencies& dependencies;
 
   void warn(std::string message) const { context.warn(std::move(message)); }
   // What the write has read may be outdated by the time it is stored. These make its commit

@@ -3,6 +3,7 @@
 #include "core/core.hpp"
 #include "core/errors.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/storage/store/checksum.hpp"
 #include "storage/keys.hpp"
 
 namespace skiff::registry {
@@ -16,6 +17,17 @@ using api::ResourceList;
 // Maximum changes queued until the next quota check. Beyond that, recounting is cheaper than
 // retaining old objects.
 constexpr std::size_t kMaxPending = 1000;
+
+constexpr CounterFamily kQuotaCharges{"quota-charges", 4096};   // by namespace and kind
+constexpr CounterFamily kQuotaChanges{"quota-changes", 4096};   // of specs, by namespace
+constexpr std::uint64_t kWholeLimit = std::uint64_t{1} << 32U;  // in the unit of kQuotaCharges
+
+// Less than the exact fraction by under 1.01, or more by under 0.01.
+std::uint64_t fraction_of(const Quantity& part, const Quantity& limit) {
+  if (limit <= Quantity()) return 0;
+  const double fraction = std::clamp(part.as_double() / limit.as_double(), 0.0, 1.0);
+  return static_cast<std::uint64_t>(fraction * static_cast<double>(kWholeLimit));
+}
 
 Quantity amount_of(const ResourceList& amounts, const std::string& name) {
   const auto at = amounts.find(name);
@@ -126,14 +138,17 @@ void QuotaUsage::update_accounts(ResourceUsage& usage, const std::vector<ItemPtr
 
 Result<void> QuotaUsage::check(const QuotaRequest& request, const std::string& quota,
                                const Account& account, const ResourceList& requested,
-                               ResourceList used) {
+                               ResourceList used, store::Increment& charge) {
   const ResourceList hard =
       api::amounts_of(corev1::ResourceQuotaSpec(account.spec()).hard().json());
   api::add(used, account.used());
   ResourceList exceeded;
   for (const auto& [resource, quantity] : requested) {
-    if (amount_of(used, resource) + quantity > amount_of(hard, resource))
-      exceeded.emplace(resource, quantity);
+    const Quantity limit = amount_of(hard, resource), total = amount_of(used, resource) + quantity;
+    if (total > limit) exceeded.emplace(resource, quantity);
+    constexpr std::uint64_t kRoundingMargin = 2;
+    charge.amount = std::max(charge.amount, fraction_of(quantity, limit) + kRoundingMargin);
+    charge.tolerance = std::min(charge.tolerance, fraction_of(limit - total, limit));
   }
   if (exceeded.empty()) return {};
   return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
@@ -195,12 +210,18 @@ ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
   return used;
 }
 
-Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& request,
-                                          const std::vector<ItemPtr>& quotas,
-                                          const QuotaCharges& in_flight) {
+Result<void> QuotaUsage::charge(Call& call, const QuotaRequest& request,
+                                const std::vector<ItemPtr>& quotas) {
+  const Core& core = call.core;
   ResourceUsage& usage = usage_of(core, request.ns, request.resource, quotas);
   const ExtendedUsage extended = extended_usage(core, request, quotas);
-  QuotaCharges charges;
+  // Claims and pods take from the same limits of extended resources.
+  const std::string_view kind =
+      request.resource.is("resource.k8s.io", "resourceclaims") ? "pods" : request.resource.plural;
+  store::Increment increment =
+      kQuotaCharges.read(store_, store::checksum(kind, store::checksum(request.ns)));
+  increment.amount = 0;
+  increment.tolerance = kWholeLimit;
   for (auto& [name, account] : usage.accounts) {
     account.release_stuck_pods(core.env.clock->wall());
     if (request.resource.is("", "pods") && request.old == nullptr) {
@@ -209,19 +230,9 @@ Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& 
     ResourceList requested = account.increase(usage.group_resource, request.old, &request.doc);
     ResourceList used = extended.apply(name, requested);
     if (requested.empty()) continue;
-    if (const auto at = in_flight.find(name); at != in_flight.end()) {
-      api::add(used, at->second);
-    }
-    SKIFF_CHECK(check(request, name, account, requested, std::move(used)));
-    charges.emplace(name, std::move(requested));
+    SKIFF_CHECK(check(request, name, account, requested, std::move(used), increment));
   }
-  return charges;
-}
-
-Result<void> QuotaUsage::recheck(const Core& core, const QuotaRequest& request,
-                                 const QuotaCharges& in_flight) {
-  const std::vector<ItemPtr> quotas = core.all("", "resourcequotas", request.ns);
-  if (!quotas.empty()) SKIFF_CHECK(evaluate(core, request, quotas, in_flight));
+  if (increment.amount != 0) call.dependencies.increments.push_back(std::move(increment));
   return {};
 }
 
@@ -239,15 +250,21 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   if (request.object == nullptr || !resource.namespaced || event) return {};
   if (!subresource.empty() && subresource != "resize") return {};
   const std::string& ns = call.target.ns;
+  if (resource.is("", "resourcequotas")) {
+    call.dependencies.increments.push_back(kQuotaChanges.read(store_, store::checksum(ns)));
+  }
   const std::vector<ItemPtr> quotas = call.core.all("", "resourcequotas", ns);
   if (quotas.empty()) {
     call.require_none("resourcequotas");
     return {};
   }
-  const QuotaRequest write{resource, ns, *request.object, request.old};
-  SKIFF_TRY(QuotaCharges charges, evaluate(call.core, write, quotas, {}));
-  call.reservations.charge(std::move(charges));
-  return {};
+  // Fractions are comparable only under the same limits. The quotas themselves cannot be guards,
+  // because their status changes with every write.
+  const std::string changes = kQuotaChanges.key(store::checksum(ns));
+  const Result<ItemPtr> changed = store_.get(changes);
+  call.dependencies.guards.push_back(
+      {store::Range::key(changes), changed ? (*changed)->modified : 0});
+  return charge(call, {resource, ns, *request.object, request.old}, quotas);
 }
 
 }  // namespace skiff::registry

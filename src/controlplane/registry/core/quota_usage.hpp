@@ -1,8 +1,9 @@
 // Tracks ResourceQuota usage per namespace on the write path.
 //
-// The quota's status, written by the controller, lags behind. Exact counts allow concurrent writes
-// (one commit for all pods of a ReplicaSet) without exceeding the quota. Writes in flight are
-// counted by write/quota_reservation.hpp.
+// The quota's status, written by the controller, lags behind, so the stored objects are counted.
+// Writes that this server has not seen are bounded by a counter: each write adds the largest
+// fraction of a limit that it takes, and commits only if the others have added no more than the
+// smallest fraction that it leaves. So writes conflict only near a limit.
 #pragma once
 
 #include <map>
@@ -19,9 +20,6 @@ struct AdmissionRequest;
 struct Call;
 struct Core;
 
-// Amounts by the name of the ResourceQuota that they count against.
-using QuotaCharges = std::map<std::string, api::ResourceList, std::less<>>;
-
 // A write to an object in a namespace.
 struct QuotaRequest {
   const api::Resource& resource;  // as stored
@@ -34,12 +32,9 @@ class QuotaUsage {
  public:
   explicit QuotaUsage(store::Store& store) : store_(store) {}
 
-  // Rejects a write that exceeds a quota; otherwise records its charges for the commit.
+  // Rejects a write that exceeds a quota; otherwise adds its charge to the transaction.
   // Namespaces without quotas are not tracked.
   Result<void> admit(Call& call, const AdmissionRequest& request);
-  // Checks the write again, against the committed usage plus `in_flight`.
-  Result<void> recheck(const Core& core, const QuotaRequest& request,
-                       const QuotaCharges& in_flight);
 
  private:
   // The usage of one quota by one kind.
@@ -70,15 +65,13 @@ class QuotaUsage {
   };
   ExtendedUsage extended_usage(const Core& core, const QuotaRequest& request,
                                const std::vector<store::ItemPtr>& quotas);
-  // Returns what the write would use.
-  Result<QuotaCharges> evaluate(const Core& core, const QuotaRequest& request,
-                                const std::vector<store::ItemPtr>& quotas,
-                                const QuotaCharges& in_flight);
+  Result<void> charge(Call& call, const QuotaRequest& request,
+                      const std::vector<store::ItemPtr>& quotas);
   void apply_changes(ResourceUsage& usage);
   void recount(ResourceUsage& usage, Account* only);
   static Result<void> check(const QuotaRequest& request, const std::string& quota,
                             const Account& account, const api::ResourceList& requested,
-                            api::ResourceList used);
+                            api::ResourceList used, store::Increment& charge);
 
   store::Store& store_;
   std::map<std::string, ResourceUsage, std::less<>> usages_;  // by the prefix of their keys

@@ -20,7 +20,7 @@ Error not_current(const std::string& cause) {
 }  // namespace
 
 Task<Result<void>> ReadBarrier::wait() {
-  if (store_ == nullptr) co_return Result<void>();
+  if (!store_.may_lag()) co_return Result<void>();
   const bool idle = !running_ && !next_;
   if (!next_) next_ = std::make_shared<Round>(env_.executor, env_.clock->now());
   const std::shared_ptr<Round> round = next_;
@@ -53,7 +53,7 @@ Task<void> ReadBarrier::run_rounds() {
 
 Task<Result<void>> ReadBarrier::confirm(TimePoint deadline) {
   for (;;) {
-    const Result<store::Revision> reached = co_await store_->barrier();
+    const Result<store::Revision> reached = co_await store_.barrier();
     if (reached) co_return Result<void>();
     if (env_.clock->now() >= deadline) co_return reached.error();
     co_await env_.clock->sleep_for(kBarrierRetry);

@@ -13,8 +13,8 @@ namespace skiff::registry {
 // load on the leader does not grow with their number.
 class ReadBarrier {
  public:
-  // `store` is null if no other server writes to it. `tasks` is joined before this is destroyed.
-  ReadBarrier(Env env, store::Store* store, TaskGroup& tasks)
+  // `tasks` is joined before this is destroyed.
+  ReadBarrier(Env env, store::Store& store, TaskGroup& tasks)
       : env_(env), store_(store), tasks_(tasks) {}
 
   Task<Result<void>> wait();
@@ -30,7 +30,7 @@ class ReadBarrier {
   Task<Result<void>> confirm(TimePoint deadline);
 
   Env env_;
-  store::Store* store_;
+  store::Store& store_;
   TaskGroup& tasks_;
   std::shared_ptr<Round> running_;
   std::shared_ptr<Round> next_;

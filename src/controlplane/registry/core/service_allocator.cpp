@@ -1,14 +1,32 @@
 #include "core/service_allocator.hpp"
 
 #include <algorithm>
-#include <boost/asio/ip/address.hpp>
 
+#include "skiff/api/views/core.hpp"
+#include "skiff/api/views/networking.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/storage/store/checksum.hpp"
+#include "storage/keys.hpp"
 
 namespace skiff::registry {
 namespace {
 
 using asio::ip::address;
+
+constexpr std::string_view kAddressManagerLabel = "ipaddress.kubernetes.io/managed-by";
+constexpr CounterFamily kIpCounters{"cluster-ips", 256};
+constexpr CounterFamily kPortCounters{"node-ports", 64};  // a transaction may need all of them
+
+void add_once(Dependencies& write, store::Increment increment) {
+  if (std::ranges::count(write.increments, increment.key, &store::Increment::key) == 0) {
+    write.increments.push_back(std::move(increment));
+  }
+}
+
+std::string ip_address_key(const address& ip) {
+  return keys::of("networking.k8s.io", "ipaddresses", "", ip.to_string());
+}
 
 std::optional<address> parse_address(std::string_view text) {
   boost::system::error_code error;
@@ -71,20 +89,22 @@ Result<ServiceAllocator::Pool> ServiceAllocator::parse_pool(std::string_view cid
         static_cast<std::uint8_t>(~(0x80U >> (bit % 8)));
   }
   pool.size = std::uint64_t{1} << std::min(limit - bits, 32);
-  pool.cidr = address_at(pool, 0) + "/" + std::to_string(bits);
+  pool.cidr = fmt::format("{}/{}", address_at(pool, 0).to_string(), bits);
   return pool;
 }
 
-Result<ServiceAllocator> ServiceAllocator::make(Random& random, std::string_view cidrs,
-                                                int port_min, int port_max) {
+Result<ServiceAllocator> ServiceAllocator::make(store::Store& store, Random& random,
+                                                std::string_view cidrs, int port_min,
+                                                int port_max) {
   ServiceAllocator out;
+  out.store_ = &store;
   out.random_ = &random;
   out.port_min_ = port_min;
   out.port_max_ = port_max;
   while (true) {
     const auto comma = cidrs.find(',');
     SKIFF_TRY(Pool pool, parse_pool(cidrs.substr(0, comma)));
-    if (out.pool(pool.family)) {
+    if (!out.cidr(pool.family).empty()) {
       return Error{Code::invalid, "two service CIDRs of the same address family"};
     }
     out.families_.push_back(pool.family);
@@ -92,59 +112,7 @@ Result<ServiceAllocator> ServiceAllocator::make(Random& random, std::string_view
     if (comma == std::string_view::npos) break;
     cidrs.remove_prefix(comma + 1);
   }
-  out.configured_pools_ = out.pools_.size();
   return out;
-}
-
-void ServiceAllocator::set_ranges(const std::vector<std::string>& cidrs) {
-  std::vector<Pool> pools(pools_.begin(),
-                          pools_.begin() + static_cast<std::ptrdiff_t>(configured_pools_));
-  for (const std::string& cidr : cidrs) {
-    auto fresh = parse_pool(cidr);
-    if (!fresh) continue;
-    const auto same = [&](const Pool& p) { return p.cidr == fresh->cidr; };
-    if (std::any_of(pools.begin(), pools.end(), same)) continue;
-    const auto known = std::find_if(pools_.begin(), pools_.end(), same);
-    if (known != pools_.end()) {
-      pools.push_back(*known);  // a copy, because a later range may overlap it
-      continue;
-    }
-    for (const Pool& other : pools_) {
-      for (const std::uint64_t offset : other.used) {
-        const auto here = offset_of(*fresh, address_at(other, offset));
-        if (here) fresh->used.insert(*here);
-      }
-    }
-    pools.push_back(std::move(*fresh));
-  }
-  pools_ = std::move(pools);
-}
-
-void ServiceAllocator::set_reserved(std::string_view address, bool reserved) {
-  if (reserved) {
-    reserved_.emplace(address);
-  } else if (const auto known = reserved_.find(address); known != reserved_.end()) {
-    reserved_.erase(known);
-  }
-}
-
-void ServiceAllocator::set_used(std::string_view address, bool taken) {
-  for (Pool& p : pools_) {
-    const auto offset = offset_of(p, address);
-    if (!offset) continue;
-    if (taken) {
-      p.used.insert(*offset);
-    } else {
-      p.used.erase(*offset);
-    }
-  }
-}
-
-ServiceAllocator::Pool* ServiceAllocator::pool(IpFamily family) {
-  for (Pool& p : pools_) {
-    if (p.family == family) return &p;
-  }
-  return nullptr;
 }
 
 std::string_view ServiceAllocator::cidr(IpFamily family) const {
@@ -154,7 +122,7 @@ std::string_view ServiceAllocator::cidr(IpFamily family) const {
   return {};
 }
 
-std::string ServiceAllocator::address_at(const Pool& pool, std::uint64_t offset) {
+address ServiceAllocator::address_at(const Pool& pool, std::uint64_t offset) {
   auto bytes = pool.base;
   for (std::size_t i = address_bytes(pool.family); i-- > 0 && offset != 0; offset >>= 8U) {
     const unsigned sum = bytes[i] + static_cast<unsigned>(offset & 0xFFU);
@@ -162,97 +130,123 @@ std::string ServiceAllocator::address_at(const Pool& pool, std::uint64_t offset)
     offset += (sum >> 8U) << 8U;  // carry into the next byte
   }
   if (pool.family == IpFamily::v4) {
-    return asio::ip::address_v4({bytes[0], bytes[1], bytes[2], bytes[3]}).to_string();
+    return asio::ip::address_v4({bytes[0], bytes[1], bytes[2], bytes[3]});
   }
-  return asio::ip::address_v6(bytes).to_string();
+  return asio::ip::address_v6(bytes);
 }
 
-std::optional<std::uint64_t> ServiceAllocator::offset_of(const Pool& pool, std::string_view text) {
-  const auto parsed = parse_address(text);
-  if (!parsed || parsed->is_v4() != (pool.family == IpFamily::v4)) return std::nullopt;
-  const auto bytes = bytes_of(*parsed);
-  const std::size_t n = address_bytes(pool.family);
-  __extension__ typedef unsigned __int128 Wide;
-  Wide value = 0;
-  Wide base = 0;
-  for (std::size_t i = 0; i < n; ++i) {
-    value = value << 8U | bytes[i];
-    base = base << 8U | pool.base[i];
+std::string ServiceAllocator::first_ip() const { return address_at(pools_.front(), 1).to_string(); }
+
+void ServiceAllocator::record(const ItemPtr& service, bool used) {
+  using api::corev1::ServiceType;
+  const auto update = [used](auto& set, const auto& value) {
+    if (used) {
+      set.insert(value);
+    } else {
+      set.extract(value);
+    }
+  };
+  const ObjectPtr object = object_of(service);
+  const auto spec = api::corev1::Service(object->root()).spec();
+  if (spec.type() == ServiceType::kExternalName) return;
+  for (const std::string& text : spec.cluster_ips()) {
+    if (const auto ip = parse_address(text)) update(addresses_, *ip);
   }
-  if (value < base || value - base >= pool.size) return std::nullopt;
-  return static_cast<std::uint64_t>(value - base);
+  if (spec.type() != ServiceType::kNodePort && spec.type() != ServiceType::kLoadBalancer) return;
+  for (const auto port : spec.ports()) update(ports_, static_cast<int>(port.node_port()));
+  update(ports_, static_cast<int>(spec.health_check_node_port()));
 }
 
-// The first address names the network; IPv4's last one is its broadcast address.
-std::optional<std::string> ServiceAllocator::choose(const Pool& p) const {
-  const std::uint64_t first = 1;
-  const std::uint64_t end = p.family == IpFamily::v4 ? p.size - 1 : p.size;
-  const std::uint64_t low = std::clamp(static_band(p.size, 16, 256, 16), first, end);
-  for (const auto& [from, to] : {std::pair(low, end), std::pair(first, low)}) {
-    if (from >= to) continue;
-    const std::uint64_t start = random_->below(to - from);
-    for (std::uint64_t i = 0; i < to - from; ++i) {
-      if (p.used.size() >= end - first) return std::nullopt;
-      const std::uint64_t offset = from + (start + i) % (to - from);
-      if (p.used.contains(offset)) continue;
-      std::string address = address_at(p, offset);
-      if (!reserved_.contains(address)) return address;
+// Brings the sets to the store's revision. Without `services_`, as after an exception, they are
+// loaded again.
+Result<void> ServiceAllocator::refresh() {
+  std::unique_ptr<store::Watch> watch = std::move(services_);
+  if (const auto events = watch ? watch->poll() : unavailable("not loaded")) {
+    for (const store::Event& event : *events) {
+      if (event.previous) record(event.previous, false);
+      if (event.type == store::Event::Type::put) record(event.item, true);
+    }
+  } else {
+    const store::Range range = store::Range::prefix(keys::of("", "services", "", ""));
+    SKIFF_TRY(const store::Page page, store_->range(range));
+    SKIFF_TRY(watch, store_->watch({.range = range, .max_pending = 1000}));
+    addresses_.clear();
+    ports_.clear();
+    for (const ItemPtr& service : page.items) record(service, true);
+  }
+  services_ = std::move(watch);
+  return {};
+}
+
+std::vector<ServiceAllocator::Pool> ServiceAllocator::pools_of(IpFamily family) const {
+  std::vector<Pool> pools = pools_;
+  const std::string prefix = keys::of("networking.k8s.io", "servicecidrs", "", "");
+  const store::Page page = store_->range(store::Range::prefix(prefix)).value();
+  for (const ItemPtr& item : page.items) {
+    const ObjectPtr range = object_of(item);
+    if (range->deleting()) continue;
+    for (const std::string& cidr : api::networkingv1::ServiceCIDR(range->root()).spec().cidrs()) {
+      if (Result<Pool> pool = parse_pool(cidr)) pools.push_back(std::move(*pool));
     }
   }
-  return std::nullopt;
+  std::erase_if(pools, [&](const Pool& pool) { return pool.family != family; });
+  return pools;
 }
 
-Result<std::string> ServiceAllocator::allocate_next_ip(IpFamily family) {
-  if (!pool(family)) {
-    return Error{Code::unavailable, "no service address range of family " +
-                                        std::string(name_of(family)) + " is configured"};
-  }
-  for (const Pool& p : pools_) {
-    if (p.family != family) continue;
-    if (auto address = choose(p)) {
-      set_used(*address, true);
-      return std::move(*address);
+// An IPAddress reserves its address, unless it only mirrors a Service.
+bool ServiceAllocator::is_free(const address& ip) const {
+  if (addresses_.contains(ip)) return false;
+  const Result<ItemPtr> item = store_->get(ip_address_key(ip));
+  if (!item) return true;
+  const ObjectPtr object = object_of(*item);
+  const auto labels = api::networkingv1::IPAddress(object->root()).metadata().labels();
+  return labels[kAddressManagerLabel] == "ipallocator.k8s.io";
+}
+
+Result<address> ServiceAllocator::choose_ip(IpFamily family) const {
+  for (const Pool& pool : pools_of(family)) {
+    const std::uint64_t first = 1;
+    const std::uint64_t low = std::clamp(static_band(pool.size, 16, 256, 16), first, pool.end());
+    for (const auto& [from, to] : {std::pair(low, pool.end()), std::pair(first, low)}) {
+      if (from >= to) continue;
+      const std::uint64_t start = random_->below(to - from);
+      for (std::uint64_t i = 0; i < to - from; ++i) {
+        const address ip = address_at(pool, from + (start + i) % (to - from));
+        if (is_free(ip)) return ip;
+      }
     }
   }
   return Error{Code::unavailable, "range is full"};
 }
 
-Result<std::uint64_t> ServiceAllocator::usable_offset(const Pool& p, std::string_view address) {
-  const auto offset = offset_of(p, address);
-  const bool usable = offset && *offset != 0 && (p.family == IpFamily::v6 || *offset != p.size - 1);
-  if (usable) return *offset;
-  return Error{Code::invalid, "the provided IP (" + std::string(address) +
-                                  ") is not in the valid range. The range of valid IPs is " +
-                                  p.cidr};
-}
-
-Result<void> ServiceAllocator::claim_ip(std::string_view text) {
-  const auto family = family_of(text);
-  if (!family) return Error{Code::invalid, "must be a valid IP address"};
-  Result<void> rejection = Error{Code::invalid, "the provided IP (" + std::string(text) +
-                                                    ") is not in the valid range. The range of "
-                                                    "valid IPs is "};
-  bool first = true;
-  for (const Pool& p : pools_) {
-    if (p.family != *family) continue;
-    const auto offset = usable_offset(p, text);
-    if (offset) {
-      if (p.used.contains(*offset) || reserved_.contains(text)) {
-        return Error{Code::already_exists, "provided IP is already allocated"};
-      }
-      set_used(text, true);
-      return {};
-    }
-    if (std::exchange(first, false)) rejection = offset.error();
+Result<address> ServiceAllocator::check_ip(const std::string& text) const {
+  const std::optional<address> ip = parse_address(text);
+  if (!ip) return Error{Code::invalid, "must be a valid IP address"};
+  const IpFamily family = ip->is_v4() ? IpFamily::v4 : IpFamily::v6;
+  for (const Pool& pool : pools_of(family)) {
+    if (*ip < address_at(pool, 1) || *ip > address_at(pool, pool.end() - 1)) continue;
+    if (!is_free(*ip)) return Error{Code::already_exists, "provided IP is already allocated"};
+    return *ip;
   }
-  return rejection;
+  return Error{
+      Code::invalid,
+      fmt::format("the provided IP ({}) is not in the valid range. The range of valid IPs is {}",
+                  text, cidr(family))};
 }
 
-void ServiceAllocator::release_ip(std::string_view text) { set_used(text, false); }
+Result<std::string> ServiceAllocator::take_ip(const std::string& requested, IpFamily family,
+                                              Dependencies& write) {
+  SKIFF_CHECK(refresh());
+  SKIFF_TRY(const address ip, requested.empty() ? choose_ip(family) : check_ip(requested));
+  add_once(write, kIpCounters.read(*store_, store::checksum(ip.to_string())));
+  // The address may be reserved by hand before the commit.
+  if (const std::string key = ip_address_key(ip); !store_->get(key)) {
+    write.guards.push_back({store::Range::key(key), 0});
+  }
+  return requested.empty() ? ip.to_string() : requested;
+}
 
-std::string ServiceAllocator::first_ip() const { return address_at(pools_.front(), 1); }
-
-Result<int> ServiceAllocator::allocate_next_port() {
+Result<int> ServiceAllocator::choose_port(const std::set<int>& own) const {
   const int count = port_max_ - port_min_ + 1;
   const int low = static_cast<int>(static_band(static_cast<std::uint64_t>(count), 16, 128, 32));
   for (const auto& [from, to] : {std::pair(low, count), std::pair(0, low)}) {
@@ -260,25 +254,27 @@ Result<int> ServiceAllocator::allocate_next_port() {
     const int start = static_cast<int>(random_->below(static_cast<std::uint64_t>(to - from)));
     for (int i = 0; i < to - from; ++i) {
       const int port = port_min_ + from + (start + i) % (to - from);
-      if (ports_.insert(port).second) return port;
+      if (!ports_.contains(port) && !own.contains(port)) return port;
     }
   }
   return Error{Code::unavailable, "range is full"};
 }
 
-Result<void> ServiceAllocator::claim_port(int port) {
+Result<int> ServiceAllocator::take_port(int requested, const std::set<int>& own,
+                                        Dependencies& write) {
+  SKIFF_CHECK(refresh());
+  SKIFF_TRY(const int port, requested == 0 ? choose_port(own) : Result<int>(requested));
   if (port < port_min_ || port > port_max_) {
-    return Error{Code::invalid,
-                 "provided port is not in the valid range. The range of valid "
-                 "ports is " +
-                     std::to_string(port_min_) + "-" + std::to_string(port_max_)};
+    return Error{
+        Code::invalid,
+        fmt::format("provided port is not in the valid range. The range of valid ports is {}-{}",
+                    port_min_, port_max_)};
   }
-  if (!ports_.insert(port).second) {
+  if (ports_.contains(port) || own.contains(port)) {
     return Error{Code::already_exists, "provided port is already allocated"};
   }
-  return {};
+  add_once(write, kPortCounters.read(*store_, static_cast<std::uint64_t>(port)));
+  return port;
 }
-
-void ServiceAllocator::release_port(int port) { ports_.erase(port); }
 
 }  // namespace skiff::registry

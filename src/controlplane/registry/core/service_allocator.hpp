@@ -1,15 +1,19 @@
-// The cluster IP and node port allocator. It is in memory and rebuilt at startup from the stored
-// Services. As upstream, dynamic allocation prefers the upper part of a range, leaving the lower
-// part for static assignments (KEP-3070, KEP-3668).
+// Chooses cluster IPs and node ports. The stored Services are the only record of what is in use, so
+// nothing can leak, and restored or imported Services need no other keys. A write that takes an
+// address or port increments its counter, and so conflicts with any other that has taken it unseen.
+//
+// As upstream, dynamic allocation prefers the upper part of a range, leaving the lower part for
+// static assignments (KEP-3070, KEP-3668).
 #pragma once
 
+#include <boost/asio/ip/address.hpp>
 #include <optional>
 #include <set>
 #include <string>
 #include <string_view>
-#include <unordered_set>
 #include <vector>
 
+#include "core/dependencies.hpp"
 #include "skiff/lib/base/random.hpp"
 #include "skiff/lib/base/result.hpp"
 
@@ -23,56 +27,53 @@ class ServiceAllocator {
  public:
   // `cidrs`: one range, or two of different families separated by a comma; the first is the
   // default family. Fails with a message for the user.
-  static Result<ServiceAllocator> make(Random& random, std::string_view cidrs, int port_min,
-                                       int port_max);
-
-  // Sets additional ranges of any family (ServiceCIDRs). Static assignments can use them
-  // immediately, and dynamic ones once earlier ranges are full. Invalid CIDRs are skipped.
-  void set_ranges(const std::vector<std::string>& cidrs);
-  // Reserves or releases an address held by a manually created IPAddress.
-  void set_reserved(std::string_view address, bool reserved);
+  static Result<ServiceAllocator> make(store::Store& store, Random& random, std::string_view cidrs,
+                                       int port_min, int port_max);
 
   const std::vector<IpFamily>& families() const noexcept { return families_; }
   std::string_view cidr(IpFamily family) const;
-
-  // Allocates a free address. Fails with unavailable if all ranges are full.
-  Result<std::string> allocate_next_ip(IpFamily family);
-  // Allocates this address. Fails with already_exists if it is in use, or with invalid if it is
-  // outside all ranges.
-  Result<void> claim_ip(std::string_view address);
-  void release_ip(std::string_view address);
   // The range's first usable address, which belongs to default/kubernetes.
   std::string first_ip() const;
 
-  Result<int> allocate_next_port();
-  Result<void> claim_port(int port);
-  void release_port(int port);
+  // Returns `requested`, or a free address of `family` if that is empty, and adds to `write` what
+  // keeps it unique. ServiceCIDRs are used when the configured range is full. Fails with
+  // unavailable if all are full, already_exists if the address is in use, or invalid if it is in no
+  // range.
+  Result<std::string> take_ip(const std::string& requested, IpFamily family, Dependencies& write);
+  // The same for a port, with 0 for any. The ports in `own` count as used.
+  Result<int> take_port(int requested, const std::set<int>& own, Dependencies& write);
 
  private:
+  using Address = asio::ip::address;
   struct Pool {
     std::string cidr;
     std::array<std::uint8_t, 16> base{};
     std::uint64_t size = 0;  // addresses, capped at 2^32
-    std::unordered_set<std::uint64_t> used;
     IpFamily family = IpFamily::v4;
+
+    // Offsets in [1, end()) are usable: 0 names the network, and IPv4's last is for broadcasts.
+    std::uint64_t end() const { return family == IpFamily::v4 ? size - 1 : size; }
   };
-  Pool* pool(IpFamily family);  // the first of that family, or null
-  // Ranges may overlap, so this updates every range that contains the address.
-  void set_used(std::string_view address, bool taken);
-  static Result<std::uint64_t> usable_offset(const Pool& pool, std::string_view address);
-  std::optional<std::string> choose(const Pool& pool) const;
-  static std::string address_at(const Pool& pool, std::uint64_t offset);
-  static std::optional<std::uint64_t> offset_of(const Pool& pool, std::string_view address);
+  Result<void> refresh();
+  void record(const store::ItemPtr& service, bool used);
+  std::vector<Pool> pools_of(IpFamily family) const;
+  bool is_free(const Address& address) const;
+  Result<Address> choose_ip(IpFamily family) const;
+  Result<Address> check_ip(const std::string& text) const;
+  Result<int> choose_port(const std::set<int>& own) const;
+  static Address address_at(const Pool& pool, std::uint64_t offset);
   static Result<Pool> parse_pool(std::string_view cidr);
 
   Random* random_ = nullptr;
-  std::vector<Pool> pools_;
-  std::size_t configured_pools_ = 0;  // the first ones, from --service-cidr
-  std::set<std::string, std::less<>> reserved_;
+  store::Store* store_ = nullptr;
+  std::vector<Pool> pools_;  // from --service-cidr
   std::vector<IpFamily> families_;
   int port_min_ = 0;
   int port_max_ = 0;
-  std::unordered_set<int> ports_;
+  // What the stored Services use, loaded on first use. Imported Services may have duplicates.
+  std::unique_ptr<store::Watch> services_;
+  std::multiset<Address> addresses_;
+  std::multiset<int> ports_;
 };
 
 }  // namespace skiff::registry

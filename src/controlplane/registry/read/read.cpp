@@ -385,7 +385,7 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
 }
 
 bool needs_catch_up(const Core& core, std::string_view resource_version) {
-  if (!core.options.shared) return false;
+  if (!core.store.may_lag()) return false;
   if (resource_version.empty()) return true;
   // The read itself rejects a malformed resourceVersion.
   const auto requested = parse_revision(resource_version);

@@ -1,7 +1,6 @@
 // The Service strategy: IP families, cluster IPs and node ports (KEP-563, dual-stack).
 #include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::services {
@@ -42,12 +41,6 @@ struct ServiceWrite {
         name(Service(doc).name()),
         edit(api::edit<Service>(doc).spec()),
         spec(edit.view()) {}
-  // A dry run must hold no address or port while its later steps or webhooks let other writes run.
-  ~ServiceWrite() {
-    if (call.context.dry_run) call.reservations.abort();
-  }
-  ServiceWrite(const ServiceWrite&) = delete;
-  ServiceWrite& operator=(const ServiceWrite&) = delete;
 
   Error reject(std::string_view field, const Value& value, std::string_view reason) const {
     return errors::invalid_field(call.resource, name, field, value, reason);
@@ -170,26 +163,12 @@ Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& service, Spec
 Result<std::string> allocate_ip(const ServiceWrite& service, const std::string& requested,
                                 IpFamily family) {
   Call& call = service.call;
-  ServiceAllocator& allocator = call.core.services;
-  std::string ip = requested;
-  if (requested.empty()) {
-    auto next = allocator.allocate_next_ip(family);
-    if (!next) {
-      return errors::internal("failed to allocate a serviceIP: " + next.error().message);
-    }
-    ip = std::move(*next);
-  } else if (const auto claimed = allocator.claim_ip(requested); !claimed) {
-    return service.reject("spec.clusterIPs", service.spec.cluster_ips().json(),
-                          "failed to allocate IP " + requested + ": " + claimed.error().message);
-  }
-  call.reservations.on_abort([&allocator, ip] { allocator.release_ip(ip); });
-  call.reservations.take("ip/" + ip);
-  // The address may be reserved by hand before the commit.
-  const std::string address_key = keys::of("networking.k8s.io", "ipaddresses", "", ip);
-  if (!call.core.store.get(address_key)) {
-    call.reservations.require({store::Range::key(address_key), 0});
-  }
-  return ip;
+  Result<std::string> ip = call.core.services.take_ip(requested, family, call.dependencies);
+  if (ip) return ip;
+  const std::string& cause = ip.error().message;
+  if (requested.empty()) return errors::internal("failed to allocate a serviceIP: " + cause);
+  return service.reject("spec.clusterIPs", service.spec.cluster_ips().json(),
+                        fmt::format("failed to allocate IP {}: {}", requested, cause));
 }
 
 // Allocates an address for each family, except those that are `held` already.
@@ -226,24 +205,14 @@ std::set<int> named_node_ports(Spec spec) {
   return out;
 }
 
-std::set<int> held_node_ports(Spec spec) {
-  return may_have_node_ports(spec) ? named_node_ports(spec) : std::set<int>();
-}
-
-Result<int> allocate_port(const ServiceWrite& service, std::string_view field, int requested) {
+Result<int> allocate_port(const ServiceWrite& service, std::string_view field, int requested,
+                          const std::set<int>& held) {
   Call& call = service.call;
-  ServiceAllocator& allocator = call.core.services;
-  int port = requested;
-  if (requested == 0) {
-    const auto next = allocator.allocate_next_port();
-    if (!next) return errors::internal("failed to allocate a nodePort: " + next.error().message);
-    port = *next;
-  } else if (const auto claimed = allocator.claim_port(requested); !claimed) {
-    return service.reject(field, requested, claimed.error().message);
-  }
-  call.reservations.on_abort([&allocator, port] { allocator.release_port(port); });
-  call.reservations.take("port/" + std::to_string(port));
-  return port;
+  Result<int> port = call.core.services.take_port(requested, held, call.dependencies);
+  if (port) return port;
+  const std::string& cause = port.error().message;
+  if (requested == 0) return errors::internal("failed to allocate a nodePort: " + cause);
+  return service.reject(field, requested, cause);
 }
 
 // Ports with the same number, such as for TCP and UDP, share a node port. `old` may be unset.
@@ -260,7 +229,7 @@ Result<void> allocate_node_ports(const ServiceWrite& service, Spec old) {
     if (requested == 0 && by_port.contains(number)) requested = by_port[number];
     if (requested == 0 || !held.contains(requested)) {
       SKIFF_TRY(requested, allocate_port(service, "spec.ports[" + std::to_string(i) + "].nodePort",
-                                         requested));
+                                         requested, held));
       held.insert(requested);
     }
     by_port.emplace(number, requested);
@@ -269,7 +238,7 @@ Result<void> allocate_node_ports(const ServiceWrite& service, Spec old) {
   if (!needs_health_check_port(service.spec)) return {};
   const int requested = static_cast<int>(service.spec.health_check_node_port());
   if (requested != 0 && requested == old.health_check_node_port()) return {};
-  SKIFF_TRY(const int port, allocate_port(service, "spec.healthCheckNodePort", requested));
+  SKIFF_TRY(const int port, allocate_port(service, "spec.healthCheckNodePort", requested, held));
   service.edit.set_health_check_node_port(port);
   return {};
 }
@@ -337,29 +306,6 @@ void drop_type_dependent(const ServiceWrite& service, Spec old) {
   }
 }
 
-// Once the write has committed, frees what `old` holds and `kept` does not. `kept` may be unset.
-void release_on_commit(Call& call, Spec old, Spec kept) {
-  ServiceAllocator& allocator = call.core.services;
-  for (const std::string& ip : old.cluster_ips()) {
-    if (ip == kNone || kept.cluster_ips().contains(ip)) continue;
-    call.reservations.on_commit([&allocator, ip] { allocator.release_ip(ip); });
-    call.reservations.mark_released("ip/" + ip);
-  }
-  const std::set<int> ports = held_node_ports(kept);
-  for (const int port : held_node_ports(old)) {
-    if (ports.contains(port)) continue;
-    call.reservations.on_commit([&allocator, port] { allocator.release_port(port); });
-    call.reservations.mark_released("port/" + std::to_string(port));
-  }
-}
-
-std::vector<std::string> held_ips(Spec spec) {
-  if (is_external_name(spec)) return {};
-  std::vector<std::string> ips = api::to_vector(spec.cluster_ips());
-  std::erase(ips, kNone);
-  return ips;
-}
-
 }  // namespace
 
 Result<void> on_create(Call& call, Value& doc) {
@@ -396,32 +342,7 @@ Result<void> on_update(Call& call, Value& doc, const Value& old_doc) {
     }
     SKIFF_CHECK(allocate_node_ports(service, old));
   }
-  release_on_commit(call, old, service.spec);
   return {};
-}
-
-void on_erase(Call& call, const Value& last) {
-  release_on_commit(call, Service(last).spec(), api::absent<Spec>());
-}
-
-std::vector<std::string> allocations(const Value& service) {
-  const Spec spec = Service(service).spec();
-  std::vector<std::string> out;
-  for (const std::string& ip : held_ips(spec)) out.push_back("ip/" + ip);
-  for (const int port : held_node_ports(spec)) out.push_back("port/" + std::to_string(port));
-  return out;
-}
-
-void release_allocations(Core& core, const Value& service) {
-  const Spec spec = Service(service).spec();
-  for (const std::string& ip : held_ips(spec)) core.services.release_ip(ip);
-  for (const int port : held_node_ports(spec)) core.services.release_port(port);
-}
-
-void adopt(Core& core, const Value& service) {
-  const Spec spec = Service(service).spec();
-  for (const std::string& ip : held_ips(spec)) (void)core.services.claim_ip(ip);
-  for (const int port : held_node_ports(spec)) (void)core.services.claim_port(port);
 }
 
 }  // namespace skiff::registry::services

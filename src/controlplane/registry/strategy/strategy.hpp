@@ -59,8 +59,6 @@ struct Strategy {
   void (*on_delete)(Call&, Value& doc) = nullptr;
   // May refuse a DELETE.
   Result<void> (*check_delete)(Call&, const Value& doc) = nullptr;
-  // Called when this write removes the object permanently.
-  void (*on_erase)(Call&, const Value& last) = nullptr;
 };
 
 // By stored group and plural; a row of defaults for kinds that have none.
@@ -96,12 +94,6 @@ std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requeste
 namespace services {
 Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
-void on_erase(Call& call, const Value& last);
-// Marks the addresses and ports of a stored Service as allocated, or as free.
-void adopt(Core& core, const Value& service);
-void release_allocations(Core& core, const Value& service);
-// The same as names: "ip/10.96.0.7", "port/30080" (allocations.hpp).
-std::vector<std::string> allocations(const Value& service);
 }  // namespace services
 
 namespace kinds {

@@ -105,7 +105,6 @@ void add_core(std::vector<Strategy>& rows) {
   service.returns_deleted = true;
   service.on_create = services::on_create;
   service.on_update = services::on_update;
-  service.on_erase = services::on_erase;
   rows.push_back(service);
 
   Strategy ns = with_status("", "namespaces", R"({"phase":"Active"})");

@@ -268,7 +268,7 @@ Result<void> run_mutating_plugins(Call& call, Value& doc, const Value* old) {
                                  .context = &call.context,
                                  .object = &doc,
                                  .old = old,
-                                 .reservations = &call.reservations};
+                                 .dependencies = &call.dependencies};
   const auto before_admission = strategy_of(call.resource).before_admission;
   if (before_admission && !is_for_binding(request)) before_admission(call, doc, old);
   return call.core.chain.mutate(request);
@@ -416,7 +416,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
   request.target = &write.target;
   request.resource = &keys::stored(*write.target.resource);
   request.context = &context;
-  request.reservations = &plan.reservations;
+  request.dependencies = &plan.dependencies;
   if (plan.operation != Operation::remove) request.object = &plan.document;
   if (plan.operation == Operation::remove) request.delete_options = &write.delete_options;
   if (plan.replaces && plan.operation != Operation::create) {
@@ -429,12 +429,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
 }
 
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
-  SKIFF_CHECK(complete(core, write, context, plan));
-  return admit(core, write, context, plan);
-}
-
-Result<void> complete(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
-  Call call{core, write.target, keys::stored(*write.target.resource), context, plan.reservations};
+  Call call{core, write.target, keys::stored(*write.target.resource), context, plan.dependencies};
   return plan.finish(call, write, plan);
 }
 

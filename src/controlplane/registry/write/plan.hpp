@@ -15,11 +15,7 @@ namespace skiff::registry {
 using Write = Registry::Write;
 
 struct Plan {
-  // The revision that created a pod whose eviction an earlier attempt of this write has charged to
-  // its disruption budget, or 0. Set before draft().
-  Revision charged_pod = 0;
-  // The outcome of draft() and complete(), if plan_batched() has run them.
-  std::optional<Result<void>> batched;
+  std::size_t work_bytes = 0;  // size_of_work()
 
   // From draft() on.
 
@@ -50,24 +46,30 @@ struct Plan {
 
   // If empty, the write is a no-op and `response` is the response.
   std::optional<store::Op> op;
-  std::optional<store::Op> budget_charge;  // of an eviction; committed before `op`
   ItemPtr response;
   // How the committed item is shown (a Scale, a Status); null: as it is served.
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
   bool removed = false;
   ValidationProgress validation;
-  Reservations reservations;
+  Dependencies dependencies;
 };
 
 // The keys that a write must lock while it is planned and committed. None: it can only create.
 std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
 
-// The two phases. draft() may consume write.object.
+// Estimates the memory of the documents that a write works on, in bytes.
+std::size_t size_of_work(const Core& core, const Write& write);
+
+// Drafts, admits and finishes one attempt, and consumes write->object. It changes nothing but its
+// arguments. `lock` takes keys_to_lock(), and is released while a webhook is called.
+Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* context, Plan* plan,
+                             KeyedMutex::Lock* lock);
+
+// The steps of make_plan().
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan);
-// The two parts of finish(). The second runs validating admission, and never suspends.
-Result<void> complete(Core& core, const Write& write, const WriteContext& context, Plan& plan);
+// Runs validating admission up to the first plugin that has to suspend.
 Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan);
 // The plan as admission sees it.
 AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);

@@ -129,7 +129,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     to_stored(served, doc);
     SKIFF_CHECK(set_defaults(stored, doc));
   }
-  Call call{core, target, stored, context, plan.reservations};
+  Call call{core, target, stored, context, plan.dependencies};
   return run_mutating_plugins(call, doc, nullptr);
 }
 

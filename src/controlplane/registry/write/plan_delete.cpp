@@ -147,7 +147,6 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
     defer_deletion(call, std::move(doc), plan);
     return {};
   }
-  if (strategy.on_erase) strategy.on_erase(call, doc);
   plan.op = erase_op(call.resource, *plan.replaces, doc);
   plan.removed = true;
   plan.document = std::move(doc);

@@ -110,9 +110,7 @@ Result<void> charge_budget(Core& core, const ItemPtr& item, const std::string& p
   if (allowed == 0) return disruption_refused(refusal_cause(*budget), 0);
   budget.edit().status().set_disruptions_allowed(allowed - 1).disrupted_pods().set(pod, core.now());
   static const api::Resource* budgets = api::find_resource("policy", "v1", "poddisruptionbudgets");
-  plan.budget_charge = put_op(*budgets, *item, budget.json());
-  plan.budget_charge->guards.push_back(
-      {store::Range::key(plan.replaces->key), plan.replaces->modified});
+  plan.dependencies.puts.push_back(put_op(*budgets, *item, budget.json()));
   return {};
 }
 
@@ -211,7 +209,7 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
   if (!problems.empty()) return problems.to_error("", "Binding", name);
   plan.finish = finish_binding;
   SKIFF_CHECK(draft_request(core, write, name, plan));
-  Call call{core, target, *target.resource, context, plan.reservations};
+  Call call{core, target, *target.resource, context, plan.dependencies};
   return run_mutating_plugins(call, plan.document, nullptr);
 }
 
@@ -222,14 +220,12 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
             parse_delete_options(api::policyv1::Eviction(plan.document).delete_options().json()));
   Value eviction = std::move(plan.document);
   Value doc = object_of(plan.replaces)->root();
-  if (plan.charged_pod != plan.replaces->created) {
-    SKIFF_CHECK(charge_eviction(call.core, Pod(doc), plan));
-  }
+  SKIFF_CHECK(charge_eviction(call.core, Pod(doc), plan));
   set_true_condition(api::edit<Pod>(doc), "DisruptionTarget", "EvictionByEvictionAPI",
                      "Eviction API: evicting", call.core.now());
   Target pod_target = write.target;
   pod_target.subresource.clear();
-  Call deletion{call.core, pod_target, pods_resource(), call.context, call.reservations};
+  Call deletion{call.core, pod_target, pods_resource(), call.context, call.dependencies};
   SKIFF_CHECK(finish_deletion(deletion, std::move(doc), options, plan));
   plan.document = std::move(eviction);
   plan.created = true;

@@ -283,7 +283,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   }
   plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
   if (!target.subresource.empty()) return {};
-  Call call{core, target, stored, context, plan.reservations};
+  Call call{core, target, stored, context, plan.dependencies};
   return run_mutating_plugins(call, doc, &old->root());
 }
 
@@ -369,7 +369,6 @@ Result<void> replace(Call& call, Plan& plan) {
                                  !api::corev1::Namespace(doc).spec().finalizers().empty()) ||
                                 metadata.deletion_grace_period_seconds() != 0;
   if (metadata.has_deletion_timestamp() && !deletion_blocked) {
-    if (strategy.on_erase) strategy.on_erase(call, doc);
     plan.op = erase_op(call.resource, item, doc);
     plan.removed = true;
     return {};

@@ -1,14 +1,20 @@
-// The write pipeline: catch up if necessary, lock, plan, commit, and retry. See Registry.
+// Writes. See Registry.
 #pragma once
 
 #include "write/plan.hpp"
 
 namespace skiff::registry {
 
+// Plans a transaction, commits it, and starts again after a conflict.
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context);
+
+// These call write_one() for each object.
 Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> writes,
                                               WriteContext context);
 Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions list_options,
                                       DeleteOptions options, WriteContext context);
+
+// Fails with unavailable if the store has no leader, so that a client need not wait for a timeout.
+Result<void> check_quorum(const Core& core);
 
 }  // namespace skiff::registry

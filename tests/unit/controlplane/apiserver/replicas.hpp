@@ -108,7 +108,6 @@ class Replicas {
     auto opened = co_await store::Store::open(env, std::move(log), store_options);
     server.store = std::move(opened.value());
     registry::Options options;
-    options.shared = true;
     options.tokens = &tokens;
     server.registry = std::make_unique<registry::Registry>(env, *server.store, options);
     const auto started = co_await server.registry->start(tasks);

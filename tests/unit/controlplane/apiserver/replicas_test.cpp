@@ -254,6 +254,12 @@ TEST_CASE("a lagging server applies limits that it has not seen yet") {
     CHECK(r.status(1, "POST", kPods, pod("raised")) == 201);
     CHECK(r.status(2, "POST", kPods, pod("p")) == 403);
   }
+  SECTION("a lowered quota") {
+    send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"9"}})"));
+    r.replicate();
+    send_to_leader(r, "PATCH", kQuotas + "/q", R"({"spec":{"hard":{"pods":"1"}}})");
+    CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
+  }
   SECTION("a first quota") {
     send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"1"}})"));
     CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
@@ -301,7 +307,6 @@ TEST_CASE("quotas and disruption budgets hold across servers") {
     calls.push_back(Replicas::call("POST", kPods, pod("p" + std::to_string(i))));
   CHECK(send_concurrently(r, calls) == std::map<int, int>{{201, 5}, {403, 19}});
   CHECK(keys_below(r, "/core/pods/") == 8);
-  CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
 
   calls.clear();
   for (const std::string name : {"a", "b", "c"}) {
@@ -312,27 +317,6 @@ TEST_CASE("quotas and disruption budgets hold across servers") {
   CHECK(std::ranges::count_if(pods["items"].items(), [](const api::Value& p) {
           return p["metadata"].has("deletionTimestamp");
         }) == 1);
-}
-
-TEST_CASE("the quota reservation of a server that is cut off is taken over") {
-  Replicas r;
-  send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"configmaps":"1"}})"));
-  r.replicate();
-  Recorder interrupted;
-  TaskGroup group(r.env.executor);
-  group.spawn("request",
-              r.serve(1, Replicas::call("POST", kMaps, named("late")), "admin", &interrupted));
-  r.settle();
-  REQUIRE(keys_below(r, "/skiff/quota-reservations/") == 1);
-  // Server 1 receives its reservation, but nothing that follows.
-  const store::Revision reserved = r.store(0).revision();
-  r.log(1).catch_up();
-  r.log(1).cut = true;
-  CHECK(r.status(2, "POST", kMaps, named("c")) == 201);
-  r.run(group.join());
-  CHECK(interrupted.status == 503);
-  CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
-  CHECK(r.store(1).revision() == reserved);
 }
 
 // Requests go to random servers one after another, so each response must match a simple model.
@@ -553,7 +537,7 @@ TEST_CASE("a write that is cancelled or loses leadership leaves nothing reserved
   SECTION("cancelled during its commit, which is completed") {
     admission.released = true;
     r.clock.run_for(r.io, 1s);
-    REQUIRE(keys_below(r, "/skiff/quota-reservations/") == 1);
+    REQUIRE(group.size() == 1);
     group.cancel();
     r.run(group.join());
     r.run(r.clock.sleep_for(1s));
@@ -561,7 +545,6 @@ TEST_CASE("a write that is cancelled or loses leadership leaves nothing reserved
   }
   admission.released = true;
   CHECK(keys_below(r, "/core/services/default/first") == 0);
-  CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
   CHECK(r.status(1, "POST", kNamespace + "/services", named("second", kNodePort)) == 201);
 }
 

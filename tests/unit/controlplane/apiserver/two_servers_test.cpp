@@ -15,7 +15,6 @@ class SecondServer {
  public:
   explicit SecondServer(Cluster& cluster) : cluster_(cluster), group_(cluster.io().get_executor()) {
     registry::Options options;
-    options.shared = true;
     registry_ = std::make_unique<registry::Registry>(cluster.env(), cluster.store(), options);
     REQUIRE(cluster.run(registry_->start(group_)).has_value());
     apiserver::Options o;

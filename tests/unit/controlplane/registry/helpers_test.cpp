@@ -1,7 +1,6 @@
 // Tests the registry's pure helpers.
 #include <catch2/catch_test_macros.hpp>
 
-#include "core/service_allocator.hpp"
 #include "fixture.hpp"
 #include "read/continue_token.hpp"
 #include "read/selection.hpp"
@@ -84,85 +83,6 @@ TEST_CASE("continue tokens round-trip, and invalid ones are rejected") {
                           "s2.1.2.3.zz", "s2.0.2.3.00", "s2.-7.2.3.00", "s2.1.2.x.00"}) {
     INFO(bad);
     CHECK_FALSE(ContinueToken::decode(bad).has_value());
-  }
-}
-
-TEST_CASE("service addresses") {
-  SeededRandom random(1);
-  auto created = ServiceAllocator::make(random, "10.0.0.0/28,fd00::/120", 30000, 30003);
-  REQUIRE(created.has_value());
-  ServiceAllocator& a = *created;
-  CHECK(a.first_ip() == "10.0.0.1");
-  CHECK(a.cidr(IpFamily::v6) == "fd00::/120");
-  CHECK(a.claim_ip("10.0.0.1").has_value());
-  CHECK(a.claim_ip("10.0.0.1").error().code == Code::already_exists);
-  for (const char* bad : {"10.0.0.0", "10.0.0.15", "10.0.0.16", "1.2.3.4", "fd00::1:0", "x"}) {
-    INFO(bad);
-    CHECK(a.claim_ip(bad).error().code == Code::invalid);
-  }
-  std::set<std::string> taken;
-  for (int i = 0; i < 13; ++i) taken.insert(a.allocate_next_ip(IpFamily::v4).value());
-  CHECK(taken.size() == 13);
-  CHECK_FALSE(taken.contains("10.0.0.1"));
-  CHECK_FALSE(taken.contains("10.0.0.15"));
-  CHECK(a.allocate_next_ip(IpFamily::v4).error().message == "range is full");
-  a.release_ip("10.0.0.7");
-  CHECK(a.allocate_next_ip(IpFamily::v4).value() == "10.0.0.7");
-  CHECK(a.allocate_next_ip(IpFamily::v6).value().starts_with("fd00::"));
-
-  std::set<int> ports;
-  for (int i = 0; i < 4; ++i) ports.insert(a.allocate_next_port().value());
-  CHECK(ports == std::set<int>{30000, 30001, 30002, 30003});
-  CHECK_FALSE(a.allocate_next_port().has_value());
-  CHECK(a.claim_port(30000).error().code == Code::already_exists);
-  CHECK(a.claim_port(29999).error().code == Code::invalid);
-  for (const char* bad :
-       {"", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/31", "a/b", "10.0.0.0/8,10.1.0.0/16"}) {
-    INFO(bad);
-    CHECK_FALSE(ServiceAllocator::make(random, bad, 1, 2).has_value());
-  }
-}
-
-TEST_CASE("additional ServiceCIDRs") {
-  SeededRandom random(1);
-  auto a = ServiceAllocator::make(random, "10.0.0.0/30", 1, 2).value();
-  REQUIRE(a.claim_ip("10.0.0.1").has_value());
-  REQUIRE(a.allocate_next_ip(IpFamily::v4).value() == "10.0.0.2");
-  CHECK(a.allocate_next_ip(IpFamily::v4).error().message == "range is full");
-  CHECK(a.claim_ip("10.1.0.1").error().code == Code::invalid);
-  a.set_ranges({"10.0.0.0/30", "10.0.0.0/29", "10.1.0.0/30"});
-  CHECK(a.claim_ip("10.1.0.1").has_value());
-  CHECK(a.claim_ip("10.0.0.2").error().code == Code::already_exists);
-  a.set_reserved("10.0.0.4", true);
-  CHECK(a.claim_ip("10.0.0.4").error().code == Code::already_exists);
-  std::set<std::string> rest;
-  for (int i = 0; i < 4; ++i) rest.insert(a.allocate_next_ip(IpFamily::v4).value());
-  CHECK(rest == std::set<std::string>{"10.0.0.3", "10.0.0.5", "10.0.0.6", "10.1.0.2"});
-  CHECK_FALSE(a.allocate_next_ip(IpFamily::v4).has_value());
-  a.release_ip("10.0.0.2");  // in both ranges
-  CHECK(a.allocate_next_ip(IpFamily::v4).value() == "10.0.0.2");
-  a.set_ranges({});
-  CHECK(a.claim_ip("10.1.0.1").error().code == Code::invalid);
-}
-
-TEST_CASE("a new ServiceCIDR excludes the used addresses of one that it encloses") {
-  SeededRandom random(1);
-  auto a = ServiceAllocator::make(random, "10.0.0.0/30", 1, 2).value();
-  a.set_ranges({"10.1.0.0/30"});
-  for (int i = 0; i < 4; ++i) REQUIRE(a.allocate_next_ip(IpFamily::v4).has_value());
-  a.set_ranges({"10.1.0.0/30", "10.1.0.0/29"});
-  for (int i = 0; i < 4; ++i) REQUIRE(a.allocate_next_ip(IpFamily::v4).has_value());
-  CHECK_FALSE(a.allocate_next_ip(IpFamily::v4).has_value());
-}
-
-TEST_CASE("dynamic allocation avoids the static band") {
-  SeededRandom random(1);
-  auto a = ServiceAllocator::make(random, "10.96.0.0/16", 30000, 32767).value();
-  for (int i = 0; i < 200; ++i) {
-    const std::string ip = a.allocate_next_ip(IpFamily::v4).value();
-    INFO(ip);
-    CHECK_FALSE(ip.starts_with("10.96.0."));
-    CHECK(a.allocate_next_port().value() >= 30086);
   }
 }
 

@@ -92,7 +92,7 @@ TEST_CASE("readers share one object") {
   CHECK(one == two);
 }
 
-TEST_CASE("a batch is one commit with a result for each write") {
+TEST_CASE("a batch has a result for each write") {
   Fixture f;
   using Type = client::Write::Type;
   std::vector<client::Write> writes;
@@ -139,7 +139,7 @@ TEST_CASE("concurrent patches of one object all apply") {
       if (!done) ++*failed;
     }
   };
-  for (int i = 0; i < 50; ++i) group.spawn("patch", Patcher::run(f.client.get(), i, &failed));
+  for (int i = 0; i < 50; ++i) group.spawn("patch", Patcher::run(f.client, i, &failed));
   f.run(group.join());
   CHECK(failed == 0);
   CHECK((*f.get(kMaps.at("default", "a")).value())["data"].size() == 50);
@@ -301,6 +301,24 @@ TEST_CASE("after a restart, each Event expires by its own age") {
   f.run(group.join());
 }
 
+TEST_CASE("Events written by a stopped server still expire") {
+  Fixture f;
+  const client::Ref events = client::resources::kEvents.in("default");
+  registry::Registry other(f.env, *f.store, {});
+  TaskGroup group(f.io.get_executor());
+  f.run(other.start(group)).value();
+  registry::DirectClient client(other, registry::master_user("test"));
+  const Value event =
+      parse(R"({"metadata":{"name":"e"},"involvedObject":{"namespace":"default"}})");
+  f.run(client.create(events, event, {})).value();
+  group.cancel();
+  f.run(group.join());
+  f.run(f.clock.sleep_for(50min));
+  CHECK(f.get(events.at("default", "e")).has_value());
+  f.run(f.clock.sleep_for(40min));
+  CHECK_FALSE(f.get(events.at("default", "e")).has_value());
+}
+
 TEST_CASE("bindings in one batch") {
   Fixture f;
   f.create({"", "v1", "serviceaccounts", "default", "", ""}, R"({"metadata":{"name":"default"}})")
@@ -387,7 +405,7 @@ TEST_CASE("pods wait a moment for their namespace's default account") {
       (co_await c->create(std::move(ref), std::move(account), options)).value();
     }
   };
-  group.spawn("late", Late::make(f.env, f.client.get()));
+  group.spawn("late", Late::make(f.env, f.client));
   CHECK(f.create(kPods.in("default"),
                  R"({"metadata":{"name":"p"},"spec":{"containers":[{"name":"c","image":"i"}]}})")
             .has_value());

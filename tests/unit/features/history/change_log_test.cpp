@@ -11,8 +11,7 @@ using history::ChangeLog;
 using history::StoredChange;
 
 ChangeLog changes_of(HistoryFixture& p, Target target, std::size_t limit = 0) {
-  return p.run(history::read_change_log(p.registry.get(), std::move(target), {.limit = limit}))
-      .value();
+  return p.run(history::read_change_log(p.registry, std::move(target), {.limit = limit})).value();
 }
 
 std::string describe(const ChangeLog& log) {

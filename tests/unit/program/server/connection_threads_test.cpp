@@ -15,12 +15,4 @@ TEST_CASE("the number of connection threads depends on the CPUs and the memory l
   CHECK(default_connection_threads(64, 128 * kMiB) == 0);
 }
 
-TEST_CASE("writes are prepared on other threads only with several CPUs and enough memory") {
-  constexpr std::size_t kGiB = 1U << 30U;
-  CHECK(skiff::server::default_write_threads(1, 4 * kGiB) == 0);
-  CHECK(skiff::server::default_write_threads(2, 4 * kGiB) == 1);
-  CHECK(skiff::server::default_write_threads(64, 4 * kGiB) == 2);
-  CHECK(skiff::server::default_write_threads(64, 2 * kGiB) == 0);
-}
-
 }  // namespace connection_threads_test

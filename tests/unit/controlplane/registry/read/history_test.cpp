@@ -52,11 +52,12 @@ int turns(HistoryFixture& p, Task<Result<registry::ItemPtr>> task) {
   return turns;
 }
 
-TEST_CASE("a fresh read on a single server waits for nothing") {
+TEST_CASE("a fresh read waits only if the store may lag") {
   HistoryFixture p;
   p.make("c", "alice");
   const Target one{&maps(), "default", "c", ""};
-  CHECK(turns(p, p.registry->fetch(one, {})) == turns(p, empty_task()));
+  const bool waits = turns(p, p.registry->fetch(one, {})) != turns(p, empty_task());
+  CHECK(waits == p.store->may_lag());
 }
 
 TEST_CASE("the author of many writes is one string") {

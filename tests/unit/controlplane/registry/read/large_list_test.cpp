@@ -57,6 +57,9 @@ TEST_CASE("a write completes during a long list, which still shows one revision"
   const std::string revision = std::to_string(f.store->revision());
   client::ListOptions options;
   options.label_selector = "rare";
+  options.resource_version = revision;  // needs no read barrier
+  options.resource_version_match = "NotOlderThan";
+  f.set_lagging(false);
   options.limit = GENERATE(0, 500);
   std::optional<client::List> list;
   asio::co_spawn(f.io, f.client->list(kMaps, options),

@@ -1,146 +1,120 @@
-// Two registries on one store: IPs and ports are allocated only once, and each cleans up the
-// other's leaked reservations.
-#include <catch2/catch_test_macros.hpp>
-
-#include <set>
-
-#include "skiff/controlplane/registry/registry.hpp"
+// Cluster IPs and node ports are allocated only once.
+#include "core/service_allocator.hpp"
 #include "unit/controlplane/registry/fixture.hpp"
 
-namespace allocations_test {
-
-using namespace skiff;
-using namespace skiff::test;
-
+namespace skiff::test::allocations_test {
 namespace {
 
-struct TwoServers {
-  asio::io_context io;
-  VirtualClock clock;
-  SeededRandom random{1};
-  metrics::Registry metrics;
-  BlockingPool blocking{0};
-  Env env{io.get_executor(), &clock, &random, &metrics, &blocking};
-  TaskGroup group{io.get_executor()};
-  TaskGroup first{io.get_executor()};  // background tasks of the first server
-  std::unique_ptr<store::Store> store;
-  std::vector<std::unique_ptr<registry::Registry>> servers;
-  std::vector<int> ports;
-  std::vector<std::string> rejections;
+using Values = std::multiset<std::string>;
 
-  Task<void> boot() {
-    auto opened = co_await store::Store::open(env, store::make_memory_log(), {});
-    store = std::move(*opened);
-    registry::Options options;
-    options.node_port_min = 30000;
-    options.node_port_max = 30009;
-    options.shared = true;
-    for (int i = 0; i < 2; ++i) {
-      servers.push_back(std::make_unique<registry::Registry>(env, *store, options));
-      const auto started = co_await servers.back()->start(i == 0 ? first : group);
-      SKIFF_ASSERT(started, "the registry starts");
+const client::Ref kServices = client::resources::kServices.in("default");
+const client::Ref kRanges{"networking.k8s.io", "v1", "servicecidrs", "", "", ""};
+const client::Ref kAddresses{"networking.k8s.io", "v1", "ipaddresses", "", "", ""};
+
+Value service(const std::string& spec = "ports: [{port: 80}]") {
+  return api::parse_yaml("{metadata: {generateName: s}, spec: {" + spec + "}}").value();
+}
+Value with_ip(const std::string& ip) {
+  return service("clusterIP: '" + ip + "', ports: [{port: 80}]");
+}
+Value with_port(int port) {
+  return service(fmt::format("type: NodePort, ports: [{{port: 80, nodePort: {}}}]", port));
+}
+
+// Creates `count` Services at once. Returns the node port or else the address of each, or the cause
+// of its refusal.
+Values allocate(Fixture& f, const Value& object, std::size_t count = 1) {
+  Values values;
+  for (const Result<ObjectPtr>& result : f.create_all(kServices, std::vector(count, object))) {
+    if (result) {
+      const auto spec = api::corev1::Service((*result)->root()).spec();
+      const auto port = spec.ports()[0].node_port();
+      values.insert(port != 0 ? fmt::to_string(port) : spec.cluster_ip());
+      continue;
     }
-  }
-
-  Task<void> create_service(int server, int number) {
-    Value doc = parse(R"({"apiVersion":"v1","kind":"Service","metadata":{},
-                          "spec":{"type":"NodePort","ports":[{"port":80}]}})");
-    doc.member("metadata").set("name", "s" + std::to_string(number));
-    registry::Target target{api::find_resource("", "v1", "services"), "default", "", ""};
-    registry::WriteContext context;
-    context.user = std::make_shared<registry::User>(registry::User{.name = "test"});
-    auto written = co_await servers[static_cast<std::size_t>(server)]->create(
-        std::move(target), std::move(doc), std::move(context));
-    if (!written) {
-      rejections.push_back(written.error().message);
-      co_return;
+    std::string cause = result.error().message;
+    for (const char* known : {"is full", "already allocated", "not in the valid range"}) {
+      if (cause.find(known) != std::string::npos) cause = known;
     }
-    const ObjectPtr object = registry::object_of(written->item);
-    const Value& root = object->root();
-    ports.push_back(static_cast<int>(root["spec"]["ports"][std::size_t{0}]["nodePort"].as_int()));
+    values.insert(cause);
   }
-
-  void run(Duration d) { clock.run_for(io, d); }
-};
+  return values;
+}
 
 }  // namespace
 
-TEST_CASE("two servers never allocate the same node port") {
-  TwoServers fixture;
-  fixture.group.spawn("boot", fixture.boot());
-  fixture.run(1s);
-  REQUIRE(fixture.servers.size() == 2);
-  for (int i = 0; i < 10; ++i) {
-    fixture.group.spawn("make", fixture.create_service(i % 2, i));
+TEST_CASE("concurrent Services get each node port once") {
+  Fixture f({.node_port_min = 30000, .node_port_max = 30003});
+  const ObjectPtr first = f.run(f.client->create(kServices, with_port(30002), {})).value();
+  CHECK(allocate(f, with_port(30000), 3) ==
+        Values{"30000", "already allocated", "already allocated"});
+  CHECK(allocate(f, with_port(0), 4) == Values{"30001", "30003", "is full", "is full"});
+  CHECK(allocate(f, with_port(29999)) == Values{"not in the valid range"});
+  f.run(f.client->remove(kServices.at("default", first->name()), {})).value();
+  CHECK(f.run(f.client->create(kServices, with_port(0), {.dry_run = true})).has_value());
+  CHECK(allocate(f, with_port(0), 2) == Values{"30002", "is full"});
+}
+
+TEST_CASE("one Service can take hundreds of node ports") {
+  Fixture f({.node_port_min = 30000, .node_port_max = 30199});
+  std::string ports;
+  for (int i = 1; i <= 200; ++i) ports += fmt::format("{{name: p{0}, port: {0}}},", i);
+  f.run(f.client->create(kServices, service("type: NodePort, ports: [" + ports + "]"), {})).value();
+  CHECK(allocate(f, with_port(0)) == Values{"is full"});
+}
+
+TEST_CASE("concurrent Services get each address of overlapping ranges once") {
+  Fixture f({.service_cidr = "10.0.0.0/30,fd00::/126"});
+  for (const char* bad : {"10.0.0.0", "10.0.0.3", "10.1.0.1", "fd00::4"}) {
+    CHECK(allocate(f, with_ip(bad)) == Values{"not in the valid range"});
   }
-  fixture.run(5s);
-  CHECK(fixture.rejections.empty());
-  CHECK(std::set<int>(fixture.ports.begin(), fixture.ports.end()).size() == 10);
-  // Both servers report that the range is exhausted. A value released on one is available on the
-  // other.
-  fixture.group.spawn("make", fixture.create_service(0, 10));
-  fixture.run(5s);
-  CHECK(fixture.rejections.size() == 1);
-  const auto remove = [](TwoServers* p) -> Task<void> {
-    registry::Target target{api::find_resource("", "v1", "services"), "default", "s3", ""};
-    registry::WriteContext context;
-    context.user = std::make_shared<registry::User>(registry::User{.name = "test"});
-    registry::DeleteOptions options;
-    const auto gone =
-        co_await p->servers[1]->remove(std::move(target), std::move(options), std::move(context));
-    SKIFF_ASSERT(gone, "the Service is deleted");
-  };
-  fixture.group.spawn("remove", remove(&fixture));
-  fixture.run(5s);
-  fixture.group.spawn("make", fixture.create_service(0, 11));
-  fixture.run(5s);
-  CAPTURE(fixture.rejections);
-  CHECK(fixture.rejections.size() == 1);
-  CHECK(fixture.ports.size() == 11);
-  // There is exactly one key per allocation: ten ports and eleven addresses.
-  const auto keys = fixture.store->range(store::Range::prefix("/skiff/allocations/"));
-  REQUIRE(keys.has_value());
-  CHECK(keys->items.size() == 21);
-  fixture.first.cancel();
-  fixture.group.cancel();
-  fixture.run(1s);
-  fixture.group.spawn(
-      "close", [](TwoServers* p) -> Task<void> { (void)co_await p->store->close(); }(&fixture));
-  fixture.run(1s);
+  CHECK(allocate(f, with_ip("10.0.0.1")) == Values{"already allocated"});
+  CHECK(allocate(f, service(), 2) == Values{"10.0.0.2", "is full"});
+  CHECK(allocate(f, service("ipFamilies: [IPv6], ports: [{port: 80}]"), 4) ==
+        Values{"fd00::1", "fd00::2", "fd00::3", "is full"});
+  f.create(kRanges, R"({"metadata":{"name":"wider"},"spec":{"cidrs":["10.0.0.0/29"]}})").value();
+  f.create(kRanges, R"({"metadata":{"name":"other"},"spec":{"cidrs":["10.1.0.0/30"]}})").value();
+  f.create(kAddresses, R"({"metadata":{"name":"10.0.0.4"},
+      "spec":{"parentRef":{"resource":"things","name":"t"}}})")
+      .value();
+  CHECK(allocate(f, with_ip("10.0.0.4")) == Values{"already allocated"});
+  CHECK(allocate(f, with_ip("10.1.0.1"), 2) == Values{"10.1.0.1", "already allocated"});
+  CHECK(allocate(f, service(), 5) ==
+        Values{"10.0.0.3", "10.0.0.5", "10.0.0.6", "10.1.0.2", "is full"});
+  f.run(f.client->remove(kRanges.at("", "other"), {})).value();
+  CHECK(allocate(f, with_ip("10.1.0.1")) == Values{"not in the valid range"});
 }
 
-TEST_CASE("Events written by a stopped server still expire") {
-  TwoServers fixture;
-  fixture.group.spawn("boot", fixture.boot());
-  fixture.run(1s);
-  const auto create_event = [](TwoServers* p, std::size_t server) -> Task<void> {
-    Value doc = parse(R"({"apiVersion":"v1","kind":"Event","metadata":{},"reason":"Tested",
-                          "involvedObject":{"kind":"Pod","namespace":"default","name":"p"}})");
-    doc.member("metadata").set("name", "e" + std::to_string(server));
-    registry::Target target{api::find_resource("", "v1", "events"), "default", "", ""};
-    registry::WriteContext context;
-    context.user = std::make_shared<registry::User>(registry::User{.name = "test"});
-    auto written =
-        co_await p->servers[server]->create(std::move(target), std::move(doc), std::move(context));
-    SKIFF_ASSERT(written, "the Event is created");
-  };
-  fixture.group.spawn("note", create_event(&fixture, 0));
-  fixture.run(1s);
-  fixture.first.cancel();
-  fixture.run(30min);
-  fixture.group.spawn("note", create_event(&fixture, 1));
-  fixture.run(1s);
-  const auto events = [&] {
-    return fixture.store->range(store::Range::prefix("/core/events/")).value().items.size();
-  };
-  CHECK(events() == 2);
-  fixture.run(90min);
-  CHECK(events() == 0);
-  fixture.group.cancel();
-  fixture.run(1s);
-  fixture.group.spawn(
-      "close", [](TwoServers* p) -> Task<void> { (void)co_await p->store->close(); }(&fixture));
-  fixture.run(1s);
+TEST_CASE("a Service that was stored without counters, as by an import, keeps its allocations") {
+  Fixture f;
+  // So many changes make the allocator load all Services again.
+  const std::size_t changes = GENERATE(1U, 1001U);
+  const store::Op op = store::testing::put("/core/services/default/old", R"({"spec":{
+      "type":"LoadBalancer","clusterIPs":["10.96.0.9"],"ports":[{"nodePort":30009}],
+      "healthCheckNodePort":30010}})");
+  f.run(f.store->commit(std::vector(changes, op))).back().value();
+  for (const Value& object : {with_ip("10.96.0.9"), with_port(30009), with_port(30010)}) {
+    CHECK(allocate(f, object, 3).count("already allocated") == 3);
+  }
 }
 
-}  // namespace allocations_test
+TEST_CASE("dynamic allocation avoids the static band, and ranges are checked") {
+  Fixture f;
+  const auto make = [&](const char* cidrs) {
+    return registry::ServiceAllocator::make(*f.store, f.random, cidrs, 30000, 32767);
+  };
+  auto allocator = make("10.96.0.0/20").value();
+  for (int i = 0; i < 200; ++i) {
+    registry::Dependencies write;
+    CHECK_FALSE(
+        allocator.take_ip("", registry::IpFamily::v4, write).value().starts_with("10.96.0."));
+    CHECK(allocator.take_port(0, {}, write).value() >= 30086);
+  }
+  for (const char* bad :
+       {"", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/31", "a/b", "10.0.0.0/8,10.1.0.0/16"}) {
+    INFO(bad);
+    CHECK_FALSE(make(bad).has_value());
+  }
+}
+
+}  // namespace skiff::test::allocations_test

@@ -1,8 +1,6 @@
-// Writes give the same results whether or not their steps run on other threads, and whether or not
-// they share the stored spec.
+// Batches of writes.
 #include <catch2/catch_test_macros.hpp>
 
-#include "skiff/lib/base/offload_batch.hpp"
 #include "unit/controlplane/registry/fixture.hpp"
 
 namespace batched_test {
@@ -24,7 +22,7 @@ client::Write write_of(Type type, int number, const char* subresource, const std
   return write;
 }
 
-// Large enough for a batch. Some are invalid.
+// Some are invalid.
 client::Write creation(int number) {
   client::Write write = write_of(
       Type::create, number, "",
@@ -60,60 +58,40 @@ struct Server : Fixture {
 
 }  // namespace
 
-TEST_CASE("batched writes have the results of others, and respect quotas") {
+TEST_CASE("a batch keeps the order of each object's writes, and respects quotas") {
   std::vector<client::Write> writes;
   for (int i = 0; i < kPods; ++i) {
     writes.push_back(creation(i));
     writes.push_back(write_of(Type::patch, i, "status", "status: {phase: Running}"));
     writes.push_back(write_of(Type::patch, i, "", "metadata: {labels: {a: b}}"));
-    writes.push_back(write_of(Type::remove, i, "", "{}"));
   }
-  const std::vector<std::string> expected = Server().write(writes);
-  CHECK(std::ranges::count_if(expected, [](auto& text) { return text[0] == '{'; }) == 4 * kQuota);
   Server server;
-  const BatchPool pool(server.env.executor, 0, 1);
-  CHECK(server.write(writes) == expected);
+  const std::vector<std::string> results = server.write(writes);
+  CHECK(std::ranges::count_if(results, [](auto& text) { return text[0] == '{'; }) == 3 * kQuota);
 }
 
-TEST_CASE("a batch creates nothing in a namespace that was deleted while it was planned") {
+TEST_CASE("a batch is one append to the log, also under a quota") {
   Server server;
-  const BatchPool pool(server.env.executor, 0, 1);
-  const client::Ref ns = client::resources::kNamespaces.at("", "deleted");
-  server.create(ns, R"({"metadata":{"name":"deleted"}})").value();
-  std::vector<client::Write> writes;
-  for (int i = 0; i < 200; ++i) {
-    client::Write& write = writes.emplace_back(creation(i));
-    write.ref = client::resources::kConfigMaps.at(ns.name, "");
-  }
-  std::vector<Result<ObjectPtr>> results;
-  asio::co_spawn(server.io, server.client->batch(std::move(writes)),
-                 [&](const std::exception_ptr&, auto done) { results = std::move(done); });
-  for (int i = 0; i < 20; ++i) server.step();  // the first writes are planned
-  server.run(server.client->remove(ns, {})).value();
-  REQUIRE(results.empty());
-  while (results.empty()) server.step();
-  for (const Result<ObjectPtr>& result : results)
-    REQUIRE((!result && result.error().code == Code::forbidden));
+  const auto& appends = server.metrics.counter("skiff_store_appends_total", "");
+  const double before = appends.value();
+  server.write({creation(0), creation(1), creation(2), creation(3)});
+  CHECK(appends.value() == before + 1);
 }
 
-TEST_CASE("batched dry runs take no node port from other writes") {
+TEST_CASE("a batch that is cancelled during admission writes nothing") {
   Server server;
-  const BatchPool pool(server.env.executor, 0, 1);
-  constexpr int kWrites = 16;
-  int ended = 0;
-  for (int i = 1; i <= kWrites; ++i) {
-    Value service = creation(i).object;
-    service.set("spec", parse(R"({"type":"NodePort","ports":[{"port":80,"nodePort":30080}]})"));
-    client::WriteOptions options;
-    options.dry_run = i < kWrites;
-    const client::Ref ref = client::resources::kServices.at("default", "");
-    asio::co_spawn(server.io, server.client->create(ref, service, options),
-                   [&](const std::exception_ptr&, const Result<ObjectPtr>& result) {
-                     CHECK((result ? "" : result.error().message) == "");
-                     ++ended;
-                   });
-  }
-  while (ended < kWrites) server.step();
+  server.webhook.slow = true;
+  const store::Revision revision = server.store->revision();
+  TaskGroup group(server.env.executor);
+  group.spawn("batch", [](client::Client* client) -> Task<void> {
+    co_await client->batch({creation(0), creation(1)});
+  }(server.client));
+  server.settle();
+  CHECK(server.webhook.slow_calls == 2);
+  group.cancel();
+  server.run(group.join());
+  server.run(server.clock.sleep_for(2s));
+  CHECK(server.store->revision() == revision);
 }
 
 TEST_CASE("a status patch changes neither the stored spec nor the version that readers hold") {

@@ -1,8 +1,6 @@
 // Writes whose objects, budgets or quotas change while they are admitted or committed.
 #include <catch2/catch_test_macros.hpp>
-#include <catch2/generators/catch_generators.hpp>
 
-#include "skiff/controlplane/registry/admission.hpp"
 #include "unit/controlplane/registry/fixture.hpp"
 
 namespace skiff::test::races_test {
@@ -19,29 +17,9 @@ const client::Ref kBudgets{"policy", "v1", "poddisruptionbudgets", "default", ""
 Value yaml(const std::string& text) { return api::parse_yaml(text).value(); }
 
 // The writes that start() begins wait in a validating hook until finish().
-struct Server final : Fixture, registry::Admission, registry::AdmissionPlugin {
-  explicit Server(bool shared) : Fixture({.shared = shared}) {
-    add(client::resources::kServiceAccounts.in("default"), "metadata: {name: default}");
-    registry->set_admission(this);
-  }
-  ~Server() override { registry->set_admission(nullptr); }
-
-  Task<Result<void>> authorize(const registry::User*, std::string_view, const registry::Target*,
-                               const registry::ListOptions*) override {
-    co_return Result<void>();
-  }
-  std::vector<registry::PluginEntry> plugins() override {
-    return {{registry::Plugin::extensions, {std::shared_ptr<void>(), this}}};
-  }
-  Task<Result<std::vector<Value>>> convert(api::ResourcePtr, std::vector<Value> docs) override {
-    co_return docs;
-  }
-  bool has_hooks(registry::Operation, const registry::Target&) override { return hooked; }
-  Task<Result<void>> validate_async(const registry::AdmissionRequest*) override {
-    ++calls;
-    co_await clock.sleep_for(1s);
-    co_return Result<void>();
-  }
+// Meanwhile, the other methods write through the leader.
+struct Server final : Fixture {
+  Server() { add(client::resources::kServiceAccounts.in("default"), "metadata: {name: default}"); }
 
   void start(Type type, const client::Ref& ref, const std::string& body, std::string uid = "") {
     std::vector<client::Write> writes(1);
@@ -49,31 +27,32 @@ struct Server final : Fixture, registry::Admission, registry::AdmissionPlugin {
     writes[0].ref = ref;
     writes[0].object = yaml(body);
     writes[0].delete_options.uid = std::move(uid);
+    settle();
     ++running;
-    hooked = true;
+    webhook.slow = true;
     asio::co_spawn(io, client->batch(std::move(writes)),
                    [this](const std::exception_ptr&, const std::vector<Result<ObjectPtr>>& done) {
                      if (!done.at(0)) errors.insert(done[0].error().code);
                      --running;
                    });
     settle();
-    hooked = false;
+    webhook.slow = false;
   }
   // Returns the errors.
   Codes finish() {
-    hooked = true;
+    webhook.slow = true;
     while (running > 0) step();
-    hooked = false;
+    webhook.slow = false;
     return std::exchange(errors, {});
   }
 
   ObjectPtr add(const client::Ref& ref, const std::string& body) {
-    return run(client->create(ref, yaml(body), {})).value();
+    return run(client_of(0).create(ref, yaml(body), {})).value();
   }
   void patch(const client::Ref& ref, const std::string& body) {
-    run(client->patch(ref, api::PatchType::merge, yaml(body), {})).value();
+    run(client_of(0).patch(ref, api::PatchType::merge, yaml(body), {})).value();
   }
-  void remove(const client::Ref& ref) { run(client->remove(ref, {})).value(); }
+  void remove(const client::Ref& ref) { run(client_of(0).remove(ref, {})).value(); }
   std::string add_pod(const std::string& name) {
     const ObjectPtr pod =
         add(kPods, "{metadata: {name: " + name + "}, spec: {containers: [{name: c, image: i}]}}");
@@ -91,8 +70,6 @@ struct Server final : Fixture, registry::Admission, registry::AdmissionPlugin {
           "metadata: {name: " + name + "}");
   }
 
-  bool hooked = false;
-  int calls = 0;
   int running = 0;
   Codes errors;
 };
@@ -100,13 +77,14 @@ struct Server final : Fixture, registry::Admission, registry::AdmissionPlugin {
 }  // namespace
 
 TEST_CASE("race: an eviction uses the budget as it is after admission") {
-  Server s(GENERATE(false, true));
+  Server s;
   for (const char* name : {"a", "b", "c"}) s.add_pod(name);
   SECTION("concurrent evictions") {
     s.add_budget("1");
     for (const char* name : {"a", "b", "c"}) s.evict(name);
     CHECK(s.finish() == Codes{Code::too_many_requests, Code::too_many_requests});
-    CHECK(s.calls == 3);
+    CHECK(s.webhook.slow_calls == 3);
+    CHECK((*s.get(kBudgets.at("default", "b")).value())["status"]["disruptedPods"].size() == 1);
   }
   SECTION("a new budget") {
     s.evict("a");
@@ -117,7 +95,7 @@ TEST_CASE("race: an eviction uses the budget as it is after admission") {
     s.add_budget("0");
     s.evict("a");
     CHECK(s.finish() == Codes{Code::too_many_requests});
-    CHECK(s.calls == 1);
+    CHECK(s.webhook.slow_calls == 1);
   }
   SECTION("a deleted pod is not charged") {
     s.add_budget("1");
@@ -129,7 +107,7 @@ TEST_CASE("race: an eviction uses the budget as it is after admission") {
 }
 
 TEST_CASE("race: a write that names a UID does not change another object of that name") {
-  Server s(GENERATE(false, true));
+  Server s;
   const client::Ref pod = kPods.at("default", "a");
   const std::string uid = s.add_pod("a");
   const std::string metadata = "metadata: {name: a, labels: {a: b}, uid: " + uid + "}\n";
@@ -144,15 +122,15 @@ TEST_CASE("race: a write that names a UID does not change another object of that
   REQUIRE(s.running == 6);
   s.remove(pod);
   s.add_pod("a");
-  const store::Revision revision = s.store->revision();
+  const std::string revision = s.run(s.client_of(0).get(pod)).value()->resource_version();
   const Codes errors = s.finish();
   CHECK(errors.count(Code::conflict) == 5);
   CHECK(errors.count(Code::invalid) == 1);
-  CHECK(s.store->revision() == revision);
+  CHECK(fmt::to_string(s.store->revision()) == revision);
 }
 
 TEST_CASE("race: a write is repeated from the request") {
-  Server s(GENERATE(false, true));
+  Server s;
   const client::Ref service = kServices.at("default", "a");
   const std::string body = "{metadata: {name: a}, spec: {type: NodePort, ports: [{port: 80}]}}";
   s.add(kServices, "{metadata: {name: a}, spec: {ports: [{port: 80}]}}");
@@ -164,7 +142,7 @@ TEST_CASE("race: a write is repeated from the request") {
 }
 
 TEST_CASE("race: nothing is created in a namespace that is deleted during admission") {
-  Server s(GENERATE(false, true));
+  Server s;
   s.add(client::resources::kNamespaces, "metadata: {name: other}");
   s.start(Type::create, kMaps.in("other"), "metadata: {name: a}");
   s.remove(client::resources::kNamespaces.at("", "other"));
@@ -172,7 +150,7 @@ TEST_CASE("race: nothing is created in a namespace that is deleted during admiss
 }
 
 TEST_CASE("race: a write does not release the quota of another with the same name") {
-  Server s(GENERATE(false, true));
+  Server s;
   s.add(client::resources::kResourceQuotas.in("default"),
         "{metadata: {name: q}, spec: {hard: {requests.storage: 10}}}");
   int created = 0, ended = 0;
@@ -192,20 +170,37 @@ TEST_CASE("race: a write does not release the quota of another with the same nam
 }
 
 TEST_CASE("race: a burst of writes fills a quota exactly") {
-  Server s(GENERATE(false, true));
+  Server s;
   s.add(client::resources::kResourceQuotas.in("default"),
         "{metadata: {name: q}, spec: {hard: {configmaps: 60}}}");
-  int ended = 0;
-  for (int i = 0; i < 100; ++i) {
-    asio::co_spawn(s.io, s.client->create(kMaps, yaml("metadata: {generateName: a}"), {}),
-                   [&](const std::exception_ptr&, const Result<ObjectPtr>& result) {
-                     if (!result) s.errors.insert(result.error().code);
-                     ++ended;
-                   });
+  for (const auto& result :
+       s.create_all(kMaps, std::vector(100, yaml("metadata: {generateName: a}")))) {
+    if (!result) s.errors.insert(result.error().code);
   }
-  while (ended < 100) s.step();
   CHECK(s.errors.size() == 40);
   CHECK(s.errors.count(Code::forbidden) == 40);
+}
+
+TEST_CASE("race: writes far below a quota do not conflict") {
+  Server s;
+  s.add(client::resources::kResourceQuotas.in("default"),
+        "{metadata: {name: q}, spec: {hard: {configmaps: 60}}}");
+  s.settle();
+  s.webhook.slow = true;
+  for (const auto& result :
+       s.create_all(kMaps, std::vector(50, yaml("metadata: {generateName: a}")))) {
+    CHECK(result.has_value());
+  }
+  CHECK(s.webhook.slow_calls == 50);
+}
+
+TEST_CASE("race: a write in admission holds no node port") {
+  Server s;
+  const std::string service =
+      "{metadata: {generateName: a}, spec: {type: NodePort, ports: [{port: 80, nodePort: 30080}]}}";
+  s.start(Type::create, kServices, service);
+  s.add(kServices, service);
+  CHECK(s.finish() == Codes{Code::invalid});
 }
 
 }  // namespace skiff::test::races_test

@@ -1,0 +1,171 @@
+// make_plan(): the stages of planning, and the webhook calls between them.
+#include "read/custom_versions.hpp"
+#include "skiff/api/views/admission.hpp"
+#include "skiff/controlplane/registry/tenant.hpp"
+#include "skiff/lib/base/offload.hpp"
+#include "storage/conversion.hpp"
+#include "storage/keys.hpp"
+#include "write/plan.hpp"
+
+namespace skiff::registry {
+namespace {
+
+Operation operation_of(const Write& write) {
+  switch (write.type) {
+    case Write::Type::create:
+      return Operation::create;
+    case Write::Type::remove:
+      return Operation::remove;
+    default:
+      return Operation::update;
+  }
+}
+
+// Whether an update or patch creates the object if it does not exist.
+bool may_turn_into_create(const Write& write) {
+  if (!write.target.subresource.empty()) return false;
+  if (write.type == Write::Type::patch) return write.patch_type == api::PatchType::apply;
+  return write.type == Write::Type::update &&
+         strategy_of(keys::stored(*write.target.resource)).create_on_update;
+}
+
+// Converts the existing object to the API version of the request.
+Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) {
+  const Target& target = write->target;
+  const auto item = core->store.get(keys::of(*target.resource, target.ns, target.name));
+  if (!item) co_return Result<void>();  // the draft step reports the error
+  std::vector<ItemPtr> items{served_item(*target.resource, *item)};
+  SKIFF_CO_CHECK(co_await convert_items(core, target.resource, &items));
+  plan->replaces = std::move(items.front());
+  co_return Result<void>();
+}
+
+Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
+                                          const WriteContext* context, Plan* plan) {
+  const AdmissionRequest request = admission_request(*write, *context, *plan);
+  std::function<Result<void>()> reinvoke;
+  Call call{*core, write->target, *request.resource, *context, plan->dependencies};
+  if (request.object && plan->is_object && call.target.subresource.empty()) {
+    // So a container that a webhook adds gets its token and its default limits too.
+    reinvoke = [&] { return run_mutating_plugins(call, plan->document, request.old); };
+  }
+  co_return co_await core->chain.call_mutating_hooks(&request, std::move(reinvoke));
+}
+
+Task<Result<void>> resume_validation(Core* core, const Write* write, const WriteContext* context,
+                                     Plan* plan) {
+  const AdmissionRequest request = admission_request(*write, *context, *plan);
+  co_return co_await core->chain.resume_validation(&request, &plan->validation);
+}
+
+constexpr std::size_t kExpansion = 4;  // from JSON to a document
+constexpr std::size_t kLargeWriteBytes = 128 * 1024;
+
+bool needs_external_admission(const Core& core, const Write& write) {
+  if (!core.admission) return false;
+  return converts_by_webhook(*write.target.resource) ||
+         core.chain.has_hooks(operation_of(write), write.target) ||
+         (may_turn_into_create(write) && core.chain.has_hooks(Operation::create, write.target));
+}
+
+// The CRD may have changed since the request was routed, or before that without this server
+// knowing. An outdated schema would silently prune new fields.
+Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
+  const api::Resource& routed = *target.resource;
+  const std::string name = std::string(routed.plural) + '.' + std::string(routed.group);
+  const ItemPtr crd = core.find("apiextensions.k8s.io", "customresourcedefinitions", "", name);
+  api::ResourcePtr served = core.catalog.find(routed.group, routed.version, routed.plural);
+  if (!crd || !served) {
+    return Error{Code::not_found, "the server could not find the requested resource"};
+  }
+  plan.dependencies.guards.push_back({store::Range::key(crd->key), crd->modified});
+  target.resource = std::move(served);
+  return {};
+}
+
+// As upstream, a Binding, Eviction or TokenRequest is admitted before it is evaluated: a webhook
+// may act on an eviction that the disruption budget refuses for now.
+bool is_evaluated_last(const Plan& plan) {
+  return plan.operation == Operation::create && !plan.is_object;
+}
+
+enum class Stage : std::uint8_t { requested, drafted, admitted, done };
+
+// Runs the stages after `stage` until the plan is done, or until admission has to suspend.
+Result<void> advance_plan(Core& core, Write& write, const WriteContext& context, Plan& plan,
+                          Stage& stage) {
+  if (stage == Stage::requested) {
+    SKIFF_CHECK(draft(core, write, context, plan));
+    stage = Stage::drafted;
+    if (plan.validation.with_hooks) return {};
+  }
+  if (stage == Stage::drafted) {
+    if (!is_evaluated_last(plan)) SKIFF_CHECK(finish(core, write, context, plan));
+    SKIFF_CHECK(admit(core, write, context, plan));
+    stage = Stage::admitted;
+    if (plan.validation.suspended) return {};
+  }
+  stage = Stage::done;
+  if (plan.creates_with_version) {
+    return bad_request("resourceVersion should not be set on objects to be created");
+  }
+  if (!is_evaluated_last(plan)) return {};
+  // Another object of that name has not been admitted, so the commit must fail for it.
+  const auto current = core.store.get(plan.replaces->key);
+  if (current && (*current)->created == plan.replaces->created) plan.replaces = *current;
+  return finish(core, write, context, plan);
+}
+
+}  // namespace
+
+// Some small requests can cause much work, such as custom resources with defaults and CEL rules;
+// they count as large.
+std::size_t size_of_work(const Core& core, const Write& write) {
+  const Target& t = write.target;
+  std::size_t bytes = write.object.footprint();
+  if (!t.name.empty()) {
+    const auto item = core.store.get(keys::of(*t.resource, t.ns, t.name));
+    if (item) bytes += kExpansion * (*item)->value.size();
+  }
+  const bool evaluates = t.resource->custom || t.resource->group == "apiextensions.k8s.io" ||
+                         t.resource->group == "admissionregistration.k8s.io";
+  const bool copies = std::ranges::any_of(write.object.items(), [](const Value& operation) {
+    return api::admissionv1::PatchOperation(operation).op() == "copy";
+  });
+  const bool amplifies = write.type != Write::Type::remove && (evaluates || copies);
+  return amplifies ? std::max(bytes, kLargeWriteBytes) : bytes;
+}
+
+Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* context, Plan* plan,
+                             KeyedMutex::Lock* lock) {
+  const std::vector<std::string> keys = keys_to_lock(*core, *write);
+  if (!keys.empty()) *lock = co_await core->locks.lock_all(keys);
+  Target& target = write->target;
+  if (target.resource->custom) SKIFF_CO_CHECK(use_current_definition(*core, target, *plan));
+  plan->validation.with_hooks = needs_external_admission(*core, *write);
+  if (core->admission && converts_by_webhook(*target.resource) &&
+      write->type != Write::Type::create) {
+    SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
+  }
+  plan->work_bytes = size_of_work(*core, *write);
+  Stage stage = Stage::requested;
+  const auto advance = [&] { return advance_plan(*core, *write, *context, *plan, stage); };
+  for (;;) {
+    // A webhook may have enlarged the document. No step after admission uses a worker.
+    if (stage != Stage::admitted &&
+        std::max(plan->work_bytes, plan->document.footprint()) >= kLargeWriteBytes) {
+      SKIFF_CO_CHECK(
+          co_await run_offloading(context->user ? tenant_of(context->user->name) : "", advance));
+    } else {
+      SKIFF_CO_CHECK(advance());
+    }
+    if (stage == Stage::done) co_return Result<void>();
+    // A webhook may write to the same object. The commit detects that.
+    lock->reset();
+    const auto call_hooks = stage == Stage::drafted ? run_mutating_admission : resume_validation;
+    SKIFF_CO_CHECK(co_await call_hooks(core, write, context, plan));
+    if (!keys.empty()) *lock = co_await core->locks.lock_all(keys);
+  }
+}
+
+}  // namespace skiff::registry
