@@ -27,14 +27,8 @@ class EvenNodes final : public scheduler::FilterPlugin {
 class NodeAnnotator final : public controllers::LoopController {
  public:
   explicit NodeAnnotator(controllers::Context context)
-      : LoopController(context), pods_(resource<corev1::Pod>()) {}
+      : LoopController(context, "node-annotator") {}
 
-  std::string_view name() const override { return "node-annotator"; }
-  void watch(client::WorkQueue& queue) override {
-    pods_.add_handler([&queue](const api::Ptr<corev1::Pod>&, const api::Ptr<corev1::Pod>& pod) {
-      if (pod) queue.add(pod->key());
-    });
-  }
   Task<Result<client::Outcome>> reconcile(api::NamespacedName key) override {
     constexpr const char* kAnnotation = "example.com/node";
     client::Outcome outcome;
@@ -48,7 +42,7 @@ class NodeAnnotator final : public controllers::LoopController {
   }
 
  private:
-  client::CachedResource<corev1::Pod> pods_;
+  client::CachedResource<corev1::Pod> pods_ = reconciles<corev1::Pod>();
 };
 
 class ExampleFeature final : public Feature {

@@ -1,7 +1,6 @@
 // Embeds a three-node cluster with a custom scheduler plugin and a custom controller.
 #include <cstdio>
-#include <skiff/api/client/reconcile.hpp>
-#include <skiff/api/client/typed_informer.hpp>
+#include <skiff/api/controller/controller.hpp>
 #include <skiff/api/editors/core.hpp>
 #include <skiff/features/simulated/cluster.hpp>
 using namespace skiff;
@@ -20,19 +19,12 @@ class Even final : public scheduler::FilterPlugin {
 };
 
 // Records each pod's node in a ConfigMap named after the pod.
-class NodeRecorder final : public client::Reconciler {
+class NodeRecorder final : public controllers::LoopController {
  public:
-  NodeRecorder(client::Client& client, client::InformerFactory& informers)
-      : config_maps_(client), pods_(informers) {}
-  std::string_view name() const override { return "node-recorder"; }
-  void watch(client::WorkQueue& queue) override {
-    pods_.add_handler([&queue](const api::Ptr<corev1::Pod>&, const api::Ptr<corev1::Pod>& pod) {
-      if (pod && !pod->spec().node_name().empty()) queue.add(pod->key());
-    });
-  }
+  explicit NodeRecorder(controllers::Context context) : LoopController(context, "node-recorder") {}
   Task<Result<client::Outcome>> reconcile(api::NamespacedName key) override {
     const api::Ptr<corev1::Pod> pod = pods_.get(key);
-    if (!pod) co_return client::Outcome{};
+    if (!pod || pod->spec().node_name().empty()) co_return client::Outcome{};
     api::Document<corev1::ConfigMap> record;
     record.edit().metadata().set_namespace(key.ns).set_name(key.name);
     record.edit().data().set("node", pod->spec().node_name());
@@ -42,8 +34,8 @@ class NodeRecorder final : public client::Reconciler {
   }
 
  private:
-  client::Resource<corev1::ConfigMap> config_maps_;
-  client::TypedInformer<corev1::Pod> pods_;
+  client::Resource<corev1::ConfigMap> config_maps_{*context_.client};
+  client::CachedResource<corev1::Pod> pods_ = reconciles<corev1::Pod>();
 };
 
 constexpr const char* kProfile = R"(
@@ -75,8 +67,8 @@ int main() {
   simulated::Cluster cluster(std::move(options));
 
   client::InformerFactory informers(cluster.env(), cluster.client());
-  NodeRecorder recorder(cluster.client(), informers);
-  client::run_reconciler(cluster.env(), cluster.tasks(), recorder, informers);
+  NodeRecorder recorder({cluster.env(), &cluster.client(), &informers});
+  recorder.start(cluster.tasks());
   informers.start(cluster.tasks());
 
   const auto applied = cluster.apply(kWeb);

@@ -55,4 +55,10 @@ std::string family_of(std::string_view ip) {
   return ip.find(':') == std::string_view::npos ? "IPv4" : "IPv6";
 }
 
+std::vector<api::NamespacedName> keys_of(const std::string& ns, std::vector<std::string> names) {
+  std::vector<api::NamespacedName> keys;
+  for (std::string& name : names) keys.push_back({ns, std::move(name)});
+  return keys;
+}
+
 }  // namespace skiff::controllers

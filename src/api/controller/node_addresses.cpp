@@ -154,15 +154,11 @@ Document<corev1::LoadBalancerStatus> node_addresses(
   return status;
 }
 
-void watch_node_addresses(client::TypedInformer<corev1::Node> nodes, std::string annotation,
-                          std::function<void(Duration delay)> changed) {
-  nodes.add_handler(
-      [nodes, annotation, changed = std::move(changed)](const auto& before, const auto& now) {
-        if (affects_balancer_addresses(*before, *now) ||
-            wellknown::runs_upstream_kubelet(*before) != wellknown::runs_upstream_kubelet(*now) ||
-            before->annotations()[annotation] != now->annotations()[annotation])
-          changed(batch_period(nodes.size()));
-      });
+bool affects_node_addresses(corev1::Node previous, corev1::Node current,
+                            std::string_view annotation) {
+  return affects_balancer_addresses(previous, current) ||
+         wellknown::runs_upstream_kubelet(previous) != wellknown::runs_upstream_kubelet(current) ||
+         previous.annotations()[annotation] != current.annotations()[annotation];
 }
 
 }  // namespace skiff::controllers

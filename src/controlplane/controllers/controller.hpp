@@ -1,4 +1,4 @@
-// The factories of most built-in controllers, and the aliases that all of them use.
+// The factories of the built-in controllers, and the aliases that all of them use.
 #pragma once
 
 #include <memory>
@@ -19,54 +19,75 @@ using client::CachedResource;
 using client::Informer;
 using client::Outcome;
 using client::Ref;
-using client::WorkQueue;
 using client::Write;
 
 namespace resources = client::resources;
 
-std::unique_ptr<Controller> make_api_service_registration(Context context, const Options& options);
-std::unique_ptr<Controller> make_api_service_availability(Context context, const Options& options);
-std::unique_ptr<Controller> make_custom_resource_definition(Context context,
-                                                            const Options& options);
-std::unique_ptr<Controller> make_attach_detach(Context context, const Options& options);
-std::unique_ptr<Controller> make_autoscaler(Context context, const Options& options);
-std::unique_ptr<Controller> make_bootstrap_signer(Context context, const Options& options);
-std::unique_ptr<Controller> make_cluster_dns(Context context, const Options& options);
-std::unique_ptr<Controller> make_certificate_approver(Context context, const Options& options);
-std::unique_ptr<Controller> make_certificate_signer(Context context, const Options& options);
-std::unique_ptr<Controller> make_claim_binder(Context context, const Options& options);
-std::unique_ptr<Controller> make_persistent_volume_controller(Context context,
-                                                              const Options& options);
-std::unique_ptr<Controller> make_local_path(Context context, const Options& options);
-std::unique_ptr<Controller> make_deployment(Context context, const Options& options);
-std::unique_ptr<Controller> make_replica_set(Context context, const Options& options);
-std::unique_ptr<Controller> make_replication_controller(Context context, const Options& options);
-std::unique_ptr<Controller> make_daemon_set(Context context, const Options& options);
-std::unique_ptr<Controller> make_job(Context context, const Options& options);
-std::unique_ptr<Controller> make_cron_job(Context context, const Options& options);
-std::unique_ptr<Controller> make_stateful_set(Context context, const Options& options);
-std::unique_ptr<Controller> make_load_balancer(Context context, const Options& options);
-std::unique_ptr<Controller> make_namespace(Context context, const Options& options);
-std::unique_ptr<Controller> make_service_account(Context context, const Options& options);
-std::unique_ptr<Controller> make_root_ca_publisher(Context context, const Options& options);
-std::unique_ptr<Controller> make_endpoints(Context context, const Options& options);
-std::unique_ptr<Controller> make_endpoint_slice(Context context, const Options& options);
-std::unique_ptr<Controller> make_endpoint_slice_mirroring(Context context, const Options& options);
-std::unique_ptr<Controller> make_flow_control(Context context, const Options& options);
-std::unique_ptr<Controller> make_garbage_collector(Context context, const Options& options);
-std::unique_ptr<Controller> make_node_ipam(Context context, const Options& options);
-std::unique_ptr<Controller> make_node_lifecycle(Context context, const Options& options);
-std::unique_ptr<Controller> make_taint_eviction(Context context, const Options& options);
-std::unique_ptr<Controller> make_disruption(Context context, const Options& options);
-std::unique_ptr<Controller> make_stale_disruption(Context context, const Options& options);
-std::unique_ptr<Controller> make_pod_gc(Context context, const Options& options);
-std::unique_ptr<Controller> make_claim_protection(Context context, const Options& options);
-std::unique_ptr<Controller> make_volume_protection(Context context, const Options& options);
-std::unique_ptr<Controller> make_attributes_class_protection(Context context,
-                                                             const Options& options);
-std::unique_ptr<Controller> make_resource_quota(Context context, const Options& options);
-std::unique_ptr<Controller> make_certificate_cleaner(Context context, const Options& options);
-std::unique_ptr<Controller> make_cluster_role_aggregation(Context context, const Options& options);
-std::unique_ptr<Controller> make_token_cleaner(Context context, const Options& options);
+// The cached objects that satisfy `predicate(T)`.
+template <class T>
+std::vector<Ptr<T>> all_where(client::TypedInformer<T> objects, const auto& predicate) {
+  std::vector<Ptr<T>> out;
+  for (Ptr<T> object : objects.all()) {
+    if (predicate(*object)) out.push_back(std::move(object));
+  }
+  return out;
+}
+
+// Returns null if the options or the Kubernetes release leave the controller nothing to do.
+using ControllerFactory = std::unique_ptr<Controller>(Context context, const Options& options);
+
+ControllerFactory make_api_service_availability;
+ControllerFactory make_api_service_registration;
+ControllerFactory make_attach_detach;
+ControllerFactory make_attributes_class_protection;
+ControllerFactory make_autoscaler;
+ControllerFactory make_bootstrap_signer;
+ControllerFactory make_certificate_approver;
+ControllerFactory make_certificate_cleaner;
+ControllerFactory make_certificate_signer;
+ControllerFactory make_claim_binder;
+ControllerFactory make_claim_protection;
+ControllerFactory make_cluster_dns;
+ControllerFactory make_cluster_role_aggregation;
+ControllerFactory make_cron_job;
+ControllerFactory make_custom_resource_definition;
+ControllerFactory make_daemon_set;
+ControllerFactory make_deployment;
+ControllerFactory make_device_taint_eviction;
+ControllerFactory make_disruption;
+ControllerFactory make_endpoint_slice;
+ControllerFactory make_endpoint_slice_mirroring;
+ControllerFactory make_endpoints;
+ControllerFactory make_ephemeral_volume;
+ControllerFactory make_flow_control;
+ControllerFactory make_garbage_collector;
+ControllerFactory make_ip_address_controller;
+ControllerFactory make_job;
+ControllerFactory make_load_balancer;
+ControllerFactory make_local_path;
+ControllerFactory make_namespace;
+ControllerFactory make_node_ipam;
+ControllerFactory make_node_lifecycle;
+ControllerFactory make_persistent_volume_controller;
+ControllerFactory make_pod_certificate_cleaner;
+ControllerFactory make_pod_gc;
+ControllerFactory make_pod_resource_claims;
+ControllerFactory make_policy_status;
+ControllerFactory make_replica_set;
+ControllerFactory make_replication_controller;
+ControllerFactory make_resource_claim_controller;
+ControllerFactory make_resource_quota;
+ControllerFactory make_root_ca_publisher;
+ControllerFactory make_runtime_class;
+ControllerFactory make_service_account;
+ControllerFactory make_service_account_token;
+ControllerFactory make_service_cidr;
+ControllerFactory make_stale_disruption;
+ControllerFactory make_stateful_set;
+ControllerFactory make_storage_migration;
+ControllerFactory make_taint_eviction;
+ControllerFactory make_token_cleaner;
+ControllerFactory make_trust_bundle_publisher;
+ControllerFactory make_volume_protection;
 
 }  // namespace skiff::controllers

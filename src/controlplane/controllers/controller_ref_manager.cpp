@@ -6,6 +6,7 @@
 namespace skiff::controllers {
 namespace {
 
+using AnyInformer = client::TypedInformer<metav1::PartialObjectMetadata>;
 using AnyObject = Ptr<metav1::PartialObjectMetadata>;
 
 std::string orphan_key(const std::string& ns) { return "orphans in " + ns; }
@@ -36,54 +37,38 @@ ClaimAction claim_action(api::ObjectView owner, const api::LabelSelector& select
   return matches && !object.deleting() ? ClaimAction::adopt : ClaimAction::ignore;
 }
 
-BaseControllerRefManager::BaseControllerRefManager(Context context, Informer& owners,
+BaseControllerRefManager::BaseControllerRefManager(LoopController& loop, Informer& owners,
                                                    Informer& children, std::string_view kind,
-                                                   SelectorOf selector_of, std::string finalizer)
-    : context_(context),
+                                                   SelectorOf selector_of, Duration max_delay,
+                                                   std::string finalizer)
+    : loop_(loop),
       owners_(&owners),
       children_(&children),
       kind_(kind),
       selector_of_(selector_of),
-      finalizer_(std::move(finalizer)) {
+      finalizer_(std::move(finalizer)),
+      max_delay_(max_delay) {
   index_by_controller(children);
-}
-
-void BaseControllerRefManager::watch_children(WorkQueue& queue, Duration max_delay) {
-  max_delay_ = max_delay;
-  queue_ = &queue;
-  const client::TypedInformer<metav1::PartialObjectMetadata> children(*children_);
-  children.add_handler([this](const AnyObject& previous, const AnyObject& current) {
-    const metav1::OwnerReference before = api::controller_of(*previous);
-    const metav1::OwnerReference after = api::controller_of(*current);
-    if (before.is_set() && before != after) enqueue_owner(*previous);
-    if (after.is_set()) {
-      enqueue_owner(*current);
-    } else if (current && !current->deleting()) {
-      enqueue_adopters(*current);
-    }
+  loop.on_change(AnyInformer(children), [this](const AnyObject&, const AnyObject& child) {
+    if (child && !api::controller_of(*child).is_set() && !child->deleting())
+      enqueue_adopters(*child);
   });
 }
 
-void BaseControllerRefManager::watch_owners() {
-  owners_->add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-    if (previous && current && previous->generation() == current->generation()) {
-      enqueue_batched(api::ObjectView(current->root()));
-    } else {
-      queue_->add((current ? current : previous)->key());
-    }
+void BaseControllerRefManager::reconciles_owners() {
+  loop_.on_change(AnyInformer(*owners_), [this](const AnyObject& previous,
+                                                const AnyObject& current) {
+    const bool same_spec = previous && current && previous->generation() == current->generation();
+    loop_.enqueue(current ? current : previous, same_spec ? batch_delay(*current) : Duration{});
   });
 }
 
-void BaseControllerRefManager::enqueue_owner(api::ObjectView child) {
-  const metav1::OwnerReference reference = api::controller_of(child);
-  if (reference.kind() != kind_) return;
-  const AnyObject owner(owners_->get(child.ns(), reference.name()));
-  if (owner && owner->uid() == reference.uid()) enqueue_batched(*owner);
+Duration BaseControllerRefManager::batch_delay(api::ObjectView owner) const {
+  return std::min(batch_period(children_->count_by_index(kByController, owner.uid())), max_delay_);
 }
 
 void BaseControllerRefManager::enqueue_batched(api::ObjectView owner) {
-  const Duration delay = batch_period(children_->count_by_index(kByController, owner.uid()));
-  queue_->add_after(owner.key(), std::min(delay, max_delay_));
+  loop_.enqueue(owner.key(), batch_delay(owner));
 }
 
 void BaseControllerRefManager::enqueue_adopters(api::ObjectView orphan) {
@@ -133,7 +118,7 @@ Task<Result<void>> BaseControllerRefManager::adopt(ObjectPtr owner, std::vector<
                                                    Outcome* outcome,
                                                    std::vector<ObjectPtr>* adopted) {
   Ref at = owners_->ref().at(owner->key());
-  SKIFF_CO_TRY(const ObjectPtr fresh, co_await context_.client->get(at));
+  SKIFF_CO_TRY(const ObjectPtr fresh, co_await loop_.context().client->get(at));
   if (fresh->uid() != owner->uid()) {
     co_return Error{Code::conflict,
                     kind_ + " " + owner->key().to_string() +
@@ -175,7 +160,7 @@ Task<Result<void>> BaseControllerRefManager::update_all(std::vector<ObjectPtr> o
       change(next.edit().metadata());
       writes.push_back(update_write(children_->ref(), std::move(next)));
     }
-    const auto results = co_await context_.client->batch(std::move(writes));
+    const auto results = co_await loop_.context().client->batch(std::move(writes));
     for (const auto& result : results) {
       if (result) {
         outcome->wrote(*children_, **result);

@@ -28,13 +28,9 @@ ClaimAction claim_action(api::ObjectView owner, const api::LabelSelector& select
 // The part of ControllerRefManager that does not depend on the kinds.
 class BaseControllerRefManager {
  public:
-  // Enqueues the owner when a child changes, and all potential adopters when an orphan changes.
-  // Changes of many children are batched, for `max_delay` at most.
-  void watch_children(WorkQueue& queue, Duration max_delay = Duration::max());
-  // Enqueues a changed owner. An update of its status is batched like those of its children.
-  // Requires watch_children().
-  void watch_owners();
-
+  // Like LoopController::reconciles() for the owners, but an update of the status is batched like
+  // the changes of children.
+  void reconciles_owners();
   // Enqueues `owner` after the delay that batches the changes of its children.
   void enqueue_batched(api::ObjectView owner);
 
@@ -45,8 +41,11 @@ class BaseControllerRefManager {
  protected:
   using SelectorOf = Result<api::LabelSelector> (*)(api::ObjectView owner);
 
-  BaseControllerRefManager(Context context, Informer& owners, Informer& children,
-                           std::string_view kind, SelectorOf selector_of, std::string finalizer);
+  BaseControllerRefManager(LoopController& loop, Informer& owners, Informer& children,
+                           std::string_view kind, SelectorOf selector_of, Duration max_delay,
+                           std::string finalizer);
+
+  Duration batch_delay(api::ObjectView owner) const;
 
   std::vector<ObjectPtr> children_of(api::ObjectView owner) const;
   std::vector<ObjectPtr> candidates(api::ObjectView owner) const;
@@ -56,7 +55,6 @@ class BaseControllerRefManager {
  private:
   using Change = std::function<void(api::Editor<metav1::ObjectMeta>)>;
 
-  void enqueue_owner(api::ObjectView child);
   void enqueue_adopters(api::ObjectView orphan);
   Task<Result<void>> adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans, Outcome* outcome,
                            std::vector<ObjectPtr>* adopted);
@@ -65,30 +63,32 @@ class BaseControllerRefManager {
   Task<Result<void>> update_all(std::vector<ObjectPtr> objects, Change change, Outcome* outcome,
                                 std::vector<ObjectPtr>* written);
 
-  Context context_;
+  LoopController& loop_;
   Informer* owners_;
   Informer* children_;
   std::string kind_;
   SelectorOf selector_of_;
   std::string finalizer_;
-  WorkQueue* queue_ = nullptr;
-  Duration max_delay_{};
+  Duration max_delay_;
 };
 
-// The children of one kind of owner, and the handlers that turn their changes into keys of owners.
+// The children of one kind of owner. `loop` owns() them, and also reconciles the potential
+// adopters of an orphan.
 template <class Child>
 class ControllerRefManager : public BaseControllerRefManager {
  public:
   using Children = std::vector<Ptr<Child>>;
 
-  // `finalizer`: one that children get when they are adopted and lose when they are released.
+  // Changes of many children are batched, for `max_delay` at most. `finalizer`: one that children
+  // get when they are adopted and lose when they are released.
   template <class Owner>
-  ControllerRefManager(Context context, const client::TypedInformer<Owner>& owners,
-                       std::string finalizer = "")
-      : BaseControllerRefManager(
-            context, owners.untyped(), context.informers->get(client::ref_of<Child>()),
-            Owner::kResource.kind, &parse_selector<Owner>, std::move(finalizer)),
-        resource_(*context.client, *context.informers) {}
+  ControllerRefManager(LoopController& loop, const client::TypedInformer<Owner>& owners,
+                       Duration max_delay = Duration::max(), std::string finalizer = "")
+      : BaseControllerRefManager(loop, owners.untyped(), loop.resource<Child>().untyped(),
+                                 Owner::kResource.kind, &parse_selector<Owner>, max_delay,
+                                 std::move(finalizer)),
+        resource_(loop.owns<Child>(owners, when::Always(),
+                                   [this](api::ObjectView owner) { return batch_delay(owner); })) {}
 
   const CachedResource<Child>& resource() const noexcept { return resource_; }
 

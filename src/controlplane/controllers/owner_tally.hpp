@@ -65,16 +65,13 @@ class OwnerTallies {
       std::function<TallyPtr(OwnerPtr owner, api::LabelSelector, std::vector<PodPtr> pods)>;
 
   // `pods` must outlive this object.
-  OwnerTallies(const Env& env, std::string controller, ControllerRefManager<corev1::Pod>& pods,
+  OwnerTallies(LoopController& loop, ControllerRefManager<corev1::Pod>& pods,
                Factory make = construct)
       : pods_(pods),
         make_(std::move(make)),
-        scan_counter_(env, std::move(controller)),
-        incremental_(sees_all_changes(env)) {}
-
-  // Starts passing changes of pods to the tallies.
-  void watch() {
-    pods_.resource().add_handler([this](const PodPtr& previous, const PodPtr& current) {
+        scan_counter_(loop.context().env, std::string(loop.name())),
+        incremental_(sees_all_changes(loop.context().env)) {
+    loop.on_change(pods.resource(), [this](const PodPtr& previous, const PodPtr& current) {
       if (tallies_.empty()) return;
       if (previous) record(*previous, current);
       if (current) record(*current, current);

@@ -20,7 +20,6 @@ using api::batchv1::Job;
 using client::Informer;
 using client::Outcome;
 using client::Ref;
-using client::WorkQueue;
 namespace resources = client::resources;
 
 const Ref kCharts{"helm.cattle.io", "v1", "helmcharts"};
@@ -45,30 +44,18 @@ bool belongs_to(const api::Object& candidate, const api::Object& chart) {
 class HelmController final : public controllers::LoopController {
  public:
   HelmController(controllers::Context context, HelmSettings settings)
-      : LoopController(context),
+      : LoopController(context, "helm"),
         settings_(std::move(settings)),
         crd_informers_(context.env, *context.client),
         charts_(crd_informers_.get(kCharts)),
-        configs_(crd_informers_.get(kConfigs)),
-        jobs_(*context.client, informer(resources::kJobs)) {}
-
-  std::string_view name() const override { return "helm"; }
+        configs_(crd_informers_.get(kConfigs)) {
+    reconciles(client::CachedResource<HelmChart>(*context.client, charts_));
+    reconciles(client::CachedResource<HelmChartConfig>(*context.client, configs_));
+    watches<Job>([](Job job) { return NamespacedName{job.ns(), job.labels()[kHelmChartLabel]}; });
+  }
 
   // Its CRDs must be established, by the CRD controller, before they can be watched.
   void start(TaskGroup& group) override { group.spawn("helm kinds", start_when_served(&group)); }
-
-  void watch(WorkQueue& queue) override {
-    const auto enqueue = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      queue.add((current ? current : previous)->key());
-    };
-    charts_.add_handler(enqueue);
-    configs_.add_handler(enqueue);
-    jobs_.add_handler([&queue](const Ptr<Job>& previous, const Ptr<Job>& current) {
-      const Job job = current ? *current : *previous;
-      const std::string& chart = job.labels()[kHelmChartLabel];
-      if (!chart.empty()) queue.add({job.ns(), chart});
-    });
-  }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
@@ -89,7 +76,7 @@ class HelmController final : public controllers::LoopController {
   client::InformerFactory crd_informers_;
   Informer& charts_;
   Informer& configs_;
-  client::CachedResource<Job> jobs_;
+  client::CachedResource<Job> jobs_ = resource<Job>();
 };
 
 Task<Result<void>> HelmController::create_crds() {

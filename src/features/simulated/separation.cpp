@@ -11,19 +11,15 @@ class NodeSeparation final : public controllers::LoopController {
   using NodePtr = api::Ptr<api::corev1::Node>;
 
   NodeSeparation(controllers::Context context, NodeKind preferred)
-      : LoopController(context), nodes_(resource<api::corev1::Node>()), preferred_(preferred) {}
-
-  std::string_view name() const override { return "simulated-node-separation"; }
-
-  void watch(client::WorkQueue& queue) override {
-    nodes_.add_handler([this, &queue](const NodePtr& previous, const NodePtr& current) {
+      : LoopController(context, "simulated-node-separation"), preferred_(preferred) {
+    on_change(nodes_, [this](const NodePtr& previous, const NodePtr& current) {
       const bool was_mixed = is_mixed();
       if (const auto kind = kind_of(previous)) --counts_[*kind];
       if (const auto kind = kind_of(current)) ++counts_[*kind];
       if (was_mixed != is_mixed()) {
-        for (const NodePtr& node : nodes_.all()) queue.add(node->key());
+        enqueue(nodes_.all());
       } else if (current && (is_mixed() || current->labels().contains(kSimulatedNode))) {
-        queue.add(current->key());
+        enqueue(current->key());
       }
     });
   }
@@ -71,7 +67,7 @@ class NodeSeparation final : public controllers::LoopController {
     return next;
   }
 
-  client::CachedResource<api::corev1::Node> nodes_;
+  client::CachedResource<api::corev1::Node> nodes_ = resource<api::corev1::Node>();
   NodeKind preferred_;
   std::map<NodeKind, std::int64_t> counts_;
 };

@@ -27,4 +27,7 @@ inline Duration batch_period(std::size_t parts) {
 // "IPv4" or "IPv6" for an address.
 std::string family_of(std::string_view ip);
 
+// The keys of `names` in the namespace `ns`.
+std::vector<api::NamespacedName> keys_of(const std::string& ns, std::vector<std::string> names);
+
 }  // namespace skiff::controllers

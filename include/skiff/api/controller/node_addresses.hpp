@@ -26,11 +26,10 @@ api::Document<api::corev1::LoadBalancerStatus> node_addresses(
     client::TypedInformer<api::corev1::Node> nodes, std::span<const ExposedPort> ports = {},
     const std::function<bool(api::corev1::Node)>& serves = nullptr);
 
-// Calls `changed` when node_addresses() may have changed. `delay` is how long the caller should
-// collect further changes before it acts on them; it grows with the cluster. `annotation` is
-// the one that `serves` reads.
-void watch_node_addresses(client::TypedInformer<api::corev1::Node> nodes, std::string annotation,
-                          std::function<void(Duration delay)> changed);
+// Whether a change of a node may change node_addresses(). Either may be unset. `annotation` is the
+// one that `serves` reads.
+bool affects_node_addresses(api::corev1::Node previous, api::corev1::Node current,
+                            std::string_view annotation);
 
 // The maximum number of addresses to publish. Clients need only a few.
 inline constexpr std::size_t kMaxBalancerAddresses = 32;

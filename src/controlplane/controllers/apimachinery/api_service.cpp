@@ -32,24 +32,9 @@ std::vector<std::string> api_service_names(Crd definition) {
 class ApiServiceRegistration final : public LoopController {
  public:
   explicit ApiServiceRegistration(Context context)
-      : LoopController(context),
-        api_services_(resource<APIService>()),
-        definitions_(resource<Crd>()) {
+      : LoopController(context, "apiservice-registration") {
     definitions_.add_index(kByGroupVersion, api_service_names);
-  }
-
-  std::string_view name() const override { return "apiservice-registration"; }
-
-  void watch(WorkQueue& queue) override {
-    api_services_.add_handler([&queue](const auto& previous, const auto& current) {
-      queue.add((current ? current : previous)->key());
-    });
-    definitions_.add_handler([&queue](const auto& previous, const auto& current) {
-      for (const auto& definition : {previous, current}) {
-        for (std::string& service : api_service_names(*definition))
-          queue.add({"", std::move(service)});
-      }
-    });
+    watches<Crd>([](Crd definition) { return keys_of("", api_service_names(definition)); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -80,8 +65,8 @@ class ApiServiceRegistration final : public LoopController {
   }
 
  private:
-  CachedResource<APIService> api_services_;
-  CachedResource<Crd> definitions_;
+  CachedResource<APIService> api_services_ = reconciles<APIService>();
+  CachedResource<Crd> definitions_ = resource<Crd>();
 };
 
 // Available services are rechecked periodically, because network failures produce no event.
@@ -93,33 +78,18 @@ constexpr std::size_t kAttempts = 5;
 class ApiServiceAvailability final : public LoopController {
  public:
   ApiServiceAvailability(Context context, std::function<http::TlsIdentity()> front_proxy)
-      : LoopController(context),
-        front_proxy_(std::move(front_proxy)),
-        api_services_(resource<APIService>()),
-        services_(resource<corev1::Service>()),
-        slices_(resource<api::discoveryv1::EndpointSlice>()) {
+      : LoopController(context, "apiservice-availability"), front_proxy_(std::move(front_proxy)) {
     slices_.add_index(kByService, service_of_slice);
     api_services_.add_index(kByService, [](APIService api_service) {
       return std::vector{backing_service(api_service).to_string()};
     });
-  }
-
-  std::string_view name() const override { return "apiservice-availability"; }
-
-  void watch(WorkQueue& queue) override {
-    api_services_.add_handler([&queue](const auto& previous, const auto& current) {
-      if (!current) return;
-      // Ignore this controller's own status updates.
-      const bool same = previous && previous->spec() == current->spec() &&
-                        api::find_condition(current->status(), "Available").is_set();
-      if (!same) queue.add(current->key());
+    // Ignores this controller's own status updates.
+    reconciles<APIService>([](APIService previous, APIService current) {
+      return previous.spec() != current.spec() ||
+             !api::find_condition(current.status(), "Available").is_set();
     });
-    services_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      enqueue_backed_by(queue, (current ? current : previous)->key().to_string());
-    });
-    slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      enqueue_backed_by(queue, service_of_slice(current ? *current : *previous).front());
-    });
+    watches(services_, [this](auto service) { return backed_by(service.key()); });
+    watches(slices_, [this](auto slice) { return backed_by(service_key(slice)); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -130,10 +100,8 @@ class ApiServiceAvailability final : public LoopController {
     const auto reference = api_service.spec().service();
     return {reference.namespace_(), reference.name()};
   }
-  void enqueue_backed_by(WorkQueue& queue, const std::string& service) const {
-    for (const auto& api_service : api_services_.by_index(kByService, service)) {
-      queue.add(api_service->key());
-    }
+  std::vector<Ptr<APIService>> backed_by(const NamespacedName& service) const {
+    return api_services_.by_index(kByService, service.to_string());
   }
   // `reason` is why the APIService is unavailable, or "" if it is available or deleted.
   void record_availability(const std::string& name, const std::string& reason) const {
@@ -154,9 +122,10 @@ class ApiServiceAvailability final : public LoopController {
   Task<Result<void>> probe(Ptr<APIService> api_service, std::vector<std::string> endpoints);
 
   std::function<http::TlsIdentity()> front_proxy_;
-  CachedResource<APIService> api_services_;
-  CachedResource<corev1::Service> services_;
-  CachedResource<api::discoveryv1::EndpointSlice> slices_;
+  CachedResource<APIService> api_services_ = resource<APIService>();
+  CachedResource<corev1::Service> services_ = resource<corev1::Service>();
+  CachedResource<api::discoveryv1::EndpointSlice> slices_ =
+      resource<api::discoveryv1::EndpointSlice>();
   std::map<std::string, Backoff> retries_;  // by unavailable APIService
 };
 

@@ -85,26 +85,18 @@ Document<apiextensionsv1::CustomResourceDefinitionStatus> naming_status(Crd defi
 
 class CrdController final : public LoopController {
  public:
-  explicit CrdController(Context context)
-      : LoopController(context), definitions_(resource<Crd>()) {}
-
-  std::string_view name() const override { return "customresourcedefinition"; }
-
-  void watch(WorkQueue& queue) override {
-    definitions_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (current) {
-        queue.add(current->key());
-        if (!previous || previous->status().accepted_names() == current->status().accepted_names())
-          return;
-      } else {
-        claimed_.erase(previous->uid());
-      }
-      // Some of its names may be free now, so requeue CRDs that had a name conflict.
-      for (const auto other : definitions_.all()) {
-        const bool waits =
-            api::find_condition(other->status(), "NamesAccepted").status() == "False";
-        if (waits && other->spec().group() == previous->spec().group()) queue.add(other->key());
-      }
+  explicit CrdController(Context context) : LoopController(context, "customresourcedefinition") {
+    on_delete(definitions_, [this](Crd definition) { claimed_.erase(definition.uid()); });
+    // Some of its names may be free now.
+    const auto with_name_conflicts = [this](Crd changed) {
+      return all_where(definitions_, [&](Crd other) {
+        return other.spec().group() == changed.spec().group() &&
+               api::find_condition(other.status(), "NamesAccepted").status() == "False";
+      });
+    };
+    watches<Crd>(with_name_conflicts, [](Crd previous, Crd current) {
+      return !current.is_set() || (previous.is_set() && previous.status().accepted_names() !=
+                                                            current.status().accepted_names());
     });
   }
 
@@ -115,7 +107,7 @@ class CrdController final : public LoopController {
   Task<Result<Outcome>> clean_up(Ptr<Crd> definition);
   Task<Result<std::size_t>> remove_objects(CustomResource custom);
 
-  CachedResource<Crd> definitions_;
+  CachedResource<Crd> definitions_ = reconciles<Crd>();
   // Accepted names that may not have reached the cache yet, by the CRD's UID.
   std::map<std::string, Document<CrdNames>> claimed_;
 };

@@ -10,30 +10,20 @@ constexpr const char* kByLevel = "priority-level";
 
 class FlowControlController final : public LoopController {
  public:
-  explicit FlowControlController(Context context)
-      : LoopController(context),
-        schemas_(resource<FlowSchema>()),
-        levels_(resource<PriorityLevel>()) {
+  explicit FlowControlController(Context context) : LoopController(context, "flowcontrol") {
     schemas_.add_index(kByLevel, [](FlowSchema schema) { return std::vector{level_of(schema)}; });
-  }
-
-  std::string_view name() const override { return "flowcontrol"; }
-
-  // Keys are "schema/NAME" and "level/NAME", written as namespace and name.
-  void watch(WorkQueue& queue) override {
-    for (const auto& entry : default_levels_) queue.add({kLevel, entry.first});
-    for (const auto& entry : default_schemas_) queue.add({kSchema, entry.first});
-    schemas_.add_handler([&queue](const auto& previous, const auto& current) {
-      queue.add({kSchema, (current ? current : previous)->name()});
-    });
-    levels_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      const std::string& level = (current ? current : previous)->name();
-      queue.add({kLevel, level});
-      if (previous && current) return;
-      for (const auto& schema : schemas_.by_index(kByLevel, level)) {
-        queue.add({kSchema, schema->name()});
-      }
-    });
+    // Keys are "schema/NAME" and "level/NAME", written as namespace and name.
+    for (const auto& entry : default_levels_) enqueue({kLevel, entry.first});
+    for (const auto& entry : default_schemas_) enqueue({kSchema, entry.first});
+    watches<FlowSchema>([](auto schema) { return NamespacedName{kSchema, schema.name()}; });
+    watches<PriorityLevel>([](auto level) { return NamespacedName{kLevel, level.name()}; });
+    const auto schemas_of = [this](PriorityLevel level) {
+      Keys keys;
+      for (const auto& schema : schemas_.by_index(kByLevel, level.name()))
+        keys.push_back({kSchema, schema->name()});
+      return keys;
+    };
+    watches<PriorityLevel>(schemas_of, when::created_or_deleted);
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -82,8 +72,8 @@ class FlowControlController final : public LoopController {
 
   const FlowDefaults<FlowSchema> default_schemas_ = default_flow_schemas();
   const FlowDefaults<PriorityLevel> default_levels_ = default_priority_levels();
-  CachedResource<FlowSchema> schemas_;
-  CachedResource<PriorityLevel> levels_;
+  CachedResource<FlowSchema> schemas_ = resource<FlowSchema>();
+  CachedResource<PriorityLevel> levels_ = resource<PriorityLevel>();
 };
 
 }  // namespace

@@ -10,17 +10,7 @@ namespace {
 class PolicyStatus final : public LoopController {
  public:
   explicit PolicyStatus(Context context)
-      : LoopController(context),
-        policies_(resource<ValidatingAdmissionPolicy>()),
-        definitions_(resource<Crd>()) {}
-
-  std::string_view name() const override { return "validatingadmissionpolicy-status"; }
-
-  void watch(WorkQueue& queue) override {
-    policies_.add_handler([&queue](const auto&, const auto& current) {
-      if (current) queue.add(current->key());
-    });
-  }
+      : LoopController(context, "validatingadmissionpolicy-status") {}
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
@@ -61,8 +51,8 @@ class PolicyStatus final : public LoopController {
     return {};
   }
 
-  CachedResource<ValidatingAdmissionPolicy> policies_;
-  CachedResource<Crd> definitions_;
+  CachedResource<ValidatingAdmissionPolicy> policies_ = reconciles<ValidatingAdmissionPolicy>();
+  CachedResource<Crd> definitions_ = resource<Crd>();
 };
 
 }  // namespace

@@ -29,6 +29,4 @@ using FindType = std::function<NamedType(const std::string& group, const std::st
 // Returns status.typeChecking of the policy, which is empty if nothing is wrong.
 Document<TypeChecking> check_types(ValidatingAdmissionPolicy policy, const FindType& find);
 
-std::unique_ptr<Controller> make_policy_status(Context context, const Options& options);
-
 }  // namespace skiff::controllers

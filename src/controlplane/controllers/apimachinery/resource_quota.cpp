@@ -16,40 +16,21 @@ using api::QuotaTally;
 
 class ResourceQuotaController final : public LoopController {
  public:
-  explicit ResourceQuotaController(Context context)
-      : LoopController(context),
-        quotas_(resource<corev1::ResourceQuota>()),
-        definitions_(resource<Crd>()),
-        claims_(resource<api::resourcev1::ResourceClaim>()),
-        device_classes_(resource<api::resourcev1::DeviceClass>()) {
+  explicit ResourceQuotaController(Context context) : LoopController(context, "resourcequota") {
     // Other controllers watch these anyway. Further resources are watched once a quota names them.
     for (const Ref& ref : {resources::kPods, resources::kServices, resources::kResourceQuotas}) {
       track_usage(informer(ref));
     }
+    on_change(definitions_, [this](const auto& previous, const auto& current) {
+      crd_changed(current ? *current : *previous, !current);
+    });
+    watches(claims_, [this](auto claim) { return quotas_.in_namespace(claim.ns()); });
+    watches(device_classes_, [this](auto) { return quotas_.all(); });
   }
-
-  std::string_view name() const override { return "resourcequota"; }
 
   void start(TaskGroup& group) override {
     group_ = &group;
     LoopController::start(group);
-  }
-
-  void watch(WorkQueue& queue) override {
-    queue_ = &queue;
-    quotas_.add_handler([&queue](const auto& previous, const auto& current) {
-      queue.add((current ? current : previous)->key());
-    });
-    definitions_.add_handler([this](const auto& previous, const auto& current) {
-      crd_changed(current ? *current : *previous, !current);
-    });
-    claims_.add_handler([this](const auto& previous, const auto& current) {
-      const std::string& ns = (current ? current : previous)->ns();
-      for (const auto& quota : quotas_.in_namespace(ns)) queue_->add(quota->key());
-    });
-    device_classes_.add_handler([this](const auto&, const auto&) {
-      for (const auto& [key, tally] : tallies_) queue_->add(key);
-    });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -81,12 +62,13 @@ class ResourceQuotaController final : public LoopController {
   };
   static Task<void> run(std::shared_ptr<OwnSource> source);
 
-  CachedResource<corev1::ResourceQuota> quotas_;
-  CachedResource<Crd> definitions_;
-  CachedResource<api::resourcev1::ResourceClaim> claims_;
-  CachedResource<api::resourcev1::DeviceClass> device_classes_;
+  CachedResource<corev1::ResourceQuota> quotas_ = reconciles<corev1::ResourceQuota>();
+  CachedResource<Crd> definitions_ = resource<Crd>();
+  CachedResource<api::resourcev1::ResourceClaim> claims_ =
+      resource<api::resourcev1::ResourceClaim>();
+  CachedResource<api::resourcev1::DeviceClass> device_classes_ =
+      resource<api::resourcev1::DeviceClass>();
   TaskGroup* group_ = nullptr;
-  WorkQueue* queue_ = nullptr;
   std::map<GroupResource, Informer*> sources_;
   std::map<GroupResource, std::shared_ptr<OwnSource>> own_sources_;
   std::map<NamespacedName, QuotaTally> tallies_;
@@ -107,7 +89,7 @@ void ResourceQuotaController::object_changed(const GroupResource& group_resource
   for (auto at = tallies_.lower_bound({ns, ""}); at != tallies_.end() && at->first.ns == ns; ++at) {
     const bool differs = at->second.change(group_resource, previous ? &previous->root() : nullptr,
                                            current ? &current->root() : nullptr);
-    if (differs) queue_->add(at->first);
+    if (differs) enqueue(at->first);
   }
 }
 
@@ -132,7 +114,7 @@ void ResourceQuotaController::close_source(const GroupResource& group_resource) 
   }
   std::erase_if(tallies_, [&](const auto& entry) {
     if (!entry.second.group_resources().contains(group_resource)) return false;
-    queue_->add(entry.first);
+    enqueue(entry.first);
     return true;
   });
 }

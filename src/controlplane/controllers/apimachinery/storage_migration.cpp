@@ -1,5 +1,7 @@
-#include "apimachinery/storage_migration.hpp"
-
+// The StorageVersionMigration controller (KEP-4192): rewrites every object of a resource in the
+// current storage version. Before 1.37, the kind is not built in; configs/storage-migration.yaml
+// defines it.
+#include "controller.hpp"
 #include "custom_resources.hpp"
 #include "live_read.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
@@ -34,12 +36,11 @@ Document<apiextensionsv1::CustomResourceDefinitionStatus> migrated_status(Crd de
 class MigrationController final : public LoopController {
  public:
   explicit MigrationController(Context context)
-      : LoopController(context),
-        definitions_(resource<Crd>()),
+      : LoopController(context, "storage-version-migrator"),
         informers_(context.env, *context.client),
-        migrations_(*context.client, informers_.get(migrations_ref())) {}
-
-  std::string_view name() const override { return "storage-version-migrator"; }
+        migrations_(*context.client, informers_.get(migrations_ref())) {
+    reconciles(migrations_);
+  }
 
   void start(TaskGroup& group) override {
     if (is_migration_built_in()) return start_once(group);
@@ -48,12 +49,6 @@ class MigrationController final : public LoopController {
       if (current->name() == migrations.resource + "." + migrations.group &&
           custom_resource(*current))
         start_once(group);
-    });
-  }
-
-  void watch(WorkQueue& queue) override {
-    migrations_.add_handler([&queue](const auto&, const auto& current) {
-      if (current) queue.add(current->key());
     });
   }
 
@@ -68,7 +63,7 @@ class MigrationController final : public LoopController {
   Task<Result<void>> migrate(api::GroupResource target);
   Task<Result<void>> rewrite_all(Ref collection);
 
-  CachedResource<Crd> definitions_;
+  CachedResource<Crd> definitions_ = resource<Crd>();
   client::InformerFactory informers_;  // separate: the CRD may not be installed
   CachedResource<Migration> migrations_;
   bool started_ = false;

@@ -15,18 +15,19 @@ constexpr Backoff kFailedPodBackoff(1s, kMaxFailedPodDelay);
 
 class DaemonSetController final : public LoopController {
  public:
-  explicit DaemonSetController(Context context)
-      : LoopController(context),
-        sets_(resource<appsv1::DaemonSet>()),
-        nodes_(resource<corev1::Node>()),
-        pods_(context, sets_),
-        revisions_(context, sets_, kRevisionLabel),
-        control_(context),
-        tallies_(context.env, "daemonset", pods_,
-                 std::bind_front(&DaemonSetController::new_tally, this)) {}
+  explicit DaemonSetController(Context context) : LoopController(context, "daemonset") {
+    pods_.reconciles_owners();
+    on_change(sets_, [this](const SetPtr& previous, const SetPtr& current) {
+      const NamespacedName key = (current ? current : previous)->key();
+      // A new template may succeed where the last one failed.
+      if (!current || (previous && previous->generation() != current->generation())) {
+        failures_.erase(key);
+        tallies_.erase(key);
+      }
+    });
+    on_change(nodes_, std::bind_front(&DaemonSetController::node_changed, this));
+  }
 
-  std::string_view name() const override { return "daemonset"; }
-  void watch(WorkQueue& queue) override;
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
@@ -39,43 +40,25 @@ class DaemonSetController final : public LoopController {
     std::int64_t count = 0;
   };
 
-  void node_changed(const NodePtr& previous, const NodePtr& current, WorkQueue& queue) const;
+  void node_changed(const NodePtr& previous, const NodePtr& current);
   std::shared_ptr<DaemonTally> new_tally(SetPtr set, api::LabelSelector selector,
                                          std::vector<PodPtr> pods) const;
   Duration failure_delay(const NamespacedName& set, const std::string& node) const;
   void record_failures(const SetPtr& set, const DaemonPlan& plan);
   Task<Result<void>> apply_plan(SetPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
 
-  CachedResource<appsv1::DaemonSet> sets_;
-  CachedResource<corev1::Node> nodes_;
-  ControllerRefManager<corev1::Pod> pods_;
-  Revisions<appsv1::DaemonSet> revisions_;
-  PodControl control_;
-  OwnerTallies<DaemonTally> tallies_;
+  CachedResource<appsv1::DaemonSet> sets_ = resource<appsv1::DaemonSet>();
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  ControllerRefManager<corev1::Pod> pods_{*this, sets_};
+  Revisions<appsv1::DaemonSet> revisions_{*this, sets_, kRevisionLabel};
+  PodControl control_{context_};
+  OwnerTallies<DaemonTally> tallies_{*this, pods_,
+                                     std::bind_front(&DaemonSetController::new_tally, this)};
   std::map<NamespacedName, std::map<std::string, Failures>> failures_;
 };
 
-void DaemonSetController::watch(WorkQueue& queue) {
-  pods_.watch_children(queue);
-  tallies_.watch();
-  sets_.add_handler([this](const SetPtr& previous, const SetPtr& current) {
-    const NamespacedName key = (current ? current : previous)->key();
-    // A new template may succeed where the last one failed.
-    if (!current || (previous && previous->generation() != current->generation())) {
-      failures_.erase(key);
-      tallies_.erase(key);
-    }
-  });
-  pods_.watch_owners();
-  revisions_.watch(queue);
-  nodes_.add_handler([this, &queue](const NodePtr& previous, const NodePtr& current) {
-    node_changed(previous, current, queue);
-  });
-}
-
 // Ignore heartbeats; only changes that affect pod placement matter.
-void DaemonSetController::node_changed(const NodePtr& previous, const NodePtr& current,
-                                       WorkQueue& queue) const {
+void DaemonSetController::node_changed(const NodePtr& previous, const NodePtr& current) {
   if (previous && current && previous->labels() == current->labels() &&
       previous->spec().taints() == current->spec().taints()) {
     return;
@@ -85,7 +68,7 @@ void DaemonSetController::node_changed(const NodePtr& previous, const NodePtr& c
     const auto before = previous ? fit(*previous) : NodeFit::Verdict::no;
     const auto after = current ? fit(*current) : NodeFit::Verdict::no;
     if (before == after) continue;
-    queue.add_after(set->key(), batch_period(nodes_.size()));
+    enqueue(set->key(), batch_period(nodes_.size()));
     if (const auto tally = tallies_.find(set->key()))
       tally->node_changed((current ? current : previous)->name());
   }

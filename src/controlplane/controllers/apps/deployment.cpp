@@ -16,20 +16,16 @@ struct SyncContext {
 
 class DeploymentController final : public LoopController {
  public:
-  explicit DeploymentController(Context context)
-      : LoopController(context),
-        deployments_(resource<appsv1::Deployment>()),
-        pods_(resource<corev1::Pod>()),
-        sets_(context, deployments_) {
+  explicit DeploymentController(Context context) : LoopController(context, "deployment") {
     index_by_controller(pods_.untyped());
+    watches<corev1::Pod>([this](auto pod) { return recreating_deployment(pod); },
+                         [](auto, auto pod) { return !pod.is_set() || api::is_pod_terminal(pod); });
   }
 
-  std::string_view name() const override { return "deployment"; }
-  void watch(WorkQueue& queue) override;
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void pod_stopped(corev1::Pod pod, WorkQueue& queue) const;
+  Ptr<appsv1::Deployment> recreating_deployment(corev1::Pod pod) const;
   Task<Result<void>> sync_rollout(SyncContext* sync, std::optional<Duration>* requeue_after);
   Task<Result<void>> rollout_rolling(SyncContext* sync);
   Task<Result<void>> rollout_recreate(SyncContext* sync);
@@ -45,33 +41,19 @@ class DeploymentController final : public LoopController {
   Task<Result<void>> write_status(SyncContext* sync, Document<appsv1::DeploymentStatus> status);
   bool old_pods_running(const Rollout& rollout) const;
 
-  CachedResource<appsv1::Deployment> deployments_;
-  CachedResource<corev1::Pod> pods_;
-  ControllerRefManager<appsv1::ReplicaSet> sets_;
+  CachedResource<appsv1::Deployment> deployments_ = reconciles<appsv1::Deployment>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  ControllerRefManager<appsv1::ReplicaSet> sets_{*this, deployments_};
 };
 
-void DeploymentController::watch(WorkQueue& queue) {
-  deployments_.add_handler([&queue](const auto& previous, const auto& current) {
-    queue.add((current ? current : previous)->key());
-  });
-  sets_.watch_children(queue);
-  pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
-    if (!current || api::is_pod_terminal(*current))
-      pod_stopped(current ? *current : *previous, queue);
-  });
-}
-
 // Only the Recreate strategy needs pod events: it waits until all old pods have terminated.
-void DeploymentController::pod_stopped(corev1::Pod pod, WorkQueue& queue) const {
+Ptr<appsv1::Deployment> DeploymentController::recreating_deployment(corev1::Pod pod) const {
   const metav1::OwnerReference owner = api::controller_of(pod);
-  if (owner.kind() != "ReplicaSet") return;
+  if (owner.kind() != "ReplicaSet") return nullptr;
   const ReplicaSetPtr set = sets_.resource().get(pod.ns(), owner.name());
-  const metav1::OwnerReference parent = api::controller_of(*set);
-  if (!parent.is_set()) return;
-  const auto deployment = deployments_.get(pod.ns(), parent.name());
-  if (deployment->spec().strategy().type() == appsv1::DeploymentStrategyType::kRecreate) {
-    queue.add(deployment->key());
-  }
+  const auto deployment = deployments_.get(pod.ns(), api::controller_of(*set).name());
+  const auto strategy = deployment->spec().strategy().type();
+  return strategy == appsv1::DeploymentStrategyType::kRecreate ? deployment : nullptr;
 }
 
 Task<Result<Outcome>> DeploymentController::reconcile(NamespacedName key) {

@@ -14,22 +14,12 @@ class ReplicaSetController final : public LoopController {
   // `Kind` is ReplicaSet or ReplicationController.
   template <class Kind>
   ReplicaSetController(Context context, const char* name, client::TypedInformer<Kind> owners)
-      : LoopController(context),
-        name_(name),
+      : LoopController(context, name),
         reports_terminating_(std::same_as<Kind, appsv1::ReplicaSet>),
         sets_(*context.client, owners.untyped()),
-        pods_(context, owners),
-        control_(context),
-        tallies_(context.env, name, pods_) {
+        pods_(*this, owners, kMaxStatusDelay) {
     index_by_controller(sets_.untyped());
-  }
-
-  std::string_view name() const override { return name_; }
-
-  void watch(WorkQueue& queue) override {
-    pods_.watch_children(queue, kMaxStatusDelay);
-    tallies_.watch();
-    pods_.watch_owners();
+    pods_.reconciles_owners();
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -42,12 +32,11 @@ class ReplicaSetController final : public LoopController {
                                      PodsPerNode related, Outcome* outcome,
                                      ReplicaFailure* failure);
 
-  const char* name_;
   bool reports_terminating_;
   CachedResource<appsv1::ReplicaSet> sets_;
   ControllerRefManager<corev1::Pod> pods_;
-  PodControl control_;
-  OwnerTallies<ReplicaTally> tallies_;
+  PodControl control_{context_};
+  OwnerTallies<ReplicaTally> tallies_{*this, pods_};
 };
 
 Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {

@@ -52,9 +52,11 @@ struct History {
 template <class Owner>
 class Revisions {
  public:
-  Revisions(Context context, const client::TypedInformer<Owner>& owners, std::string hash_label)
-      : client_(context.client), hash_label_(std::move(hash_label)), revisions_(context, owners) {}
-  void watch(WorkQueue& queue) { revisions_.watch_children(queue); }
+  Revisions(LoopController& loop, const client::TypedInformer<Owner>& owners,
+            std::string hash_label)
+      : client_(loop.context().client),
+        hash_label_(std::move(hash_label)),
+        revisions_(loop, owners) {}
 
   // Adopts, creates and renumbers revisions, so that the newest has the current template.
   Task<Result<History>> sync(Ptr<Owner> owner, Outcome* outcome);

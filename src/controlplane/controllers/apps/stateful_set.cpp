@@ -21,23 +21,23 @@ struct ReportedWrite {
 
 class StatefulSetController final : public LoopController {
  public:
-  explicit StatefulSetController(Context context)
-      : LoopController(context),
-        sets_(resource<appsv1::StatefulSet>()),
-        claims_(resource<corev1::PersistentVolumeClaim>()),
-        pods_(context, sets_),
-        revisions_(context, sets_, "controller.kubernetes.io/hash"),
-        tallies_(context.env, "statefulset", pods_,
-                 std::bind_front(&StatefulSetController::new_tally, this)) {
+  explicit StatefulSetController(Context context) : LoopController(context, "statefulset") {
     claims_.add_index(kClaimsByOwner, [](corev1::PersistentVolumeClaim claim) {
       std::vector<std::string> uids;
       for (const auto owner : claim.metadata().owner_references()) uids.push_back(owner.uid());
       return uids;
     });
+    pods_.reconciles_owners();
+    on_change(claims_, [this](const ClaimPtr& previous, const ClaimPtr& current) {
+      const auto inputs = [](corev1::PersistentVolumeClaim claim) {
+        return std::tuple(std::string_view(claim.metadata().deletion_timestamp()),
+                          claim.metadata().owner_references());
+      };
+      if (previous && current && inputs(*previous) == inputs(*current)) return;
+      claim_changed(current ? *current : *previous);
+    });
   }
 
-  std::string_view name() const override { return "statefulset"; }
-  void watch(WorkQueue& queue) override;
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
@@ -50,27 +50,13 @@ class StatefulSetController final : public LoopController {
   Task<Result<void>> execute(Ptr<appsv1::StatefulSet> set, std::vector<ReportedWrite> steps,
                              Outcome* outcome, std::set<std::string>* failed);
 
-  CachedResource<appsv1::StatefulSet> sets_;
-  CachedResource<corev1::PersistentVolumeClaim> claims_;
-  ControllerRefManager<corev1::Pod> pods_;
-  Revisions<appsv1::StatefulSet> revisions_;
-  OwnerTallies<StatefulTally> tallies_;
+  CachedResource<appsv1::StatefulSet> sets_ = resource<appsv1::StatefulSet>();
+  CachedResource<corev1::PersistentVolumeClaim> claims_ = resource<corev1::PersistentVolumeClaim>();
+  ControllerRefManager<corev1::Pod> pods_{*this, sets_, kMaxStatusDelay};
+  Revisions<appsv1::StatefulSet> revisions_{*this, sets_, "controller.kubernetes.io/hash"};
+  OwnerTallies<StatefulTally> tallies_{*this, pods_,
+                                       std::bind_front(&StatefulSetController::new_tally, this)};
 };
-
-void StatefulSetController::watch(WorkQueue& queue) {
-  pods_.watch_children(queue, kMaxStatusDelay);
-  tallies_.watch();
-  pods_.watch_owners();
-  revisions_.watch(queue);
-  claims_.add_handler([this](const ClaimPtr& previous, const ClaimPtr& current) {
-    const auto inputs = [](corev1::PersistentVolumeClaim claim) {
-      return std::tuple(std::string_view(claim.metadata().deletion_timestamp()),
-                        claim.metadata().owner_references());
-    };
-    if (previous && current && inputs(*previous) == inputs(*current)) return;
-    claim_changed(current ? *current : *previous);
-  });
-}
 
 // PVCs are named TEMPLATE-SET-ORDINAL, and each of the first two may have dashes.
 void StatefulSetController::claim_changed(corev1::PersistentVolumeClaim claim) {

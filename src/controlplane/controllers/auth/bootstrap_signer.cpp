@@ -39,22 +39,11 @@ std::string sign_kubeconfig(std::string_view kubeconfig, const std::string& id,
 class BootstrapSigner final : public LoopController {
  public:
   BootstrapSigner(Context context, std::string ca_pem)
-      : LoopController(context),
-        ca_pem_(std::move(ca_pem)),
-        tokens_(bootstrap_tokens(context)),
-        slices_(resource<api::discoveryv1::EndpointSlice>()),
-        config_maps_(*context.client, context.informers->get(
-                                          resources::kConfigMaps.in(kClusterInfo.ns), by_name())) {}
-
-  std::string_view name() const override { return "bootstrapsigner"; }
-
-  void watch(WorkQueue& queue) override {
-    const auto enqueue = [&queue](const auto&, const auto&) { queue.add(kClusterInfo); };
-    tokens_.add_handler(enqueue);
-    config_maps_.add_handler(enqueue);
-    slices_.add_handler([&queue](const auto&, const auto& current) {
-      if (current && current->key() == kApiServerSlice) queue.add(kClusterInfo);
-    });
+      : LoopController(context, "bootstrapsigner"), ca_pem_(std::move(ca_pem)) {
+    watches(tokens_, to_key(kClusterInfo));
+    reconciles(config_maps_);
+    watches(slices_, to_key(kClusterInfo),
+            when::matches([](auto slice) { return slice.key() == kApiServerSlice; }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -69,12 +58,6 @@ class BootstrapSigner final : public LoopController {
   }
 
  private:
-  static client::ListOptions by_name() {
-    client::ListOptions options;
-    options.field_selector = "metadata.name=" + kClusterInfo.name;
-    return options;
-  }
-
   // Returns "" while no API server has an endpoint.
   std::string generate_kubeconfig() const {
     const auto slice = slices_.get(kApiServerSlice);
@@ -113,9 +96,11 @@ class BootstrapSigner final : public LoopController {
   }
 
   std::string ca_pem_;
-  CachedResource<corev1::Secret> tokens_;
-  CachedResource<api::discoveryv1::EndpointSlice> slices_;
-  CachedResource<corev1::ConfigMap> config_maps_;
+  CachedResource<corev1::Secret> tokens_ = bootstrap_tokens(context_);
+  CachedResource<api::discoveryv1::EndpointSlice> slices_ =
+      resource<api::discoveryv1::EndpointSlice>();
+  CachedResource<corev1::ConfigMap> config_maps_ =
+      resource<corev1::ConfigMap>(kClusterInfo.ns, "metadata.name=" + kClusterInfo.name);
 };
 
 }  // namespace

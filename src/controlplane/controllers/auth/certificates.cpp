@@ -16,13 +16,9 @@ Result<pki::SigningRequest> parse_request(Csr request) {
 // Base for controllers that process CSRs in one state and update one subresource.
 class CsrController : public LoopController {
  public:
-  CsrController(Context context, const char* subresource)
-      : LoopController(context), subresource_(subresource), requests_(resource<Csr>()) {}
-
-  void watch(WorkQueue& queue) override {
-    requests_.add_handler([this, &queue](const auto&, const auto& current) {
-      if (current && needs_update(*current)) queue.add(current->key());
-    });
+  CsrController(Context context, const char* name, const char* subresource)
+      : LoopController(context, name), subresource_(subresource) {
+    reconciles<Csr>(when::matches([this](Csr request) { return needs_update(request); }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -43,17 +39,12 @@ class CsrController : public LoopController {
 
  private:
   const char* subresource_;
-  CachedResource<Csr> requests_;
+  CachedResource<Csr> requests_ = resource<Csr>();
 };
 
 class CsrApprover final : public CsrController {
  public:
-  explicit CsrApprover(Context context)
-      : CsrController(context, "approval"),
-        nodes_(resource<corev1::Node>()),
-        services_(resource<corev1::Service>()) {}
-
-  std::string_view name() const override { return "csrapproving"; }
+  explicit CsrApprover(Context context) : CsrController(context, "csrapproving", "approval") {}
 
  protected:
   bool needs_update(Csr request) const override { return is_pending(request); }
@@ -82,16 +73,14 @@ class CsrApprover final : public CsrController {
     });
   }
 
-  CachedResource<corev1::Node> nodes_;
-  CachedResource<corev1::Service> services_;
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  CachedResource<corev1::Service> services_ = resource<corev1::Service>();
 };
 
 class CsrSigner final : public CsrController {
  public:
   CsrSigner(Context context, pki::CertificateAuthority authority)
-      : CsrController(context, "status"), authority_(std::move(authority)) {}
-
-  std::string_view name() const override { return "csrsigning"; }
+      : CsrController(context, "csrsigning", "status"), authority_(std::move(authority)) {}
 
  protected:
   bool needs_update(Csr request) const override { return awaits_signature(request); }

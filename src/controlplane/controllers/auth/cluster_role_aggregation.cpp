@@ -12,29 +12,21 @@ namespace {
 using api::rbacv1::ClusterRole;
 using api::rbacv1::PolicyRule;
 
+constexpr const char* kAggregated = "aggregated";  // an index of roles, and its only key
+
 class RoleAggregationController final : public LoopController {
  public:
   explicit RoleAggregationController(Context context)
-      : LoopController(context), roles_(resource<ClusterRole>()) {}
-
-  std::string_view name() const override { return "clusterrole-aggregation"; }
-
-  void watch(WorkQueue& queue) override {
-    roles_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      const ClusterRole changed = current ? *current : *previous;
-      if (current->has_aggregation_rule()) {
-        aggregated_.insert(current->name());
-        queue.add(current->key());
-      }
-      if (!current) aggregated_.erase(changed.name());
-      // Requeue the aggregated roles whose selectors match the old or new object.
-      for (const std::string& name : aggregated_) {
-        const auto role = roles_.get("", name);
-        if (!role || name == changed.name()) continue;
-        if ((previous && selects(*role, *previous)) || (current && selects(*role, *current))) {
-          queue.add(role->key());
-        }
-      }
+      : LoopController(context, "clusterrole-aggregation") {
+    roles_.add_index(kAggregated, [](ClusterRole role) {
+      return std::vector<std::string>(role.has_aggregation_rule() ? 1 : 0, kAggregated);
+    });
+    watches<ClusterRole>([this](ClusterRole changed) {
+      auto roles = roles_.by_index(kAggregated, kAggregated);
+      std::erase_if(roles, [&](const auto& role) {
+        return role->name() != changed.name() && !selects(*role, changed);
+      });
+      return roles;
     });
   }
 
@@ -78,8 +70,7 @@ class RoleAggregationController final : public LoopController {
     return to_list(std::move(rules));
   }
 
-  CachedResource<ClusterRole> roles_;
-  std::set<std::string> aggregated_;  // roles with an aggregationRule
+  CachedResource<ClusterRole> roles_ = resource<ClusterRole>();
 };
 
 }  // namespace

@@ -12,12 +12,6 @@ constexpr const char* kDefaultServiceAccount = "default";
 constexpr const char* kConfigMap = "kube-root-ca.crt";
 constexpr const char* kCaKey = "ca.crt";
 
-client::ListOptions select_by_name(const char* name) {
-  client::ListOptions options;
-  options.field_selector = std::string("metadata.name=") + name;
-  return options;
-}
-
 // Races that a later cache update resolves, and terminating namespaces.
 bool is_expected(const Error& error) {
   return error.code == Code::already_exists || error.code == Code::not_found ||
@@ -28,20 +22,9 @@ bool is_expected(const Error& error) {
 template <class T>
 class PerNamespace : public LoopController {
  public:
-  PerNamespace(Context context, const char* object_name)
-      : LoopController(context),
-        object_name_(object_name),
-        namespaces_(resource<corev1::Namespace>()),
-        objects_(*context.client,
-                 context.informers->get(client::ref_of<T>(), select_by_name(object_name))) {}
-
-  void watch(WorkQueue& queue) override {
-    namespaces_.add_handler([&queue](const auto&, const auto& current) {
-      if (current && !current->deleting()) queue.add({"", current->name()});
-    });
-    objects_.add_handler([&queue](const auto& previous, const auto& current) {
-      queue.add({"", (current ? current : previous)->ns()});
-    });
+  PerNamespace(Context context, const char* name, const char* object_name)
+      : LoopController(context, name), object_name_(object_name) {
+    watches(objects_, [](T object) { return NamespacedName{"", object.ns()}; });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -65,22 +48,21 @@ class PerNamespace : public LoopController {
   virtual void set_content(Editor<T>) const {}
 
   std::string object_name_;
-  CachedResource<corev1::Namespace> namespaces_;
-  CachedResource<T> objects_;
+  CachedResource<corev1::Namespace> namespaces_ = reconciles<corev1::Namespace>();
+  CachedResource<T> objects_ = resource<T>("", "metadata.name=" + object_name_);
 };
 
 class ServiceAccountController final : public PerNamespace<corev1::ServiceAccount> {
  public:
   explicit ServiceAccountController(Context context)
-      : PerNamespace(context, kDefaultServiceAccount) {}
-  std::string_view name() const override { return "serviceaccount"; }
+      : PerNamespace(context, "serviceaccount", kDefaultServiceAccount) {}
 };
 
 class RootCaController final : public PerNamespace<corev1::ConfigMap> {
  public:
   RootCaController(Context context, std::string ca_pem)
-      : PerNamespace(context, kConfigMap), ca_pem_(std::move(ca_pem)) {}
-  std::string_view name() const override { return "root-ca-certificate-publisher"; }
+      : PerNamespace(context, "root-ca-certificate-publisher", kConfigMap),
+        ca_pem_(std::move(ca_pem)) {}
 
  private:
   bool is_up_to_date(corev1::ConfigMap map) const override {

@@ -1,6 +1,7 @@
-#include "auth/service_account_token.hpp"
-
+// The ServiceAccount token controller: fills Secrets of type kubernetes.io/service-account-token
+// with a long-lived token ("Manually create an API token for a ServiceAccount").
 #include "api_types.hpp"
+#include "controller.hpp"
 #include "live_read.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -17,38 +18,17 @@ constexpr const char* kTokenKey = "token";
 // while that exists.
 constexpr std::int64_t kHundredYears = std::int64_t{100} * 365 * 24 * 3600;
 
-client::ListOptions select_token_secrets() {
-  client::ListOptions options;
-  options.field_selector = std::string("type=") + kType;
-  return options;
-}
-
 class TokenController final : public LoopController {
  public:
   TokenController(Context context, std::string ca_pem)
-      : LoopController(context),
-        ca_pem_(std::move(ca_pem)),
-        secrets_(*context.client,
-                 context.informers->get(resources::kSecrets, select_token_secrets())),
-        accounts_(resource<corev1::ServiceAccount>()) {
+      : LoopController(context, "serviceaccount-token"), ca_pem_(std::move(ca_pem)) {
     secrets_.add_index(kAccountNameAnnotation, [](corev1::Secret secret) {
       return std::vector{secret.ns() + "/" + secret.annotations()[kAccountNameAnnotation]};
     });
-  }
-
-  std::string_view name() const override { return "serviceaccount-token"; }
-
-  void watch(WorkQueue& queue) override {
-    secrets_.add_handler([&queue](const auto&, const auto& current) {
-      if (current) queue.add(current->key());
-    });
-    accounts_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (current) return;
-      for (const auto& secret :
-           secrets_.by_index(kAccountNameAnnotation, previous->key().to_string())) {
-        queue.add(secret->key());
-      }
-    });
+    const auto tokens_of = [this](corev1::ServiceAccount account) {
+      return secrets_.by_index(kAccountNameAnnotation, account.key().to_string());
+    };
+    watches<corev1::ServiceAccount>(tokens_of, when::deleted);
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -106,8 +86,9 @@ class TokenController final : public LoopController {
   }
 
   std::string ca_pem_;
-  CachedResource<corev1::Secret> secrets_;
-  CachedResource<corev1::ServiceAccount> accounts_;
+  CachedResource<corev1::Secret> secrets_ =
+      reconciles(resource<corev1::Secret>("", std::string("type=") + kType));
+  CachedResource<corev1::ServiceAccount> accounts_ = resource<corev1::ServiceAccount>();
 };
 
 }  // namespace

@@ -49,27 +49,15 @@ class SelectedPods {
 class HpaController final : public LoopController {
  public:
   HpaController(Context context, const Options& options)
-      : LoopController(context),
-        autoscalers_(resource<autoscalingv2::HorizontalPodAutoscaler>()),
-        pods_(resource<corev1::Pod>()),
-        mapper_(resource<Crd>()),
+      : LoopController(context, "horizontalpodautoscaler"),
         metrics_(options.read_api),
         period_(options.autoscaler_period) {
     index_by_label(pods_);
-  }
-
-  std::string_view name() const override { return "horizontalpodautoscaler"; }
-
-  void watch(WorkQueue& queue) override {
-    autoscalers_.add_handler(
-        [this, &queue](const AutoscalerPtr& previous, const AutoscalerPtr& current) {
-          if (!current) {
-            histories_.erase(previous->key());
-            selected_pods_.erase(previous->key());
-          } else if (!previous || previous->spec() != current->spec()) {
-            queue.add(current->key());
-          }
-        });
+    reconciles(autoscalers_, when::changed([](auto autoscaler) { return autoscaler.spec(); }));
+    on_delete(autoscalers_, [this](auto autoscaler) {
+      histories_.erase(autoscaler.key());
+      selected_pods_.erase(autoscaler.key());
+    });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -104,9 +92,10 @@ class HpaController final : public LoopController {
   Task<bool> rescale(SyncState* state, const Decision* decision);
   void report_scaled_to_zero(SyncState& state, std::int64_t replicas) const;
 
-  CachedResource<autoscalingv2::HorizontalPodAutoscaler> autoscalers_;
-  CachedResource<corev1::Pod> pods_;
-  RestMapper mapper_;
+  CachedResource<autoscalingv2::HorizontalPodAutoscaler> autoscalers_ =
+      resource<autoscalingv2::HorizontalPodAutoscaler>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  RestMapper mapper_{resource<Crd>()};
   MetricsClient metrics_;
   Duration period_;
   std::map<NamespacedName, ScaleHistory> histories_;

@@ -8,16 +8,8 @@ namespace {
 
 class CronJobController final : public LoopController {
  public:
-  explicit CronJobController(Context context)
-      : LoopController(context), crons_(resource<batchv1::CronJob>()), jobs_(context, crons_) {}
+  explicit CronJobController(Context context) : LoopController(context, "cronjob") {}
 
-  std::string_view name() const override { return "cronjob"; }
-  void watch(WorkQueue& queue) override {
-    crons_.add_handler([&queue](const auto& previous, const auto& current) {
-      queue.add((current ? current : previous)->key());
-    });
-    jobs_.watch_children(queue);
-  }
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
@@ -26,8 +18,8 @@ class CronJobController final : public LoopController {
   Task<Result<Ptr<batchv1::Job>>> start_job(Ptr<batchv1::CronJob> cron, Document<batchv1::Job> job,
                                             Outcome* outcome);
 
-  CachedResource<batchv1::CronJob> crons_;
-  ControllerRefManager<batchv1::Job> jobs_;
+  CachedResource<batchv1::CronJob> crons_ = reconciles<batchv1::CronJob>();
+  ControllerRefManager<batchv1::Job> jobs_{*this, crons_};
 };
 
 Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {

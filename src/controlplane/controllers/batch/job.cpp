@@ -20,25 +20,17 @@ bool managed_externally(batchv1::Job job) {
 // deleted. Its keys are pods.
 class OrphanPodController final : public LoopController {
  public:
-  explicit OrphanPodController(Context context)
-      : LoopController(context), jobs_(resource<batchv1::Job>()), pods_(resource<corev1::Pod>()) {
+  explicit OrphanPodController(Context context) : LoopController(context, "job-stray-pods") {
     index_by_controller(pods_.untyped());
-  }
-
-  std::string_view name() const override { return "job-stray-pods"; }
-
-  void watch(WorkQueue& queue) override {
-    pods_.add_handler([this, &queue](const PodPtr&, const PodPtr& current) {
-      if (current && is_orphan(*current)) queue.add(current->key());
+    reconciles<corev1::Pod>(when::matches([this](auto pod) { return is_orphan(pod); }));
+    const auto tracked_pods = [this](batchv1::Job job) {
+      auto pods = pods_.by_index(kByController, job.uid());
+      std::erase_if(pods, [](const PodPtr& pod) { return !has_job_finalizer(*pod); });
+      return pods;
+    };
+    watches<batchv1::Job>(tracked_pods, [](auto, auto job) {
+      return !job.is_set() || finished_condition(job).is_set();
     });
-    jobs_.add_handler(
-        [this, &queue](const Ptr<batchv1::Job>& previous, const Ptr<batchv1::Job>& current) {
-          if (current && !finished_condition(*current).is_set()) return;
-          const batchv1::Job job = current ? *current : *previous;
-          for (const PodPtr& pod : pods_.by_index(kByController, job.uid())) {
-            if (has_job_finalizer(*pod)) queue.add(pod->key());
-          }
-        });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -66,29 +58,19 @@ class OrphanPodController final : public LoopController {
     return !managed_externally(*job) && finished_condition(*job).is_set();
   }
 
-  CachedResource<batchv1::Job> jobs_;
-  CachedResource<corev1::Pod> pods_;
+  CachedResource<batchv1::Job> jobs_ = resource<batchv1::Job>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
 };
 
 class JobController final : public LoopController {
  public:
-  explicit JobController(Context context)
-      : LoopController(context),
-        jobs_(resource<batchv1::Job>()),
-        pods_(context, jobs_, kJobFinalizer),
-        control_(context),
-        tallies_(context.env, "job", pods_),
-        orphans_(context) {}
+  explicit JobController(Context context) : LoopController(context, "job") {
+    pods_.reconciles_owners();
+  }
 
-  std::string_view name() const override { return "job"; }
   void start(TaskGroup& group) override {
     LoopController::start(group);
     orphans_.start(group);
-  }
-  void watch(WorkQueue& queue) override {
-    pods_.watch_children(queue, kMaxStatusDelay);
-    tallies_.watch();
-    pods_.watch_owners();
   }
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
@@ -98,11 +80,11 @@ class JobController final : public LoopController {
   Task<Result<void>> remove_finalizers(std::vector<PodPtr> pods, Outcome* outcome);
   void report(batchv1::Job job, batchv1::JobStatus status) const;
 
-  CachedResource<batchv1::Job> jobs_;
-  ControllerRefManager<corev1::Pod> pods_;
-  PodControl control_;
-  OwnerTallies<JobTally> tallies_;
-  OrphanPodController orphans_;
+  CachedResource<batchv1::Job> jobs_ = resource<batchv1::Job>();
+  ControllerRefManager<corev1::Pod> pods_{*this, jobs_, kMaxStatusDelay, kJobFinalizer};
+  PodControl control_{context_};
+  OwnerTallies<JobTally> tallies_{*this, pods_};
+  OrphanPodController orphans_{context_};
 };
 
 Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {

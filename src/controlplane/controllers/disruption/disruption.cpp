@@ -26,27 +26,13 @@ bool same_for_budgets(corev1::Pod a, corev1::Pod b) {
 
 class DisruptionController final : public LoopController {
  public:
-  explicit DisruptionController(Context context)
-      : LoopController(context),
-        budgets_(resource<policyv1::PodDisruptionBudget>()),
-        pods_(resource<corev1::Pod>()),
-        replica_sets_(resource<appsv1::ReplicaSet>()),
-        deployments_(resource<appsv1::Deployment>()),
-        replication_controllers_(resource<corev1::ReplicationController>()),
-        stateful_sets_(resource<appsv1::StatefulSet>()),
-        mapper_(resource<Crd>()),
-        scan_counter_(context.env, "disruption") {
+  explicit DisruptionController(Context context) : LoopController(context, "disruption") {
     index_by_label(pods_);
     budgets_.add_index(kByLabel, [](policyv1::PodDisruptionBudget budget) {
       const auto selector = api::LabelSelector::from(budget.spec().selector().json());
       return selector ? selector_keys(budget.ns(), *selector) : std::vector<std::string>();
     });
-  }
-
-  std::string_view name() const override { return "disruption"; }
-
-  void watch(WorkQueue& queue) override {
-    budgets_.add_handler([this, &queue](const BudgetPtr& previous, const BudgetPtr& current) {
+    on_change(budgets_, [this](const BudgetPtr& previous, const BudgetPtr& current) {
       const NamespacedName key = (current ? current : previous)->key();
       // A tally with an outdated selector would miss pod changes. That of a deleted PDB is unused.
       const auto tally = tallies_.find(key);
@@ -54,15 +40,8 @@ class DisruptionController final : public LoopController {
           (!current || current->deleting() || !tally->second->applies_to(*current))) {
         tallies_.erase(tally);
       }
-      queue.add(key);
     });
-    pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
-      pod_changed(previous, current, queue);
-    });
-    watch_replicas(replica_sets_, queue);
-    watch_replicas(deployments_, queue);
-    watch_replicas(replication_controllers_, queue);
-    watch_replicas(stateful_sets_, queue);
+    on_change(pods_, std::bind_front(&DisruptionController::pod_changed, this));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -70,37 +49,33 @@ class DisruptionController final : public LoopController {
  private:
   // Percentages refer to the owners' desired replicas, not to the existing pods.
   template <class Owner>
-  void watch_replicas(const CachedResource<Owner>& owners, WorkQueue& queue) {
-    owners.add_handler([this, &queue](const Ptr<Owner>& previous, const Ptr<Owner>& current) {
-      if (previous && current &&
-          replicas_or_default(previous->spec()) == replicas_or_default(current->spec()))
-        return;
-      for (const BudgetPtr& budget : budgets_.in_namespace((current ? current : previous)->ns())) {
-        queue.add(budget->key());
-      }
-    });
+  CachedResource<Owner> watches_replicas() {
+    watches<Owner>([this](Owner owner) { return budgets_.in_namespace(owner.ns()); },
+                   when::changed([](Owner owner) { return replicas_or_default(owner.spec()); }));
+    return resource<Owner>();
   }
-  void pod_changed(const PodPtr& previous, const PodPtr& current, WorkQueue& queue) const;
+  void pod_changed(const PodPtr& previous, const PodPtr& current);
   Result<std::shared_ptr<BudgetTally>> tally_of(policyv1::PodDisruptionBudget budget);
   std::optional<std::int64_t> cached_replicas(const std::string& ns,
                                               metav1::OwnerReference owner) const;
   OwnersByUid owners_of(policyv1::PodDisruptionBudget budget, const BudgetTally& pods) const;
   Task<Result<std::int64_t>> expected_scale(std::string ns, OwnersByUid owners) const;
 
-  CachedResource<policyv1::PodDisruptionBudget> budgets_;
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<appsv1::ReplicaSet> replica_sets_;
-  CachedResource<appsv1::Deployment> deployments_;
-  CachedResource<corev1::ReplicationController> replication_controllers_;
-  CachedResource<appsv1::StatefulSet> stateful_sets_;
-  RestMapper mapper_;
-  ScanCounter scan_counter_;
+  CachedResource<policyv1::PodDisruptionBudget> budgets_ =
+      reconciles<policyv1::PodDisruptionBudget>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  CachedResource<appsv1::ReplicaSet> replica_sets_ = watches_replicas<appsv1::ReplicaSet>();
+  CachedResource<appsv1::Deployment> deployments_ = watches_replicas<appsv1::Deployment>();
+  CachedResource<corev1::ReplicationController> replication_controllers_ =
+      watches_replicas<corev1::ReplicationController>();
+  CachedResource<appsv1::StatefulSet> stateful_sets_ = watches_replicas<appsv1::StatefulSet>();
+  RestMapper mapper_{resource<Crd>()};
+  ScanCounter scan_counter_{context_.env, "disruption"};
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
 };
 
-void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& current,
-                                       WorkQueue& queue) const {
+void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& current) {
   if (tallies_.empty() || (previous && current && same_for_budgets(*previous, *current))) return;
   const bool relabeled = !previous || !current || previous->labels() != current->labels();
   for (const PodPtr& pod : {relabeled ? previous : nullptr, current}) {
@@ -111,7 +86,7 @@ void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& cur
         const auto tally = tallies_.find(budget->key());
         if (tally == tallies_.end() || !tally->second->selects(pod)) continue;
         tally->second->record(pod->name(), current);
-        queue.add(tally->first);
+        enqueue(tally->first);
       }
     }
   }

@@ -9,9 +9,9 @@ namespace {
 
 constexpr Duration kStaleAfter = 2min;
 
-std::optional<WallTime> marked_since(const PodPtr& pod) {
-  if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) return std::nullopt;
-  const auto mark = api::find_condition(pod->status(), "DisruptionTarget");
+std::optional<WallTime> marked_since(corev1::Pod pod) {
+  if (pod.deleting() || api::is_pod_terminal(pod)) return std::nullopt;
+  const auto mark = api::find_condition(pod.status(), "DisruptionTarget");
   // A kubelet ends pods without deleting them, and takes as long as they need.
   if (mark.status() != "True" || mark.reason() == "TerminationByKubelet") return std::nullopt;
   return time_of(mark.last_transition_time()).value_or(WallTime{});
@@ -20,20 +20,12 @@ std::optional<WallTime> marked_since(const PodPtr& pod) {
 class StaleDisruptionController final : public LoopController {
  public:
   explicit StaleDisruptionController(Context context)
-      : LoopController(context), pods_(resource<corev1::Pod>()) {}
-
-  std::string_view name() const override { return "stale-disruption"; }
-
-  void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const PodPtr&, const PodPtr& pod) {
-      if (marked_since(pod)) queue.add(pod->key());
-    });
-  }
+      : LoopController(context, "stale-disruption") {}
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const PodPtr pod = pods_.get(key);
-    const auto since = marked_since(pod);
+    const auto since = marked_since(*pod);
     if (!since) co_return outcome;
     if (now() < *since + kStaleAfter) {
       outcome.requeue_after = *since + kStaleAfter - now();
@@ -46,7 +38,7 @@ class StaleDisruptionController final : public LoopController {
   }
 
  private:
-  CachedResource<corev1::Pod> pods_;
+  CachedResource<corev1::Pod> pods_ = reconciles<corev1::Pod>(when::matches(marked_since));
 };
 
 }  // namespace

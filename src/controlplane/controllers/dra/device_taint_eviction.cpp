@@ -1,6 +1,6 @@
-#include "dra/device_taint_eviction.hpp"
-
+// Device taint eviction (KEP-5055): evicts pods that use devices with NoExecute taints.
 #include <algorithm>
+#include "controller.hpp"
 
 #include "dra/resource_claim.hpp"
 #include "node/taint_eviction.hpp"
@@ -74,57 +74,37 @@ bool evicts_users(DeviceTaintRule rule, DeviceTaint taint, ResourceClaim claim) 
 // A key is that of a pod, or, without a namespace, that of a DeviceTaintRule.
 class DeviceTaintEviction final : public LoopController {
  public:
-  explicit DeviceTaintEviction(Context context)
-      : LoopController(context),
-        pods_(resource<corev1::Pod>()),
-        claims_(resource<ResourceClaim>()),
-        slices_(resource<ResourceSlice>()) {
+  explicit DeviceTaintEviction(Context context) : LoopController(context, "device-taint-eviction") {
     claims_.add_index(kByPool, pools_of);
     slices_.add_index(kByPool, [](ResourceSlice slice) { return std::vector{pool_key(slice)}; });
-    if (api::feature_enabled("DRADeviceTaintRules")) rules_ = resource<DeviceTaintRule>();
-  }
-
-  std::string_view name() const override { return "device-taint-eviction"; }
-
-  void watch(WorkQueue& queue) override {
-    slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (evicting_device_taints(*previous) == evicting_device_taints(*current)) return;
-      const std::string key = pool_key(current ? *current : *previous);
-      for (const auto& claim : claims_.by_index(kByPool, key)) enqueue_consumers(queue, *claim);
-    });
-    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (previous) enqueue_consumers(queue, *previous);
-      if (current && claim_eviction_time(*current)) enqueue_consumers(queue, *current);
+    if (api::feature_enabled("DRADeviceTaintRules")) watch_rules();
+    watches<ResourceSlice>(
+        [this](auto slice) { return consumers_of(claims_.by_index(kByPool, pool_key(slice))); },
+        when::differs(evicting_device_taints));
+    on_change(claims_, [this](const auto& previous, const auto& current) {
+      enqueue(consumers_of({previous}));
+      if (current && claim_eviction_time(*current)) enqueue(consumers_of({current}));
     });
     // A claim may be reserved for a pod before the cache shows the pod's node.
-    pods_.add_handler([&queue](const auto& previous, const auto& current) {
-      const bool newly_bound =
-          previous->spec().node_name().empty() && !current->spec().node_name().empty();
-      if (newly_bound && !current->spec().resource_claims().empty()) queue.add(current->key());
-    });
-    if (rules_) watch_rules(queue);
+    reconciles<corev1::Pod>(when::becomes([](corev1::Pod pod) {
+      return !pod.spec().resource_claims().empty() && !pod.spec().node_name().empty();
+    }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void watch_rules(WorkQueue& queue) {
-    rules_->add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (current) queue.add(current->key());
-      if (previous->spec() == current->spec()) return;
-      for (const auto& claim : claims_.all()) {
-        if (evicts_users(*previous, previous->spec().taint(), *claim) ||
-            evicts_users(*current, current->spec().taint(), *claim))
-          enqueue_consumers(queue, *claim);
-      }
-    });
+  void watch_rules() {
+    rules_ = reconciles<DeviceTaintRule>(when::created_or_updated);
+    const auto affected_pods = [this](DeviceTaintRule rule) {
+      return consumers_of(all_where(
+          claims_, [&](auto claim) { return evicts_users(rule, rule.spec().taint(), claim); }));
+    };
+    watches<DeviceTaintRule>(affected_pods, when::differs([](auto rule) { return rule.spec(); }));
     // A deleted pod's reservation is removed from its claims.
-    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      for (const auto& rule : rules_->all()) {
-        const DeviceTaint taint = rule->spec().taint();
-        if (evicts_users(*rule, taint, *previous) || evicts_users(*rule, taint, *current))
-          queue.add(rule->key());
-      }
+    watches<ResourceClaim>([this](ResourceClaim claim) {
+      return all_where(*rules_,
+                       [&](auto rule) { return evicts_users(rule, rule.spec().taint(), claim); });
     });
   }
 
@@ -145,10 +125,14 @@ class DeviceTaintEviction final : public LoopController {
 
   Task<Result<Outcome>> report_progress(NamespacedName key);
 
-  static void enqueue_consumers(WorkQueue& queue, ResourceClaim claim) {
-    for (const auto consumer : claim.status().reserved_for()) {
-      if (consumer.resource() == "pods") queue.add({claim.ns(), consumer.name()});
+  static Keys consumers_of(const std::vector<Ptr<ResourceClaim>>& claims) {
+    Keys pods;
+    for (const auto& claim : claims) {
+      for (const auto consumer : claim->status().reserved_for()) {
+        if (consumer.resource() == "pods") pods.push_back({claim->ns(), consumer.name()});
+      }
     }
+    return pods;
   }
 
   // Returns a device's taints from the latest generation of its pool. They point into the cache.
@@ -196,9 +180,9 @@ class DeviceTaintEviction final : public LoopController {
     return first;
   }
 
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<ResourceClaim> claims_;
-  CachedResource<ResourceSlice> slices_;
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  CachedResource<ResourceClaim> claims_ = resource<ResourceClaim>();
+  CachedResource<ResourceSlice> slices_ = resource<ResourceSlice>();
   std::optional<CachedResource<DeviceTaintRule>> rules_;  // unset in releases without them
   std::set<NamespacedName> waiting_;                      // pods with a scheduled eviction
 };

@@ -173,11 +173,7 @@ namespace {
 // Creates the claims of pods from templates, and reserves claims for pods that are already bound.
 class PodClaimController final : public LoopController {
  public:
-  explicit PodClaimController(Context context)
-      : LoopController(context),
-        pods_(resource<corev1::Pod>()),
-        claims_(resource<ResourceClaim>()),
-        templates_(resource<ResourceClaimTemplate>()) {
+  explicit PodClaimController(Context context) : LoopController(context, "resourceclaim") {
     pods_.add_index(kPodsByDeviceClaim,
                     [](corev1::Pod pod) { return keys_in(pod.ns(), claims_of(pod)); });
     pods_.add_index(kPodsByTemplate,
@@ -187,29 +183,16 @@ class PodClaimController final : public LoopController {
       if (!owner.is_set()) return {};
       return {owner.uid()};
     });
-  }
-
-  std::string_view name() const override { return "resourceclaim"; }
-
-  void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const auto&, const auto& current) {
-      if (current && has_claims(*current)) queue.add(current->key());
-    });
     // A claim that is deleted while its pod exists is recreated.
-    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      ResourceClaim claim = current ? *current : *previous;
-      for (const auto& pod : pods_.by_index(kPodsByDeviceClaim, claim.key().to_string())) {
-        queue.add(pod->key());
-      }
-      const metav1::OwnerReference owner = owning_pod(claim);
-      if (!previous && owner.is_set()) queue.add({claim.ns(), owner.name()});
-    });
-    templates_.add_handler([this, &queue](const auto&, const auto& current) {
-      if (!current) return;
-      for (const auto& pod : pods_.by_index(kPodsByTemplate, current->key().to_string())) {
-        queue.add(pod->key());
-      }
-    });
+    watches<ResourceClaim>(
+        [this](auto claim) { return pods_.by_index(kPodsByDeviceClaim, claim.key().to_string()); });
+    watches<ResourceClaim>(
+        [](auto claim) {
+          return NamespacedName{claim.ns(), owning_pod(claim).name()};
+        },
+        when::created_or_deleted);
+    watches<ResourceClaimTemplate>(
+        [this](auto source) { return pods_.by_index(kPodsByTemplate, source.key().to_string()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -222,9 +205,9 @@ class PodClaimController final : public LoopController {
           "PodResourceClaim " + entry + ": " + reason);
   }
 
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<ResourceClaim> claims_;
-  CachedResource<ResourceClaimTemplate> templates_;
+  CachedResource<corev1::Pod> pods_ = reconciles<corev1::Pod>(when::matches(has_claims));
+  CachedResource<ResourceClaim> claims_ = resource<ResourceClaim>();
+  CachedResource<ResourceClaimTemplate> templates_ = resource<ResourceClaimTemplate>();
 };
 
 Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
@@ -304,38 +287,26 @@ Task<Result<void>> PodClaimController::record_claims(Ptr<corev1::Pod> pod,
 class ResourceClaimController final : public LoopController {
  public:
   explicit ResourceClaimController(Context context)
-      : LoopController(context),
-        pods_(resource<corev1::Pod>()),
-        claims_(resource<ResourceClaim>()) {
+      : LoopController(context, "resourceclaim-lifecycle") {
     claims_.add_index(kClaimsByConsumer, [](ResourceClaim claim) {
       std::vector<std::string> uids;
       for (const auto consumer : claim.status().reserved_for()) uids.push_back(consumer.uid());
       return uids;
     });
-  }
-
-  std::string_view name() const override { return "resourceclaim-lifecycle"; }
-
-  void watch(WorkQueue& queue) override {
-    claims_.add_handler([&queue](const auto&, const auto& current) {
-      if (current) queue.add(current->key());
-    });
-    pods_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      corev1::Pod pod = current ? *current : *previous;
-      if (!has_claims(pod) || (current && !pod_done(pod))) return;
-      for (const std::string& claim : claims_of(pod)) queue.add({pod.ns(), claim});
-      // The pod's status may name another claim by now than the one that is reserved for it.
-      for (const auto& claim : claims_.by_index(kClaimsByConsumer, pod.uid())) {
-        queue.add(claim->key());
-      }
-    });
+    const auto ended = [](corev1::Pod previous, corev1::Pod current) {
+      return current.is_set() ? has_claims(current) && pod_done(current) : has_claims(previous);
+    };
+    watches<corev1::Pod>([](auto pod) { return keys_of(pod.ns(), claims_of(pod)); }, ended);
+    // The pod's status may name another claim by now than the one that is reserved for it.
+    watches<corev1::Pod>(
+        [this](auto pod) { return claims_.by_index(kClaimsByConsumer, pod.uid()); }, ended);
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<ResourceClaim> claims_;
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  CachedResource<ResourceClaim> claims_ = reconciles<ResourceClaim>();
 };
 
 Task<Result<Outcome>> ResourceClaimController::reconcile(NamespacedName key) {

@@ -63,7 +63,4 @@ struct ResourceClaimPlan {
 ResourceClaimPlan plan_claim(ResourceClaim claim, const std::set<std::string>& done,
                              corev1::Pod owner);
 
-std::unique_ptr<Controller> make_pod_resource_claims(Context context, const Options& options);
-std::unique_ptr<Controller> make_resource_claim_controller(Context context, const Options& options);
-
 }  // namespace skiff::controllers

@@ -71,9 +71,7 @@ struct Owners {
 class GarbageCollector final : public LoopController {
  public:
   GarbageCollector(Context context, ReadApi read_api)
-      : LoopController(context),
-        definitions_(resource<Crd>()),
-        api_services_(resource<api::apiregistrationv1::APIService>()),
+      : LoopController(context, "garbagecollector"),
         read_api_(std::move(read_api)),
         resources_(built_in_resources()),
         built_in_count_(resources_.size()),
@@ -82,23 +80,17 @@ class GarbageCollector final : public LoopController {
     for (std::size_t i = 0; i < resources_.size(); ++i) {
       sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(i)));
     }
-  }
-
-  std::string_view name() const override { return "garbagecollector"; }
-  void watch(WorkQueue& queue) override {
-    queue_ = &queue;
-    definitions_.add_handler([this](const auto& previous, const auto& current) {
+    on_change(definitions_, [this](const auto& previous, const auto& current) {
       if (const auto custom = custom_resource(*current))
         return start_monitor(*custom, Origin::local);
       if (const auto custom = custom_resource(*previous))
         stop_monitor(*custom, current ? State::unserved : State::deleted);
     });
-    api_services_.add_handler(
-        [this, &queue](const ApiServicePtr& previous, const ApiServicePtr& current) {
-          const auto service = current ? *current : *previous;
-          if (service.spec().has_service() && read_api_)
-            queue.add({kApiServiceNamespace, service.name()});
-        });
+    if (!read_api_) return;
+    watches(api_services_, [](auto service) {
+      return NamespacedName{kApiServiceNamespace,
+                            service.spec().has_service() ? service.name() : ""};
+    });
   }
 
   void start(TaskGroup& group) override {
@@ -143,13 +135,13 @@ class GarbageCollector final : public LoopController {
     std::set<std::string> present;  // the UIDs seen during a relist
   };
 
-  void enqueue(const GcCandidates& candidates) {
+  void enqueue_candidates(const GcCandidates& candidates) {
     for (const GcCandidate& candidate : candidates) {
       // An owner that waits for its dependents visits all of them.
       const GraphNode* node = graph_.find(candidate.uid);
       const std::size_t visits =
           node && node->foreground ? graph_.count_dependents(candidate.uid) : 0;
-      queue_->add_after({candidate.orphan ? kOrphan : "", candidate.uid}, batch_period(visits));
+      enqueue({candidate.orphan ? kOrphan : "", candidate.uid}, batch_period(visits));
     }
   }
   std::optional<std::uint16_t> resource_of(metav1::OwnerReference reference) const;
@@ -178,8 +170,9 @@ class GarbageCollector final : public LoopController {
   Task<Result<void>> orphan_dependents(GraphNode node);
   Task<Result<void>> remove_finalizer(GraphNode node, const char* finalizer);
 
-  CachedResource<Crd> definitions_;
-  CachedResource<api::apiregistrationv1::APIService> api_services_;
+  CachedResource<Crd> definitions_ = resource<Crd>();
+  CachedResource<api::apiregistrationv1::APIService> api_services_ =
+      resource<api::apiregistrationv1::APIService>();
   ReadApi read_api_;
   std::map<std::string, std::vector<CustomResource>> aggregated_;  // resources by APIService
   TaskGroup* group_ = nullptr;
@@ -189,7 +182,6 @@ class GarbageCollector final : public LoopController {
   Signal sinks_changed_;
   ScanCounter scan_counter_;
   OwnerGraph graph_;
-  WorkQueue* queue_ = nullptr;
 };
 
 // A fast check on the raw JSON, so that objects without owners are never parsed. Inside string
@@ -204,13 +196,14 @@ void GarbageCollector::Sink::list_page(std::vector<ObjectPtr> objects) {
   for (const ObjectPtr& object : objects) {
     if (synced) present.insert(object->uid());
     if (!may_need_graph_node(*object)) continue;
-    collector->enqueue(collector->graph_.put(GraphNode::from(resource, *AnyObject(object))));
+    collector->enqueue_candidates(
+        collector->graph_.put(GraphNode::from(resource, *AnyObject(object))));
   }
 }
 
 void GarbageCollector::Sink::list_end(std::int64_t) {
   if (synced) {
-    collector->enqueue(collector->graph_.replace(resource, present));
+    collector->enqueue_candidates(collector->graph_.replace(resource, present));
     present.clear();
     return;
   }
@@ -222,9 +215,9 @@ void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events)
   for (const client::WatchEvent& event : events) {
     const api::Object& object = *event.object;
     if (event.type == client::WatchEvent::Type::deleted) {
-      collector->enqueue(collector->graph_.erase(object.uid()));
+      collector->enqueue_candidates(collector->graph_.erase(object.uid()));
     } else if (may_need_graph_node(object) || collector->graph_.has_any(resource)) {
-      collector->enqueue(
+      collector->enqueue_candidates(
           collector->graph_.put(GraphNode::from(resource, *AnyObject(event.object))));
     }
   }
@@ -266,7 +259,7 @@ void GarbageCollector::stop_monitor(const CustomResource& custom, State state) {
   if (index == resources_.size()) return;
   sinks_[index]->state = state;
   ++sinks_[index]->generation;
-  enqueue(graph_.replace(static_cast<std::uint16_t>(index), {}));
+  enqueue_candidates(graph_.replace(static_cast<std::uint16_t>(index), {}));
   sinks_changed_.notify_all();
 }
 
@@ -350,7 +343,7 @@ Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
   if (node.deleting && !node.foreground) co_return Result<void>{};
   SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
   if (!object) {
-    enqueue(graph_.erase(node.uid));
+    enqueue_candidates(graph_.erase(node.uid));
     co_return Result<void>{};
   }
   if (node.foreground) co_return co_await process_foreground_deletion(std::move(node));
@@ -434,7 +427,7 @@ Task<Result<void>> GarbageCollector::process_foreground_deletion(GraphNode node)
     co_return co_await remove_finalizer(std::move(node), kForeground);
   }
   for (const GraphNode* dependent : blocking) {
-    if (!dependent->foreground && !dependent->deleting) queue_->add({"", dependent->uid});
+    if (!dependent->foreground && !dependent->deleting) enqueue({"", dependent->uid});
   }
   co_return Result<void>{};
 }

@@ -30,37 +30,22 @@ bool needs_finalizing(corev1::Namespace ns) {
 class NamespaceController final : public LoopController {
  public:
   NamespaceController(Context context, ReadApi read_api)
-      : LoopController(context),
-        namespaces_(resource<corev1::Namespace>()),
-        pods_(resource<corev1::Pod>()),
-        definitions_(resource<Crd>()),
-        api_services_(resource<api::apiregistrationv1::APIService>()),
-        read_api_(std::move(read_api)),
-        scan_counter_(context.env, "namespace") {}
-
-  std::string_view name() const override { return "namespace"; }
-
-  void watch(WorkQueue& queue) override {
-    namespaces_.add_handler(
-        [this, &queue](const NamespacePtr& previous, const NamespacePtr& current) {
-          if (!current) {
-            recheck_delays_.erase(previous->name());
-            start_times_.erase(previous->name());
-          } else if (needs_finalizing(*current)) {
-            // Ignore this controller's own status updates.
-            const bool status_changed =
-                previous && previous->deleting() && previous->status() != current->status();
-            if (!status_changed) queue.add(current->key());
-          }
-        });
-    pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
-      if (current) return;
-      const NamespacePtr ns = namespaces_.get("", previous->ns());
+      : LoopController(context, "namespace"), read_api_(std::move(read_api)) {
+    reconciles<corev1::Namespace>([](auto previous, auto current) {
+      const bool own_update = previous.deleting() && previous.status() != current.status();
+      return needs_finalizing(current) && !own_update;
+    });
+    on_delete(namespaces_, [this](corev1::Namespace ns) {
+      recheck_delays_.erase(ns.name());
+      start_times_.erase(ns.name());
+    });
+    on_delete(pods_, [this](corev1::Pod pod) {
+      const NamespacePtr ns = namespaces_.get("", pod.ns());
       if (!ns || !ns->deleting()) return;
       const auto other = pods_.untyped().all().lower_bound({ns->name(), ""});
       if (other != pods_.untyped().all().end() && other->first.ns == ns->name()) return;
       recheck_delays_.erase(ns->name());
-      queue.add(ns->key());
+      enqueue(ns->key());
     });
   }
 
@@ -75,12 +60,13 @@ class NamespaceController final : public LoopController {
                                     RemainingContent* remaining);
   Task<Result<void>> finalize(NamespacePtr ns);
 
-  CachedResource<corev1::Namespace> namespaces_;
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<Crd> definitions_;
-  CachedResource<api::apiregistrationv1::APIService> api_services_;
+  CachedResource<corev1::Namespace> namespaces_ = resource<corev1::Namespace>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  CachedResource<Crd> definitions_ = resource<Crd>();
+  CachedResource<api::apiregistrationv1::APIService> api_services_ =
+      resource<api::apiregistrationv1::APIService>();
   ReadApi read_api_;
-  ScanCounter scan_counter_;
+  ScanCounter scan_counter_{context_.env, "namespace"};
   std::map<std::string, Backoff> recheck_delays_;
   std::map<std::string, TimePoint> start_times_;  // of deleting the content
 };

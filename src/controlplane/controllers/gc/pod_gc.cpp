@@ -27,60 +27,45 @@ bool counts_as_finished(const PodPtr& pod) {
 class PodGcController final : public LoopController {
  public:
   PodGcController(Context context, std::size_t limit)
-      : LoopController(context),
-        limit_(limit),
-        nodes_(resource<corev1::Node>()),
-        pods_(resource<corev1::Pod>()),
-        scan_counter_(context.env, "podgc") {
+      : LoopController(context, "podgc"), limit_(limit) {
     index_by_node(pods_);
-  }
-
-  std::string_view name() const override { return "podgc"; }
-
-  void watch(WorkQueue& queue) override {
-    pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
-      pod_changed(previous, current, queue);
-    });
-    nodes_.add_handler(
-        [this, &queue](const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current) {
-          const bool gone = !current;
-          if (!gone && !out_of_service(*current)) return;
-          const std::string& node = (gone ? previous : current)->name();
-          for (const PodPtr& pod : pods_.by_index(kPodsByNode, node)) {
-            queue.add_after(pod->key(), gone ? kNodeGracePeriod : Duration{});
-          }
-        });
+    on_change(pods_, std::bind_front(&PodGcController::pod_changed, this));
+    const auto pods_on = [this](corev1::Node node) {
+      return pods_.by_index(kPodsByNode, node.name());
+    };
+    watches<corev1::Node>(pods_on, when::matches(out_of_service));
+    on_delete(nodes_, [this, pods_on](auto node) { enqueue(pods_on(node), kNodeGracePeriod); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void pod_changed(const PodPtr& previous, const PodPtr& current, WorkQueue& queue);
+  void pod_changed(const PodPtr& previous, const PodPtr& current);
   Task<Result<Outcome>> delete_excess_finished();
   Task<Result<Outcome>> force_delete(PodPtr pod, std::string reason, std::string message);
 
   std::size_t limit_;
-  CachedResource<corev1::Node> nodes_;
-  CachedResource<corev1::Pod> pods_;
-  ScanCounter scan_counter_;
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  ScanCounter scan_counter_{context_.env, "podgc"};
   std::set<std::pair<WallTime, NamespacedName>> finished_;  // by creation time
 };
 
-void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current, WorkQueue& queue) {
+void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current) {
   if (counts_as_finished(previous)) finished_.erase({created_at(*previous), previous->key()});
   if (!current) return;
   if (counts_as_finished(current)) finished_.emplace(created_at(*current), current->key());
-  if (limit_ > 0 && finished_.size() > limit_) queue.add(kFinishedPodsKey);
+  if (limit_ > 0 && finished_.size() > limit_) enqueue(kFinishedPodsKey);
   const std::string& node = current->spec().node_name();
   if (node.empty()) {
-    if (current->deleting()) queue.add(current->key());
+    if (current->deleting()) enqueue(current->key());
     return;
   }
   const auto known = nodes_.get("", node);
   if (!known) {
-    queue.add_after(current->key(), kNodeGracePeriod);
+    enqueue(current->key(), kNodeGracePeriod);
   } else if (current->deleting() && out_of_service(*known)) {
-    queue.add(current->key());
+    enqueue(current->key());
   }
 }
 

@@ -1,26 +1,16 @@
 // Registers and starts the built-in controllers (upstream: kube-controller-manager).
 #include "skiff/controlplane/controllers/controllers.hpp"
 
-#include "apimachinery/policy_types.hpp"
-#include "apimachinery/storage_migration.hpp"
-#include "auth/pod_certificates.hpp"
-#include "auth/service_account_token.hpp"
-#include "dra/device_taint_eviction.hpp"
-#include "dra/resource_claim.hpp"
-#include "network/network.hpp"
-#include "node/runtime_class.hpp"
+#include "controller.hpp"
 #include "skiff/lib/base/supervisor.hpp"
-#include "storage/ephemeral_volume.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-using Factory = std::unique_ptr<Controller> (*)(Context, const Options&);
-
 struct BuiltinController {
   std::string_view name;
   std::string_view account;  // in kube-system; has the role system:controller:ACCOUNT
-  Factory make;
+  ControllerFactory* make;
 };
 
 // In the order in which they start.

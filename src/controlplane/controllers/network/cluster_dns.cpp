@@ -90,35 +90,18 @@ bool is_ready_dns_pod(corev1::Pod pod) {
 class ClusterDnsController final : public LoopController {
  public:
   ClusterDnsController(Context context, std::vector<std::string> addresses)
-      : LoopController(context),
-        addresses_(std::move(addresses)),
-        services_(resource<corev1::Service>()),
-        slices_(resource<EndpointSlice>()),
-        pods_(resource<corev1::Pod>()),
-        nodes_(resource<corev1::Node>()) {}
-
-  std::string_view name() const override { return "cluster-dns"; }
-
-  void watch(WorkQueue& queue) override {
-    const auto enqueue = [&queue](const auto& previous, const auto& current) {
-      const api::ObjectView object = current ? *current : *previous;
-      if (object.ns() == kNamespace && object.name().starts_with(kName)) {
-        queue.add({kNamespace, kName});
-      }
+      : LoopController(context, "cluster-dns"), addresses_(std::move(addresses)) {
+    const NamespacedName key{kNamespace, kName};
+    enqueue(key);
+    const auto key_if_own = [key](api::ObjectView object) {
+      return object.ns() == kNamespace && object.name().starts_with(kName) ? key : NamespacedName();
     };
-    services_.add_handler(enqueue);
-    slices_.add_handler(enqueue);
-    pods_.add_handler([&queue](const auto& previous, const auto& current) {
-      if (is_ready_dns_pod(*previous) || is_ready_dns_pod(*current)) queue.add({kNamespace, kName});
-    });
-    nodes_.add_handler([&queue](const auto& previous, const auto& current) {
-      using wellknown::runs_upstream_kubelet;
-      if (runs_upstream_kubelet(*previous) != runs_upstream_kubelet(*current) ||
-          ready_dns_addresses(*previous) != ready_dns_addresses(*current)) {
-        queue.add({kNamespace, kName});
-      }
-    });
-    queue.add({kNamespace, kName});
+    watches<corev1::Service>(key_if_own);
+    watches<EndpointSlice>(key_if_own);
+    watches<corev1::Pod>(
+        [key](auto pod) { return is_ready_dns_pod(pod) ? key : NamespacedName(); });
+    watches<corev1::Node>(to_key(key), when::differs(wellknown::runs_upstream_kubelet));
+    watches<corev1::Node>(to_key(key), when::differs(ready_dns_addresses));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -200,10 +183,10 @@ class ClusterDnsController final : public LoopController {
   }
 
   std::vector<std::string> addresses_;
-  CachedResource<corev1::Service> services_;
-  CachedResource<EndpointSlice> slices_;
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<corev1::Node> nodes_;
+  CachedResource<corev1::Service> services_ = resource<corev1::Service>();
+  CachedResource<EndpointSlice> slices_ = resource<EndpointSlice>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
 };
 
 }  // namespace

@@ -77,25 +77,14 @@ void set_trigger_time(SliceChanges& changes, std::optional<WallTime> time) {
 class SliceWriter : public LoopController {
  public:
   SliceWriter(Context context, const char* name, const char* manager)
-      : LoopController(context),
-        name_(name),
-        manager_(manager),
-        slices_(resource<EndpointSlice>()),
-        scan_counter_(context.env, name) {
+      : LoopController(context, name), manager_(manager), scan_counter_(context.env, name) {
     slices_.add_index(kSlicesByServiceAndManager, slices_keys);
   }
 
-  std::string_view name() const override { return name_; }
-
  protected:
-  // Reports each write of a managed slice, so that those of other clients can be reverted.
-  void watch_slices(std::function<void(const NamespacedName& service, std::string id)> written) {
-    slices_.add_handler([this, written](const auto& previous, const auto& current) {
-      for (const auto& slice : {previous, current}) {
-        if (!slice || slice->labels()[kManagedBy] != manager_) continue;
-        written(service_key(*slice), write_id(current ? *current : *previous, !current));
-      }
-    });
+  // The Service of a slice that this controller manages; else no key.
+  NamespacedName managed_service(EndpointSlice slice) const {
+    return slice.labels()[kManagedBy] == manager_ ? service_key(slice) : NamespacedName();
   }
 
   std::vector<Ptr<EndpointSlice>> existing(const NamespacedName& key) const {
@@ -133,9 +122,8 @@ class SliceWriter : public LoopController {
     co_return applied;
   }
 
-  const char* name_;
   const char* manager_;
-  CachedResource<EndpointSlice> slices_;
+  CachedResource<EndpointSlice> slices_ = resource<EndpointSlice>();
   ScanCounter scan_counter_;
 
  private:
@@ -173,29 +161,14 @@ class SliceWriter : public LoopController {
 class EndpointSliceController final : public SliceWriter {
  public:
   explicit EndpointSliceController(Context context)
-      : SliceWriter(context, "endpointslice", kManager),
-        service_pods_(context),
-        nodes_(resource<corev1::Node>()) {
+      : SliceWriter(context, "endpointslice", kManager) {
     slices_.add_index(kSlicesByPod, pods_of_slice);
     index_by_node(service_pods_.pods());
     service_pods_.services().add_index(kTopologyMode, [](corev1::Service service) {
       return std::vector<std::string>(uses_topology_mode(service) ? 1 : 0, kTopologyMode);
     });
-  }
-
-  void watch(WorkQueue& queue) override {
-    service_pods_.watch(queue, [this](const NamespacedName& service, corev1::Pod pod) {
-      trigger_times_.try_emplace(service, now());
-      record_change(service, pod);
-    });
-    watch_slices([this](const NamespacedName& service, std::string id) {
-      const auto known = pending_.find(service);
-      if (known != pending_.end()) known->second.seen_writes.insert(std::move(id));
-      service_pods_.enqueue(service);
-    });
-    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      node_changed(previous, current, queue);
-    });
+    on_change(slices_, std::bind_front(&EndpointSliceController::slice_changed, this));
+    on_change(nodes_, std::bind_front(&EndpointSliceController::node_changed, this));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -246,6 +219,16 @@ class EndpointSliceController final : public SliceWriter {
     std::set<std::string> seen_writes;
   };
 
+  // Records each write of a managed slice, so that those of other clients can be reverted.
+  void slice_changed(const Ptr<EndpointSlice>& previous, const Ptr<EndpointSlice>& current) {
+    for (const auto& slice : {previous, current}) {
+      const NamespacedName service = managed_service(*slice);
+      if (const auto known = pending_.find(service); known != pending_.end())
+        known->second.seen_writes.insert(write_id(current ? *current : *previous, !current));
+      service_pods_.enqueue(service);
+    }
+  }
+
   static std::string zone_in(const Ptr<corev1::Node>& node) { return node->labels()[kZone]; }
 
   void record_change(const NamespacedName& service, corev1::Pod pod) {
@@ -271,12 +254,10 @@ class EndpointSliceController final : public SliceWriter {
     return changed;
   }
 
-  void node_changed(const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current,
-                    WorkQueue& queue) {
+  void node_changed(const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current) {
     if (changes_capacity(*previous, *current)) {
-      for (const auto& service : service_pods_.services().by_index(kTopologyMode, kTopologyMode)) {
-        queue.add_after(service->key(), batch_period(nodes_.size()));
-      }
+      enqueue(service_pods_.services().by_index(kTopologyMode, kTopologyMode),
+              batch_period(nodes_.size()));
     }
     if (zone_in(previous) == zone_in(current)) return;
     const std::string& node = (current ? current : previous)->name();
@@ -300,8 +281,11 @@ class EndpointSliceController final : public SliceWriter {
     if (!reason.empty()) event(service, "Warning", "TopologyAwareHintsDisabled", reason);
   }
 
-  ServicePods service_pods_;
-  CachedResource<corev1::Node> nodes_;
+  ServicePods service_pods_{*this, [this](const NamespacedName& service, corev1::Pod pod) {
+                              trigger_times_.try_emplace(service, now());
+                              record_change(service, pod);
+                            }};
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, WallTime>
       trigger_times_;  // each queued Service's oldest unwritten change
@@ -311,17 +295,8 @@ class EndpointSliceController final : public SliceWriter {
 class MirroringController final : public SliceWriter {
  public:
   explicit MirroringController(Context context)
-      : SliceWriter(context, "endpointslicemirroring", kMirroringManager),
-        endpoints_(resource<corev1::Endpoints>()),
-        services_(resource<corev1::Service>()) {}
-
-  void watch(WorkQueue& queue) override {
-    const auto enqueue = [&queue](const auto& previous, const auto& current) {
-      queue.add((current ? current : previous)->key());
-    };
-    endpoints_.add_handler(enqueue);
-    services_.add_handler(enqueue);
-    watch_slices([&queue](const NamespacedName& key, const std::string&) { queue.add(key); });
+      : SliceWriter(context, "endpointslicemirroring", kMirroringManager) {
+    watches<EndpointSlice>([this](auto slice) { return managed_service(slice); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -352,8 +327,8 @@ class MirroringController final : public SliceWriter {
     return service && service->spec().selector().empty();
   }
 
-  CachedResource<corev1::Endpoints> endpoints_;
-  CachedResource<corev1::Service> services_;
+  CachedResource<corev1::Endpoints> endpoints_ = reconciles<corev1::Endpoints>();
+  CachedResource<corev1::Service> services_ = reconciles<corev1::Service>();
 };
 
 }  // namespace

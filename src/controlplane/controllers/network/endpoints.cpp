@@ -66,25 +66,8 @@ class AddressTally final : public PodTally {
 
 class EndpointsController final : public LoopController {
  public:
-  explicit EndpointsController(Context context)
-      : LoopController(context),
-        service_pods_(context),
-        endpoints_(resource<corev1::Endpoints>()),
-        scan_counter_(context.env, "endpoints") {}
-
-  std::string_view name() const override { return "endpoints"; }
-
-  void watch(WorkQueue& queue) override {
-    service_pods_.watch(queue, [this](const NamespacedName& service, corev1::Pod pod) {
-      const auto tally = tallies_.find(service);
-      if (tally == tallies_.end()) return;
-      if (pod.is_set()) {
-        tally->second->record(pod.name(), service_pods_.pods().get(pod.key()));
-      } else {
-        tallies_.erase(tally);
-      }
-    });
-    endpoints_.add_handler([this](const auto& previous, const auto& current) {
+  explicit EndpointsController(Context context) : LoopController(context, "endpoints") {
+    on_change(endpoints_, [this](const auto& previous, const auto& current) {
       if (is_managed(*previous) || is_managed(*current)) {
         service_pods_.enqueue((current ? current : previous)->key());
       }
@@ -94,13 +77,22 @@ class EndpointsController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  void record_change(const NamespacedName& service, corev1::Pod pod) {
+    const auto tally = tallies_.find(service);
+    if (tally == tallies_.end()) return;
+    if (pod.is_set()) {
+      tally->second->record(pod.name(), service_pods_.pods().get(pod.key()));
+    } else {
+      tallies_.erase(tally);
+    }
+  }
   Document<corev1::Endpoints> desired(corev1::Service service, AddressTally& tally,
                                       const Ptr<corev1::Endpoints>& present);
   Task<Result<Outcome>> sync(Ptr<corev1::Service> service);
 
-  ServicePods service_pods_;
-  CachedResource<corev1::Endpoints> endpoints_;
-  ScanCounter scan_counter_;
+  ServicePods service_pods_{*this, std::bind_front(&EndpointsController::record_change, this)};
+  CachedResource<corev1::Endpoints> endpoints_ = resource<corev1::Endpoints>();
+  ScanCounter scan_counter_{context_.env, "endpoints"};
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<AddressTally>> tallies_;
 };

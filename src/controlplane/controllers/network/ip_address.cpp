@@ -2,7 +2,6 @@
 // allocates the addresses when the Service is written.
 #include "controller.hpp"
 #include "network/ip_address_plan.hpp"
-#include "network/network.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -12,26 +11,11 @@ constexpr const char* kAddressesByService = "address-service";
 
 class IpAddressController final : public LoopController {
  public:
-  explicit IpAddressController(Context context)
-      : LoopController(context),
-        services_(resource<corev1::Service>()),
-        addresses_(resource<IPAddress>()) {
+  explicit IpAddressController(Context context) : LoopController(context, "service-ip-address") {
     addresses_.add_index(kAddressesByService, [](IPAddress address) {
       return std::vector{service_of(address).to_string()};
     });
-  }
-
-  std::string_view name() const override { return "service-ip-address"; }
-
-  void watch(WorkQueue& queue) override {
-    services_.add_handler([&queue](const auto& previous, const auto& current) {
-      const bool same = previous && current && cluster_ips(*previous) == cluster_ips(*current);
-      if (!same) queue.add((current ? current : previous)->key());
-    });
-    addresses_.add_handler([&queue](const auto& previous, const auto& current) {
-      const NamespacedName service = service_of(current ? *current : *previous);
-      if (!service.name.empty()) queue.add(service);
-    });
+    watches<IPAddress>(service_of);
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -65,8 +49,9 @@ class IpAddressController final : public LoopController {
   }
 
  private:
-  CachedResource<corev1::Service> services_;
-  CachedResource<IPAddress> addresses_;
+  CachedResource<corev1::Service> services_ =
+      reconciles<corev1::Service>(when::changed(cluster_ips));
+  CachedResource<IPAddress> addresses_ = resource<IPAddress>();
 };
 
 }  // namespace

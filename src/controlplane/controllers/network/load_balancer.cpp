@@ -13,12 +13,7 @@ constexpr const char* kByPort = "balancer-port";
 
 class LoadBalancerController final : public LoopController {
  public:
-  explicit LoadBalancerController(Context context)
-      : LoopController(context),
-        services_(resource<corev1::Service>()),
-        slices_(resource<EndpointSlice>()),
-        pods_(resource<corev1::Pod>()),
-        nodes_(resource<corev1::Node>()) {
+  explicit LoadBalancerController(Context context) : LoopController(context, "service-lb") {
     pods_.add_index(kByPort, [](corev1::Pod pod) {
       const PortNames ports = host_ports_of(pod);
       return std::vector<std::string>(ports.begin(), ports.end());
@@ -27,35 +22,20 @@ class LoadBalancerController final : public LoopController {
       return wants_balancer(service) ? balancer_ports(service) : std::vector<std::string>();
     });
     slices_.add_index(kByService, service_of_slice);
-  }
-
-  std::string_view name() const override { return "service-lb"; }
-
-  void watch(WorkQueue& queue) override {
-    services_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      queue.add((current ? current : previous)->key());
-      // Other Services may be waiting for one of its ports.
-      if (!wants_balancer(*previous)) return;
-      for (const std::string& port : balancer_ports(*previous)) enqueue_port_users(queue, port);
+    // Other Services may be waiting for one of its ports.
+    watches<corev1::Service>([this](auto service) { return port_users(balancer_ports(service)); },
+                             [](auto previous, auto) { return wants_balancer(previous); });
+    watches<EndpointSlice>([this](EndpointSlice slice) {
+      const auto service = services_.get(service_key(slice));
+      const auto policy = service->spec().external_traffic_policy();
+      return policy == corev1::ServiceExternalTrafficPolicy::kLocal ? service : nullptr;
     });
-    slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      const NamespacedName key = service_key(current ? *current : *previous);
-      const auto policy = services_.get(key)->spec().external_traffic_policy();
-      if (policy == corev1::ServiceExternalTrafficPolicy::kLocal) queue.add(key);
-    });
-    pods_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      PortNames ports = host_ports_of(*previous), now = host_ports_of(*current);
-      if (ports == now) return;
-      ports.merge(now);
-      for (const std::string& port : ports) enqueue_port_users(queue, port);
-    });
-    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (!affects_balancer_addresses(*previous, *current) &&
-          builtin_ports(*previous) == builtin_ports(*current))
-        return;
-      for (const auto service : services_.all()) {
-        if (wants_balancer(*service)) queue.add_after(service->key(), batch_period(nodes_.size()));
-      }
+    watches<corev1::Pod>([this](auto pod) { return port_users(host_ports_of(pod)); },
+                         when::differs(host_ports_of));
+    on_change(nodes_, [this](const auto& previous, const auto& current) {
+      if (affects_balancer_addresses(*previous, *current) ||
+          builtin_ports(*previous) != builtin_ports(*current))
+        enqueue(all_where(services_, wants_balancer), batch_period(nodes_.size()));
     });
   }
 
@@ -80,8 +60,12 @@ class LoadBalancerController final : public LoopController {
   }
 
  private:
-  void enqueue_port_users(WorkQueue& queue, const std::string& port) const {
-    for (const auto& service : services_.by_index(kByPort, port)) queue.add(service->key());
+  Keys port_users(const auto& ports) const {
+    Keys keys;
+    for (const std::string& port : ports) {
+      for (const auto& service : services_.by_index(kByPort, port)) keys.push_back(service->key());
+    }
+    return keys;
   }
 
   // Warns about node ports and external IP ports that are not proxied because skiff listens there.
@@ -165,10 +149,10 @@ class LoadBalancerController final : public LoopController {
     return balancer_status(service, nodes, with_endpoints, host);
   }
 
-  CachedResource<corev1::Service> services_;
-  CachedResource<EndpointSlice> slices_;
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<corev1::Node> nodes_;
+  CachedResource<corev1::Service> services_ = reconciles<corev1::Service>();
+  CachedResource<EndpointSlice> slices_ = resource<EndpointSlice>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
 };
 
 }  // namespace

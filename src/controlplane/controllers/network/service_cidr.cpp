@@ -2,7 +2,6 @@
 // address outside all ranges.
 #include "controller.hpp"
 #include "network/ip_address_plan.hpp"
-#include "network/network.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -12,31 +11,14 @@ constexpr Duration kDeletionGracePeriod = 10s;  // until no server allocates fro
 
 class ServiceCidrController final : public LoopController {
  public:
-  explicit ServiceCidrController(Context context)
-      : LoopController(context),
-        ranges_(resource<ServiceCIDR>()),
-        addresses_(resource<IPAddress>()) {}
-
-  std::string_view name() const override { return "service-cidr"; }
-
-  void watch(WorkQueue& queue) override {
+  explicit ServiceCidrController(Context context) : LoopController(context, "service-cidr") {
     // A new ServiceCIDR or a released address may unblock a deletion.
-    const auto enqueue_deleting = [this, &queue] {
-      for (const auto range : ranges_.all()) {
-        if (range->deleting()) queue.add(range->key());
-      }
+    const auto terminating = [this](auto) {
+      return all_where(ranges_, [](ServiceCIDR range) { return range.deleting(); });
     };
-    ranges_.add_handler(
-        [this, &queue, enqueue_deleting](const auto& previous, const auto& current) {
-          if (previous && (!current || current->uid() != previous->uid())) {
-            deletable_since_.erase(previous->uid());
-          }
-          if (current) queue.add(current->key());
-          enqueue_deleting();
-        });
-    addresses_.add_handler([enqueue_deleting](const auto& previous, const auto& current) {
-      if (!previous || !current) enqueue_deleting();
-    });
+    watches<ServiceCIDR>(terminating);
+    watches<IPAddress>(terminating, when::created_or_deleted);
+    on_delete(ranges_, [this](ServiceCIDR range) { deletable_since_.erase(range.uid()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -84,8 +66,8 @@ class ServiceCidrController final : public LoopController {
     co_return outcome;
   }
 
-  CachedResource<ServiceCIDR> ranges_;
-  CachedResource<IPAddress> addresses_;
+  CachedResource<ServiceCIDR> ranges_ = reconciles<ServiceCIDR>();
+  CachedResource<IPAddress> addresses_ = resource<IPAddress>();
   std::map<std::string, TimePoint> deletable_since_;  // by UID
 };
 

@@ -15,21 +15,21 @@ bool endpoints_unchanged(corev1::Pod a, corev1::Pod b) {
 
 }  // namespace
 
-ServicePods::ServicePods(Context context)
-    : services_(*context.client, *context.informers), pods_(*context.client, *context.informers) {
+ServicePods::ServicePods(LoopController& loop, Changed changed)
+    : services_(loop.reconciles<corev1::Service>()),
+      pods_(loop.resource<corev1::Pod>()),
+      loop_(loop),
+      changed_(std::move(changed)) {
   index_by_label(pods_);
   services_.add_index(kByLabel, [](corev1::Service service) {
     return label_keys(service.ns(), service.spec().selector());
   });
-}
-
-void ServicePods::watch(WorkQueue& queue, Changed changed) {
-  queue_ = &queue;
-  changed_ = std::move(changed);
-  services_.add_handler(
-      [this](const auto& previous, const auto& current) { service_changed(*previous, *current); });
-  pods_.add_handler(
-      [this](const auto& previous, const auto& current) { pod_changed(*previous, *current); });
+  loop.on_change(services_, [this](const auto& previous, const auto& current) {
+    service_changed(*previous, *current);
+  });
+  loop.on_change(pods_, [this](const auto& previous, const auto& current) {
+    pod_changed(*previous, *current);
+  });
 }
 
 void ServicePods::service_changed(corev1::Service previous, corev1::Service current) {
@@ -40,7 +40,6 @@ void ServicePods::service_changed(corev1::Service previous, corev1::Service curr
     selectors_.erase(key);
   }
   changed_(key, api::absent<corev1::Pod>());
-  queue_->add(key);
 }
 
 void ServicePods::pod_changed(corev1::Pod previous, corev1::Pod current) {
@@ -69,7 +68,7 @@ void ServicePods::enqueue(const NamespacedName& service) const {
       pods = std::min(pods.value_or(SIZE_MAX), pods_.count_by_index(kByLabel, label));
     }
   }
-  queue_->add_after(service, std::min(kMax, batch_period(pods.value_or(0))));
+  loop_.enqueue(service, std::min(kMax, batch_period(pods.value_or(0))));
 }
 
 std::vector<NamespacedName> ServicePods::services_of(corev1::Pod pod) const {

@@ -15,12 +15,10 @@ namespace skiff::controllers {
 // endpoints may have changed.
 class ServicePods {
  public:
-  explicit ServicePods(Context context);
-
   // Called with a Service's key when a change is seen, before any batching delay. `pod` is the
   // changed pod, or unset if the Service changed.
   using Changed = std::function<void(const NamespacedName& service, corev1::Pod pod)>;
-  void watch(WorkQueue& queue, Changed changed);
+  ServicePods(LoopController& loop, Changed changed);
   // Enqueues a Service after a delay that grows with its pods, to batch their changes.
   void enqueue(const NamespacedName& service) const;
 
@@ -41,7 +39,7 @@ class ServicePods {
 
   CachedResource<corev1::Service> services_;
   CachedResource<corev1::Pod> pods_;
-  WorkQueue* queue_ = nullptr;
+  LoopController& loop_;
   Changed changed_;
   // Selectors parsed once.
   std::map<api::NamespacedName, api::LabelSelector> selectors_;

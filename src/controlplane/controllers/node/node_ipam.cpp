@@ -45,11 +45,9 @@ class NodeIpamController final : public LoopController {
   };
 
   NodeIpamController(Context context, std::string cluster, std::vector<Family> families)
-      : LoopController(context),
+      : LoopController(context, "nodeipam"),
         cluster_cidr_(std::move(cluster)),
-        families_(std::move(families)),
-        nodes_(resource<corev1::Node>()),
-        pods_(resource<corev1::Pod>()) {
+        families_(std::move(families)) {
     index_by_node(pods_);
     // A copy, because the index outlives this controller if it is restarted.
     pods_.add_index(kPodsByCidr, [families = families_](corev1::Pod pod) {
@@ -63,16 +61,11 @@ class NodeIpamController final : public LoopController {
       }
       return keys;
     });
-  }
-
-  std::string_view name() const override { return "nodeipam"; }
-
-  void watch(WorkQueue& queue) override {
-    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
+    on_change(nodes_, [this](const auto& previous, const auto& current) {
       if (!previous || !current || !same_cidrs(*previous, *current) ||
           has_kubelet(*previous) != has_kubelet(*current)) {
         node_changed(previous, current);
-        if (!pending_.empty()) queue.add(kAllNodes);
+        if (!pending_.empty()) enqueue(kAllNodes);
       }
     });
   }
@@ -105,8 +98,8 @@ class NodeIpamController final : public LoopController {
 
   std::string cluster_cidr_;
   std::vector<Family> families_;
-  CachedResource<corev1::Node> nodes_;
-  CachedResource<corev1::Pod> pods_;
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   std::set<std::string> pending_;  // names of nodes that have no range
   std::set<std::string> warned_;   // uids of nodes for which none was left
 };

@@ -30,16 +30,20 @@ bool is_heartbeat(corev1::Node previous, corev1::Node current) {
 class NodeLifecycleController final : public LoopController {
  public:
   NodeLifecycleController(Context context, Duration grace)
-      : LoopController(context),
+      : LoopController(context, "nodelifecycle"),
         grace_(grace),
-        nodes_(resource<corev1::Node>()),
-        pods_(resource<corev1::Pod>()),
         leases_(informer(resources::kLeases.in(kLeaseNamespace))) {
     index_by_node(pods_);
+    on_change(nodes_, std::bind_front(&NodeLifecycleController::node_changed, this));
+    // A renewed Lease only moves the deadline: the pending requeue then computes the new one.
+    on_change(leases_, [this](const auto& previous, const auto& current) {
+      if (!current) return;
+      if (previous && previous->spec().renew_time() == current->spec().renew_time()) return;
+      const auto health = health_.find(current->name());
+      if (health != health_.end()) health->second.last_heartbeat = context_.env.clock->now();
+    });
   }
 
-  std::string_view name() const override { return "nodelifecycle"; }
-  void watch(WorkQueue& queue) override;
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
@@ -72,26 +76,12 @@ class NodeLifecycleController final : public LoopController {
   Task<Result<void>> mark_pods_not_ready(Ptr<corev1::Node> node);
 
   Duration grace_;
-  CachedResource<corev1::Node> nodes_;
-  CachedResource<corev1::Pod> pods_;
+  CachedResource<corev1::Node> nodes_ = reconciles<corev1::Node>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   client::TypedInformer<api::coordinationv1::Lease> leases_;
   std::map<std::string, Health> health_;
   std::map<std::string, Zone> zones_;
-  WorkQueue* queue_ = nullptr;
 };
-
-void NodeLifecycleController::watch(WorkQueue& queue) {
-  queue_ = &queue;
-  nodes_.add_handler(
-      [this](const auto& previous, const auto& current) { node_changed(previous, current); });
-  // A renewed Lease only moves the deadline: the pending requeue then computes the new one.
-  leases_.add_handler([this](const auto& previous, const auto& current) {
-    if (!current) return;
-    if (previous && previous->spec().renew_time() == current->spec().renew_time()) return;
-    const auto health = health_.find(current->name());
-    if (health != health_.end()) health->second.last_heartbeat = context_.env.clock->now();
-  });
-}
 
 void NodeLifecycleController::node_changed(const Ptr<corev1::Node>& previous,
                                            const Ptr<corev1::Node>& current) {
@@ -115,7 +105,6 @@ void NodeLifecycleController::node_changed(const Ptr<corev1::Node>& previous,
           "Node " + current->name() + " event: Registered Node " + current->name() +
               " in Controller");
   }
-  queue_->add(current->key());
   update_zone_counts(health->second, current);
 }
 
@@ -139,7 +128,7 @@ void NodeLifecycleController::update_zone_counts(Health& health, const Ptr<corev
   health.ready = ready;
   const bool affects_all_zones = was_full_disruption != full_disruption();
   if (affects_all_zones && !was_full_disruption) {
-    for (const auto& entry : health_) queue_->add({"", entry.first});  // to remove NoExecute taints
+    for (const auto& entry : health_) enqueue({"", entry.first});  // to remove NoExecute taints
   }
   for (const auto& [zone_name, zone] : zones_) {
     if (affects_all_zones || changed.contains(zone_name)) wake_first(zone);
@@ -152,7 +141,7 @@ bool NodeLifecycleController::full_disruption() const {
 }
 
 void NodeLifecycleController::wake_first(const Zone& zone) {
-  if (!zone.waiting.empty()) queue_->add({"", *zone.waiting.begin()});
+  if (!zone.waiting.empty()) enqueue({"", *zone.waiting.begin()});
 }
 
 void NodeLifecycleController::leave_eviction_queue(const std::string& node) {

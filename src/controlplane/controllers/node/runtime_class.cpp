@@ -1,8 +1,7 @@
 // Creates the RuntimeClass for NVIDIA's container runtime when a node's status reports that
 // runtime. If deleted, it is recreated when another such node appears or the controller restarts.
-#include "node/runtime_class.hpp"
-
 #include "api_types.hpp"
+#include "controller.hpp"
 #include "skiff/api/editors/node.hpp"
 
 namespace skiff::controllers {
@@ -17,15 +16,8 @@ bool has_nvidia(corev1::Node node) {
 
 class RuntimeClassController final : public LoopController {
  public:
-  explicit RuntimeClassController(Context context)
-      : LoopController(context), nodes_(resource<corev1::Node>()) {}
-
-  std::string_view name() const override { return "runtimeclass"; }
-
-  void watch(WorkQueue& queue) override {
-    nodes_.add_handler([&queue](const auto& previous, const auto& current) {
-      if (has_nvidia(*current) && !has_nvidia(*previous)) queue.add({"", kNvidia});
-    });
+  explicit RuntimeClassController(Context context) : LoopController(context, "runtimeclass") {
+    watches<corev1::Node>(to_key({"", kNvidia}), when::becomes(has_nvidia));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -36,9 +28,6 @@ class RuntimeClassController final : public LoopController {
     if (!created && created.error().code != Code::already_exists) co_return created.error();
     co_return Outcome();
   }
-
- private:
-  CachedResource<corev1::Node> nodes_;
 };
 
 }  // namespace

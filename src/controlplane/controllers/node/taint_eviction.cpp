@@ -24,32 +24,19 @@ ListDocument<corev1::Taint> evicting_taints(corev1::Node node) {
 
 class TaintEvictionController final : public LoopController {
  public:
-  explicit TaintEvictionController(Context context)
-      : LoopController(context), nodes_(resource<corev1::Node>()), pods_(resource<corev1::Pod>()) {
+  explicit TaintEvictionController(Context context) : LoopController(context, "taint-eviction") {
     index_by_node(pods_);
-  }
-
-  std::string_view name() const override { return "taint-eviction"; }
-
-  void watch(WorkQueue& queue) override {
-    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (evicting_taints(*previous) == evicting_taints(*current)) return;
-      const std::string& node = (current ? current : previous)->name();
-      for (const auto& pod : pods_.by_index(kPodsByNode, node)) queue.add(pod->key());
-    });
-    pods_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (!current) {
-        tainted_pods_.erase(previous->key());
-        return;
-      }
-      const corev1::PodSpec spec = current->spec();
-      const bool same = spec.node_name() == previous->spec().node_name() &&
-                        spec.tolerations() == previous->spec().tolerations();
-      if (same || spec.node_name().empty()) return;
+    watches<corev1::Node>([this](auto node) { return pods_.by_index(kPodsByNode, node.name()); },
+                          when::differs(evicting_taints));
+    reconciles<corev1::Pod>([this](corev1::Pod previous, corev1::Pod current) {
+      const corev1::PodSpec spec = current.spec();
+      const bool same = spec.node_name() == previous.spec().node_name() &&
+                        spec.tolerations() == previous.spec().tolerations();
       // If the node is not cached yet, its add event requeues the pod.
-      const auto node = nodes_.get("", spec.node_name());
-      if (!evicting_taints(*node)->empty()) queue.add(current->key());
+      return !same && !spec.node_name().empty() &&
+             !evicting_taints(*nodes_.get("", spec.node_name()))->empty();
     });
+    on_delete(pods_, [this](corev1::Pod pod) { tainted_pods_.erase(pod.key()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -60,8 +47,8 @@ class TaintEvictionController final : public LoopController {
     TimePoint since;
   };
 
-  CachedResource<corev1::Node> nodes_;
-  CachedResource<corev1::Pod> pods_;
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   std::map<NamespacedName, TaintObservation> tainted_pods_;
 };
 

@@ -32,14 +32,7 @@ std::set<std::string> volumes_in_use(corev1::Node node) {
 
 class AttachDetachController final : public LoopController {
  public:
-  explicit AttachDetachController(Context context)
-      : LoopController(context),
-        pods_(resource<corev1::Pod>()),
-        claims_(resource<Pvc>()),
-        volumes_(resource<Pv>()),
-        nodes_(resource<corev1::Node>()),
-        attachments_(resource<VolumeAttachment>()),
-        drivers_(resource<api::storagev1::CSIDriver>()) {
+  explicit AttachDetachController(Context context) : LoopController(context, "attachdetach") {
     index_by_node(pods_);
     pods_.add_index(kAttachPodsByClaim, pvc_keys);
     attachments_.add_index(kByNode,
@@ -47,46 +40,28 @@ class AttachDetachController final : public LoopController {
     attachments_.add_index(kByVolume, [](VolumeAttachment a) {
       return std::vector{a.spec().source().persistent_volume_name()};
     });
-  }
-
-  std::string_view name() const override { return "attachdetach"; }
-
-  // The key is a node.
-  void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const auto& previous, const auto& current) {
-      const corev1::Pod pod = current ? *current : *previous;
-      const std::string& node = pod.spec().node_name();
-      const bool changed = api::is_pod_terminal(*previous) != api::is_pod_terminal(*current) ||
-                           previous->spec().node_name() != current->spec().node_name();
-      if (!node.empty() && changed && !pvc_keys(pod).empty()) queue.add({"", node});
+    // The key is a node.
+    reconciles<corev1::Node>(when::changed([](corev1::Node node) {
+      return std::pair(node.status().volumes_in_use(), node.status().volumes_attached());
+    }));
+    const auto node_of = [](auto object) { return NamespacedName{"", object.spec().node_name()}; };
+    watches<VolumeAttachment>(node_of);
+    watches<corev1::Pod>(node_of, [](corev1::Pod previous, corev1::Pod current) {
+      const bool changed = api::is_pod_terminal(previous) != api::is_pod_terminal(current) ||
+                           previous.spec().node_name() != current.spec().node_name();
+      return changed && !pvc_keys(current.is_set() ? current : previous).empty();
     });
-    const auto enqueue_nodes_using = [this, &queue](const NamespacedName& claim) {
-      for (const auto& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string())) {
-        const std::string& node = pod->spec().node_name();
-        if (!node.empty()) queue.add({"", node});
-      }
+    const auto nodes_using = [this, node_of](const NamespacedName& claim) {
+      Keys nodes;
+      for (const auto& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string()))
+        nodes.push_back(node_of(*pod));
+      return nodes;
     };
-    claims_.add_handler([enqueue_nodes_using](const auto&, const auto& current) {
-      if (current) enqueue_nodes_using(current->key());
-    });
+    watches<Pvc>([=](Pvc claim) { return nodes_using(claim.key()); }, when::created_or_updated);
     // The PV may reach the cache after its claim and the claim's pods.
-    volumes_.add_handler([enqueue_nodes_using](const auto&, const auto& current) {
-      if (current) enqueue_nodes_using(claim_key(*current));
-    });
-    nodes_.add_handler([&queue](const auto& previous, const auto& current) {
-      const bool same =
-          previous && current &&
-          previous->status().volumes_in_use() == current->status().volumes_in_use() &&
-          previous->status().volumes_attached() == current->status().volumes_attached();
-      if (!same) queue.add((current ? current : previous)->key());
-    });
+    watches<Pv>([=](Pv pv) { return nodes_using(claim_key(pv)); }, when::created_or_updated);
     // attachRequired changes when a CSIDriver is created or deleted.
-    drivers_.add_handler([this, &queue](const auto&, const auto&) {
-      for (const auto node : nodes_.all()) queue.add(node->key());
-    });
-    attachments_.add_handler([&queue](const auto& previous, const auto& current) {
-      queue.add({"", (current ? current : previous)->spec().node_name()});
-    });
+    watches(drivers_, [this](auto) { return nodes_.all(); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -182,12 +157,12 @@ class AttachDetachController final : public LoopController {
     co_return Result<void>();
   }
 
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<Pvc> claims_;
-  CachedResource<Pv> volumes_;
-  CachedResource<corev1::Node> nodes_;
-  CachedResource<VolumeAttachment> attachments_;
-  CachedResource<api::storagev1::CSIDriver> drivers_;
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
+  CachedResource<Pvc> claims_ = resource<Pvc>();
+  CachedResource<Pv> volumes_ = resource<Pv>();
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  CachedResource<VolumeAttachment> attachments_ = resource<VolumeAttachment>();
+  CachedResource<api::storagev1::CSIDriver> drivers_ = resource<api::storagev1::CSIDriver>();
 };
 
 }  // namespace

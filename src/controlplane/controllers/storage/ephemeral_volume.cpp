@@ -21,21 +21,7 @@ Document<Pvc> ephemeral_claim(corev1::Pod pod, corev1::Volume volume) {
 class EphemeralVolumeController final : public LoopController {
  public:
   explicit EphemeralVolumeController(Context context)
-      : LoopController(context), pods_(resource<corev1::Pod>()), claims_(resource<Pvc>()) {}
-
-  std::string_view name() const override { return "ephemeral-volume"; }
-
-  void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const auto& previous, const auto& current) {
-      if (!previous && has_ephemeral_volume(*current)) queue.add(current->key());
-    });
-    // Recreate a deleted PVC while its pod still needs it.
-    claims_.add_handler([&queue](const auto& previous, const auto& current) {
-      if (current) return;
-      const metav1::OwnerReference owner = api::controller_of(*previous);
-      if (owner.kind() == "Pod") queue.add({previous->ns(), owner.name()});
-    });
-  }
+      : LoopController(context, "ephemeral-volume") {}
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
@@ -69,8 +55,8 @@ class EphemeralVolumeController final : public LoopController {
                                [](corev1::Volume volume) { return volume.has_ephemeral(); });
   }
 
-  CachedResource<corev1::Pod> pods_;
-  CachedResource<Pvc> claims_;
+  CachedResource<corev1::Pod> pods_ = reconciles<corev1::Pod>(when::becomes(has_ephemeral_volume));
+  CachedResource<Pvc> claims_ = owns<Pvc>(pods_, when::deleted);  // to recreate them
 };
 
 }  // namespace

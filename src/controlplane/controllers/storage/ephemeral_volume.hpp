@@ -13,6 +13,4 @@ std::vector<std::string> pvc_keys(corev1::Pod pod);
 // Whether the pod mounts this PVC of its namespace. That of an ephemeral volume must be its own.
 bool mounts_pvc(corev1::Pod pod, corev1::PersistentVolumeClaim claim);
 
-std::unique_ptr<Controller> make_ephemeral_volume(Context context, const Options& options);
-
 }  // namespace skiff::controllers

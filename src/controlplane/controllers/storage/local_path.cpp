@@ -28,31 +28,13 @@ void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv 
 // Keys with a namespace are claims, the others volumes.
 class LocalPathProvisioner final : public LoopController {
  public:
-  explicit LocalPathProvisioner(Context context)
-      : LoopController(context),
-        claims_(resource<Pvc>()),
-        volumes_(resource<Pv>()),
-        classes_(resource<api::storagev1::StorageClass>()),
-        nodes_(resource<corev1::Node>()) {}
-
-  std::string_view name() const override { return "local-path"; }
-
-  void watch(WorkQueue& queue) override {
-    claims_.add_handler([&queue](const auto&, const auto& current) {
-      if (current) queue.add(current->key());
-    });
-    volumes_.add_handler([&queue](const auto&, const auto& current) {
-      if (!current) return;
-      queue.add(current->key());
-      const NamespacedName claim = claim_key(*current);
-      if (is_local_path(*current) && !claim.ns.empty()) queue.add(claim);
-    });
-    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (current) return;
-      for (const auto volume : volumes_.all()) {
-        if (volume->labels()[kLocalNode] == previous->name()) queue.add(volume->key());
-      }
-    });
+  explicit LocalPathProvisioner(Context context) : LoopController(context, "local-path") {
+    watches<Pv>([this](Pv volume) { return claims_.get(claim_key(volume)); },
+                when::matches(is_local_path));
+    const auto volumes_on = [this](corev1::Node node) {
+      return all_where(volumes_, [&](Pv pv) { return pv.labels()[kLocalNode] == node.name(); });
+    };
+    watches<corev1::Node>(volumes_on, when::deleted);
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -141,10 +123,10 @@ class LocalPathProvisioner final : public LoopController {
     co_return outcome;
   }
 
-  CachedResource<Pvc> claims_;
-  CachedResource<Pv> volumes_;
-  CachedResource<api::storagev1::StorageClass> classes_;
-  CachedResource<corev1::Node> nodes_;
+  CachedResource<Pvc> claims_ = reconciles<Pvc>();
+  CachedResource<Pv> volumes_ = reconciles<Pv>();
+  CachedResource<api::storagev1::StorageClass> classes_ = resource<api::storagev1::StorageClass>();
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
 };
 
 }  // namespace

@@ -32,13 +32,9 @@ bool uses(corev1::Pod pod, Pvc claim) {
 template <class T>
 class ProtectionController : public LoopController {
  public:
-  ProtectionController(Context context, const char* finalizer)
-      : LoopController(context), finalizer_(finalizer), objects_(resource<T>()) {}
-
-  void watch(WorkQueue& queue) override {
-    objects_.add_handler([this, &queue](const auto&, const auto& current) {
-      if (is_deletion_candidate(*current)) queue.add(current->key());
-    });
+  ProtectionController(Context context, const char* name, const char* finalizer)
+      : LoopController(context, name), finalizer_(finalizer) {
+    reconciles<T>(when::matches([this](T object) { return is_deletion_candidate(object); }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -59,36 +55,20 @@ class ProtectionController : public LoopController {
   }
 
   const char* finalizer_;
-  CachedResource<T> objects_;
+  CachedResource<T> objects_ = resource<T>();
 };
 
 class PvcProtection final : public ProtectionController<Pvc> {
  public:
   explicit PvcProtection(Context context)
-      : ProtectionController(context, "kubernetes.io/pvc-protection"),
-        pods_(resource<corev1::Pod>()) {
+      : ProtectionController(context, "persistentvolumeclaim-protection",
+                             "kubernetes.io/pvc-protection") {
     pods_.add_index(kPodsByClaim, pvc_keys);
-  }
-
-  std::string_view name() const override { return "persistentvolumeclaim-protection"; }
-
-  void watch(WorkQueue& queue) override {
-    ProtectionController::watch(queue);
-    pods_.add_handler([&queue](const auto& previous, const auto& current) {
-      if (!previous) return;
-      if (current && current->uid() == previous->uid() && !is_shut_down(*current)) return;
-      for (const std::string& claim : api::pvc_names(*previous)) queue.add({previous->ns(), claim});
-    });
+    const auto claims = [](corev1::Pod pod) { return keys_of(pod.ns(), api::pvc_names(pod)); };
+    watches<corev1::Pod>(claims, [](auto, auto pod) { return !pod.is_set() || is_shut_down(pod); });
     if (!reports_use_) return;
-    objects().add_handler([&queue](const auto&, const auto& current) {
-      if (current) queue.add(current->key());
-    });
-    pods_.add_handler([&queue](const auto& previous, const auto& current) {
-      if (!current ||
-          (previous && api::is_pod_terminal(*previous) == api::is_pod_terminal(*current)))
-        return;
-      for (const std::string& claim : api::pvc_names(*current)) queue.add({current->ns(), claim});
-    });
+    reconciles<Pvc>();
+    watches<corev1::Pod>(claims, when::changed([](auto pod) { return api::is_pod_terminal(pod); }));
   }
 
   // KEP-5541: the condition Unused says since when no pod has referred to a bound PVC.
@@ -118,15 +98,14 @@ class PvcProtection final : public ProtectionController<Pvc> {
   }
 
   const bool reports_use_ = api::feature_enabled("PersistentVolumeClaimUnusedSinceTime");
-  CachedResource<corev1::Pod> pods_;
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
 };
 
 class PvProtection final : public ProtectionController<Pv> {
  public:
   explicit PvProtection(Context context)
-      : ProtectionController(context, "kubernetes.io/pv-protection") {}
-
-  std::string_view name() const override { return "persistentvolume-protection"; }
+      : ProtectionController(context, "persistentvolume-protection",
+                             "kubernetes.io/pv-protection") {}
 
  private:
   bool in_use(Pv volume) const override { return volume.status().phase() == "Bound"; }
@@ -152,23 +131,14 @@ class AttributesClassProtection final
     : public ProtectionController<api::storagev1::VolumeAttributesClass> {
  public:
   explicit AttributesClassProtection(Context context)
-      : ProtectionController(context, "kubernetes.io/vac-protection"),
-        claims_(resource<Pvc>()),
-        volumes_(resource<Pv>()) {
+      : ProtectionController(context, "volumeattributesclass-protection",
+                             "kubernetes.io/vac-protection") {
     const auto keys = [](auto object) { return attributes_classes_of(object); };
     claims_.add_index(kByAttributesClass, keys);
     volumes_.add_index(kByAttributesClass, keys);
-  }
-
-  std::string_view name() const override { return "volumeattributesclass-protection"; }
-
-  void watch(WorkQueue& queue) override {
-    ProtectionController::watch(queue);
-    const auto enqueue = [&queue](const auto& previous, const auto&) {
-      for (std::string& name : attributes_classes_of(*previous)) queue.add({"", std::move(name)});
-    };
-    claims_.add_handler(enqueue);
-    volumes_.add_handler(enqueue);
+    const auto classes = [](auto object) { return keys_of("", attributes_classes_of(object)); };
+    watches<Pvc>(classes);
+    watches<Pv>(classes);
   }
 
  private:
@@ -177,8 +147,8 @@ class AttributesClassProtection final
            volumes_.count_by_index(kByAttributesClass, attributes.name()) > 0;
   }
 
-  CachedResource<Pvc> claims_;
-  CachedResource<Pv> volumes_;
+  CachedResource<Pvc> claims_ = resource<Pvc>();
+  CachedResource<Pv> volumes_ = resource<Pv>();
 };
 
 }  // namespace

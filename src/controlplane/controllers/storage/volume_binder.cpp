@@ -51,13 +51,7 @@ Document<Pv> unbound_volume(Pv volume) {
 
 class PvcBinder final : public LoopController {
  public:
-  explicit PvcBinder(Context context)
-      : LoopController(context),
-        claims_(resource<Pvc>()),
-        volumes_(resource<Pv>()),
-        classes_(resource<StorageClass>()),
-        nodes_(resource<corev1::Node>()),
-        scan_counter_(context.env, "persistentvolume-binder") {
+  explicit PvcBinder(Context context) : LoopController(context, "persistentvolume-binder") {
     volumes_.add_index(kByClass, [](Pv volume) -> std::vector<std::string> {
       if (volume.spec().has_claim_ref()) return {};
       return {api::storage_class_of(volume)};
@@ -71,10 +65,18 @@ class PvcBinder final : public LoopController {
       if (claim.spec().volume_name().empty()) return {};
       return {claim.spec().volume_name()};
     });
+    // A changed volume requeues the claims that name it or could use it.
+    on_change(volumes_, [this](const auto& previous, const auto& current) {
+      const Pv volume = current ? *current : *previous;
+      chosen_.erase(volume.name());
+      enqueue(claims_.by_index(kByRequestedVolume, volume.name()));
+      if (volume.spec().has_claim_ref()) return enqueue(claim_key(volume));
+      if (current) enqueue(claims_.by_index(kByClass, api::storage_class_of(volume)));
+    });
+    watches<StorageClass>([this](auto c) { return claims_.by_index(kByClass, c.name()); });
+    watches<StorageClass>([this](auto) { return claims_.by_index(kByClass, ""); });  // a default
   }
 
-  std::string_view name() const override { return "persistentvolume-binder"; }
-  void watch(WorkQueue& queue) override;
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
@@ -85,37 +87,15 @@ class PvcBinder final : public LoopController {
   Task<Result<void>> bind(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome);
   Task<Result<void>> mark_lost(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome);
 
-  CachedResource<Pvc> claims_;
-  CachedResource<Pv> volumes_;
-  CachedResource<StorageClass> classes_;
-  CachedResource<corev1::Node> nodes_;
-  ScanCounter scan_counter_;
+  CachedResource<Pvc> claims_ = reconciles<Pvc>();
+  CachedResource<Pv> volumes_ = resource<Pv>();
+  CachedResource<StorageClass> classes_ = resource<StorageClass>();
+  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  ScanCounter scan_counter_{context_.env, "persistentvolume-binder"};
   // The volumes that are being bound, until the cache shows that. Otherwise concurrent reconciles
   // would all choose the same one.
   std::set<std::string> chosen_;
 };
-
-void PvcBinder::watch(WorkQueue& queue) {
-  claims_.add_handler([&queue](const auto&, const auto& current) {
-    if (current) queue.add(current->key());
-  });
-  // A changed volume requeues the claims that name it or could use it.
-  volumes_.add_handler([this, &queue](const auto& previous, const auto& current) {
-    const Pv volume = current ? *current : *previous;
-    chosen_.erase(volume.name());
-    for (const auto& c : claims_.by_index(kByRequestedVolume, volume.name())) queue.add(c->key());
-    if (volume.spec().has_claim_ref()) return queue.add(claim_key(volume));
-    if (!current) return;
-    for (const auto& c : claims_.by_index(kByClass, api::storage_class_of(volume))) {
-      queue.add(c->key());
-    }
-  });
-  classes_.add_handler([this, &queue](const auto&, const auto& current) {
-    if (!current) return;
-    for (const auto& c : claims_.by_index(kByClass, current->name())) queue.add(c->key());
-    for (const auto& c : claims_.by_index(kByClass, "")) queue.add(c->key());  // for a new default
-  });
-}
 
 Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   Outcome outcome;
@@ -280,21 +260,10 @@ Task<Result<void>> PvcBinder::mark_lost(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome*
 class PersistentVolumeController final : public LoopController {
  public:
   explicit PersistentVolumeController(Context context)
-      : LoopController(context), claims_(resource<Pvc>()), volumes_(resource<Pv>()) {
+      : LoopController(context, "persistentvolume-lifecycle") {
     volumes_.add_index(kByClaim, claim_of);
-  }
-
-  std::string_view name() const override { return "persistentvolume-lifecycle"; }
-
-  void watch(WorkQueue& queue) override {
-    volumes_.add_handler([&queue](const auto&, const auto& current) {
-      if (current) queue.add(current->key());
-    });
     // A volume is bound before its claim is, so the claim may be deleted without ever naming it.
-    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      const std::string claim = (current ? current : previous)->key().to_string();
-      for (const auto& volume : volumes_.by_index(kByClaim, claim)) queue.add(volume->key());
-    });
+    watches<Pvc>([this](Pvc pvc) { return volumes_.by_index(kByClaim, pvc.key().to_string()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -350,8 +319,8 @@ class PersistentVolumeController final : public LoopController {
     co_return std::string("Bound");
   }
 
-  CachedResource<Pvc> claims_;
-  CachedResource<Pv> volumes_;
+  CachedResource<Pvc> claims_ = resource<Pvc>();
+  CachedResource<Pv> volumes_ = reconciles<Pv>();
 };
 
 }  // namespace

@@ -57,17 +57,16 @@ struct GatewayInformers {
   };
   explicit GatewayInformers(const Factories& from);
 
-  // Adds `handler`, which takes Ptrs of any kind, to the informers of the Gateway API.
-  template <class Handler>
-  void add_gateway_api_handler(const Handler& handler) const {
-    classes.add_handler(handler);
-    gateways.add_handler(handler);
-    http_routes.add_handler(handler);
-    grpc_routes.add_handler(handler);
-    tls_routes.add_handler(handler);
-    grants.add_handler(handler);
-    listener_sets.add_handler(handler);
-    backend_policies.add_handler(handler);
+  // Calls `visit` with each TypedInformer of the Gateway API.
+  void for_each_gateway_kind(const auto& visit) const {
+    visit(classes);
+    visit(gateways);
+    visit(http_routes);
+    visit(grpc_routes);
+    visit(tls_routes);
+    visit(grants);
+    visit(listener_sets);
+    visit(backend_policies);
   }
 
   // Waits for those of the optional kinds that the API serves, whose informers have been started.

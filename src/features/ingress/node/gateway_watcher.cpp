@@ -22,7 +22,7 @@ GatewayWatcher::GatewayWatcher(Env env, client::Client& client, client::Informer
     object_changed_.notify_all();
     if (ready_) changed_();
   };
-  informers_.add_gateway_api_handler(handler);
+  informers_.for_each_gateway_kind([&](auto objects) { objects.add_handler(handler); });
   informers_.namespaces.add_handler(handler);
   informers_.services.add_handler([handler](const auto& before, const auto& now) {
     if (!before || !now || before->spec().type() != now->spec().type() ||

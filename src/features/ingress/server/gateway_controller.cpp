@@ -8,6 +8,7 @@
 #include "server/gateway_services.hpp"
 #include "server/gateway_status.hpp"
 #include "server/unsupported_reporter.hpp"
+#include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/controller/node_addresses.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/features/ingress/editors/gateway.hpp"
@@ -43,7 +44,7 @@ void retry_if_failed(const Result<void>& written, Outcome* outcome) {
 class GatewayController final : public controllers::LoopController {
  public:
   explicit GatewayController(controllers::Context context)
-      : LoopController(context),
+      : LoopController(context, "gateway"),
         required_factory_(context.env, *context.client),
         optional_factory_(context.env, *context.client),
         config_map_factory_(context.env, *context.client),
@@ -54,33 +55,34 @@ class GatewayController final : public controllers::LoopController {
                     .optional_kinds = optional_factory_,
                     .other_gateway_kinds = required_factory_,
                     .namespaces = *context.informers,
-                    .services = *context.informers}) {}
-
-  std::string_view name() const override { return "gateway"; }
+                    .services = *context.informers}) {
+    // These objects depend on each other and are few, so they share one queue key.
+    const NamespacedName key{"", kGatewayClass};
+    enqueue(key);
+    const auto changed = [this, key](const auto& before, const auto& now) {
+      if (!now) unsupported_.forget(*before);
+      if (affects_gateways(before, now)) enqueue(key);
+    };
+    informers_.for_each_gateway_kind([&](auto objects) { on_change(objects, changed); });
+    const auto changed_if_used = [this, changed](const auto& before, const auto& now) {
+      if (informers_.gateways.size() > 0) changed(before, now);
+    };
+    on_change(informers_.services, changed_if_used);
+    on_change(informers_.namespaces, changed_if_used);
+    on_change(nodes_, [this, key](const auto& before, const auto& now) {
+      if (informers_.gateways.size() > 0 &&
+          controllers::affects_node_addresses(*before, *now, kPortsAnnotation))
+        enqueue(key, controllers::batch_period(nodes_.size()));
+    });
+    watches(config_maps_, [this, key](auto map) {
+      return ca_references_.contains(map.key()) ? key : NamespacedName();
+    });
+    watches<api::discoveryv1::EndpointSlice>([key](auto slice) {
+      return slice.labels()[kSliceManagerLabel] == kGatewayManager ? key : NamespacedName();
+    });
+  }
 
   void start(TaskGroup& group) override { group.spawn("gateway", install_crds_and_run(&group)); }
-
-  // These objects depend on each other and are few, so they share one queue key.
-  void watch(client::WorkQueue& queue) override {
-    const auto enqueue = [this, &queue](const auto& before, const auto& now) {
-      if (!now) unsupported_.forget(*before);
-      if (affects_gateways(before, now)) queue.add({"", kGatewayClass});
-    };
-    informers_.add_gateway_api_handler(enqueue);
-    const auto enqueue_if_used = [this, enqueue](const auto& before, const auto& now) {
-      if (informers_.gateways.size() > 0) enqueue(before, now);
-    };
-    informers_.services.add_handler(enqueue_if_used);
-    informers_.namespaces.add_handler(enqueue_if_used);
-    controllers::watch_node_addresses(nodes_, kPortsAnnotation, [this, &queue](Duration delay) {
-      if (informers_.gateways.size() > 0) queue.add_after({"", kGatewayClass}, delay);
-    });
-    config_maps_.add_handler([this, &queue](const auto& before, const auto& now) {
-      if (ca_references_.contains((now ? now : before)->key())) queue.add({"", kGatewayClass});
-    });
-    services_.watch([&queue] { queue.add({"", kGatewayClass}); });
-    queue.add({"", kGatewayClass});
-  }
 
   Task<Result<Outcome>> reconcile(NamespacedName /*key*/) override;
 

@@ -126,12 +126,6 @@ GatewayServices::GatewayServices(client::Client& client, client::InformerFactory
   });
 }
 
-void GatewayServices::watch(std::function<void()> changed) const {
-  slices_.add_handler([changed = std::move(changed)](const auto& before, const auto& now) {
-    if ((before ? before : now)->labels()[kSliceManagerLabel] == kGatewayManager) changed();
-  });
-}
-
 Task<Result<void>> GatewayServices::remove(Ptr<gatewayv1::Gateway> gateway,
                                            client::Outcome* outcome) const {
   const Ptr<corev1::Service> service = services_.get(gateway->ns(), service_name_of(*gateway));

@@ -13,8 +13,6 @@ class GatewayServices {
   // Gets informers, so construct before the factory's start().
   GatewayServices(client::Client& client, client::InformerFactory& informers);
 
-  // `changed` is called when one of the EndpointSlices changes.
-  void watch(std::function<void()> changed) const;
   Task<void> wait_synced() const { return slices_.wait_synced(); }
 
   // Returns the Service's cluster IP. `result` has own ports, and outlives the call.

@@ -3,6 +3,7 @@
 #include "config/credentials.hpp"
 #include "server/controllers.hpp"
 #include "server/unsupported_reporter.hpp"
+#include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/controller/node_addresses.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
@@ -19,36 +20,20 @@ constexpr Duration kSecretCheckPeriod = 30s;
 class IngressController final : public controllers::LoopController {
  public:
   explicit IngressController(controllers::Context context)
-      : LoopController(context),
-        ingresses_(resource<networkingv1::Ingress>()),
-        classes_(resource<networkingv1::IngressClass>()),
-        nodes_(*context.informers),
-        services_(*context.informers),
+      : LoopController(context, "ingress"),
         secrets_(*context.client),
-        unsupported_(context.events) {}
-
-  std::string_view name() const override { return "ingress"; }
-
-  void watch(client::WorkQueue& queue) override {
-    ingresses_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (!current) unsupported_.forget(*previous);
-      if (current) queue.add(current->key());
+        unsupported_(context.events) {
+    enqueue({"", kIngressClass});
+    watches(classes_, controllers::to_key({"", kIngressClass}));
+    watches(classes_, [this](auto) { return ingresses_.all(); });
+    const auto warnings = [](auto service) { return unsupported_in_backend(service).warnings(); };
+    watches<corev1::Service>([this](auto service) { return ingresses_.in_namespace(service.ns()); },
+                             controllers::when::differs(warnings));
+    on_delete(ingresses_, [this](auto ingress) { unsupported_.forget(ingress); });
+    on_change(nodes_, [this](const auto& previous, const auto& current) {
+      if (controllers::affects_node_addresses(*previous, *current, kPortsAnnotation))
+        enqueue(ingresses_.all(), controllers::batch_period(nodes_.size()));
     });
-    classes_.add_handler([this, &queue](const auto&, const auto&) {
-      queue.add({"", kIngressClass});
-      for (const auto& ingress : ingresses_.all()) queue.add(ingress->key());
-    });
-    controllers::watch_node_addresses(nodes_, kPortsAnnotation, [this, &queue](Duration delay) {
-      for (const auto& ingress : ingresses_.all()) queue.add_after(ingress->key(), delay);
-    });
-    services_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (unsupported_in_backend(*previous).warnings() ==
-          unsupported_in_backend(*current).warnings())
-        return;
-      const std::string& ns = (current ? current : previous)->ns();
-      for (const auto& ingress : ingresses_.in_namespace(ns)) queue.add(ingress->key());
-    });
-    queue.add({"", kIngressClass});
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -130,10 +115,11 @@ class IngressController final : public controllers::LoopController {
         controllers::node_addresses(nodes_, ports, serves).release());
   }
 
-  client::CachedResource<networkingv1::Ingress> ingresses_;
-  client::CachedResource<networkingv1::IngressClass> classes_;
-  client::TypedInformer<corev1::Node> nodes_;
-  client::TypedInformer<corev1::Service> services_;
+  client::CachedResource<networkingv1::Ingress> ingresses_ = reconciles<networkingv1::Ingress>();
+  client::CachedResource<networkingv1::IngressClass> classes_ =
+      resource<networkingv1::IngressClass>();
+  client::TypedInformer<corev1::Node> nodes_ = resource<corev1::Node>();
+  client::TypedInformer<corev1::Service> services_ = resource<corev1::Service>();
   client::Resource<corev1::Secret> secrets_;
   UnsupportedReporter unsupported_;
 };
