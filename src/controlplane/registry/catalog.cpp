@@ -8,8 +8,6 @@
 namespace skiff::registry {
 namespace {
 
-constexpr std::string_view kDefinitions = "/apiextensions.k8s.io/customresourcedefinitions/";
-
 bool is_established(const Value& definition) {
   return api::is_condition_true(definition, "Established");
 }
@@ -38,24 +36,12 @@ void Catalog::apply(const store::Item& item, bool erased) {
   if (!served.empty()) definitions_.emplace(item.key, std::move(served));
 }
 
-void Catalog::reload() {
-  definitions_.clear();
-  ++generation_;
-  const auto page = store_.range(store::Range::prefix(std::string(kDefinitions)));
-  if (!page) return;
-  for (const store::ItemPtr& item : page->items) apply(*item, false);
-  store::WatchOptions options;
-  options.range = store::Range::prefix(std::string(kDefinitions));
-  options.after = page->revision;
-  auto changes = store_.watch(std::move(options));
-  changes_ = changes ? std::move(*changes) : nullptr;
-}
-
 void Catalog::refresh() {
-  if (!changes_) return reload();
-  const auto events = changes_->poll();
-  if (!events) return reload();  // the watch has expired
-  for (const store::Event& e : *events) apply(*e.item, e.type == store::Event::Type::erase);
+  const auto clear = [this] {
+    definitions_.clear();
+    ++generation_;
+  };
+  mirror_.catch_up(clear, std::bind_front(&Catalog::apply, this));
 }
 
 template <class Match>

@@ -9,6 +9,7 @@
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -81,18 +82,10 @@ Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
 
 Task<Error> follow_cluster_version(Clock* clock, store::Store* store,
                                    ClusterMembership* membership) {
-  // A watch ends when a snapshot replaces the state.
-  for (;; co_await clock->sleep_for(kVersionRetryDelay)) {
-    store::WatchOptions options;
-    options.range = store::Range::key(store::kClusterVersionKey);
-    const auto watch = store->watch(std::move(options));
-    for (bool watching = watch.has_value(); watching;) {
-      if (const Result<void> used = use_stored_version(*store, *membership); !used) {
-        co_return used.error();
-      }
-      const auto events = co_await (*watch)->next();
-      watching = events.has_value();
-    }
+  for (store::KeyWatch watch(*clock, *store, store::kClusterVersionKey);;) {
+    const Result<void> used = use_stored_version(*store, *membership);
+    if (!used) co_return used.error();
+    co_await watch.changed();
   }
 }
 

@@ -9,6 +9,7 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -93,10 +94,7 @@ void KeyRotation::start(TaskGroup& group) {
 Task<void> KeyRotation::repeat(Step step) {
   Backoff backoff(200ms, 10s);
   std::string logged;
-  for (;;) {
-    store::WatchOptions options;
-    options.range = store::Range::key(store::kDataKeysKey);
-    const auto watch = store_.watch(std::move(options));
+  for (store::KeyWatch watch(*env_.clock, store_, store::kDataKeysKey);;) {
     const Result<Progress> progress = co_await (this->*step)();
     if (progress) {
       logged.clear();
@@ -106,16 +104,14 @@ Task<void> KeyRotation::repeat(Step step) {
       log::warn("membership", "failed to update the encryption keys; retrying",
                 {{"error", logged}});
     }
-    std::optional<Result<std::vector<store::Event>>> events;
-    if (watch && progress && *progress == Progress::done) {
-      events = co_await (*watch)->next();
-    } else if (watch) {
-      events = co_await race_for((*watch)->next(), env_.clock->sleep_for(backoff.next()));
-      if (!events) continue;
-    }
-    backoff.reset();
-    // A watch ends when a snapshot replaces the state.
-    if (!events || !*events) co_await env_.clock->sleep_for(backoff.next());
+    const auto changed = [](store::KeyWatch* key, Backoff* retries) -> Task<void> {
+      co_await key->changed();
+      retries->reset();
+    };
+    Task<void> waiting = changed(&watch, &backoff);
+    const bool done = progress && *progress == Progress::done;
+    co_await (done ? std::move(waiting)
+                   : race(std::move(waiting), env_.clock->sleep_for(backoff.next())));
   }
 }
 

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "skiff/api/schema.hpp"
-#include "skiff/storage/store/store.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::registry {
 
@@ -40,14 +40,13 @@ class Catalog {
  private:
   bool serves(const api::Resource* built_in) const;
   void refresh();
-  void reload();
   void apply(const store::Item& item, bool erased);
   template <class Match>
   api::ResourcePtr first_custom(Match match);
 
   store::Store& store_;
   std::set<std::string, std::less<>> disabled_groups_;
-  std::unique_ptr<store::Watch> changes_;
+  store::Mirror mirror_{store_, "/apiextensions.k8s.io/customresourcedefinitions/"};
   std::map<std::string, std::vector<api::ResourcePtr>> definitions_;  // by store key
   std::uint64_t generation_ = 1;
 };

@@ -88,7 +88,7 @@ class Policies {
   registry::Registry& registry_;
   Authorizer& authorizer_;
   Converter& converter_;
-  StoreMirror mirror_;
+  store::Mirror mirror_;
   std::map<std::string, std::shared_ptr<const Policy>> policies_;  // by store key
   std::map<std::string, std::shared_ptr<const Binding>> bindings_;
 };

@@ -43,7 +43,7 @@ class WebhookRules {
   void apply(const store::Item& item, bool erased);
 
   registry::Registry& registry_;
-  StoreMirror mirror_;
+  store::Mirror mirror_;
   std::map<std::string, std::vector<WebhookPtr>> by_key_;  // store key: mutating ones come first
 };
 

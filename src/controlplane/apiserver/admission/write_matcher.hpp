@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
-#include "common/store_mirror.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 

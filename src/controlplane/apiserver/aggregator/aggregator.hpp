@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
-#include "common/store_mirror.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 
@@ -64,7 +64,7 @@ class Aggregator {
   registry::Registry& registry_;
   http::TlsIdentity front_proxy_;
   bool isolated_;  // see Options::isolated
-  StoreMirror mirror_;
+  store::Mirror mirror_;
   std::map<std::string, ApiServicePtr, std::less<>> by_name_;
   std::size_t remote_count_ = 0;
   std::uint64_t generation_ = 1;

@@ -3,6 +3,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -80,11 +81,9 @@ Value with_trust(const Value& data, const FrontProxyTrust& trust, WallTime now) 
 }
 
 Task<void> sync_front_proxy_trust(Env env, registry::Registry* registry, FrontProxyTrust trust) {
-  store::WatchOptions options;
-  options.range = store::Range::key(std::string("/core/configmaps/") + kNamespace + "/" + kName);
-  auto watch = registry->store().watch(std::move(options));
-  Backoff backoff(1s, 1min);
-  while (watch) {
+  store::KeyWatch watch(*env.clock, registry->store(),
+                        std::string("/core/configmaps/") + kNamespace + "/" + kName);
+  for (Backoff backoff(1s, 1min);;) {
     const auto done = co_await publish(registry, &trust, env.clock->wall());
     if (!done) {
       // Another server wrote first, or there is no leader.
@@ -94,8 +93,7 @@ Task<void> sync_front_proxy_trust(Env env, registry::Registry* registry, FrontPr
       continue;
     }
     backoff.reset();
-    const auto events = co_await (*watch)->next();
-    if (!events) co_return;  // the store was closed
+    co_await watch.changed();
   }
 }
 

@@ -69,32 +69,15 @@ void NodeAuthorizer::apply(NodeReferences& uses, const store::Item& pod, bool er
   uses.by_pod.emplace(pod.key, std::move(now));
 }
 
-void NodeAuthorizer::reload(const std::string& node, NodeReferences& uses) {
-  uses = NodeReferences();
-  const auto page = store_.range(store::Range::prefix(kPods));
-  if (!page) return;
-  const std::pair<std::string, std::string> wanted(kNodeName, node);
-  for (const store::ItemPtr& item : page->items) {
-    const auto& attributes = item->attributes;
-    if (std::find(attributes.begin(), attributes.end(), wanted) != attributes.end())
-      apply(uses, *item, false);
-  }
-  store::WatchOptions options;
-  options.range = store::Range::prefix(kPods);
-  options.after = page->revision;
-  options.attribute = wanted;
-  auto changes = store_.watch(std::move(options));
-  if (changes) uses.changes = std::move(*changes);
-}
-
 NodeAuthorizer::NodeReferences& NodeAuthorizer::refresh(const std::string& node) {
-  NodeReferences& uses = nodes_[node];
-  const auto events = uses.changes ? uses.changes->poll() : Error{Code::expired, ""};
-  if (!events) {
-    reload(node, uses);
-    return uses;
-  }
-  for (const store::Event& e : *events) apply(uses, *e.item, e.type == store::Event::Type::erase);
+  if (!nodes_.contains(node))
+    nodes_.emplace(node, NodeReferences{{store_, kPods, std::pair(std::string(kNodeName), node)}});
+  NodeReferences& uses = nodes_.at(node);
+  const auto clear = [&] {
+    uses.by_pod.clear();
+    uses.count.clear();
+  };
+  uses.pods.catch_up(clear, [&](const store::Item& pod, bool erased) { apply(uses, pod, erased); });
   return uses;
 }
 

@@ -14,6 +14,7 @@
 
 #include "skiff/controlplane/apiserver/extensions.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 
@@ -44,12 +45,11 @@ class NodeAuthorizer {
   // The pods of one node and the objects they use ("secrets/NAMESPACE/NAME"). Built on first use,
   // then updated from the store's changes.
   struct NodeReferences {
-    std::unique_ptr<store::Watch> changes;
+    store::Mirror pods;
     std::unordered_map<std::string, std::vector<std::string>> by_pod;  // by the pod's key
     std::unordered_map<std::string, std::size_t> count;
   };
   NodeReferences& refresh(const std::string& node);
-  void reload(const std::string& node, NodeReferences& uses);
   static void apply(NodeReferences& uses, const store::Item& pod, bool erased);
   bool uses(const std::string& node, std::string_view resource, const std::string& ns,
             const std::string& name);

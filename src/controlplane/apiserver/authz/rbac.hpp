@@ -9,11 +9,11 @@
 #include <unordered_map>
 #include <vector>
 
-#include "common/store_mirror.hpp"
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/controlplane/apiserver/attributes.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/budget.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 
@@ -58,7 +58,7 @@ class Rbac {
   template <class F>
   void visit(const User& user, const std::string& ns, F&& each);
 
-  StoreMirror mirror_;
+  store::Mirror mirror_;
   std::unordered_map<std::string, std::vector<PolicyRule>> roles_;  // by store key
   std::unordered_map<std::string, Binding> bindings_;               // by store key
   std::unordered_map<std::string, std::set<std::string>> by_subject_;

@@ -15,9 +15,9 @@
 #include <string>
 #include <vector>
 
-#include "common/store_mirror.hpp"
 #include "flowcontrol/fair_queues.hpp"
 #include "flowcontrol/flow_schema.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 
@@ -132,7 +132,7 @@ class FlowControl {
 
   Env env_;
   Options options_;
-  StoreMirror mirror_;
+  store::Mirror mirror_;
   std::map<std::string, api::Value> documents_;  // by store key
   bool stale_ = true;
   std::map<std::string, std::shared_ptr<PriorityLevel>, std::less<>> levels_;

@@ -6,6 +6,7 @@
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
+#include "skiff/storage/store/watches.hpp"
 #include "storage/keys.hpp"
 #include "write/write.hpp"
 
@@ -180,13 +181,10 @@ Task<Result<void>> write_bootstrap(Core* core) {
 }
 
 Task<void> ensure_kubernetes_service(Core* core) {
-  store::WatchOptions options;
-  options.range = store::Range::key(keys::of("", "services", "default", "kubernetes"));
-  auto watch = core->store.watch(std::move(options));
-  while (watch) {
-    const auto events = co_await (*watch)->next();
-    if (!events) co_return;  // the store was closed: one key cannot fall behind
-    if (events->back().type != store::Event::Type::erase) continue;
+  const std::string key = keys::of("", "services", "default", "kubernetes");
+  for (store::KeyWatch watch(*core->env.clock, core->store, key);;) {
+    co_await watch.changed();
+    if (core->store.get(key)) continue;
     if (auto ok = co_await write_bootstrap(core); !ok) {
       log::warn("registry", "failed to restore the kubernetes Service", {{"error", ok.error()}});
     }
