@@ -55,6 +55,9 @@ class Exchange {
   // Returns true if a response has been set or started.
   virtual bool responded() const noexcept = 0;
 
+  // From now on the handler is cancelled if the client disconnects, or has already. For expensive
+  // work that has no effect but the response. Not before upgrade().
+  virtual void cancel_on_disconnect() {}
   // Reports that the handler verified the client's credentials, for those that
   // Handler::authenticate() cannot verify without waiting.
   virtual void mark_authenticated() {}
@@ -74,7 +77,7 @@ class Handler {
   virtual ~Handler() = default;
   // Called on the event loop, concurrently for many requests. Cancelled when the client disconnects
   // from a started or upgraded exchange, and when the server stops. Other requests are not
-  // cancelled on disconnect, so that their changes to the cluster are completed.
+  // cancelled on disconnect unless they ask for it, so that their changes are completed.
   virtual Task<void> handle(Request request, Exchange& exchange) = 0;
   // Called for each request on an anonymous connection once its header is complete. The result
   // selects memory limits and grants no access. `header.connection` is null.

@@ -85,6 +85,7 @@ class AuditedExchange final : public http::Exchange, public http::BodyReader {
   void abort() noexcept override;
   Task<Result<http::ByteStream*>> upgrade(http::Headers headers) override;
   bool responded() const noexcept override;
+  void cancel_on_disconnect() override { inner_.cancel_on_disconnect(); }
   void mark_authenticated() override { inner_.mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { inner_.set_read_ahead(bytes); }
   bool body_follows() const noexcept override { return body_ != nullptr && body_->body_follows(); }

@@ -132,6 +132,7 @@ Task<void> FilterChain::dispatch(std::unique_ptr<Context> context, http::Exchang
                                  Result<void> allowed) {
   if (!allowed) return reject(std::move(context), exchange, allowed.error());
   if (context->real_user != Authenticator::anonymous()) exchange->mark_authenticated();
+  context->exchange = exchange;
   return router_.route(std::move(context), exchange);
 }
 

@@ -15,6 +15,8 @@ Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
                             std::function<Result<void>()> step) {
   std::function<Result<void>()> limited = [&] { return offload(std::ref(step), output); };
   if (!large) co_return limited();
+  // Reads may wait long for a worker, and are of no use without their client.
+  if (c->request.method == http::Method::get) c->exchange->cancel_on_disconnect();
   co_return co_await run_offloading(registry::tenant_of(c->user->name), std::move(limited));
 }
 

@@ -149,6 +149,7 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
     SKIFF_TRY(response, respond(*c, std::move(documents)));
     return {};
   };
+  c->exchange->cancel_on_disconnect();
   SKIFF_CO_CHECK(co_await run_offloading(registry::tenant_of(c->user->name), std::move(build)));
   co_return response;
 }

@@ -18,6 +18,7 @@ using registry::UserPtr;
 // Per-request state. Freed when a watch starts, since that may last for days.
 struct Context {
   http::Request request;
+  http::Exchange* exchange = nullptr;  // set once the request is authorized
   TimePoint received;
   RequestInfo info;
   const Route* route = nullptr;  // null for other paths

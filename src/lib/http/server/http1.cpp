@@ -144,7 +144,7 @@ Task<void> Http1::start_handler() {
   mode_ = ResponseMode::none;
   keep_alive_ = parser_->keep_alive();
   remaining_.reset();
-  chunked_ = aborted_ = no_write_timeout_ = writing_ = expired_ = false;
+  monitored_ = chunked_ = aborted_ = no_write_timeout_ = writing_ = expired_ = false;
   body_follows_ = !parser_->complete();
   Request request = body_follows_ ? parser_->take_header() : parser_->take();
   request.connection = connection_.info;
@@ -186,6 +186,11 @@ Task<bool> Http1::exchange() {
 
 Task<bool> Http1::finish() {
   if (mode_ == ResponseMode::upgraded || disconnected_) co_return false;
+  if (monitored_ || mode_ == ResponseMode::streamed) {
+    // Wakes this exchange's monitor, so that it ends before the next one needs the socket.
+    ++exchange_number_;
+    stream_.interrupt();
+  }
   if (mode_ == ResponseMode::streamed) co_return co_await finish_stream();
   if (mode_ == ResponseMode::none || aborted_) {
     keep_alive_ = keep_alive_ && !aborted_;
@@ -213,9 +218,6 @@ Task<bool> Http1::finish_stream() {
     stream_.close();
     co_return false;
   }
-  // Wakes this exchange's monitor, so that it ends before the next one needs the socket.
-  ++exchange_number_;
-  stream_.interrupt();
   Outgoing out;
   if (chunked_) out.head = kLastChunk;
   if (stream_.write_now(out) != IoStatus::ok) {

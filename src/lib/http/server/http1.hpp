@@ -27,6 +27,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
   bool responded() const noexcept override { return mode_ != ResponseMode::none; }
+  void cancel_on_disconnect() override;
   void mark_authenticated() override { connection_.memory.mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override { return body_follows_; }
@@ -79,6 +80,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool accepts_gzip_ = false;
   bool body_follows_ = false;  // the request body is still arriving
   bool continue_sent_ = false;
+  bool monitored_ = false;  // monitor() runs
   bool chunked_ = false;
   bool aborted_ = false;
   bool no_write_timeout_ = false;

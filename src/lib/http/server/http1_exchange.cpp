@@ -88,6 +88,11 @@ void Http1::respond(Response response) {
   response_ = std::move(response);
 }
 
+void Http1::cancel_on_disconnect() {
+  if (body_follows_ || std::exchange(monitored_, true)) return;
+  connection_.tasks.spawn("http monitor", monitor(exchange_number_));
+}
+
 Task<Result<void>> Http1::start(Response response) {
   SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
   mode_ = ResponseMode::streamed;
@@ -118,7 +123,7 @@ Task<Result<void>> Http1::start(Response response) {
   // A handler that streams the request body detects a disconnect by reading.
   if (!body_follows_) {
     parser_.reset();
-    connection_.tasks.spawn("http monitor", monitor(exchange_number_));
+    cancel_on_disconnect();
   }
   writing_ = true;
   const Result<void> sent = co_await send(std::move(out));
@@ -179,7 +184,7 @@ void Http1::body_received() {
     return;
   }
   parser_.reset();
-  connection_.tasks.spawn("http monitor", monitor(exchange_number_));
+  cancel_on_disconnect();
 }
 
 Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {

@@ -325,6 +325,11 @@ bool Http2Exchange::send_trailers() {
   return nghttp2_submit_trailer(http2_.session(), stream_, list.data(), list.size()) == 0;
 }
 
+void Http2Exchange::cancel_on_disconnect() {
+  cancels_on_disconnect_ = true;
+  if (closed_) cancel();
+}
+
 Task<void> Http2Exchange::abandoned() {
   awaits_disconnect_ = true;
   while (!closed_) co_await http2_.progress().wait();
@@ -357,7 +362,7 @@ void Http2Exchange::closed() {
   }
   if (streams_request_body_ || awaits_disconnect_) http2_.progress().notify_all();
   // Non-streaming requests are not cancelled, so that their writes run to completion.
-  if (mode_ != ResponseMode::streamed) return;
+  if (mode_ != ResponseMode::streamed && !cancels_on_disconnect_) return;
   if (waiting_) return http2_.progress().notify_all();  // its write fails first
   cancel();
 }

@@ -20,6 +20,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
   bool responded() const noexcept override { return mode_ != ResponseMode::none; }
+  void cancel_on_disconnect() override;
   void mark_authenticated() override { memory().mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override {
@@ -111,6 +112,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   bool body_complete_ = false;  // body_ ends the response
   bool waiting_ = false;        // the handler waits until body_ is sent
   bool aborted_ = false;
+  bool cancels_on_disconnect_ = false;
   bool awaits_disconnect_ = false;  // by abandoned()
   bool closed_ = false;
   bool expired_ = false;

@@ -133,6 +133,9 @@ class RemoteHandler::RemoteExchange final : public Exchange, public BodyReader {
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
   bool responded() const noexcept override { return responded_; }
+  void cancel_on_disconnect() override {
+    post([](ConnectionSide& c) { c.exchange.cancel_on_disconnect(); });
+  }
   void mark_authenticated() override {
     if (std::exchange(call_->authenticated, true)) return;
     post([](ConnectionSide& c) { c.exchange.mark_authenticated(); });

@@ -27,6 +27,7 @@ class Recorder final : public http::Exchange {
     body += http::join(part);
     co_return Result<void>();
   }
+  void cancel_on_disconnect() override { ends_with_client = true; }
   void abort() noexcept override { aborted = true; }
   Task<Result<http::ByteStream*>> upgrade(http::Headers) override {
     co_return Error{Code::internal, "no upgrades here"};
@@ -37,6 +38,7 @@ class Recorder final : public http::Exchange {
   http::Headers headers;
   std::string body;
   bool aborted = false;
+  bool ends_with_client = false;
 
  private:
   bool responded_ = false;

@@ -1,4 +1,5 @@
 #include "fixture.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 #include <sys/socket.h>
 
@@ -128,6 +129,12 @@ Task<void> TestHandler::handle(Request request, Exchange& exchange) {
     co_await env.clock->sleep_for(std::chrono::milliseconds(number(request, "ms")));
     exchange.respond(Response::text(200, "slow\n"));
     wait_finished = true;
+  } else if (path == "/costly") {
+    exchange.cancel_on_disconnect();
+    ++watches;
+    const ScopeExit ended([this] { --watches; });
+    co_await env.clock->sleep_for(std::chrono::milliseconds(number(request, "ms")));
+    exchange.respond(Response::text(200, "costly\n"));
   } else if (path == "/throw") {
     throw std::runtime_error("a broken handler");
   } else if (path == "/whoami") {

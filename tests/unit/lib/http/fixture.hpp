@@ -44,7 +44,7 @@ struct TestServer : ThreadedServer {
 // sends M), /abort, /watch (until cancelled), /flood (writes until it fails), /slow?ms=N, /none (no
 // answer), /throw, /whoami (client certificate), /upgrade (echoes bytes), /read?most=N (reads the
 // body itself, at least N bytes of it unless it is shorter, and says how many), /wait (a plain
-// answer after release is set).
+// answer after release is set), /costly?ms=N (ends with its client, and counts as a watch).
 class TestHandler : public BodyHandler {
  public:
   explicit TestHandler(Env e) : env(std::move(e)) {}

@@ -260,4 +260,25 @@ TEST_CASE("long lists are streamed, with compression if accepted") {
   loop.run(body());
 }
 
+TEST_CASE("a handler may ask to end with its connection") {
+  Loop loop;
+  TestHandler handler(loop.env);
+  TestServer server(loop.env, handler, plain_options());
+  REQUIRE(server.listen().has_value());
+  auto body = [&]() -> Task<void> {
+    RawClient client(loop.env, server.port());
+    co_await client.send("GET /costly?ms=20 HTTP/1.1\r\nHost: a\r\n\r\n");
+    CHECK(co_await eventually(loop.clock, [&] { return handler.handled == 1; }));
+    co_await client.send("GET /costly?ms=600000 HTTP/1.1\r\nHost: a\r\n\r\n");
+    const std::string first = co_await client.read(12);
+    CHECK(first.starts_with("HTTP/1.1 200"));
+    CHECK(co_await eventually(loop.clock, [&] { return handler.handled == 2; }));
+    CHECK(handler.watches == 1);
+    client.close();
+    CHECK(co_await eventually(loop.clock, [&] { return handler.watches == 0; }));
+    co_await server.stop(0s);
+  };
+  loop.run(body());
+}
+
 }  // namespace stream_test

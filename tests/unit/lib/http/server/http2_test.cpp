@@ -297,4 +297,16 @@ TEST_CASE("streamed HTTP/2 request bodies do not block other streams") {
               });
 }
 
+TEST_CASE("a handler may ask to end with its HTTP/2 stream") {
+  with_server(tls_options(), false,
+              [](Loop& loop, TestHandler& handler, TestServer&, Http2Client& c) -> Task<void> {
+                const auto costly = c.get("/costly?ms=600000");
+                CHECK(co_await c.until_ended(c.get("/costly?ms=1")));
+                CHECK(handler.watches == 1);
+                c.reset(costly);
+                CHECK(co_await c.until_ended(c.get("/hello")));
+                CHECK(co_await eventually(loop.clock, [&] { return handler.watches == 0; }));
+              });
+}
+
 }  // namespace http2_test
