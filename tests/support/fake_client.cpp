@@ -310,6 +310,7 @@ Task<Result<ObjectPtr>> FakeClient::get(Ref ref) {
 Task<Result<client::List>> FakeClient::list(Ref ref, ListOptions options) {
   co_await yield();
   ++lists;
+  if (list_errors.contains(ref.resource)) co_return list_errors.at(ref.resource);
   SKIFF_CO_TRY(const Filter filter, filter_for(ref, options));
   client::List out;
   for (ObjectPtr& object : all(ref)) {

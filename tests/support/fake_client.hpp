@@ -53,6 +53,8 @@ class FakeClient final : public client::Client {
   // Called before every write ("create", "update", "patch", "remove"); an Error refuses it.
   std::function<std::optional<Error>(std::string_view verb, const Ref& ref)> check_admission;
 
+  std::map<std::string, Error> list_errors;  // by resource
+  std::size_t open_watches() const { return streams_.size(); }
   bool watches_are_silent = false;  // running watches miss the changes made meanwhile
 
   std::int64_t revision = 0;

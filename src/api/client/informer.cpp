@@ -8,7 +8,6 @@
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/supervisor.hpp"
-#include "wait.hpp"
 
 namespace skiff::client {
 namespace {
@@ -55,7 +54,11 @@ std::string resource_path(const Ref& ref) {
 
 struct Informer::State final : WatchSink {
   State(Env e, Client& c, Ref r, ListOptions o)
-      : env(e), client(&c), ref(std::move(r)), options(std::move(o)), first_sync(e.executor) {}
+      : env(e),
+        client(&c),
+        ref(std::move(r)),
+        options(std::move(o)),
+        synced_or_destroyed(e.executor) {}
 
   Env env;
   Client* client;
@@ -70,11 +73,13 @@ struct Informer::State final : WatchSink {
   std::deque<Callback<std::function<void()>>> progress;
   std::int64_t last_revision = -1;  // nothing yet
   bool started = false;
-  ChangeCounter first_sync;
+  bool destroyed = false;  // the Informer
+  Signal synced_or_destroyed;
+  std::string list_error;
 
   void call(const Callback<Handler>& handler, const ObjectPtr& previous, const ObjectPtr& current,
             const Activity::View& object) const {
-    if (!handler.owner.alive()) return;
+    if (destroyed || !handler.owner.alive()) return;
     const ComponentScope scope(handler.owner);
     const Activity activity("watch event", object.ns, object.name, path, object.uid);
     // To skip a NetworkPolicy would allow the traffic that it denies. Its rules have an activity of
@@ -123,12 +128,35 @@ struct Informer::State final : WatchSink {
     const auto orphaned = [](const auto& callback) { return !callback.owner.alive(); };
     std::erase_if(handlers, orphaned);
     std::erase_if(progress, orphaned);
-    for (std::size_t i = 0; i < progress.size(); ++i) progress[i].function();
+    for (std::size_t i = 0; i < progress.size() && !destroyed; ++i) progress[i].function();
   }
 
   Task<void> run() {
     const ScopeExit stopped([this] { started = false; });
     co_await reflect(env, client, ref, options, this);
+  }
+
+  Task<void> until_destroyed() {
+    while (!destroyed) co_await synced_or_destroyed.wait();
+  }
+  Task<void> until_synced() {
+    while (!destroyed && last_revision < 0) co_await synced_or_destroyed.wait();
+  }
+
+  static Task<void> run_scoped(std::shared_ptr<State> self) {
+    const ScopeExit stopped([&] { self->started = false; });  // also if run() never begins
+    if (!self->destroyed) co_await race(self->run(), self->until_destroyed());
+  }
+
+  static Task<Result<void>> wait_synced(std::shared_ptr<State> self, Duration limit) {
+    if (!self->destroyed && self->last_revision < 0)
+      co_await race(self->until_synced(), self->env.clock->sleep_for(limit));
+    if (self->destroyed)
+      co_return Error{Code::canceled, fmt::format("stopped watching {}", self->ref.resource)};
+    if (self->last_revision >= 0) co_return Result<void>();
+    co_return Error{Code::timeout,
+                    fmt::format("timed out waiting for the list of {}{}{}", self->ref.resource,
+                                self->list_error.empty() ? "" : ": ", self->list_error)};
   }
 
   void put(const api::NamespacedName& key, ObjectPtr object) {
@@ -196,9 +224,10 @@ struct Informer::State final : WatchSink {
     if (!initial_list) apply_listing();
     const bool first = last_revision < 0;
     last_revision = revision;
-    if (first) first_sync.notify();
+    if (first) synced_or_destroyed.notify_all();
     notify_progress();
   }
+  void list_failed(const Error& error) override { list_error = error.message; }
   void changes(std::span<const WatchEvent> events) override {
     for (const WatchEvent& event : events) {
       if (event.type == WatchEvent::Type::deleted) {
@@ -215,8 +244,12 @@ struct Informer::State final : WatchSink {
 };
 
 Informer::Informer(Env env, Client& client, Ref ref, ListOptions options)
-    : state_(std::make_unique<State>(env, client, std::move(ref), std::move(options))) {}
-Informer::~Informer() = default;
+    : state_(std::make_shared<State>(env, client, std::move(ref), std::move(options))) {}
+
+Informer::~Informer() {
+  state_->destroyed = true;
+  if (state_.use_count() > 1) state_->synced_or_destroyed.notify_all();
+}
 
 void Informer::add_index(std::string name, IndexFunction function) {
   for (const Index& index : state_->indexes) {
@@ -246,10 +279,22 @@ void Informer::start(TaskGroup& group) {
   group.spawn("informer " + state_->ref.resource, state_->run());
 }
 
+void Informer::start_scoped(TaskGroup& group) {
+  if (std::exchange(state_->started, true)) return;
+  group.spawn("informer " + state_->ref.resource, State::run_scoped(state_));
+}
+
+Task<Result<void>> Informer::list_once() {
+  SKIFF_CO_CHECK(co_await list_into(state_->client, state_->ref, state_->options, state_.get()));
+  co_return Result<void>();
+}
+
 bool Informer::synced() const noexcept { return state_->last_revision >= 0; }
 
-Task<void> Informer::wait_synced() {
-  while (!synced()) co_await state_->first_sync.wait(state_->first_sync.count());
+Task<void> Informer::wait_synced() { return state_->until_synced(); }
+
+Task<Result<void>> Informer::wait_synced(Duration limit) {
+  return State::wait_synced(state_, limit);
 }
 
 bool Informer::reached(std::int64_t revision) const noexcept {
@@ -322,6 +367,11 @@ Task<void> InformerFactory::wait_synced() {
   std::vector<Informer*> all;
   for (const auto& [key, informer] : informers_) all.push_back(informer.get());
   for (Informer* informer : all) co_await informer->wait_synced();
+}
+
+Task<Result<void>> InformerFactory::list_once() {
+  for (const auto& entry : informers_) SKIFF_CO_CHECK(co_await entry.second->list_once());
+  co_return Result<void>();
 }
 
 }  // namespace skiff::client

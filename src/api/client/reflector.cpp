@@ -27,35 +27,6 @@ struct Reflector {
   std::string revision;  // last observed resourceVersion
 };
 
-// One consistent list, page by page.
-Task<Result<void>> list_all(Reflector* r) {
-  ListOptions options = r->options;
-  if (options.limit <= 0) options.limit = kPageSize;
-  r->sink->list_begin();
-  for (;;) {
-    SKIFF_CO_TRY(List page, co_await r->client->list(r->ref, options));
-    r->revision = page.resource_version;
-    options.continue_token = std::move(page.continue_token);
-    // The sink parses and handles every object, and a list within the process need not suspend.
-    std::vector<ObjectPtr> part;
-    std::size_t bytes = 0;
-    for (ObjectPtr& object : page.items) {
-      bytes += object->json().size();
-      part.push_back(std::move(object));
-      if (part.size() < kObjectsPerYield && bytes < kBytesPerYield) continue;
-      r->sink->list_page(std::exchange(part, {}));
-      bytes = 0;
-      co_await yield();
-    }
-    if (!part.empty()) r->sink->list_page(std::move(part));
-    if (options.continue_token.empty()) break;
-    options.resource_version.clear();
-    options.resource_version_match.clear();
-  }
-  r->sink->list_end(parse_revision(r->revision));
-  co_return Result<void>{};
-}
-
 void deliver(Reflector* r, std::vector<WatchEvent> events) {
   if (events.empty()) return;
   const WatchEvent& last = events.back();
@@ -111,19 +82,49 @@ std::int64_t parse_revision(std::string_view text) noexcept {
   return parse_integer(text).value_or(0);
 }
 
+Task<Result<std::string>> list_into(Client* client, Ref ref, ListOptions options, WatchSink* sink) {
+  std::string revision;
+  if (options.limit <= 0) options.limit = kPageSize;
+  sink->list_begin();
+  for (;;) {
+    SKIFF_CO_TRY(List page, co_await client->list(ref, options));
+    revision = page.resource_version;
+    options.continue_token = std::move(page.continue_token);
+    // The sink parses and handles every object, and a list within the process need not suspend.
+    std::vector<ObjectPtr> part;
+    std::size_t bytes = 0;
+    for (ObjectPtr& object : page.items) {
+      bytes += object->json().size();
+      part.push_back(std::move(object));
+      if (part.size() < kObjectsPerYield && bytes < kBytesPerYield) continue;
+      sink->list_page(std::exchange(part, {}));
+      bytes = 0;
+      co_await yield();
+    }
+    if (!part.empty()) sink->list_page(std::move(part));
+    if (options.continue_token.empty()) break;
+    options.resource_version.clear();
+    options.resource_version_match.clear();
+  }
+  sink->list_end(parse_revision(revision));
+  co_return revision;
+}
+
 Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchSink* sink) {
   Reflector r{
       env, client, std::move(ref), std::move(options), sink, Backoff(kInitialRetry, kMaxRetryDelay),
       ""};
   for (;;) {
-    const Result<void> listed = co_await list_all(&r);
+    const Result<std::string> listed = co_await list_into(client, r.ref, r.options, sink);
     if (listed) {
+      r.revision = *listed;
       co_await watch_until_expired(&r);
       log::debug("client", "watch expired, listing again", {{"resource", describe(r.ref)}});
       // Backs off in case every watch expires immediately.
       co_await env.clock->sleep_for(r.backoff.next(*env.random));
       continue;
     }
+    sink->list_failed(listed.error());
     log::warn("client", "list failed", {{"resource", describe(r.ref)}, {"error", listed.error()}});
     co_await env.clock->sleep_for(r.backoff.next(*env.random));
   }

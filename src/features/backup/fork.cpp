@@ -178,7 +178,7 @@ class ForkFeature final : public Feature {
     client_ = std::make_unique<registry::DirectClient>(server.registry,
                                                        registry::master_user("skiff:fork"));
     supervise(server.env, "fork-kubelets", group, [this, env = server.env](TaskGroup& tasks) {
-      tasks.spawn("pods of a fork", simulate_kubelets(env, client_.get()));
+      tasks.spawn("pods of a fork", simulate_kubelets(env, client_.get(), &tasks));
     });
     return {};
   }

@@ -1,13 +1,12 @@
 #include "fork_nodes.hpp"
 
+#include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/editors/core.hpp"
 
 namespace skiff::backup {
 namespace {
 
 using api::corev1::Pod;
-
-constexpr Duration kWatchRetry = 1s;
 
 // Returns a merge patch with the status that a kubelet would report for `pod` once it is running.
 api::Document<Pod> running_patch(Pod pod, const std::string& now) {
@@ -42,29 +41,18 @@ Task<void> sync_pod(Env env, client::Client* client, client::ObjectPtr object) {
   (void)co_await client->patch(ref.sub("status"), api::PatchType::merge, std::move(patch));
 }
 
-Task<Result<void>> watch_pods(Env env, client::Client* client) {
-  client::ListOptions options;
-  SKIFF_CO_TRY(const client::List pods, co_await client->list(client::resources::kPods, options));
-  for (const client::ObjectPtr& pod : pods.items) co_await sync_pod(env, client, pod);
-  options.resource_version = pods.resource_version;
-  SKIFF_CO_TRY(const auto stream, co_await client->watch(client::resources::kPods, options));
-  for (;;) {
-    SKIFF_CO_TRY(const auto events, co_await stream->next());
-    for (const client::WatchEvent& e : events) {
-      const bool exists =
-          e.type == client::WatchEvent::Type::added || e.type == client::WatchEvent::Type::modified;
-      if (exists) co_await sync_pod(env, client, e.object);
-    }
-  }
-}
-
 }  // namespace
 
-Task<void> simulate_kubelets(Env env, client::Client* client) {
-  for (;;) {
-    // Start over after any error, such as an expired watch.
-    (void)co_await watch_pods(env, client);
-    co_await env.clock->sleep_for(kWatchRetry);
+Task<void> simulate_kubelets(Env env, client::Client* client, TaskGroup* group) {
+  client::WorkQueue queue(env, "fork-pods");
+  client::Informer pods(env, *client, client::resources::kPods);
+  pods.add_handler([&queue](const api::ObjectPtr&, const api::ObjectPtr& pod) {
+    if (pod) queue.add(pod->key());
+  });
+  pods.start_scoped(*group);
+  while (const auto key = co_await queue.get()) {
+    if (const api::ObjectPtr pod = pods.get(*key)) co_await sync_pod(env, client, pod);
+    queue.done(*key);
   }
 }
 

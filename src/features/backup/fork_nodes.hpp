@@ -7,6 +7,7 @@ namespace skiff::backup {
 
 // Until cancelled, marks bound pods Running and Ready and removes terminating pods immediately. No
 // other node behavior is simulated. `client` must outlive this.
-Task<void> simulate_kubelets(Env env, client::Client* client);
+// `group` is the one that runs this task.
+Task<void> simulate_kubelets(Env env, client::Client* client, TaskGroup* group);
 
 }  // namespace skiff::backup

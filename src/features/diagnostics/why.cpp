@@ -253,6 +253,9 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
       co_await explain_pod(session->env, client, std::move(options), report.pod);
   if (scheduling) {
     report.scheduling = std::move(*scheduling);
+  } else if (scheduling.error().code == Code::forbidden && !arguments->all_nodes) {
+    fmt::print(stderr, "Warning: failed to find out where the pod fits: {}\n",
+               cmdutil::one_line(scheduling.error().message));
   } else if (scheduling.error().code != Code::not_found) {
     co_return scheduling.error();
   } else if (!report.warnings.empty()) {
@@ -331,13 +334,8 @@ Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
   if (!known) co_return known.error();
   client::InformerFactory informers(env, *client);
   scheduler::Scheduler scheduler(env, *client, informers, std::move(options));
-  TaskGroup tasks(env.executor);
-  informers.start(tasks);
-  co_await informers.wait_synced();
-  Result<Explanation> explanation = scheduler.explain(pod);
-  tasks.cancel();
-  co_await tasks.join();
-  co_return explanation;
+  SKIFF_CO_CHECK(co_await informers.list_once());
+  co_return scheduler.explain(pod);
 }
 
 Result<int> why_main(cmdutil::CommandLine& line) {

@@ -376,7 +376,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   }
   if (state->node_pods != nullptr && !state->node_pods->synced() && !is_attached(sandbox_id)) {
     constexpr Duration kPodListTimeout = 3s;  // static pods also start without a server
-    co_await race(state->node_pods->wait_synced(), state->env.clock->sleep_for(kPodListTimeout));
+    (void)co_await state->node_pods->wait_synced(kPodListTimeout);
   }
   co_await state->wait_unlocked();
   const OperationGuard busy(state->busy, sandbox_id);

@@ -109,8 +109,8 @@ struct PolicyController::State {
   std::map<NamespacedName, std::vector<IpAddress>> addresses;
   bool active = false;                            // a policy has existed, so the table is needed
   std::vector<client::Informer*> late_informers;  // namespaces and nodes
-  bool watching_pods = false;                     // watch_pods() runs
-  bool pods_current = false;  // all pods were listed since the last time without policies
+  // Ends with the last policy, as does the node's permission to read the pods of other nodes.
+  std::optional<client::Informer> all_pods;
   bool dirty = true, rebuild = true;
   std::uint64_t generation = 1, applied_generation = 0;  // of all changes, and those in the kernel
   Signal changed, applied;
@@ -171,6 +171,7 @@ struct PolicyController::State {
       for (PolicyTable& table : tables) {
         table.set_policy((now ? now : before)->key(), *now);
       }
+      if (all_pods && !has_policies()) forget_remote_pods();
       mark_dirty();
     });
     local_pods.add_handler([this](const Ptr<Pod>& before, const Ptr<Pod>& now) {
@@ -203,18 +204,11 @@ struct PolicyController::State {
   // Starts to watch namespaces and nodes, once a policy exists.
   Task<void> activate() {
     const TypedInformer<Namespace> namespaces(factory);
-    const TypedInformer<Pod> pods(factory);
     namespaces.add_handler([this](const Ptr<Namespace>& before, const Ptr<Namespace>& now) {
       for (PolicyTable& table : tables) {
         table.set_namespace((now ? now : before)->name(), now ? &now->labels().json() : nullptr);
       }
       mark_dirty();
-    });
-    pods.add_handler(
-        [this](const Ptr<Pod>& before, const Ptr<Pod>& now) { update_remote(before, now); });
-    // The first progress of a started informer is the end of its list.
-    pods.untyped().on_progress([this] {
-      if (watching_pods && !std::exchange(pods_current, true)) mark_dirty();
     });
     const TypedInformer<Node> nodes(factory);
     nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
@@ -228,31 +222,24 @@ struct PolicyController::State {
     group->spawn("network policy ruleset watcher", watch_ruleset());
   }
 
-  // Ends with the last policy, as does the node's permission to read the pods of other nodes.
-  Task<void> watch_pods() {
-    const TypedInformer<Pod> pods(factory);
-    TaskGroup watch(group->executor());
-    if (has_policies()) pods.untyped().start(watch);
-    // It runs already, and will not list again, if the whole factory was restarted.
-    if (watch.size() == 0) pods_current = pods.synced();
-    mark_dirty();
-    std::exception_ptr canceled;
-    try {
-      while (has_policies()) co_await changed.wait();
-    } catch (...) {
-      canceled = std::current_exception();
-    }
-    co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-    watch.cancel();
-    co_await watch.join();
-    if (canceled) std::rethrow_exception(canceled);
-    watching_pods = pods_current = false;
-    mark_dirty();
+  void watch_all_pods() {
+    const TypedInformer<Pod> pods(all_pods.emplace(env, factory.client(), client::ref_of<Pod>()));
+    pods.add_handler(std::bind_front(&State::update_remote, this));
+    // The first progress is the end of the list.
+    all_pods->on_progress([this, first = true]() mutable {
+      if (std::exchange(first, false)) mark_dirty();
+    });
+    all_pods->start_scoped(*group);
+  }
+
+  void forget_remote_pods() {
+    for (const auto& [key, pod] : all_pods->all()) update_remote(Ptr<Pod>(pod), nullptr);
+    all_pods.reset();
   }
 
   // Without nftables, a pod that a policy isolates must not start.
   Task<Result<void>> require_no_policy(Ptr<Pod> pod) {
-    co_await policies.wait_synced();
+    SKIFF_CO_CHECK(co_await policies.wait_synced(kPolicySyncTimeout));
     if (!tables.front().selects(pod->ns(), pod->labels().json())) co_return Result<void>();
     co_return Error{Code::unavailable,
                     "a NetworkPolicy selects this pod, and this machine has no nftables to enforce "
@@ -330,8 +317,7 @@ Task<bool> PolicyController::State::sync() {
   const std::uint64_t up_to = generation;
   dirty = false;
   if (!active && has_policies()) co_await activate();
-  if (has_policies() && !std::exchange(watching_pods, true))
-    group->spawn("network policy pod watcher", watch_pods());
+  if (has_policies() && !all_pods) watch_all_pods();
   for (PolicyTable& table : tables) {
     // The number of rounds is bounded, because other changes may keep adding pods.
     for (std::size_t rounds = active ? table.recompute_some() : 0; rounds > 0; --rounds) {
@@ -339,6 +325,7 @@ Task<bool> PolicyController::State::sync() {
       if (table.recompute_some() == 0) break;
     }
   }
+  const bool pods_current = all_pods && all_pods->synced();
   if (has_policies() && !pods_current) co_return true;  // runs again when either changes
   const bool full_sync = std::exchange(rebuild, false);
   std::vector<nft::Batch> batches;
@@ -399,7 +386,7 @@ void PolicyController::start(TaskGroup& group) {
   state_->rebuild = state_->dirty = true;
   state_->group = &group;
   for (client::Informer* informer : state_->late_informers) informer->start(group);
-  if (state_->watching_pods) group.spawn("network policy pod watcher", state_->watch_pods());
+  if (state_->all_pods) state_->all_pods->start_scoped(group);
   if (state_->active) group.spawn("network policy ruleset watcher", state_->watch_ruleset());
   group.spawn("network policies", state_->run());
 }

@@ -125,6 +125,23 @@ def test_a_crashing_pod_gets_its_log_and_no_scores(server):
     wait_for("the log", lambda: "bad flag" in follow(explained(server, pod, " logs "), "logs", ok=False).stdout)
 
 
+def test_a_viewer_learns_what_the_scheduler_may_not_read(server):
+    server.api.create(busybox_pod("viewed", container=GIANT["spec"]["containers"][0]))
+    for command in (
+        "serviceaccount viewer",
+        "clusterrole nodes --verb=list --resource=nodes",
+        "clusterrolebinding viewer-nodes --clusterrole=nodes --serviceaccount=default:viewer",
+        "clusterrolebinding viewer --clusterrole=view --serviceaccount=default:viewer",
+    ):
+        server.kubectl("create", *command.split())
+    config = json.loads(server.kubectl("config", "view", "--raw", "-o", "json").stdout)
+    config["users"][0]["user"] = {"token": server.api.token("viewer")}
+    path = server.write("viewer.json", config)
+    done = run(*server.prefix, SKIFF, "why", "viewed", "--kubeconfig", path)
+    assert "where the pod fits" in done.stderr and "cannot list" in done.stderr
+    server.api.delete("pod", "viewed")
+
+
 def test_the_output_can_be_json(server):
     done = server.skiff("why", "deployment", "good", "-o", "json")
     assert json.loads(done.stdout + done.stderr) == {"healthy": True, "warnings": []}

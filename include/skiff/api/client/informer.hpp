@@ -25,6 +25,8 @@ class Informer {
 
   Informer(Env env, Client& client, Ref ref, ListOptions options = {});
   ~Informer();
+  Informer(const Informer&) = delete;
+  Informer& operator=(const Informer&) = delete;
 
   // Also indexes the objects that are already cached. Does nothing if the name exists.
   void add_index(std::string name, IndexFunction function);
@@ -32,9 +34,21 @@ class Informer {
   // the informer or the informer's task group's cancellation.
   void add_handler(Handler handler);
 
+  // Lists and watches until `group` is cancelled. The informer outlives the group's tasks. Does
+  // nothing if it is running already.
   void start(TaskGroup& group);
+  // The same for an informer that is needed only for a while: destroying it ends the watch, and no
+  // handler is called afterwards. Costs two more coroutines.
+  void start_scoped(TaskGroup& group);
+  // Instead of a start: fills the cache with one list, which is not retried.
+  Task<Result<void>> list_once();
+
   bool synced() const noexcept;
+  // Waits as long as the lists fail, so it is for components that can do nothing without the cache.
   Task<void> wait_synced();
+  // Fails with Code::timeout after `limit`, naming the last list's error, and with Code::canceled
+  // if the informer is destroyed meanwhile.
+  Task<Result<void>> wait_synced(Duration limit);
   // Whether this cache reflects `revision`, a resourceVersion of an object of this resource.
   bool reached(std::int64_t revision) const noexcept;
   // Called after the handlers, once per batch of changes. Same lifetime rule as for handlers.
@@ -52,7 +66,7 @@ class Informer {
 
  private:
   struct State;
-  std::unique_ptr<State> state_;
+  std::shared_ptr<State> state_;  // shared with tasks that may outlive the informer
 };
 
 // Informers shared by all components of a process: one list and watch per resource. Call get()
@@ -63,6 +77,8 @@ class InformerFactory {
   Informer& get(const Ref& ref, ListOptions options = {});
   void start(TaskGroup& group);
   Task<void> wait_synced();
+  Task<Result<void>> list_once();  // stops at the first error
+  Client& client() const noexcept { return client_; }
   // Keeps what handlers refer to alive as long as the informers.
   void keep(std::shared_ptr<void> state) { kept_.push_back(std::move(state)); }
 

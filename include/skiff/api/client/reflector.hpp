@@ -18,11 +18,15 @@ class WatchSink {
   virtual void list_begin() = 0;
   virtual void list_page(std::vector<ObjectPtr> objects) = 0;
   virtual void list_end(std::int64_t revision) = 0;
+  virtual void list_failed(const Error& /*error*/) {}
   // Changes after the list, without bookmarks.
   virtual void changes(std::span<const WatchEvent> events) = 0;
   // All changes up to `revision` have been delivered.
   virtual void on_progress(std::int64_t revision) = 0;
 };
+
+// Passes one list to `sink`, and returns its resourceVersion.
+Task<Result<std::string>> list_into(Client* client, Ref ref, ListOptions options, WatchSink* sink);
 
 // Runs until cancelled. Lists in pages (options.limit, 500 when 0), watches from there, resumes a
 // broken watch from the last revision seen, lists again when that revision has expired. Errors are

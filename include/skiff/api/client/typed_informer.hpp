@@ -39,6 +39,7 @@ class TypedInformer {
 
   bool synced() const noexcept { return informer_->synced(); }
   Task<void> wait_synced() const { return informer_->wait_synced(); }
+  Task<Result<void>> wait_synced(Duration limit) const { return informer_->wait_synced(limit); }
 
   Ptr<T> get(const api::NamespacedName& key) const { return Ptr<T>(informer_->get(key)); }
   Ptr<T> get(std::string ns, std::string name) const {

@@ -42,25 +42,11 @@ class ResourceQuotaController final : public LoopController {
                       const ObjectPtr& current);
   void crd_changed(Crd definition, bool deleted);
   std::optional<Ref> ref_of(const GroupResource& group_resource) const;
-  Task<void> open_sources(std::set<GroupResource> group_resources);
+  Task<Result<void>> open_sources(std::set<GroupResource> group_resources);
   void close_source(const GroupResource& group_resource);
   void close_unused_sources();
   QuotaTally count(const std::string& ns, corev1::ResourceQuotaSpec spec) const;
   void add_claimed_devices(const std::string& ns, api::ResourceList& used) const;
-
-  // An informer that this controller starts for one resource. It is closed with the last quota that
-  // names the resource, or with its CRD.
-  struct OwnSource {
-    OwnSource(const Context& context, const Ref& ref)
-        : informer(context.env, *context.client, ref), changed(context.env.executor) {}
-    Task<void> wait_closed() {
-      while (!closed) co_await changed.wait();
-    }
-    Informer informer;
-    bool closed = false;
-    Signal changed;
-  };
-  static Task<void> run(std::shared_ptr<OwnSource> source);
 
   CachedResource<corev1::ResourceQuota> quotas_ = reconciles<corev1::ResourceQuota>();
   CachedResource<Crd> definitions_ = resource<Crd>();
@@ -70,7 +56,8 @@ class ResourceQuotaController final : public LoopController {
       resource<api::resourcev1::DeviceClass>();
   TaskGroup* group_ = nullptr;
   std::map<GroupResource, Informer*> sources_;
-  std::map<GroupResource, std::shared_ptr<OwnSource>> own_sources_;
+  // Each ends with the last quota that names its resource, or with its CRD.
+  std::map<GroupResource, Informer> own_sources_;
   std::map<NamespacedName, QuotaTally> tallies_;
 };
 
@@ -106,10 +93,7 @@ void ResourceQuotaController::crd_changed(Crd definition, bool deleted) {
 
 // Tallies that include `group_resource` are counted again.
 void ResourceQuotaController::close_source(const GroupResource& group_resource) {
-  if (const auto own = own_sources_.find(group_resource); own != own_sources_.end()) {
-    own->second->closed = true;
-    own->second->changed.notify_all();
-    own_sources_.erase(own);
+  if (own_sources_.erase(group_resource) > 0) {
     sources_.erase(group_resource);
   }
   std::erase_if(tallies_, [&](const auto& entry) {
@@ -144,38 +128,20 @@ std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& group_re
   return custom->ref;
 }
 
-Task<void> ResourceQuotaController::run(std::shared_ptr<OwnSource> source) {
-  TaskGroup tasks(co_await asio::this_coro::executor);
-  source->informer.start(tasks);
-  try {
-    co_await source->wait_closed();
-  } catch (const boost::system::system_error&) {
-    // Cancelled: stop the informer before returning.
-  }
-  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  tasks.cancel();
-  co_await tasks.join();
-}
-
 // Waits until there is a cache of each resource that exists.
-Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> group_resources) {
+Task<Result<void>> ResourceQuotaController::open_sources(std::set<GroupResource> group_resources) {
   for (const GroupResource& group_resource : group_resources) {
     if (const auto ref = ref_of(group_resource); ref && !sources_.contains(group_resource)) {
-      const auto own = std::make_shared<OwnSource>(context_, *ref);
-      own_sources_[group_resource] = own;
-      track_usage(own->informer);
-      group_->spawn("quotas of " + group_resource.resource, run(own));
+      Informer& own = own_sources_.try_emplace(group_resource, context_.env, *context_.client, *ref)
+                          .first->second;
+      track_usage(own);
+      own.start_scoped(*group_);
     }
-    const auto source = sources_.find(group_resource);
-    if (source == sources_.end()) continue;
-    const auto own = own_sources_.find(group_resource);
-    if (own == own_sources_.end()) {
-      co_await source->second->wait_synced();
-    } else {
-      const std::shared_ptr<OwnSource> held = own->second;
-      co_await race(held->informer.wait_synced(), held->wait_closed());
-    }
+    // A resource that cannot be listed must not occupy the workers that other quotas need.
+    if (const auto source = sources_.find(group_resource); source != sources_.end())
+      SKIFF_CO_CHECK(co_await source->second->wait_synced(5s));
   }
+  co_return Result<void>();
 }
 
 QuotaTally ResourceQuotaController::count(const std::string& ns,
@@ -212,7 +178,7 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   auto at = tallies_.find(key);
   if (quota && (at == tallies_.end() || !(at->second.spec() == quota->spec().json()))) {
     std::set<GroupResource> group_resources = QuotaTally(quota->spec().json()).group_resources();
-    co_await open_sources(std::move(group_resources));
+    SKIFF_CO_CHECK(co_await open_sources(std::move(group_resources)));
     // Count from the caches without yielding; events keep the totals current afterwards.
     quota = quotas_.get(key);
     if (quota) {

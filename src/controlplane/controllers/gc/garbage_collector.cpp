@@ -21,7 +21,7 @@ constexpr const char* kForeground = "foregroundDeletion";
 constexpr const char* kOrphan = "orphan";
 constexpr const char* kApiServiceNamespace = "server";  // key namespace for APIService discovery
 constexpr Duration kRecheckPeriod = 1min;               // aggregated discovery has no change events
-constexpr Duration kSyncTimeout = 30s;  // for the first list of another server's kind
+constexpr Duration kSyncTimeout = 30s;  // for a first list that depends on another server
 constexpr std::size_t kWorkers = 16;
 
 struct Resource {
@@ -122,6 +122,7 @@ class GarbageCollector final : public LoopController {
     void list_begin() override { present.clear(); }
     void list_page(std::vector<ObjectPtr> objects) override;
     void list_end(std::int64_t) override;
+    void list_failed(const Error& error) override;
     void changes(std::span<const client::WatchEvent> events) override;
     void on_progress(std::int64_t) override {}
 
@@ -129,6 +130,7 @@ class GarbageCollector final : public LoopController {
     std::uint16_t resource;
     bool synced = false;
     bool overdue = false;  // its first list timed out, so nothing waits for it
+    TimePoint started{};
     State state = State::served;
     Origin origin = Origin::local;
     unsigned generation = 0;        // a change ends the reflector
@@ -211,6 +213,15 @@ void GarbageCollector::Sink::list_end(std::int64_t) {
   collector->sinks_changed_.notify_all();
 }
 
+// A CRD whose conversion webhook fails must not stop the collection of all other kinds.
+void GarbageCollector::Sink::list_failed(const Error& error) {
+  if (resource < collector->built_in_count_ || error.code != Code::internal ||
+      collector->context_.env.clock->now() - started < kSyncTimeout)
+    return;
+  overdue = true;
+  collector->sinks_changed_.notify_all();
+}
+
 void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events) {
   for (const client::WatchEvent& event : events) {
     const api::Object& object = *event.object;
@@ -246,6 +257,7 @@ void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin
   resources_[index] = {custom.ref, custom.kind, custom.namespaced};
   sink->state = State::served;
   sink->origin = origin;
+  sink->started = context_.env.clock->now();
   ++sink->generation;
   sinks_changed_.notify_all();
   if (origin == Origin::aggregated)

@@ -3,10 +3,9 @@
 
 #include <functional>
 #include <map>
-#include <memory>
 #include <set>
 
-#include "skiff/api/client/client.hpp"
+#include "skiff/api/client/informer.hpp"
 #include "skiff/features/ingress/api_types.hpp"
 
 namespace skiff::ingress {
@@ -16,24 +15,20 @@ class ObjectWatcher {
   // `changed` is called when one of the objects is created, updated or deleted.
   ObjectWatcher(Env env, client::Client& client, client::Ref resource,
                 std::function<void()> changed);
-  ~ObjectWatcher();
 
-  // Sets the objects to watch. The watches run in `group`.
+  // Sets the objects to watch. The watches run in `group`, whose tasks this object outlives.
   void track(const std::set<NamespacedName>& wanted, TaskGroup& group);
   // Null when there is none. `synced` (may be null) says whether that is certain yet.
   api::ObjectPtr get(const NamespacedName& key, bool* synced) const;
 
  private:
-  struct WatchedObject;
-  static Task<void> start(Env env, client::Client* client, TaskGroup* group,
-                          std::vector<std::shared_ptr<WatchedObject>> added);
-  static Task<void> run(Env env, client::Client* client, std::shared_ptr<WatchedObject> watched);
+  Task<void> start(TaskGroup* group, std::vector<NamespacedName> added);
 
   Env env_;
   client::Client& client_;
   client::Ref resource_;
   std::function<void()> changed_;
-  std::map<NamespacedName, std::shared_ptr<WatchedObject>> tracked_;
+  std::map<NamespacedName, client::Informer> tracked_;
 };
 
 }  // namespace skiff::ingress

@@ -10,9 +10,7 @@ constexpr Duration kObjectPollPeriod = 1min, kFirstListTimeout = 10s;
 
 struct ObjectCache::Watched {
   Watched(Env env, client::Client& client, const client::Ref& ref)
-      : key{ref.ns, ref.name},
-        informer(env, client, ref.at(ref.ns, ""), by_name(ref.name)),
-        group(env.executor) {}
+      : informer(env, client, ref.at(ref.ns, ""), by_name(ref.name)) {}
 
   static client::ListOptions by_name(const std::string& name) {
     client::ListOptions options;
@@ -20,9 +18,7 @@ struct ObjectCache::Watched {
     return options;
   }
 
-  api::NamespacedName key;
   client::Informer informer;
-  TaskGroup group;
   std::set<std::string> users;
   Shares::Lease lease;
 };
@@ -31,8 +27,7 @@ ObjectCache::ObjectCache(Env env, client::Client& client)
     : env_(env),
       client_(client),
       shares_(kMaxObjectWatches, Shares::WhenLargest::refuse),
-      poller_(env.executor),
-      retiring_(env.executor) {}
+      tasks_(env.executor) {}
 
 ObjectCache::~ObjectCache() = default;
 
@@ -52,12 +47,11 @@ void ObjectCache::use(const std::string& user, const client::Ref& ref) {
       lease = shares_.acquire(ref.ns);
       if (!lease) return poll_for(user);
       lease.on_revoked([this, key] {
-        const std::shared_ptr<Watched> lost = watched_.extract(key).mapped();
+        const std::unique_ptr<Watched> lost = std::move(watched_.extract(key).mapped());
         for (const std::string& u : lost->users) poll_for(u);
-        retire(lost);
       });
     }
-    Watched* raw = (watched_[key] = std::make_shared<Watched>(env_, client_, ref)).get();
+    Watched* raw = (watched_[key] = std::make_unique<Watched>(env_, client_, ref)).get();
     raw->lease = std::move(lease);
     raw->informer.add_handler([this, raw](const api::ObjectPtr&, const api::ObjectPtr&) {
       const std::set<std::string> users = raw->users;
@@ -65,14 +59,14 @@ void ObjectCache::use(const std::string& user, const client::Ref& ref) {
         if (callback_) callback_(u);
       }
     });
-    raw->informer.start(raw->group);
+    raw->informer.start_scoped(tasks_);
   }
   watched_.at(key)->users.insert(user);
 }
 
 void ObjectCache::poll_for(const std::string& user) {
   polling_users_.insert(user);
-  if (poller_.size() == 0) poller_.spawn("poll objects", poll());
+  if (!std::exchange(polling_, true)) tasks_.spawn("poll objects", poll());
 }
 
 Task<void> ObjectCache::poll() {
@@ -86,58 +80,31 @@ Task<void> ObjectCache::poll() {
 
 void ObjectCache::release(const std::string& user) {
   polling_users_.erase(user);
-  for (auto it = watched_.begin(); it != watched_.end();) {
-    it->second->users.erase(user);
-    if (it->second->users.empty()) {
-      retire(std::move(it->second));
-      it = watched_.erase(it);
-    } else {
-      ++it;
-    }
-  }
-}
-
-void ObjectCache::retire(std::shared_ptr<Watched> watched) {
-  watched->lease = Shares::Lease();
-  watched->group.cancel();
-  retiring_.spawn("retire watch", shut_down(std::move(watched)));
-}
-
-Task<void> ObjectCache::shut_down(std::shared_ptr<Watched> watched) {
-  co_await watched->group.join();
-}
-
-Task<Result<void>> ObjectCache::wait_synced(Watched* watched) {
-  client::Informer& informer = watched->informer;
-  if (!informer.synced())
-    co_await race(informer.wait_synced(), env_.clock->sleep_for(kFirstListTimeout));
-  if (informer.synced()) co_return Result<void>();
-  co_return Error{Code::timeout, "timed out waiting for the list of " + informer.ref().resource};
+  for (const auto& [key, watched] : watched_) watched->users.erase(user);
+  std::erase_if(watched_, [](const auto& entry) { return entry.second->users.empty(); });
 }
 
 Task<Result<api::ObjectPtr>> ObjectCache::get(client::Ref ref) {
   co_await yield();  // callers loop over the references of a pod, and nothing below need suspend
   const auto it = watched_.find(key_of(ref));
   if (it == watched_.end()) co_return co_await client_.get(ref);
-  const std::shared_ptr<Watched> watched = it->second;
-  SKIFF_CO_CHECK(co_await wait_synced(watched.get()));
-  if (api::ObjectPtr object = watched->informer.get(watched->key)) co_return object;
+  client::Informer& informer = it->second->informer;
+  SKIFF_CO_CHECK(co_await informer.wait_synced(kFirstListTimeout));
+  if (api::ObjectPtr object = informer.get(ref.ns, ref.name)) co_return object;
   const std::string kind = ref.resource == "secrets" ? "secret" : "configmap";
   co_return Error{Code::not_found, kind + " \"" + ref.name + "\" not found"};
 }
 
 Task<Result<std::vector<api::ObjectPtr>>> ObjectCache::list(client::Ref ref) {
-  const std::shared_ptr<Watched> watched = watched_.at(key_of(ref));
-  SKIFF_CO_CHECK(co_await wait_synced(watched.get()));
-  co_return watched->informer.in_namespace("");
+  client::Informer& informer = watched_.at(key_of(ref))->informer;
+  SKIFF_CO_CHECK(co_await informer.wait_synced(kFirstListTimeout));
+  co_return informer.in_namespace("");
 }
 
 Task<void> ObjectCache::stop() {
-  for (auto& [key, watched] : watched_) retire(std::move(watched));
   watched_.clear();
-  poller_.cancel();
-  co_await poller_.join();
-  co_await retiring_.join();
+  tasks_.cancel();
+  co_await tasks_.join();
 }
 
 }  // namespace skiff::kubelet

@@ -29,7 +29,7 @@ class ObjectCache {
   void release(const std::string& user);
 
   // Waits until the object's state is known. not_found when it does not exist; timeout if the node
-  // cannot list it.
+  // cannot list it; canceled if its watch ends meanwhile.
   Task<Result<api::ObjectPtr>> get(client::Ref ref);
   // The same for a reference without a name, which must be in use.
   Task<Result<std::vector<api::ObjectPtr>>> list(client::Ref ref);
@@ -39,20 +39,17 @@ class ObjectCache {
  private:
   struct Watched;
   static std::string key_of(const client::Ref& ref);
-  Task<Result<void>> wait_synced(Watched* watched);
   void poll_for(const std::string& user);
   Task<void> poll();
-  void retire(std::shared_ptr<Watched> watched);
-  static Task<void> shut_down(std::shared_ptr<Watched> watched);
 
   Env env_;
   client::Client& client_;
   std::function<void(const std::string&)> callback_;
-  std::map<std::string, std::shared_ptr<Watched>> watched_;
+  std::map<std::string, std::unique_ptr<Watched>> watched_;
   Shares shares_;
   std::set<std::string> polling_users_;  // of objects without a watch
-  TaskGroup poller_;
-  TaskGroup retiring_;
+  bool polling_ = false;
+  TaskGroup tasks_;
 };
 
 }  // namespace skiff::kubelet

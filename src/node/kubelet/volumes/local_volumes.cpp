@@ -191,9 +191,7 @@ Task<bool> LocalVolumes::purge(std::string released_name) {
 
 Task<bool> LocalVolumes::purge_oldest() {
   if (options_.upstream_cluster) co_return false;
-  if (!volumes_.synced())
-    co_await race(volumes_.wait_synced(), env_.clock->sleep_for(kCacheSyncTimeout));
-  if (!volumes_.synced()) co_return false;
+  if (!co_await volumes_.wait_synced(kCacheSyncTimeout)) co_return false;
   const auto released = co_await list_unreferenced(Offline::use_cache);
   if (!released) {
     log::warn("kubelet", "failed to list retained volume data", {{"error", released.error()}});

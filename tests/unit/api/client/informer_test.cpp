@@ -142,4 +142,42 @@ TEST_CASE("other tasks run during a large first list, and a handler added then m
   CHECK(handled == kCount);
 }
 
+TEST_CASE("a scoped informer's watch ends with it") {
+  Fixture f;
+  std::optional<Informer> scoped(std::in_place, f.loop.env, f.api, kPods);
+  scoped->add_handler([&](const ObjectPtr&, const ObjectPtr&) { f.log += "called"; });
+  scoped->start_scoped(f.tasks.group);
+  f.loop.run(1s);
+  CHECK(f.api.open_watches() == 1);
+  (void)f.api.create_now(kPods.in("a"), pod("one"));
+  scoped.reset();
+  f.loop.run();
+  CHECK(f.take() == "");
+  CHECK(f.api.open_watches() == 0);
+  CHECK(f.tasks.group.size() == 0);
+}
+
+TEST_CASE("waiting for an informer that cannot list ends") {
+  Fixture f;
+  f.api.list_errors["pods"] = {Code::forbidden, "denied"};
+  std::optional<Informer> scoped(std::in_place, f.loop.env, f.api, kPods);
+  const auto record = [](Task<Result<void>> task, std::string* log) -> Task<void> {
+    const Result<void> result = co_await std::move(task);
+    *log += result ? "synced" : result.error().message;
+  };
+  f.tasks.group.spawn("list", record(scoped->list_once(), &f.log));
+  f.loop.run();
+  CHECK(f.take() == "denied");
+
+  scoped->start_scoped(f.tasks.group);
+  f.tasks.group.spawn("short wait", record(scoped->wait_synced(10s), &f.log));
+  f.tasks.group.spawn("long wait", record(scoped->wait_synced(1h), &f.log));
+  f.loop.run(11s);
+  CHECK(f.take() == "timed out waiting for the list of pods: denied");
+  scoped.reset();
+  f.loop.run();
+  CHECK(f.take() == "stopped watching pods");
+  CHECK(f.tasks.group.size() == 0);
+}
+
 }  // namespace informer_test

@@ -34,4 +34,34 @@ TEST_CASE("an owner is found after its kind is recreated with another plural") {
   CHECK(server.find(dependent));
 }
 
+TEST_CASE("a kind that cannot be listed stops neither garbage collection nor other quotas") {
+  using namespace client::resources;
+  test::Loop loop;
+  test::FakeClient server(loop.env);
+  server.list_errors["ships"] = {Code::internal, "the conversion webhook failed"};
+  const auto create = [&](const client::Ref& at, const char* text) {
+    REQUIRE(server.create_now(at, api::parse_yaml(text).value()).has_value());
+  };
+  create(kCustomResourceDefinitions, R"(
+metadata: {name: ships.a.test}
+spec:
+  names: {plural: ships, kind: Ship}
+  group: a.test
+  scope: Namespaced
+  versions: [{name: v1, served: true}]
+status: {conditions: [{type: Established, status: 'True'}]})");
+  for (const char* ns : {"a", "b", "c", "d"})
+    create(kResourceQuotas.in(ns),
+           "{metadata: {name: q}, spec: {hard: {count/ships.a.test: '1'}}}");
+  create(kResourceQuotas.in("z"), "{metadata: {name: q}, spec: {hard: {pods: '1'}}}");
+  create(kConfigMaps.in("a"),
+         "metadata: {name: m, ownerReferences: [{apiVersion: v1, kind: Pod, name: p, uid: u1}]}");
+  const test::Manager manager(loop, server, {"garbagecollector", "resourcequota"});
+  loop.run(20s);
+  CHECK(server.find(kResourceQuotas.at("z", "q"))->root()["status"].has("used"));
+  CHECK(server.find(kConfigMaps.at("a", "m")));
+  loop.run(2min);
+  CHECK_FALSE(server.find(kConfigMaps.at("a", "m")));
+}
+
 }  // namespace garbage_collector_test
