@@ -10,6 +10,7 @@ endif()
 if(SKIFF_SANITIZER MATCHES "^(address|fuzzer)$")
   # With recovery compiled in, halt_on_error decides at run time whether a report ends the process.
   add_compile_options(-fsanitize=address,undefined -fsanitize-recover=address -fno-omit-frame-pointer)
+  add_compile_options(-fsanitize-ignorelist=${CMAKE_SOURCE_DIR}/cmake/sanitizer_ignorelist.txt)
   add_compile_definitions(__SANITIZE_ADDRESS__)
   add_link_options(-fsanitize=address,undefined)
 elseif(SKIFF_SANITIZER STREQUAL "thread")

@@ -61,7 +61,3 @@ if(SKIFF_HOT_OPTIONS)
     COMPILE_OPTIONS "-mllvm=-inline-threshold=250;-mllvm=-inlinehint-threshold=325")
 endif()
 list(APPEND separate codec/json_read.cpp)
-if(SKIFF_SANITIZER)
-  # RapidJSON 1.1 adds an offset to a null pointer to find that its stack is full.
-  set_property(SOURCE ${root}/codec/json_read.cpp APPEND PROPERTY COMPILE_OPTIONS -fno-sanitize=pointer-overflow)
-endif()
