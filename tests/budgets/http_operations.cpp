@@ -75,9 +75,9 @@ void measure_http(Costs& costs) {
   test::Tasks tasks(loop);
   ingress::Forwarder forwarder(loop.env, tasks.group, loop.blocking, loop.blocking, 0);
   LocalServer proxy(loop, forwarder);
-  api::Value pools;
+  ingress::Updates<ingress::Pool> pools;
   const std::string endpoint = "127.0.0.1:" + std::to_string(backend.port());
-  pools.set("web", to_value(ingress::Pool{.endpoints = {endpoint}}));
+  pools["web"] = ingress::Pool{.endpoints = {endpoint}};
   forwarder.backends().update(pools);
   const ingress::Route route{
       .name = "ingress/default/web", .ports = {proxy.port()}, .backends = {{"web"}}};

@@ -13,7 +13,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const auto document = api::parse_json(text);
   if (!document) return 0;
   if (const auto config = cni::parse_config(text)) {
-    for (const api::Value& plugin : (*config)["plugins"].items()) {
+    for (const cni::Plugin& plugin : config->plugins) {
       const api::Value notified = cni::request(*config, plugin, *document, *document);
       SKIFF_ASSERT(notified["type"].as_string().find('/') == std::string::npos, "no path is run");
       SKIFF_ASSERT(notified["name"] == (*document)["name"], "all plugins are of one network");

@@ -51,7 +51,7 @@ struct Proxy {
         enable-cors: "true", cors-allow-origin: "https://*.example", affinity: cookie,
         session-cookie-name: route, proxy-body-size: 1k})");
     add_policy("canary", R"({canary: "true", canary-by-header: Canary, canary-by-cookie: canary})");
-    backends.update(Value::object({{"pool", to_value(Pool{{"10.42.0.7:80"}})}}));
+    backends.update({{"pool", Pool{{"10.42.0.7:80"}}}});
     route.name = "ingress/shop/web";
     route.policy = route.client_auth_policy = "main";
     route.backends = {WeightedBackend{"pool"}};
@@ -70,7 +70,7 @@ struct Proxy {
     }
     const PolicySource source{Document<networkingv1::Ingress>(ingress),
                               {"ann:{PLAIN}secret", ca.certificate().to_pem()}};
-    policies.update(Value::object({{name, to_value(source)}}));
+    policies.update({{name, source}});
     SKIFF_ASSERT(policies.find(name), "the annotations are valid");
   }
 

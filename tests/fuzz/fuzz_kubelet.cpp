@@ -24,11 +24,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   (void)read_configuration(text, options);
   if (const auto document = api::parse_yaml(text)) {
     DeviceEdits edits;
-    (void)add_cdi_device({*document}, "vendor.test/gpu=zero", edits);
+    if (const auto spec = api::decode_record<CdiSpec>(*document))
+      (void)add_cdi_device({*spec}, "vendor.test/gpu=zero", edits);
   }
-  if (const auto fields = grpc::Fields::read(text)) {
-    (void)fields->map(1);
-    SKIFF_ASSERT(fields->items(1).size() <= size, "each field takes a byte");
+  (void)grpc::decode<grpc::Wrapper<grpc::Strings>>(text);
+  if (const auto lists = grpc::decode<grpc::ListOf<grpc::ListOf<std::int64_t>>>(text)) {
+    SKIFF_ASSERT(lists->value.size() <= size, "each field takes a byte");
   }
   return 0;
 }

@@ -8,6 +8,16 @@ using namespace skiff;
 using namespace skiff::runtime;
 using namespace std::string_view_literals;
 
+// Once read and written, a configuration stays the same.
+template <class Config>
+static void check_round_trip(std::string_view json) {
+  const auto config = api::parse_record<Config>(json);
+  if (!config) return;
+  const api::Value written = api::encode_record(*config);
+  SKIFF_ASSERT(api::encode_record(*api::decode_record<Config>(written)) == written,
+               "a configuration reads back the same");
+}
+
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
   protocol::Message m;
@@ -26,13 +36,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     SKIFF_ASSERT(text.data()[text.size()] == '\0', "texts end with NUL");
     (void)fields.number();
   }
-  const auto v = api::parse_json(bytes);
-  if (!v) return 0;
-  // Once read and written, a configuration stays the same.
-  const api::Value sandbox = to_value(sandbox_config(*v));
-  SKIFF_ASSERT(to_value(sandbox_config(sandbox)) == sandbox, "a sandbox reads back the same");
-  const api::Value container = to_value(container_config(*v));
-  SKIFF_ASSERT(to_value(container_config(container)) == container, "a container reads back");
+  check_round_trip<SandboxConfig>(bytes);
+  check_round_trip<ContainerConfig>(bytes);
   return 0;
 }
 

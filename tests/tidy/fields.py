@@ -24,19 +24,11 @@ PLACES = (
 # Documents of other shapes in those places.
 OTHERS = (
     "kubelet/server/configz.cpp",  # the wrapper around the KubeletConfiguration
-    "kubelet/images/image_api.cpp",  # responses for `skiff image`
-    "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
-    "kubelet/volumes/csi_checkpoint.cpp",
-    "kubelet/devices/device_plugins_checkpoint.cpp",
-    "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
     "simulated/rules.cpp",  # rules for simulated pods
     "simulated/scenario.cpp",  # the scenario of skiff sim
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "proxy/health",  # health check responses
     "network/cni",  # the Container Network Interface
-    "ingress/config/route_value.cpp",
-    "ingress/node/config_tracker.cpp",
-    "ingress/node/proxy_manager.cpp",  # frames for the proxy process
     "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {

@@ -10,6 +10,7 @@
 #include <fstream>
 #include <memory>
 
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
@@ -31,6 +32,20 @@ constexpr const char* kMetadataEntry = "about.json";
 constexpr const char* kSnapshotEntry = "state.snapshot";
 constexpr std::string_view kKeysPrefix = "pki/";
 constexpr std::string_view kEncryptionKeys = "encryption.keys";
+
+struct ArchiveMetadata {
+  SnapshotInfo info;
+  std::optional<Value> settings;
+
+  void json_fields(api::JsonFields& f) {
+    f("format", info.format);
+    f("cluster", info.cluster);
+    f("revision", info.revision);
+    f("time", info.time);
+    f("keys", info.keys);
+    f("settings", settings);
+  }
+};
 
 struct FreeEntry {
   void operator()(archive_entry* e) const noexcept { archive_entry_free(e); }
@@ -261,14 +276,10 @@ class Reader {
   }
 
   Result<void> read_metadata(const std::string& text) {
-    const auto metadata = api::parse_json(text);
+    const auto metadata = api::parse_record<ArchiveMetadata>(text);
     if (!metadata) return malformed_error();
-    out_.info.format = static_cast<int>((*metadata)["format"].as_int());
-    out_.info.cluster = (*metadata)["cluster"].as_string();
-    out_.info.revision = (*metadata)["revision"].as_int();
-    out_.info.keys = static_cast<std::uint64_t>((*metadata)["keys"].as_int());
-    if (const auto time = parse_time((*metadata)["time"].as_string())) out_.info.time = *time;
-    out_.settings = (*metadata)["settings"];
+    out_.info = metadata->info;
+    out_.settings = metadata->settings.value_or(Value());
     return {};
   }
 
@@ -338,14 +349,13 @@ Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
   SKIFF_TRY(const SnapshotInfo info, keys.encryption.empty()
                                          ? store::check_snapshot(snapshot)
                                          : verify_with_keys(snapshot, keys.encryption));
-  Value metadata = Value::object({{"format", kFormat}, {"cluster", info.cluster}});
-  metadata.set("revision", info.revision);
-  metadata.set("time", format_time(info.time));
-  metadata.set("keys", static_cast<std::int64_t>(info.keys));
-  if (keys.settings.is_object()) metadata.set("settings", keys.settings);
+  ArchiveMetadata metadata{info};
+  metadata.info.format = kFormat;
+  metadata.info.time = std::chrono::floor<std::chrono::seconds>(info.time);
+  if (keys.settings.is_object()) metadata.settings = keys.settings;
   Writer writer(random, passphrase, path);
   SKIFF_CHECK(writer.open());
-  SKIFF_CHECK(writer.add(kMetadataEntry, api::to_json(metadata) + "\n", info.time));
+  SKIFF_CHECK(writer.add(kMetadataEntry, api::record_json(metadata) + "\n", info.time));
   SKIFF_CHECK(add_keys(writer, keys, info.time));
   SKIFF_CHECK(add_snapshot(writer, info));
   SKIFF_CHECK(writer.close());

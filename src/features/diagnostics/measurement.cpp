@@ -125,7 +125,7 @@ class GroupTest {
     if (nodes_[node].has_external_ip) source.clear();
     const std::string query = source.empty() ? "" : "?source=" + http::percent_encode(source);
     SKIFF_CO_TRY(const api::Value info, co_await send(node, http::Method::post, query));
-    co_return agent::TestPodInfo::parse(info);
+    co_return api::decode_record<agent::TestPodInfo>(info);
   }
 
   // Two, because traffic between the pods of one node takes a path of its own.
@@ -166,8 +166,8 @@ class GroupTest {
     std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
     if (plan.subjects.empty()) co_return;
     plan.request.timeout = timeout_;
-    const Result<api::Value> list = co_await send(index, http::Method::post, "/" + pod_id,
-                                                  api::to_json(plan.request.to_value()));
+    const Result<api::Value> list =
+        co_await send(index, http::Method::post, "/" + pod_id, api::record_json(plan.request));
     const auto results = list ? agent::parse_probe_results(*list, plan.subjects.size())
                               : Result<std::vector<agent::ProbeResult>>(list.error());
     if (!results) {

@@ -5,7 +5,7 @@
 
 #include "datastore.hpp"
 #include "skiff/lib/base/fnv.hpp"
-#include "skiff/lib/base/protobuf_reader.hpp"
+#include "skiff/lib/grpc/message.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::migrate {
@@ -114,21 +114,20 @@ class BoltFile {
   std::size_t elements_left_;  // ends the walk of a tree whose pages have several parents
 };
 
-// `message` is etcd's mvccpb.KeyValue.
+// mvccpb.KeyValue
+struct EtcdKeyValue {
+  std::string key, value;
+  void proto_fields(grpc::Fields& f) { f(1, key)(5, value); }
+};
+
 Result<void> apply_version(std::string_view version, std::string_view message, Datastore& out) {
   if (version.size() < kVersionKeySize) return malformed_snapshot();
   out.revision = static_cast<std::int64_t>(__builtin_bswap64(load<std::uint64_t>(version, 0)));
-  std::string_view key;
-  std::string_view value;
-  for (ProtobufReader reader(message); !reader.done();) {
-    SKIFF_TRY(const ProtobufReader::Token field, reader.next());
-    if (field.number == 1) key = field.bytes;
-    if (field.number == 5) value = field.bytes;
-  }
+  SKIFF_TRY(auto entry, grpc::decode<EtcdKeyValue>(message));
   if (version.substr(kVersionKeySize) == "t") {
-    out.values.erase(std::string(key));
-  } else if (key.starts_with(kRegistryPrefix)) {
-    out.values[std::string(key)] = value;
+    out.values.erase(entry.key);
+  } else if (entry.key.starts_with(kRegistryPrefix)) {
+    out.values[entry.key] = std::move(entry.value);
   }
   return {};
 }

@@ -28,7 +28,7 @@ std::vector<std::string> list_sorted(const std::string& directory) {
   return names;
 }
 
-Result<Value> load_config(const CniOptions& options) {
+Result<cni::Config> load_config(const CniOptions& options) {
   const std::string& directory = options.config_dir;
   Error unusable{Code::unavailable,
                  "no CNI configuration in " + directory + ": install a network plugin"};
@@ -37,7 +37,7 @@ Result<Value> load_config(const CniOptions& options) {
       continue;
     const std::string path = directory + "/" + name;
     const auto text = files::read(path);
-    Result<Value> config = text ? cni::parse_config(*text) : text.error();
+    Result<cni::Config> config = text ? cni::parse_config(*text) : text.error();
     if (config && options.extends_builtin && !cni::uses_builtin_plugin(*config)) {
       log::warn(
           "network",
@@ -52,43 +52,58 @@ Result<Value> load_config(const CniOptions& options) {
   return unusable;
 }
 
+// What is needed to detach a sandbox.
+struct AttachmentRecord {
+  std::string netns, arguments;
+  Value capabilities;
+  cni::Config config;
+  std::optional<Value> result;  // once all plugins have succeeded
+
+  void json_fields(api::JsonFields& f) {
+    f("netns", netns);
+    f("arguments", arguments);
+    f("capabilities", capabilities);
+    f("config", config);
+    f("result", result);
+  }
+};
+
 // The plugin chain of one sandbox. Blocks.
 class PluginChain {
  public:
   PluginChain(const CniOptions& options, std::string id)
       : options_(options), id_(std::move(id)), file_(options.state_dir + "/" + id_) {}
 
-  Result<PodAddress> add(const Value& request_record) {
+  Result<PodAddress> add(const AttachmentRecord& request_record) {
     SKIFF_CHECK(load());
-    if (record_.has("result")) return cni::address_of(record_["result"], options_.v6_first);
+    if (record_ && record_->result) return cni::address_of(*record_->result, options_.v6_first);
     SKIFF_CHECK(remove());  // after an interrupted attempt: ADD must not follow ADD
-    SKIFF_TRY(const Value config, load_config(options_));
-    for (const Value& plugin : config["plugins"].items()) SKIFF_CHECK(program_of(plugin));
-    SKIFF_CHECK(loopback_up(request_record["netns"].as_string()));
+    SKIFF_TRY(const cni::Config config, load_config(options_));
+    for (const cni::Plugin& plugin : config.plugins) SKIFF_CHECK(program_of(plugin));
+    SKIFF_CHECK(loopback_up(request_record.netns));
     record_ = request_record;
-    record_.set("config", config);
+    record_->config = config;
     SKIFF_CHECK(save());
     Value result;
-    for (const Value& plugin : config["plugins"].items()) {
+    for (const cni::Plugin& plugin : config.plugins) {
       SKIFF_TRY(const std::string response, call("ADD", plugin, result));
       auto parsed = api::parse_json(response);
-      if (!parsed)
-        return annotate(parsed.error(), "invalid result from " + plugin["type"].as_string());
+      if (!parsed) return annotate(parsed.error(), "invalid result from " + plugin.type);
       result = std::move(*parsed);
     }
     SKIFF_TRY(PodAddress address, cni::address_of(result, options_.v6_first));
-    record_.set("result", std::move(result));
+    record_->result = std::move(result);
     SKIFF_CHECK(save());
     return address;
   }
 
   Result<void> remove() {
     SKIFF_CHECK(load());
-    if (record_.is_null()) return {};
-    if (!sys::is_namespace(record_["netns"].as_string())) record_.erase("netns");
-    const bool takes_prev_result = record_["config"]["cniVersion"].as_string() >= "0.4.0";
-    const Value previous = takes_prev_result ? record_["result"] : Value();
-    const auto plugins = record_["config"]["plugins"].items();
+    if (!record_) return {};
+    if (!sys::is_namespace(record_->netns)) record_->netns.clear();
+    const bool takes_prev_result = record_->config.cni_version >= "0.4.0";
+    const Value previous = takes_prev_result ? record_->result.value_or(Value()) : Value();
+    const auto& plugins = record_->config.plugins;
     // A failing plugin must not keep the remaining ones from releasing the address.
     Result<void> outcome;
     for (auto plugin = plugins.rbegin(); plugin != plugins.rend(); ++plugin) {
@@ -107,16 +122,16 @@ class PluginChain {
   }
 
   Result<void> load() {
-    const auto text = files::read(file_);
-    if (!text) return text.error().code == Code::not_found ? Result<void>() : text.error();
-    SKIFF_TRY(record_, api::parse_json(*text));
+    auto read = api::read_record<AttachmentRecord>(file_);
+    if (!read) return read.error().code == Code::not_found ? Result<void>() : read.error();
+    record_ = std::move(*read);
     return {};
   }
 
-  Result<void> save() const { return files::write_private(file_, api::to_json(record_)); }
+  Result<void> save() const { return files::write_private(file_, api::record_json(record_)); }
 
-  Result<std::string> program_of(const Value& plugin) const {
-    const std::string& type = plugin["type"].as_string();
+  Result<std::string> program_of(const cni::Plugin& plugin) const {
+    const std::string& type = plugin.type;
     for (const std::string& directory : options_.plugin_dirs) {
       std::string path = directory + "/" + type;
       if (::access(path.c_str(), X_OK) == 0) return path;
@@ -126,33 +141,30 @@ class PluginChain {
                              join(options_.plugin_dirs, ", "))};
   }
 
-  Result<std::string> call(const std::string& command, const Value& plugin,
+  Result<std::string> call(const std::string& command, const cni::Plugin& plugin,
                            const Value& previous) const {
     sys::Program program;
     SKIFF_TRY(std::string path, program_of(plugin));
     program.argv = {std::move(path)};
-    program.environment = {"CNI_COMMAND=" + command,
-                           "CNI_CONTAINERID=" + id_,
-                           "CNI_NETNS=" + record_["netns"].as_string(),
-                           "CNI_IFNAME=eth0",
-                           "CNI_ARGS=" + record_["arguments"].as_string(),
-                           "CNI_PATH=" + join(options_.plugin_dirs, ":")};
+    program.environment = {
+        "CNI_COMMAND=" + command,         "CNI_CONTAINERID=" + id_,
+        "CNI_NETNS=" + record_->netns,    "CNI_IFNAME=eth0",
+        "CNI_ARGS=" + record_->arguments, "CNI_PATH=" + join(options_.plugin_dirs, ":")};
     program.input =
-        api::to_json(cni::request(record_["config"], plugin, record_["capabilities"], previous));
+        api::to_json(cni::request(record_->config, plugin, record_->capabilities, previous));
     program.timeout = 2min;
     auto result = sys::run_program(program);
     if (result && result->status == 0) return std::move(result->output);
-    return Error{
-        Code::unavailable,
-        fmt::format(
-            "plugin type=\"{}\" failed ({}): {}", plugin["type"].as_string(), lower(command),
-            result ? cni::error_message(result->output, result->errors) : result.error().message)};
+    return Error{Code::unavailable,
+                 fmt::format("plugin type=\"{}\" failed ({}): {}", plugin.type, lower(command),
+                             result ? cni::error_message(result->output, result->errors)
+                                    : result.error().message)};
   }
 
   const CniOptions& options_;
   std::string id_;
   std::string file_;
-  Value record_;  // netns, arguments, capabilities, config; result once all plugins succeeded
+  std::optional<AttachmentRecord> record_;
 };
 
 }  // namespace
@@ -161,7 +173,8 @@ struct CniNetwork::State {
   State(Env e, CniOptions o) : env(e), options(std::move(o)), stale_added(env.executor) {}
 
   Task<void> poll_config() {
-    const Result<Value> config = co_await threads.run([this] { return load_config(options); });
+    const Result<cni::Config> config =
+        co_await threads.run([this] { return load_config(options); });
     failure = config ? "" : config.error().message;
   }
 
@@ -237,10 +250,8 @@ Task<Result<void>> CniNetwork::wait_ready() {
 Task<Result<PodAddress>> CniNetwork::attach(Sandbox sandbox) {
   const OperationGuard operation(state_->busy, sandbox.id);
   if (!operation.acquired()) co_return busy_error(sandbox.id);
-  Value request_record;
-  request_record.set("netns", sandbox.netns_path);
-  request_record.set("arguments", cni::arguments(sandbox));
-  request_record.set("capabilities", cni::capabilities(sandbox, state_->options.host_ports));
+  const AttachmentRecord request_record{sandbox.netns_path, cni::arguments(sandbox),
+                                        cni::capabilities(sandbox, state_->options.host_ports)};
   co_return co_await state_->threads.run([this, &sandbox, &request_record] {
     return PluginChain(state_->options, sandbox.id).add(request_record);
   });

@@ -52,27 +52,29 @@ Value bandwidth_capability(const Bandwidth& bandwidth) {
 
 }  // namespace
 
-Result<Value> parse_config(std::string_view text) {
+Result<Config> parse_config(std::string_view text) {
   SKIFF_TRY(const Value file, api::parse_json(text));
-  if (file["name"].as_string().empty()) return Error{Code::invalid, "the network has no name"};
-  const std::string version = version_of(file);
-  if (version.empty()) return Error{Code::invalid, "cniVersion must be between 0.1.0 and 1.1.0"};
-  Value plugins = file["plugins"];
-  if (plugins.is_null()) plugins.push_back(file);
-  if (plugins.items().empty()) return Error{Code::invalid, "it lists no plugin"};
-  for (const Value& plugin : plugins.items()) {
-    const std::string& type = plugin["type"].as_string();
+  SKIFF_TRY(Config config, api::decode_record<Config>(file));
+  if (config.name.empty()) return Error{Code::invalid, "the network has no name"};
+  config.cni_version = version_of(file);
+  if (config.cni_version.empty())
+    return Error{Code::invalid, "cniVersion must be between 0.1.0 and 1.1.0"};
+  if (file["plugins"].is_null()) {
+    SKIFF_TRY(config.plugins.emplace_back(), api::decode_record<Plugin>(file));
+  }
+  if (config.plugins.empty()) return Error{Code::invalid, "it lists no plugin"};
+  for (const Plugin& plugin : config.plugins) {
+    const std::string& type = plugin.type;
     if (type.empty() || type.find('/') != std::string::npos) {
       return Error{Code::invalid, "each plugin needs a type: the name of its program, not a path"};
     }
   }
-  return Value::object(
-      {{"cniVersion", version}, {"name", file["name"]}, {"plugins", std::move(plugins)}});
+  return config;
 }
 
-bool uses_builtin_plugin(const Value& config) {
-  return std::ranges::any_of(config["plugins"].items(), [](const Value& plugin) {
-    const std::string& type = plugin["type"].as_string();
+bool uses_builtin_plugin(const Config& config) {
+  return std::ranges::any_of(config.plugins, [](const Plugin& plugin) {
+    const std::string& type = plugin.type;
     return type == kBuiltinType || type == "multus" || type == "multus-shim";
   });
 }
@@ -92,16 +94,15 @@ Value capabilities(const Sandbox& sandbox, bool host_ports) {
        {"io.kubernetes.cri.pod-annotations", sandbox.pod->annotations()}});
 }
 
-Value request(const Value& config, const Value& plugin, const Value& capabilities,
+Value request(const Config& config, const Plugin& plugin, const Value& capabilities,
               const Value& previous) {
-  Value out = plugin;
-  out.set("cniVersion", config["cniVersion"]);
-  out.set("name", config["name"]);
+  Value out = plugin.document;
+  out.set("cniVersion", config.cni_version);
+  out.set("name", config.name);
   if (!previous.is_null()) out.set("prevResult", previous);
   Value runtime_config;
-  for (const auto& [name, wanted] : plugin["capabilities"].members()) {
-    if (wanted.as_bool() && !capabilities[name].is_null())
-      runtime_config.set(name, capabilities[name]);
+  for (const auto& [name, wanted] : plugin.capabilities) {
+    if (wanted && !capabilities[name].is_null()) runtime_config.set(name, capabilities[name]);
   }
   if (!runtime_config.is_null()) out.set("runtimeConfig", std::move(runtime_config));
   return out;
@@ -109,18 +110,21 @@ Value request(const Value& config, const Value& plugin, const Value& capabilitie
 
 Result<PodAddress> address_of(const Value& result, bool v6_first) {
   std::optional<IpAddress> first, second;
-  const auto take = [&](const Value& text) {
-    const auto prefix = netlink::Prefix::parse(text.as_string());
+  const auto take = [&](const std::string& text) {
+    const auto prefix = netlink::Prefix::parse(text);
     if (!prefix) return;
     auto& slot = prefix->address.v6 == v6_first ? first : second;
     if (!slot) slot = prefix->address;
   };
-  for (const Value& ip : result["ips"].items()) {
-    const Value& link = result["interfaces"][static_cast<std::size_t>(ip["interface"].as_int(-1))];
-    if (link.is_null() || link["name"].as_string() == "eth0") take(ip["address"]);
+  const auto added = api::decode_record<AddResult>(result);
+  if (!added) return annotate(added.error(), "invalid result from the CNI plugins");
+  for (const IpConfig& ip : added->ips) {
+    const auto link = static_cast<std::size_t>(ip.interface.value_or(-1));
+    if (link >= added->interfaces.size() || added->interfaces[link].name == "eth0")
+      take(ip.address);
   }
-  take(result["ip4"]["ip"]);  // before version 0.3.0
-  take(result["ip6"]["ip"]);
+  take(result["ip4"]["ip"].as_string());  // before version 0.3.0
+  take(result["ip6"]["ip"].as_string());
   if (!first) std::swap(first, second);
   if (!first) return Error{Code::invalid, "the CNI plugins assigned no address to eth0"};
   return PodAddress{*first, second, ""};

@@ -4,27 +4,95 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/api/record.hpp"
 #include "skiff/node/network/pod_network.hpp"
 
 namespace skiff::network::cni {
 
 using api::Value;
 
-// Parses a plugin list or a single plugin's configuration into {cniVersion, name, plugins}. Fails
-// with invalid if a name is missing or a plugin's type is a path.
-Result<Value> parse_config(std::string_view text);
+struct Plugin {
+  std::string type;
+  std::map<std::string, bool> capabilities;
+  Value document;  // all members, which only the plugin understands
+
+  void json_fields(api::JsonFields& f) {
+    f.visit(document);
+    f("type", type);
+    f.omit_empty("capabilities", capabilities);
+  }
+};
+
+struct Config {
+  std::string cni_version, name;
+  std::vector<Plugin> plugins;
+
+  void json_fields(api::JsonFields& f) {
+    f("cniVersion", cni_version);
+    f("name", name);
+    f("plugins", plugins);
+  }
+};
+
+struct Interface {
+  std::string name, mac, sandbox;
+
+  void json_fields(api::JsonFields& f) {
+    f("name", name);
+    f.omit_empty("mac", mac);
+    f.omit_empty("sandbox", sandbox);
+  }
+};
+
+struct IpConfig {
+  std::string address, gateway;
+  std::optional<std::int64_t> interface;  // an index
+  std::string version;                    // "4" or "6", before version 1.0.0
+
+  void json_fields(api::JsonFields& f) {
+    f("address", address);
+    f("gateway", gateway);
+    f("interface", interface);
+    f.omit_empty("version", version);
+  }
+};
+
+struct RouteConfig {
+  std::string dst, gw;
+
+  void json_fields(api::JsonFields& f) {
+    f("dst", dst);
+    f("gw", gw);
+  }
+};
+
+struct AddResult {
+  std::vector<Interface> interfaces;
+  std::vector<IpConfig> ips;
+  std::vector<RouteConfig> routes;
+
+  void json_fields(api::JsonFields& f) {
+    f("interfaces", interfaces);
+    f("ips", ips);
+    f("routes", routes);
+  }
+};
+
+// Parses a plugin list or a single plugin's configuration. Fails with invalid if a name is missing
+// or a plugin's type is a path.
+Result<Config> parse_config(std::string_view text);
 
 // The type of the plugin that provides the built-in network, and the name of its program.
 inline constexpr const char* kBuiltinType = "skiff";
 // Whether a parsed configuration has that plugin, or Multus, which delegates to the next one.
-bool uses_builtin_plugin(const Value& config);
+bool uses_builtin_plugin(const Config& config);
 
 // CNI_ARGS.
 std::string arguments(const Sandbox& sandbox);
 // Returns the pod's capability arguments, by capability name.
 Value capabilities(const Sandbox& sandbox, bool host_ports);
 // The standard input of one of the plugins of `config`. `previous`: a result, or null.
-Value request(const Value& config, const Value& plugin, const Value& capabilities,
+Value request(const Config& config, const Plugin& plugin, const Value& capabilities,
               const Value& previous);
 
 // The first address of each family that a result gives to eth0; invalid when there is none.

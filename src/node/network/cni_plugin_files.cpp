@@ -39,25 +39,23 @@ Result<void> install_program(const std::string& directory) {
 
 bool has_plugin_config(const std::string& config_dir, const std::string& socket) {
   const auto text = files::read(plugin_config_path(config_dir));
-  const Result<api::Value> config = text ? cni::parse_config(*text) : text.error();
-  return config && std::ranges::any_of((*config)["plugins"].items(), [&](const api::Value& plugin) {
-           return plugin["type"].as_string() == cni::kBuiltinType &&
-                  plugin["socket"].as_string() == socket;
+  const Result<cni::Config> config = text ? cni::parse_config(*text) : text.error();
+  return config && std::ranges::any_of(config->plugins, [&](const cni::Plugin& plugin) {
+           return plugin.type == cni::kBuiltinType &&
+                  plugin.document["socket"].as_string() == socket;
          });
 }
 
 Result<void> install_plugin(const PluginOptions& options) {
-  using api::Value;
   SKIFF_CHECK(install_program(options.cni.plugin_dirs.front()));
   if (has_plugin_config(options.cni.config_dir, options.socket)) return {};
-  Value plugin = Value::object({{"type", cni::kBuiltinType}, {"socket", options.socket}});
-  plugin.member("capabilities").set("bandwidth", true);
-  Value config = Value::object({{"cniVersion", "1.0.0"}, {"name", "skiff"}});
-  config.member("plugins").push_back(std::move(plugin));
+  const cni::Plugin plugin{
+      cni::kBuiltinType, {{"bandwidth", true}}, api::Value::object({{"socket", options.socket}})};
+  const cni::Config config{"1.0.0", "skiff", {plugin}};
   const std::string path = plugin_config_path(options.cni.config_dir);
   SKIFF_CHECK(sys::create_host_directories(options.cni.config_dir));
   sys::record_host_change({sys::HostChange::Kind::file, path});
-  return files::write_public(path, api::to_json(config) + "\n");
+  return files::write_public(path, api::record_json(config) + "\n");
 }
 
 void remove_plugin_config(const std::string& config_dir, const std::string& socket) {

@@ -18,19 +18,19 @@ std::string cni_variable(const char* name) {
   return value != nullptr ? value : "";
 }
 
-Result<api::Value> send_to_node(const std::string& path, const api::Value& request) {
+Result<api::Value> send_to_node(const std::string& path, const cni::PluginRequest& request) {
   if (path.empty() || path.size() >= sizeof(sockaddr_un::sun_path)) {
     return Error{Code::invalid, "the configuration needs the path of skiff's socket"};
   }
   asio::io_context io;
   asio::local::stream_protocol::socket socket(io);
   boost::system::error_code ec;
-  const std::string text = api::to_json(request);
+  const std::string text = api::record_json(request);
   std::string reply;
   socket.connect(asio::local::stream_protocol::endpoint(path), ec);
   // While skiff is stopped, deleting the namespace removes the interface and frees the address.
   const bool stopped = ec == asio::error::connection_refused || ec.value() == ENOENT;
-  if (stopped && request["command"].as_string() == "DEL") return api::Value();
+  if (stopped && request.command == "DEL") return api::Value();
   if (!ec) asio::write(socket, asio::buffer(text), ec);
   if (!ec) socket.shutdown(asio::socket_base::shutdown_send, ec);
   if (!ec) asio::read(socket, asio::dynamic_buffer(reply, cni::kMaxMessageBytes), ec);
@@ -49,12 +49,12 @@ api::Value run_plugin(const api::Value& config) {
     return cni::error_reply(cni::ErrorCode::incompatible_version,
                             "cniVersion must be between 0.3.0 and 1.0.0");
   }
-  const Value request = Value::object({{"command", command},
-                                       {"containerID", cni_variable("CNI_CONTAINERID")},
-                                       {"netns", cni_variable("CNI_NETNS")},
-                                       {"ifname", cni_variable("CNI_IFNAME")},
-                                       {"cniVersion", config["cniVersion"]},
-                                       {"bandwidth", config["runtimeConfig"]["bandwidth"]}});
+  const cni::PluginRequest request{command,
+                                   cni_variable("CNI_CONTAINERID"),
+                                   cni_variable("CNI_NETNS"),
+                                   cni_variable("CNI_IFNAME"),
+                                   config["cniVersion"].as_string(),
+                                   config["runtimeConfig"]["bandwidth"]};
   Result<Value> reply = send_to_node(config["socket"].as_string(), request);
   if (reply) return std::move(*reply);
   const bool invalid = reply.error().code == Code::invalid;

@@ -1,15 +1,28 @@
 // Messages between the CNI plugin and the node's process: one JSON document in each direction. The
-// request has the members command, containerID, netns, ifname, cniVersion and bandwidth. The reply
-// is a CNI result, a CNI error, or null.
+// reply is a CNI result, a CNI error, or null.
 #pragma once
 
 #include <string>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 
 namespace skiff::network::cni {
 
 inline constexpr std::size_t kMaxMessageBytes = 1U << 20U;
+
+struct PluginRequest {
+  std::string command, container_id, netns, ifname, cni_version;
+  api::Value bandwidth;  // the capability argument
+
+  void json_fields(api::JsonFields& f) {
+    f("command", command);
+    f("containerID", container_id);
+    f("netns", netns);
+    f("ifname", ifname);
+    f("cniVersion", cni_version);
+    f("bandwidth", bandwidth);
+  }
+};
 
 // CNI specification 1.0.0, section 5.
 enum class ErrorCode : std::uint8_t {

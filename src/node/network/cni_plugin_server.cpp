@@ -10,6 +10,7 @@
 #include <boost/asio/write.hpp>
 
 #include "addresses.hpp"
+#include "cni_documents.hpp"
 #include "cni_plugin_files.hpp"
 #include "cni_plugin_protocol.hpp"
 #include "skiff/api/client/typed_informer.hpp"
@@ -41,24 +42,17 @@ bool is_container_id(const std::string& id) {
 }
 
 api::Value result_of_add(const Network& builtin, const PodAddress& address,
-                         const api::Value& request) {
-  using api::Value;
-  Value result;
-  result.member("interfaces").push_back(Value::object({{"name", address.host_interface}}));
+                         const cni::PluginRequest& request) {
   const std::string mac = fmt::format("{:02x}", fmt::join(mac_of(address.address), ":"));
-  result.member("interfaces")
-      .push_back(Value::object({{"name", "eth0"}, {"mac", mac}, {"sandbox", request["netns"]}}));
+  cni::AddResult result;
+  result.interfaces = {{.name = address.host_interface}, {"eth0", mac, request.netns}};
   for (const IpAddress& ip : address.all()) {
     const std::string gateway = builtin.gateway_of(ip).to_string();
-    Value entry = Value::object({{"address", ip.to_string() + (ip.v6 ? "/128" : "/32")},
-                                 {"gateway", gateway},
-                                 {"interface", 1}});
-    if (request["cniVersion"].as_string() < "1.0.0") entry.set("version", ip.v6 ? "6" : "4");
-    result.member("ips").push_back(std::move(entry));
-    result.member("routes").push_back(
-        Value::object({{"dst", ip.v6 ? "::/0" : "0.0.0.0/0"}, {"gw", gateway}}));
+    result.ips.push_back({ip.to_string() + (ip.v6 ? "/128" : "/32"), gateway, 1});
+    if (request.cni_version < "1.0.0") result.ips.back().version = ip.v6 ? "6" : "4";
+    result.routes.push_back({ip.v6 ? "::/0" : "0.0.0.0/0", gateway});
   }
-  return result;
+  return api::encode_record(result);
 }
 
 }  // namespace
@@ -80,7 +74,7 @@ struct ExtensibleNetwork::State {
   Task<void> activate(std::set<std::string> live);
   Task<void> run(TaskGroup* group);
   Task<void> serve(LocalProtocol::socket socket);
-  Task<api::Value> answer(api::Value request);
+  Task<api::Value> answer(cni::PluginRequest request);
   Task<Result<void>> run_plugins(Sandbox sandbox);
 
   Env env;
@@ -160,7 +154,7 @@ Task<void> ExtensibleNetwork::State::serve(LocalProtocol::socket socket) {
   boost::system::error_code ec;
   co_await asio::async_read(socket, asio::dynamic_buffer(text, cni::kMaxMessageBytes),
                             asio::redirect_error(asio::use_awaitable, ec));
-  Result<api::Value> request = api::parse_json(text);
+  auto request = api::parse_record<cni::PluginRequest>(text);
   if (ec != asio::error::eof || !request) co_return;
   const api::Value reply = co_await answer(std::move(*request));
   text = api::to_json(reply);
@@ -168,13 +162,13 @@ Task<void> ExtensibleNetwork::State::serve(LocalProtocol::socket socket) {
                              asio::redirect_error(asio::use_awaitable, ec));
 }
 
-Task<api::Value> ExtensibleNetwork::State::answer(api::Value request) {
+Task<api::Value> ExtensibleNetwork::State::answer(cni::PluginRequest request) {
   using enum cni::ErrorCode;
-  const std::string& command = request["command"].as_string();
-  const std::string& id = request["containerID"].as_string();
+  const std::string& command = request.command;
+  const std::string& id = request.container_id;
   if (!is_container_id(id))
     co_return cni::error_reply(invalid_variables, "invalid CNI_CONTAINERID");
-  const bool primary = request["ifname"].as_string() == "eth0";
+  const bool primary = request.ifname == "eth0";
   if (command == "DEL") {
     if (!primary) co_return api::Value();  // ADD has refused it
     const Result<void> detached = co_await builtin.detach(id);
@@ -188,11 +182,9 @@ Task<api::Value> ExtensibleNetwork::State::answer(api::Value request) {
   }
   if (command != "ADD") co_return cni::error_reply(invalid_variables, "unknown CNI_COMMAND");
   const auto rate = [&request](const char* name) {
-    return static_cast<std::uint64_t>(
-        std::max<std::int64_t>(request["bandwidth"][name].as_int(0), 0));
+    return static_cast<std::uint64_t>(std::max<std::int64_t>(request.bandwidth[name].as_int(0), 0));
   };
-  Sandbox sandbox{
-      id, request["netns"].as_string(), {rate("ingressRate"), rate("egressRate")}, nullptr};
+  Sandbox sandbox{id, request.netns, {rate("ingressRate"), rate("egressRate")}, nullptr};
   if (const auto own = attaching.find(id); own != attaching.end()) sandbox.bandwidth = own->second;
   const Result<PodAddress> address = co_await builtin.attach(std::move(sandbox));
   if (!address) co_return cni::error_reply(try_again, address.error().message);

@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 
 namespace skiff::agent {
@@ -12,17 +13,28 @@ namespace {
 
 namespace fs = std::filesystem;
 
+struct ImportedArchive {
+  std::string version;
+  std::set<std::string> images;
+
+  void json_fields(api::JsonFields& f) {
+    f("version", version);
+    f("images", images);
+  }
+};
+using ImportRecord = std::map<std::string, ImportedArchive>;  // by file name
+
 struct Archives {
   std::map<std::string, std::string> versions;  // by file name; a replaced file has another
-  api::Value record;                            // {FILE: {"version": TEXT, "images": [NAME]}}
+  ImportRecord record;
 };
 
 std::string import_record_path(const std::string& directory) { return directory + "/.imported"; }
 
 Archives scan_archives(const std::string& directory) {
   Archives out;
-  const auto text = files::read(import_record_path(directory));
-  if (auto record = text ? api::parse_json(*text) : text.error()) out.record = std::move(*record);
+  if (auto record = api::read_record<ImportRecord>(import_record_path(directory)))
+    out.record = std::move(*record);
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
     const std::string name = entry.path().filename();
@@ -50,9 +62,7 @@ Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* 
   const auto listed = co_await images->list();
   std::set<std::string> present;
   if (listed) present = names_of_images(*listed);
-  const auto is_present = [&](const api::Value& name) {
-    return present.contains(name.as_string());
-  };
+  const auto is_present = [&](const std::string& name) { return present.contains(name); };
   const Archives archives =
       co_await env.blocking->run([directory] { return scan_archives(directory); });
   if (images->store() == nullptr) {
@@ -61,11 +71,11 @@ Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* 
                    "import them with the runtime's own tool, remove them, and restart skiff"});
     co_return;
   }
-  api::Value record = archives.record.is_object() ? archives.record : api::Value::object();
+  ImportRecord record = archives.record;
   for (const auto& [name, version] : archives.versions) {
-    const api::Value& known = archives.record[name];
-    const bool unchanged = known["version"].as_string() == version;
-    if (unchanged && std::ranges::all_of(known["images"].items(), is_present)) continue;
+    const auto known = record.find(name);
+    const bool unchanged = known != record.end() && known->second.version == version;
+    if (unchanged && std::ranges::all_of(known->second.images, is_present)) continue;
     const std::string path = directory + "/" + name;
     const auto imported = co_await images->store()->import_archive(path);
     if (!imported) {
@@ -74,13 +84,12 @@ Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* 
                      "replace or remove the file, and restart skiff"});
       continue;
     }
-    api::Value& entry = record.set(name, api::Value::object({{"version", version}}));
-    for (const std::string& image : names_of_images(*imported))
-      entry.member("images").push_back(image);
+    record[name] = {version, names_of_images(*imported)};
     // If this fails, as on a read-only directory, the next start only imports the archive again.
-    co_await env.blocking->run([path = import_record_path(directory), text = api::to_json(record)] {
-      (void)files::write_private(path, text);
-    });
+    co_await env.blocking->run(
+        [path = import_record_path(directory), text = api::record_json(record)] {
+          (void)files::write_private(path, text);
+        });
   }
 }
 

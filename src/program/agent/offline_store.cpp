@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -17,6 +18,21 @@ constexpr Duration kWriteBurst = 1min;              // unused time that may be s
 constexpr Duration kWriteDelay = 50ms;
 constexpr Duration kWriteRetryDelay = 30s;
 constexpr const char* kEncryptionContext = "offline cache";
+
+struct ResponseFile {
+  CachedResponse response;  // its objects are large, so they are moved separately
+  bool autonomous = false;
+
+  void json_fields(api::JsonFields& f) {
+    f("key", response.key);
+    f("autonomous", autonomous);
+    f("verb", api::Numbered{response.verb, CachedResponse::Verb::token});
+    client::Ref& ref = response.ref;
+    std::size_t index = 0;
+    for (std::string* part : {&ref.group, &ref.version, &ref.resource, &ref.ns, &ref.name})
+      f.object("ref").element(index++).visit(*part);
+  }
+};
 
 }  // namespace
 
@@ -34,10 +50,7 @@ std::string OfflineStore::path_of(const std::string& key) const {
 }
 
 std::string OfflineStore::encode(const CachedResponse& response) const {
-  const client::Ref& ref = response.ref;
-  api::Value out = api::Value::object({{"key", response.key}, {"autonomous", autonomous_}});
-  out.set("verb", static_cast<int>(response.verb));
-  out.set("ref", api::Value::array({ref.group, ref.version, ref.resource, ref.ns, ref.name}));
+  api::Value out = api::encode_record(ResponseFile{response, autonomous_});
   api::Value& objects = out.member("objects");
   for (const auto& [name, object] : response.objects) {
     api::Value& copy = objects.push_back(object->root());
@@ -51,13 +64,10 @@ Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const
   SKIFF_TRY(const std::string text, keys_.decrypt(kEncryptionContext, encrypted));
   const api::ParseLimits limits{.max_bytes = kMaxResponseBytes, .max_depth = 1000};
   SKIFF_TRY(api::Value in, api::parse_json(text, limits));
-  auto out = std::make_shared<CachedResponse>();
-  out->key = in["key"].as_string();
+  SKIFF_TRY(ResponseFile file, api::decode_record<ResponseFile>(in));
+  auto out = std::make_shared<CachedResponse>(std::move(file.response));
   if (path != path_of(out->key)) return invalid("the write was interrupted");
-  if (in["autonomous"].as_bool() != autonomous_) return CachedResponsePtr();
-  out->verb = static_cast<CachedResponse::Verb>(in["verb"].as_int());
-  const auto part = [&](std::size_t i) { return in["ref"][i].as_string(); };
-  out->ref = {part(0), part(1), part(2), part(3), part(4), ""};
+  if (file.autonomous != autonomous_) return CachedResponsePtr();
   for (api::Value& item : in.member("objects").mutable_items()) {
     const api::ObjectPtr object = api::Object::make(std::move(item));
     out->objects[object->key()] = object;

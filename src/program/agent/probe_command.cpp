@@ -299,7 +299,7 @@ Task<void> run_probe(Prober prober) { co_await prober.run(); }
 Task<Result<void>> print_probe_results(Env env, std::string json) {
   SKIFF_CO_TRY(const ProbeRequest request, ProbeRequest::parse(json));
   const std::vector<ProbeResult> results = co_await send_probes(env, request);
-  std::puts(api::to_json(to_value(results)).c_str());
+  std::puts(api::record_json(results).c_str());
   co_return Result<void>();
 }
 

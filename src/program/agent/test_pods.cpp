@@ -29,22 +29,6 @@ bool can_run_in_container() {
 #endif
 }
 
-api::Value address_list(const std::vector<netlink::IpAddress>& addresses) {
-  api::Value list = api::Value::array();
-  for (const netlink::IpAddress& address : addresses) list.push_back(address.to_string());
-  return list;
-}
-
-Result<std::vector<netlink::IpAddress>> parse_address_list(const api::Value& list) {
-  if (list.size() > 2) return bad_request("expected at most one address of each IP family");
-  std::vector<netlink::IpAddress> addresses;
-  for (const api::Value& text : list.items()) {
-    SKIFF_TRY(const auto address, netlink::IpAddress::parse(text.as_string()));
-    addresses.push_back(address);
-  }
-  return addresses;
-}
-
 runtime::ContainerConfig test_container(const runtime::Image& image,
                                         const TestPods::Options& options) {
   runtime::ContainerConfig config;
@@ -99,7 +83,7 @@ Task<Result<api::Value>> repeat_from_host(Env env, ProbeRequest request, api::Va
     if (from_host[i].outcome == ProbeResult::Outcome::passed) continue;
     *repeated[i] = {ProbeResult::Outcome::only_from_pods, from_host[i].error};
   }
-  co_return to_value(results);
+  co_return api::encode_record(results);
 }
 
 }  // namespace
@@ -114,40 +98,25 @@ std::string demo_executable(std::string own_path) {
   return own_path;
 }
 
-api::Value TestPodInfo::to_value() const {
-  return api::Value::object({{"id", id},
-                             {"addresses", address_list(addresses)},
-                             {"cniError", cni_error},
-                             {"hasCNIPlugin", has_cni_plugin},
-                             {"dnsServers", address_list(dns_servers)},
-                             {"clusterDomain", cluster_domain},
-                             {"hostAddresses", address_list(host_addresses)},
-                             {"hasServiceProxy", has_service_proxy},
-                             {"serviceAddresses", address_list(service_addresses)},
-                             {"servicePort", service_port},
-                             {"behindNAT", behind_nat},
-                             {"ca", ca_pem}});
-}
-
-Result<TestPodInfo> TestPodInfo::parse(const api::Value& value) {
-  TestPodInfo info;
-  info.id = value["id"].as_string();
+void TestPodInfo::json_fields(api::JsonFields& f) {
+  f("id", id);
+  f("addresses", addresses);
+  f("cniError", cni_error);
+  f("hasCNIPlugin", has_cni_plugin);
+  f("dnsServers", dns_servers);
+  f("clusterDomain", cluster_domain);
+  f("hostAddresses", host_addresses);
+  f("hasServiceProxy", has_service_proxy);
+  f("serviceAddresses", service_addresses);
+  f("servicePort", service_port);
+  f("behindNAT", behind_nat);
+  f("ca", ca_pem);
   // It becomes part of a URL that is requested with the user's credentials.
-  if (info.id.empty() || info.id.find_first_not_of("0123456789abcdef-") != std::string::npos) {
-    return bad_request("the test pod has no valid ID");
+  if (id.empty() || id.find_first_not_of("0123456789abcdef-") != std::string::npos)
+    f.fail("has no valid test pod ID");
+  for (const auto* list : {&addresses, &dns_servers, &host_addresses, &service_addresses}) {
+    if (list->size() > 2) f.fail("must have at most one address of each IP family in a list");
   }
-  SKIFF_TRY(info.addresses, parse_address_list(value["addresses"]));
-  info.cni_error = value["cniError"].as_string();
-  info.has_cni_plugin = value["hasCNIPlugin"].as_bool();
-  SKIFF_TRY(info.dns_servers, parse_address_list(value["dnsServers"]));
-  info.cluster_domain = value["clusterDomain"].as_string();
-  SKIFF_TRY(info.host_addresses, parse_address_list(value["hostAddresses"]));
-  info.has_service_proxy = value["hasServiceProxy"].as_bool();
-  SKIFF_TRY(info.service_addresses, parse_address_list(value["serviceAddresses"]));
-  info.service_port = static_cast<std::uint16_t>(value["servicePort"].as_int());
-  info.behind_nat = value["behindNAT"].as_bool();
-  info.ca_pem = value["ca"].as_string();
-  return info;
 }
 
 TestPods::TestPods(Env env, runtime::Runtime& runtime, Options options)
@@ -232,7 +201,7 @@ Task<Result<void>> TestPods::attach(std::string sandbox_id, TestPodInfo* info) {
 }
 
 Task<Result<api::Value>> TestPods::run_probes(std::string container_id, ProbeRequest request) {
-  std::vector<std::string> command{"/skiff", kProbeCommand, api::to_json(request.to_value())};
+  std::vector<std::string> command{"/skiff", kProbeCommand, api::record_json(request)};
   SKIFF_CO_TRY(const runtime::ExecResult result,
                co_await runtime_.exec_sync(container_id, std::move(command),
                                            request.timeout + kExecAllowance));
@@ -286,7 +255,7 @@ Task<Result<api::Value>> TestPods::serve(const http::Request* request) {
     SKIFF_CO_TRY(TestPodInfo info, co_await create());
     const std::string source(request->query.get("source"));
     info.behind_nat = !source.empty() && source_address_for(source) != source;
-    co_return info.to_value();
+    co_return api::encode_record(info);
   }
   const auto pod = path.size() == 2 ? pods_.find(path[1]) : pods_.end();
   if (pod == pods_.end()) co_return Error{Code::not_found, "no such test pod"};

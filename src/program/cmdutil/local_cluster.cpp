@@ -12,7 +12,7 @@
 #include <sstream>
 
 #include "skiff/api/client/kubeconfig.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -71,17 +71,7 @@ std::vector<std::string> searched_directories() {
   return out;
 }
 
-constexpr std::pair<const char*, std::vector<std::string> LocalClusterSettings::*> kListSettings[] =
-    {{"labels", &LocalClusterSettings::labels},
-     {"publish", &LocalClusterSettings::publish},
-     {"allowHostPorts", &LocalClusterSettings::allow_host_ports},
-     {"originalRegistryPorts", &LocalClusterSettings::original_registry_ports},
-     {"mounts", &LocalClusterSettings::mounts},
-     {"serverFlags", &LocalClusterSettings::server_flags},
-     {"nodeSizes", &LocalClusterSettings::node_sizes},
-     {"stoppedNodes", &LocalClusterSettings::stopped_nodes}};
-
-constexpr const char* kHomeSharingNames[] = {"rw", "ro", "none"};  // in the order of the enum
+constexpr std::string_view kHomeSharingNames[] = {"rw", "ro", "none"};  // in the enum's order
 
 }  // namespace
 
@@ -178,6 +168,33 @@ std::string LocalCluster::context() const {
 
 bool LocalCluster::exists() const { return ::access(file(kSettingsFile).c_str(), F_OK) == 0; }
 
+static void json_fields(api::JsonFields& f, AddedContext& c) {
+  f("kubeconfig", c.kubeconfig);
+  f("name", c.name);
+  f("previousContext", c.previous_context);
+  f("madeKubeconfig", c.created_kubeconfig);
+}
+
+static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {
+  f("nodes", s.nodes);
+  f("port", s.port);
+  f("registryPort", s.registry_port);
+  f("address", s.address);
+  f("home", s.home);
+  f("user", s.user);
+  f("shareHome", api::Named{s.share_home, kHomeSharingNames});
+  f("logins", s.logins);
+  f("contexts", s.contexts);
+  f.omit_empty("labels", s.labels);
+  f.omit_empty("publish", s.publish);
+  f.omit_empty("allowHostPorts", s.allow_host_ports);
+  f.omit_empty("originalRegistryPorts", s.original_registry_ports);
+  f.omit_empty("mounts", s.mounts);
+  f.omit_empty("serverFlags", s.server_flags);
+  f.omit_empty("nodeSizes", s.node_sizes);
+  f.omit_empty("stoppedNodes", s.stopped_nodes);
+}
+
 Result<LocalClusterSettings> LocalCluster::settings() const {
   auto text = files::read(file(kSettingsFile));
   if (!text && text.error().code == Code::not_found) {
@@ -191,49 +208,14 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   if (!v.has("registryPort")) {
     return Error{Code::invalid, file(kSettingsFile) + " was not written by skiff up"};
   }
-  LocalClusterSettings s;
-  s.nodes = v["nodes"].as_int(1);
-  s.port = v["port"].as_int(6443);
-  s.address = std::string(v["address"].as_string_or("127.0.0.1"));
-  s.registry_port = v["registryPort"].as_int(s.registry_port);
-  s.home = v["home"].as_string();
-  s.user = v["user"].as_int();
-  const auto share_home = parse_home_sharing(v["shareHome"].as_string_or("rw"));
-  if (!share_home)
-    return annotate(share_home.error(), std::string("shareHome in ") + kSettingsFile);
-  s.share_home = *share_home;
-  s.logins = !v.has("logins") || v["logins"].as_bool();
-  for (const auto& [key, list] : kListSettings) {
-    for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());
-  }
-  for (const Value& c : v["contexts"].items()) {
-    s.contexts.push_back({c["kubeconfig"].as_string(), c["name"].as_string(),
-                          c["previousContext"].as_string(), c["madeKubeconfig"].as_bool()});
-  }
+  auto s = api::decode_record<LocalClusterSettings>(v);
+  if (!s) return annotate(s.error(), file(kSettingsFile));
+  if (s->address.empty()) s->address = LocalClusterSettings().address;
   return s;
 }
 
 Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
-  Value contexts = Value::array();
-  for (const AddedContext& c : s.contexts) {
-    contexts.push_back(Value::object({{"kubeconfig", c.kubeconfig},
-                                      {"name", c.name},
-                                      {"previousContext", c.previous_context},
-                                      {"madeKubeconfig", c.created_kubeconfig}}));
-  }
-  Value v = Value::object({{"nodes", s.nodes},
-                           {"port", s.port},
-                           {"registryPort", s.registry_port},
-                           {"address", s.address},
-                           {"home", s.home},
-                           {"user", s.user},
-                           {"shareHome", kHomeSharingNames[static_cast<int>(s.share_home)]},
-                           {"logins", s.logins},
-                           {"contexts", std::move(contexts)}});
-  for (const auto& [key, list] : kListSettings) {
-    for (const std::string& item : s.*list) v.member(key).push_back(item);
-  }
-  return files::write_private(file(kSettingsFile), api::to_yaml(v));
+  return files::write_private(file(kSettingsFile), api::to_yaml(api::encode_record(s)));
 }
 
 pid_t LocalCluster::supervisor() const {

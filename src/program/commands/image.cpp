@@ -13,7 +13,7 @@
 #include "node_images.hpp"
 #include "pull_bar.hpp"
 #include "skiff/api/client/http_client.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -144,14 +144,6 @@ Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments ar
   co_return std::optional<api::Value>(std::move(document));
 }
 
-api::Value image_list(const std::vector<runtime::Image>& images) {
-  api::Value items = api::Value::array();
-  for (const runtime::Image& image : images) items.push_back(runtime::to_value(image));
-  api::Value list = api::Value::object();
-  list.set("items", std::move(items));
-  return list;
-}
-
 // The names of a local cluster's running nodes, with the server last. They come from the API,
 // because a cluster of root's can be used without access to its files.
 Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
@@ -257,7 +249,7 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, NodeCall cal
   co_await store.stop();
   if (!images) co_return images.error();
   if (!status) co_return status.error();
-  co_return image_list(*images);
+  co_return api::encode_record(api::ItemList<runtime::Image>{*images});
 }
 
 // Calls this machine's server or agent, or its image store if it is not running.

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/terminal.hpp"
 
 namespace skiff::commands {
@@ -64,14 +64,10 @@ Task<void> show_pull_progress(Env env, http::Client* http, http::ClientRequest p
     if (!terminal) continue;
     const auto response = co_await http->request(pulls);
     if (!response) continue;
-    const auto document = api::parse_json(response->body);
+    const auto document = api::parse_record<api::ItemList<runtime::PullProgress>>(response->body);
     if (!document) continue;
-    for (const api::Value& pull : (*document)["items"].items()) {
-      if (pull["ref"].as_string() != ref) continue;
-      line.draw({ref, static_cast<std::uint64_t>(pull["done"].as_int()),
-                 static_cast<std::uint64_t>(pull["total"].as_int())});
-      break;
-    }
+    const auto pull = std::ranges::find(document->items, ref, &runtime::PullProgress::ref);
+    if (pull != document->items.end()) line.draw(*pull);
   }
 }
 

@@ -3,6 +3,7 @@
 #include <fnmatch.h>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/crash_report.hpp"
 #include "skiff/lib/base/files.hpp"
 
@@ -16,52 +17,50 @@ constexpr std::ptrdiff_t kObjectsToQuarantineNamespace = 3;
 constexpr std::size_t kMaxCrashReports = 10;
 constexpr std::size_t kMaxCrashCounts = 500;
 
-constexpr std::pair<const char*, std::string Subject::*> kSubjectFields[] = {
-    {"component", &Subject::component}, {"operation", &Subject::operation},
-    {"resource", &Subject::resource},   {"namespace", &Subject::ns},
-    {"name", &Subject::name},           {"uid", &Subject::uid}};
-
 struct CrashCount {
   Subject subject;
   std::int64_t crashes = 0;
   std::int64_t last_crash = 0;  // Unix time in seconds
   bool quarantined = false;
+
+  void json_fields(api::JsonFields& f) {
+    f("component", subject.component);
+    f("operation", subject.operation);
+    f("resource", subject.resource);
+    f("name", subject.name);
+    f("uid", subject.uid);
+    f("namespace", subject.ns);
+    f("crashes", crashes);
+    f("lastCrash", last_crash);
+    f("quarantined", quarantined);
+  }
+};
+
+struct CrashCounts {
+  std::string build;
+  std::vector<CrashCount> objects;
+
+  void json_fields(api::JsonFields& f) {
+    f("buildID", build);
+    f("objects", objects);
+  }
 };
 
 // The counts of another build are dropped, because this one may have the fix.
 std::vector<CrashCount> read_crash_counts(const std::string& path) {
-  const auto text = files::read(path);
-  if (!text && text.error().code == Code::not_found) return {};
-  const auto document = text ? api::parse_json(*text) : text.error();
+  const auto document = api::read_record<CrashCounts>(path);
+  if (!document && document.error().code == Code::not_found) return {};
   if (!document) {
     log::warn("process", "failed to read the quarantine list; no object is quarantined",
               {{"path", path}, {"error", document.error()}});
     return {};
   }
-  std::vector<CrashCount> out;
-  if ((*document)["buildID"].as_string() != build_id()) return out;
-  for (const api::Value& item : (*document)["objects"].items()) {
-    CrashCount& count = out.emplace_back();
-    for (const auto& [key, member] : kSubjectFields) count.subject.*member = item[key].as_string();
-    count.crashes = item["crashes"].as_int();
-    count.last_crash = item["lastCrash"].as_int();
-    count.quarantined = item["quarantined"].as_bool();
-  }
-  return out;
+  return document->build == build_id() ? document->objects : std::vector<CrashCount>();
 }
 
 Result<void> write_crash_counts(const std::string& path, const std::vector<CrashCount>& counts) {
-  api::Value objects = api::Value::array();
-  for (const CrashCount& count : counts) {
-    api::Value& item = objects.push_back(api::Value::object());
-    for (const auto& [key, member] : kSubjectFields) item.set(key, count.subject.*member);
-    item.set("crashes", count.crashes);
-    item.set("lastCrash", count.last_crash);
-    item.set("quarantined", count.quarantined);
-  }
-  api::Value document = api::Value::object({{"buildID", build_id()}});
-  document.set("objects", std::move(objects));
-  return files::write_private(path, api::to_json(document) + "\n");
+  const CrashCounts document{build_id(), counts};
+  return files::write_private(path, api::record_json(document) + "\n");
 }
 
 // In a crash loop of one operation, an object's first crash is evidence enough.

@@ -8,7 +8,7 @@
 #include <filesystem>
 #include <functional>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -131,37 +131,26 @@ struct Ownership {
   std::vector<std::string> created;  // the directory and its ancestors, the outermost last
   std::vector<std::string> found;    // entries that have one of skiff's names
   std::int64_t mode = 0700;
+
+  void json_fields(api::JsonFields& f) {
+    f("mode", mode);
+    f("created", created);
+    f("found", found);
+  }
 };
 
 // Returns nothing if skiff has never used the directory.
 std::optional<Ownership> read_ownership(const std::string& data_dir) {
-  const auto text = files::read(owner_path(data_dir));
-  const auto document = text ? api::parse_json(*text) : text.error();
-  Ownership out;
-  if (!document) {
-    // The record is lost only if it lists no entries, or if the node is older than such records.
-    if (::access((data_dir + "/node.json").c_str(), F_OK) == 0) return out;
-    return std::nullopt;
-  }
-  for (const api::Value& path : (*document)["created"].items()) {
-    out.created.push_back(path.as_string());
-  }
-  for (const api::Value& name : (*document)["found"].items()) out.found.push_back(name.as_string());
-  out.mode = (*document)["mode"].as_int(out.mode);
-  return out;
+  if (auto ownership = api::read_record<Ownership>(owner_path(data_dir))) return *ownership;
+  // The record is lost only if it lists no entries, or if the node is older than such records.
+  if (::access((data_dir + "/node.json").c_str(), F_OK) == 0) return Ownership();
+  return std::nullopt;
 }
 
 Result<void> write_ownership(const std::string& data_dir, const Ownership& ownership) {
-  api::Value document = api::Value::object({{"mode", ownership.mode}});
-  for (const auto& [key, texts] :
-       {std::pair("created", &ownership.created), std::pair("found", &ownership.found)}) {
-    api::Value list = api::Value::array();
-    for (const std::string& text : *texts) list.push_back(text);
-    document.set(key, std::move(list));
-  }
   files::AtomicFile file(owner_path(data_dir));
   SKIFF_CHECK(file.open());
-  SKIFF_CHECK(file.write(api::to_json(document) + "\n"));
+  SKIFF_CHECK(file.write(api::record_json(ownership) + "\n"));
   if (!ownership.found.empty()) SKIFF_CHECK(file.sync());
   return file.commit();
 }

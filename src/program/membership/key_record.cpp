@@ -2,50 +2,34 @@
 
 #include <fmt/format.h>
 
-#include "skiff/api/codec.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/data_keys.hpp"
 
 namespace skiff::membership {
-namespace {
 
-KeyRecord::Resources parse_resources(const api::Value& list) {
-  KeyRecord::Resources out;
-  for (const api::Value& resource : list.items()) out.insert(resource.as_string());
-  return out;
+static void json_fields(api::JsonFields& f, KeyRecord::Server& server) {
+  f("resources", server.resources);
+  f("nextRootKey", server.next_root_key);
 }
 
-api::Value resources_value(const KeyRecord::Resources& resources) {
-  api::Value out = api::Value::array();
-  for (const std::string& resource : resources) out.push_back(resource);
-  return out;
+static void json_fields(api::JsonFields& f, KeyRecord& record) {
+  f("dataKey", record.data_key);
+  f("rootKey", record.root_key);
+  f("nextRootKey", record.next_root_key);
+  f("resources", record.resources);
+  f("rewriting", record.rewriting);
+  f("rotationRequested", record.rotation_requested);
+  f.omit_empty("wrapped", record.wrapped);
+  f.omit_empty("retired", record.retired);
+  f.omit_empty("servers", record.servers);
 }
-
-}  // namespace
 
 Result<KeyRecord> KeyRecord::parse(std::string_view json) {
   constexpr const char* kCorrupt = "the record of the data keys is corrupt";
-  const auto parsed = api::parse_json(json);
-  if (!parsed) return invalid(kCorrupt);
-  const api::Value& document = *parsed;
-  KeyRecord out;
-  out.data_key = document["dataKey"].as_string();
-  out.root_key = document["rootKey"].as_string();
-  out.next_root_key = document["nextRootKey"].as_string();
-  for (const api::Member& m : document["wrapped"].members()) {
-    out.wrapped[m.name] = m.value.as_string();
-  }
-  for (const api::Member& m : document["retired"].members()) {
-    out.retired[m.name] = m.value.as_string();
-  }
-  out.resources = parse_resources(document["resources"]);
-  out.rewriting = parse_resources(document["rewriting"]);
-  out.rotation_requested = document["rotationRequested"].as_bool();
-  for (const api::Member& m : document["servers"].members()) {
-    out.servers[m.name] = {parse_resources(m.value["resources"]),
-                           m.value["nextRootKey"].as_string()};
-  }
-  if (!out.needs(out.root_key)) return invalid(kCorrupt);
+  auto out = api::parse_record<KeyRecord>(json);
+  if (!out) return annotate(invalid(out.error().message), kCorrupt);
+  if (!out->needs(out->root_key)) return invalid(kCorrupt);
   return out;
 }
 
@@ -56,22 +40,7 @@ Result<KeyRecord> KeyRecord::read(const store::Store& store) {
   return out;
 }
 
-std::string KeyRecord::to_json() const {
-  api::Value out = api::Value::object({{"dataKey", data_key},
-                                       {"rootKey", root_key},
-                                       {"nextRootKey", next_root_key},
-                                       {"resources", resources_value(resources)},
-                                       {"rewriting", resources_value(rewriting)},
-                                       {"rotationRequested", rotation_requested}});
-  for (const auto& [root, keys] : wrapped) out.member("wrapped").set(root, keys);
-  for (const auto& [root, time] : retired) out.member("retired").set(root, time);
-  for (const auto& [name, server] : servers) {
-    api::Value& entry = out.member("servers").member(name);
-    entry.set("resources", resources_value(server.resources));
-    entry.set("nextRootKey", server.next_root_key);
-  }
-  return api::to_json(out);
-}
+std::string KeyRecord::to_json() const { return api::record_json(*this); }
 
 Result<pki::EncryptionKeys> KeyRecord::unwrap(const pki::EncryptionKeys& roots,
                                               const std::string& origin) const {

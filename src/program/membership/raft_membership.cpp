@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "replaced_members.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
@@ -56,19 +57,21 @@ Error with_retry_cause(Error error) {
 
 }  // namespace
 
+static void json_fields(api::JsonFields& f, RaftMemberState& m) {
+  f("name", m.name);
+  f("joins", m.joined_existing);
+  f("joining", m.joining);
+  f("removed", m.removed);
+  std::string id = fmt::to_string(m.id);  // it may not fit an int64
+  f("id", id);
+  if (f.reading()) m.id = parse_id(id);
+}
+
 Result<RaftMemberState> RaftMemberState::read(const std::string& data_dir) {
   const std::string path = membership_path(data_dir);
   SKIFF_TRY(const std::string text, files::read(path));
-  const auto document = api::parse_json(text);
-  RaftMemberState m;
-  if (document) {
-    m.name = (*document)["name"].as_string();
-    m.id = parse_id((*document)["id"].as_string());
-    m.joined_existing = (*document)["joins"].as_bool();
-    m.joining = (*document)["joining"].as_bool();
-    m.removed = (*document)["removed"].as_bool();
-  }
-  if (m.id == 0 || m.name.empty()) {
+  auto m = api::parse_record<RaftMemberState>(text);
+  if (!m || m->id == 0 || m->name.empty()) {
     return Error{Code::invalid, path + " is corrupt; restore it from a backup, or rejoin; " +
                                     store::kRejoinAdvice};
   }
@@ -76,31 +79,22 @@ Result<RaftMemberState> RaftMemberState::read(const std::string& data_dir) {
 }
 
 Result<void> RaftMemberState::write(const std::string& data_dir) const {
-  const api::Value document = api::Value::object({{"name", name},
-                                                  {"id", std::to_string(id)},
-                                                  {"joins", joined_existing},
-                                                  {"joining", joining},
-                                                  {"removed", removed}});
-  return files::write_private(membership_path(data_dir), api::to_json(document) + "\n");
+  return files::write_private(membership_path(data_dir), api::record_json(*this) + "\n");
+}
+
+static void json_fields(api::JsonFields& f, ServerRecord& r) {
+  f("name", r.name);
+  f("id", r.id);
+  f("address", r.address);
+  f("version", r.version);
+  f.omit_empty("advertised", r.advertised);
 }
 
 Result<ServerRecord> ServerRecord::parse(std::string_view json) {
-  SKIFF_TRY(const api::Value document, api::parse_json(json));
-  ServerRecord r;
-  r.name = document["name"].as_string();
-  r.id = document["id"].as_string();
-  r.address = document["address"].as_string();
-  r.version = document["version"].as_string();
-  r.advertised = document["advertised"].as_string();
-  return r;
+  return api::parse_record<ServerRecord>(json);
 }
 
-std::string ServerRecord::to_json() const {
-  api::Value document =
-      api::Value::object({{"name", name}, {"id", id}, {"address", address}, {"version", version}});
-  if (!advertised.empty()) document.set("advertised", advertised);
-  return api::to_json(document);
-}
+std::string ServerRecord::to_json() const { return api::record_json(*this); }
 
 std::vector<ServerRecord> server_records(const store::Store& store) {
   std::vector<ServerRecord> out;

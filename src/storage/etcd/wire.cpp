@@ -1,5 +1,6 @@
 #include "wire.hpp"
 
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::etcd {
@@ -11,68 +12,73 @@ Error malformed(std::string_view what) {
   return {Code::invalid, "etcd's response is malformed: " + std::string(what)};
 }
 
-void add_bytes(std::string& out, std::string_view name, std::string_view bytes) {
-  out += '"';
-  out += name;
-  out += "\":\"";
-  out += base64_encode(bytes);
-  out += '"';
-}
+// A revision, a count or a lease ID. None that skiff reads this way is negative.
+struct Decimal {
+  std::int64_t& number;
 
-void add_number(std::string& out, std::string_view name, std::int64_t n) {
-  out += ",\"";
-  out += name;
-  out += "\":\"";
-  out += std::to_string(n);
-  out += '"';
-}
-
-void add_range(std::string& out, const RangeRequest& r) {
-  out += '{';
-  add_bytes(out, "key", r.key);
-  if (!r.end.empty()) {
-    out += ',';
-    add_bytes(out, "range_end", r.end);
+  bool empty() const { return number == 0; }
+  void json_fields(api::JsonFields& f) {
+    if (f.reading()) {
+      number = f.in().as_int(parse_integer(f.in().as_string()).value_or(-1));
+      if (number < 0) f.fail("must be an integer that is not negative");
+    } else {
+      f.out() = fmt::to_string(number);
+    }
   }
-  if (r.at != 0) add_number(out, "revision", r.at);
-  if (r.limit != 0) add_number(out, "limit", r.limit);
-  if (r.keys_only) out += ",\"keys_only\":true";
-  out += '}';
+};
+
+struct CompareRequest {
+  RangeRequest range;
+  Revision modified = 0;
+
+  void json_fields(api::JsonFields& f) {
+    f.visit(range);
+    f("target", std::string("MOD"));
+    f("result", std::string("EQUAL"));
+    f("mod_revision", Decimal{modified});
+  }
+};
+
+struct PutRequest {
+  std::string key, value;
+  std::int64_t lease = 0;
+
+  void json_fields(api::JsonFields& f) {
+    f("key", api::Base64{key});
+    f("value", api::Base64{value});
+    f.omit_empty("lease", Decimal{lease});
+  }
+};
+
+struct WatchCreateRequest {
+  RangeRequest range;
+  Revision start = 0;
+
+  void json_fields(api::JsonFields& f) {
+    f.visit(range);
+    f("start_revision", Decimal{start});
+    f("progress_notify", true);
+    f("fragment", true);
+  }
+};
+
+struct ResponseOp {
+  std::optional<RangeResponse> range;
+
+  void json_fields(api::JsonFields& f) { f("response_range", range); }
+};
+
+template <class T>
+api::Value one_of(const char* name, const T& request) {
+  return api::Value::object({{name, api::encode_record(request)}});
 }
 
-Result<std::string> parse_bytes(const api::Value& object, std::string_view name) {
-  const api::Value& member = object[name];
-  if (member.is_null()) return std::string();
-  if (!member.is_string()) return malformed(std::string(name) + " is not a string");
-  auto bytes = base64_decode(member.as_string());
-  if (!bytes) return malformed(std::string(name) + " is not base64");
-  return bytes;
-}
-
-Result<Revision> parse_revision(const api::Value& object, std::string_view name) {
-  SKIFF_TRY(const std::int64_t n, parse_int(object, name));
-  if (n < 0) return malformed(std::string(name) + " is negative");
-  return n;
-}
-
-Result<KeyValue> parse_key_value(const api::Value& value) {
-  if (!value.is_object()) return malformed("a key-value pair is not an object");
-  KeyValue kv;
-  SKIFF_TRY(kv.key, parse_bytes(value, "key"));
-  SKIFF_TRY(kv.value, parse_bytes(value, "value"));
-  SKIFF_TRY(kv.created, parse_revision(value, "create_revision"));
-  SKIFF_TRY(kv.modified, parse_revision(value, "mod_revision"));
-  return kv;
-}
-
-Result<WatchEvent> parse_event(const api::Value& value) {
-  WatchEvent event;
-  const std::string_view type = value["type"].as_string_or("PUT");
-  if (type != "PUT" && type != "DELETE") return malformed("an event of an unknown type");
-  event.erase = type == "DELETE";
-  SKIFF_TRY(event.kv, parse_key_value(value["kv"]));
-  if (event.kv.modified == 0) return malformed("an event without a revision");
-  return event;
+template <class T>
+Result<T> decode_response(const api::Value& response) {
+  if (!response.is_object()) return malformed("it is not an object");
+  Result<T> out = api::decode_record<T>(response);
+  if (!out) return malformed(out.error().message);
+  return out;
 }
 
 bool contains(std::string_view text, std::string_view what) {
@@ -88,85 +94,98 @@ RpcError parse_status(const api::Value& status) {
 
 }  // namespace
 
-std::string to_body(const RangeRequest& request) {
-  std::string out;
-  add_range(out, request);
-  return out;
+static void json_fields(api::JsonFields& f, RangeRequest& r) {
+  f("key", api::Base64{r.key});
+  f.omit_empty("range_end", api::Base64{r.end});
+  f.omit_empty("revision", Decimal{r.at});
+  f.omit_empty("limit", Decimal{r.limit});
+  f.omit_empty("keys_only", r.keys_only);
 }
+
+static void json_fields(api::JsonFields& f, KeyValue& kv) {
+  f("key", api::Base64{kv.key});
+  f("value", api::Base64{kv.value});
+  f("create_revision", Decimal{kv.created});
+  f("mod_revision", Decimal{kv.modified});
+}
+
+static void json_fields(api::JsonFields& f, RangeResponse& r) {
+  f.object("header")("revision", Decimal{r.revision});
+  f.object("header")("cluster_id", r.cluster);
+  f("more", r.more);
+  f("kvs", r.kvs);
+  if (std::ranges::count(r.kvs, 0, &KeyValue::modified) > 0) f.fail("has a key without a revision");
+}
+
+static void json_fields(api::JsonFields& f, TxnResponse& r) {
+  f.object("header")("revision", Decimal{r.revision});
+  f("succeeded", r.succeeded);
+  if (r.revision == 0) f.fail("has no revision");
+  std::vector<ResponseOp> responses;
+  f("responses", responses);
+  for (ResponseOp& op : responses) {
+    if (op.range) r.ranges.push_back(std::move(*op.range));
+  }
+}
+
+static void json_fields(api::JsonFields& f, WatchEvent& event) {
+  constexpr std::string_view kTypes[] = {"PUT", "DELETE"};
+  f("type", api::Named{event.erase, kTypes});
+  f("kv", event.kv);
+}
+
+static void json_fields(api::JsonFields& f, WatchResponse& r) {
+  f.object("header")("revision", Decimal{r.revision});
+  f("compact_revision", Decimal{r.compacted});
+  f("created", r.created);
+  f("canceled", r.canceled);
+  f("fragment", r.fragment);
+  f("cancel_reason", r.reason);
+  f("events", r.events);
+  for (const WatchEvent& event : r.events) {
+    if (event.kv.modified == 0) f.fail("has an event without a revision");
+  }
+}
+
+std::string to_body(const RangeRequest& request) { return api::record_json(request); }
 
 TxnRequest::TxnRequest(std::string_view key, Revision expect) { require(key, "", expect); }
 
 TxnRequest& TxnRequest::require(std::string_view key, std::string_view end, Revision modified) {
-  compare_ += compare_.empty() ? "{" : ",{";
-  add_bytes(compare_, "key", key);
-  if (!end.empty()) {
-    compare_ += ',';
-    add_bytes(compare_, "range_end", end);
-  }
-  compare_ += R"(,"target":"MOD","result":"EQUAL")";
-  add_number(compare_, "mod_revision", modified);
-  compare_ += '}';
+  compare_.push_back(
+      api::encode_record(CompareRequest{{std::string(key), std::string(end)}, modified}));
   return *this;
 }
 
 TxnRequest& TxnRequest::put(std::string_view key, std::string_view value, std::int64_t lease) {
-  if (!success_.empty()) success_ += ',';
-  success_ += R"({"request_put":{)";
-  add_bytes(success_, "key", key);
-  success_ += ',';
-  add_bytes(success_, "value", value);
-  if (lease != 0) add_number(success_, "lease", lease);
-  success_ += "}}";
+  success_.push_back(
+      one_of("request_put", PutRequest{std::string(key), std::string(value), lease}));
   return *this;
 }
 
 TxnRequest& TxnRequest::erase(std::string_view key) {
-  if (!success_.empty()) success_ += ',';
-  success_ += R"({"request_delete_range":{)";
-  add_bytes(success_, "key", key);
-  success_ += "}}";
+  success_.push_back(one_of("request_delete_range", RangeRequest{std::string(key)}));
   return *this;
 }
 
 TxnRequest& TxnRequest::else_range(const RangeRequest& request) {
-  if (!failure_.empty()) failure_ += ',';
-  failure_ += R"({"request_range":)";
-  add_range(failure_, request);
-  failure_ += '}';
+  failure_.push_back(one_of("request_range", request));
   return *this;
 }
 
 std::string TxnRequest::body() && {
-  std::string out;
-  out.reserve(compare_.size() + success_.size() + failure_.size() + 64);
-  out += R"({"compare":[)";
-  out += compare_;
-  out += R"(],"success":[)";
-  out += success_;
-  out += R"(],"failure":[)";
-  out += failure_;
-  out += "]}";
-  return out;
+  return api::to_json(api::Value::object({{"compare", std::move(compare_)},
+                                          {"success", std::move(success_)},
+                                          {"failure", std::move(failure_)}}));
 }
 
 std::string put_body(std::string_view key, std::string_view value, std::int64_t lease) {
-  std::string out = "{";
-  add_bytes(out, "key", key);
-  out += ',';
-  add_bytes(out, "value", value);
-  add_number(out, "lease", lease);
-  out += '}';
-  return out;
+  return api::record_json(PutRequest{std::string(key), std::string(value), lease});
 }
 
 std::string watch_body(std::string_view key, std::string_view end, Revision start) {
-  std::string out = R"({"create_request":{)";
-  add_bytes(out, "key", key);
-  out += ',';
-  add_bytes(out, "range_end", end);
-  add_number(out, "start_revision", start);
-  out += R"(,"progress_notify":true,"fragment":true}})";
-  return out;
+  const WatchCreateRequest request{{std::string(key), std::string(end)}, start};
+  return api::to_json(one_of("create_request", request));
 }
 
 Result<std::int64_t> parse_int(const api::Value& object, std::string_view name) {
@@ -178,33 +197,11 @@ Result<std::int64_t> parse_int(const api::Value& object, std::string_view name) 
 }
 
 Result<RangeResponse> parse_range_response(const api::Value& response) {
-  if (!response.is_object()) return malformed("it is not an object");
-  RangeResponse out;
-  SKIFF_TRY(out.revision, parse_revision(response["header"], "revision"));
-  out.cluster = response["header"]["cluster_id"].as_string();
-  out.more = response["more"].as_bool();
-  out.kvs.reserve(response["kvs"].size());
-  for (const api::Value& value : response["kvs"].items()) {
-    SKIFF_TRY(auto kv, parse_key_value(value));
-    if (kv.modified == 0) return malformed("a key without a revision");
-    out.kvs.push_back(std::move(kv));
-  }
-  return out;
+  return decode_response<RangeResponse>(response);
 }
 
-Result<TxnResponse> parse_txn_response(const api::Value& reply) {
-  if (!reply.is_object()) return malformed("it is not an object");
-  TxnResponse out;
-  out.succeeded = reply["succeeded"].as_bool();
-  SKIFF_TRY(out.revision, parse_revision(reply["header"], "revision"));
-  if (out.revision == 0) return malformed("it has no revision");
-  for (const api::Value& response : reply["responses"].items()) {
-    const api::Value* range = response.find("response_range");
-    if (range == nullptr) continue;
-    SKIFF_TRY(auto one, parse_range_response(*range));
-    out.ranges.push_back(std::move(one));
-  }
-  return out;
+Result<TxnResponse> parse_txn_response(const api::Value& response) {
+  return decode_response<TxnResponse>(response);
 }
 
 Result<api::Value> parse_response_json(std::string_view text) {
@@ -219,20 +216,7 @@ Result<api::Value> parse_response_json(std::string_view text) {
 Result<WatchResponse> parse_watch_response(std::string_view line) {
   SKIFF_TRY(const api::Value message, parse_response_json(line));
   if (const api::Value* error = message.find("error")) return parse_status(*error).error;
-  const api::Value& result = message["result"];
-  if (!result.is_object()) return malformed("a message of a watch without a result");
-  WatchResponse out;
-  SKIFF_TRY(out.revision, parse_revision(result["header"], "revision"));
-  SKIFF_TRY(out.compacted, parse_revision(result, "compact_revision"));
-  out.created = result["created"].as_bool();
-  out.canceled = result["canceled"].as_bool();
-  out.fragment = result["fragment"].as_bool();
-  out.reason = result["cancel_reason"].as_string();
-  for (const api::Value& value : result["events"].items()) {
-    SKIFF_TRY(auto event, parse_event(value));
-    out.events.push_back(std::move(event));
-  }
-  return out;
+  return decode_response<WatchResponse>(message["result"]);
 }
 
 RpcError rpc_error_of(int http_status, std::string_view body) {

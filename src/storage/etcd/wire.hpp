@@ -48,9 +48,7 @@ class TxnRequest {
   std::string body() &&;
 
  private:
-  std::string compare_;
-  std::string success_;
-  std::string failure_;
+  api::Value compare_ = api::Value::array(), success_ = compare_, failure_ = compare_;
 };
 
 // An unconditional put with a lease.

@@ -8,7 +8,12 @@ namespace skiff::sim {
 namespace {
 
 using api::Value;
-using grpc::Message;
+
+// The plugin's information and the requests for volumes all have these.
+struct CsiStrings {
+  std::string first, second, fourth;
+  void proto_fields(grpc::Fields& f) { f(1, first)(2, second)(4, fourth); }
+};
 
 const client::Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
 
@@ -77,13 +82,12 @@ std::map<std::string, grpc::Server::Method> CsiNodePlugin::methods() {
 
 Task<Result<std::string>> CsiNodePlugin::handle(std::string method, std::string request) {
   if (method == "GetInfo") {
-    co_return Message().text(1, "CSIPlugin").text(2, "disks.test").text(4, "1.0.0").take();
+    co_return grpc::encode(CsiStrings{"CSIPlugin", "disks.test", "1.0.0"});
   }
-  if (method == "NodeGetInfo") co_return Message().text(1, node_).take();
+  if (method == "NodeGetInfo") co_return grpc::encode(grpc::StringValue{node_});
   if (method == "NodeGetCapabilities") {
     constexpr int kStageUnstage = 1;
-    const std::string rpc = Message().number(1, kStageUnstage).take();
-    co_return Message().item(1, Message().item(1, rpc).take()).take();
+    co_return grpc::encode(grpc::Wrapper<grpc::Wrapper<grpc::Int64Value>>{{{kStageUnstage}}});
   }
   if (method == "NotifyRegistrationStatus") co_return std::string();
   // A call takes effect at once, so it can also fail after it has done its work.
@@ -93,21 +97,21 @@ Task<Result<std::string>> CsiNodePlugin::handle(std::string method, std::string 
 }
 
 Result<void> CsiNodePlugin::change_disk(const std::string& method, const std::string& request) {
-  SKIFF_TRY(const grpc::Fields fields, grpc::Fields::read(request));
+  SKIFF_TRY(const auto fields, grpc::decode<CsiStrings>(request));
   monitor_.note(node_ + " " + method);
-  Disk& disk = disks_[fields.text(1)];
+  Disk& disk = disks_[fields.first];
   const bool undoes = method.starts_with("NodeUn");
   if (disk.node != node_) {
     return undoes ? Result<void>() : Error{Code::not_found, "the disk is not attached"};
   }
   if (method == "NodeStageVolume") disk.staged = true;
-  if (method == "NodeUnpublishVolume") disk.targets.erase(fields.text(2));
+  if (method == "NodeUnpublishVolume") disk.targets.erase(fields.second);
   if (method == "NodePublishVolume") {
     if (!disk.staged) monitor_.violation("csi: a disk was published before it was staged");
     std::error_code ec;  // the specification leaves creating the target to the driver
-    std::filesystem::create_directories(fields.text(4), ec);
+    std::filesystem::create_directories(fields.fourth, ec);
     if (ec) return unavailable("failed to create the target: " + ec.message());
-    disk.targets.insert(fields.text(4));
+    disk.targets.insert(fields.fourth);
   }
   if (method == "NodeUnstageVolume") {
     if (!disk.targets.empty()) monitor_.violation("csi: a published disk was unstaged");

@@ -13,9 +13,10 @@
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 
-namespace skiff::api {
-class Value;
-}
+namespace skiff::runtime::oci {
+struct Spec;
+struct Process;
+}  // namespace skiff::runtime::oci
 
 namespace skiff::runtime {
 
@@ -58,10 +59,9 @@ class OciExecutor {
   virtual ~OciExecutor() = default;
   // `config` is the bundle's config.json (OCI runtime-spec 1.0). Blocking: file look-ups only.
   // Fails with invalid, naming the field, if the spec is not supported.
-  virtual Result<LaunchPlan> launch(const api::Value& config, const LaunchContext& context) = 0;
-  // Plans an additional process in a running container of that `config`; `process` is an OCI
-  // process object.
-  virtual Result<LaunchPlan> exec(const api::Value& config, const api::Value& process,
+  virtual Result<LaunchPlan> launch(const oci::Spec& config, const LaunchContext& context) = 0;
+  // Plans an additional process in a running container of that `config`.
+  virtual Result<LaunchPlan> exec(const oci::Spec& config, const oci::Process& process,
                                   const LaunchContext& context) = 0;
 };
 

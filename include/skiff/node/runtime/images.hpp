@@ -35,7 +35,7 @@
 #include "skiff/lib/base/result.hpp"
 
 namespace skiff::api {
-class Value;
+class JsonFields;
 }
 namespace skiff::http {
 class ResponseStream;
@@ -102,9 +102,10 @@ struct Image {
   ImageAccess access;
 };
 
-// Returns {"id", "tags", "digests", "size", "pinned", "replaced"}, as used by `skiff image ls` and
-// the node API.
-api::Value to_value(const Image& image);
+// Without the ports and labels, which a container does not need.
+void json_fields(api::JsonFields& f, ImageConfig& c);
+// As in `skiff image ls` and the node API: without the configuration, layers and access.
+void json_fields(api::JsonFields& f, Image& image);
 
 // Limits against hostile archives (zip bombs and the like).
 struct UnpackLimits {
@@ -205,6 +206,7 @@ struct PullProgress {
   std::string ref;
   std::uint64_t done = 0, total = 0;
 };
+void json_fields(api::JsonFields& f, PullProgress& pull);
 
 // How layers that are already present are checked for damage.
 enum class LayerCheck : std::uint8_t {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::cmdutil {
@@ -44,7 +44,7 @@ struct ProbeRequest {
   netlink::IpAddress dns_answer;
   std::string ca_pem;
 
-  api::Value to_value() const;
+  void json_fields(api::JsonFields& f);
   // Fails with bad_request, also if a limit is exceeded.
   static Result<ProbeRequest> parse(std::string_view json);
 };
@@ -53,10 +53,11 @@ struct ProbeResult {
   enum class Outcome : std::uint8_t { passed, failed, only_small_packets, only_from_pods };
   Outcome outcome = Outcome::failed;
   std::string error;  // unless it passed
+
+  void json_fields(api::JsonFields& f);
 };
 
 // One result for each probe of a request, in the same order.
-api::Value to_value(const std::vector<ProbeResult>& results);
 // Fails with bad_request unless there are `count` valid results.
 Result<std::vector<ProbeResult>> parse_probe_results(const api::Value& list, std::size_t count);
 

@@ -41,8 +41,7 @@ struct TestPodInfo {
   bool behind_nat = false;
   std::string ca_pem;
 
-  api::Value to_value() const;
-  static Result<TestPodInfo> parse(const api::Value& value);
+  void json_fields(api::JsonFields& f);
 };
 
 inline constexpr const char* kTestPodNamespace = "kube-system";

@@ -16,7 +16,7 @@ enum class PruneScope : std::uint8_t {
 };
 
 struct PruneResult {
-  api::Value removed = api::Value::array();  // as from runtime::to_value()
+  api::Value removed = api::Value::array();  // runtime::Image records
   bool any_in_use = false;                   // an image in the scope was kept
 };
 

@@ -56,9 +56,9 @@ ssize_t receive_some(int socket, char* into, std::size_t size, int* fd) {
 
 }  // namespace
 
-Task<Result<void>> FrameSocket::send(api::Value value, int fd) {
+Task<Result<void>> FrameSocket::send(ConfigFrame value, int fd) {
   std::string text(4, '\0');
-  api::append_json(text, value);
+  api::append_json(text, api::encode_record(value));
   const auto size = static_cast<std::uint32_t>(text.size() - 4);
   std::memcpy(text.data(), &size, sizeof size);
   std::string_view remaining = text;
@@ -111,9 +111,7 @@ Task<Result<FrameSocket::Frame>> FrameSocket::receive() {
   if (!body_read) co_return body_read.error();
   api::ParseLimits limits;
   limits.max_bytes = kMaxFrameBytes;
-  auto value = api::parse_json(text, limits);
-  if (!value) co_return value.error();
-  frame.value = std::move(*value);
+  SKIFF_CO_TRY(frame.value, api::parse_record<ConfigFrame>(text, limits));
   co_return frame;
 }
 

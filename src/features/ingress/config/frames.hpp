@@ -1,30 +1,43 @@
 // The control protocol from the node process to the ingress proxy: documents over a socket pair,
 // each with an optional file descriptor. The proxy sends nothing; the node only detects its exit.
-//
-//   {"identities": [...], "certificateRequests": {...}}   all TLS settings (route.hpp)
-//   {"pools": {NAME: {...}}}   endpoints of the pools named here; null: the pool is gone
-//   {"policies": {NAME: {...}}}   the same for the annotations and credentials of Ingresses
-//   {"tlsSettings": {NAME: {...}}}   the same for the CAs and client certificates of Gateways
-//   {"hostOwners": {HOST: {...}}, "http": 80, "https": 443}   some owners, for the next routes
-//   {"routes": [...], "more": false}   all routes, or with "more" a part of them; the last part
-//                                      also has the "listeners" of all Gateways
-//   {"listen": 443, "tls": true}   with a socket that listens there
-//   {"close": 443}             no new connections on that port
-//   {"log": true}              with the file for the access log
 #pragma once
 
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <string>
 
-#include "skiff/api/value.hpp"
+#include "config/host_owners.hpp"
 #include "skiff/lib/base/task.hpp"
 
 namespace skiff::ingress {
 
+// A frame has one of these groups of members.
+struct ConfigFrame {
+  std::optional<std::vector<ServerIdentity>> identities;  // all of them
+  CertificateRequests certificate_requests;
+
+  Updates<Pool> pools;
+  Updates<PolicySource> policies;     // the annotations and credentials of Ingresses
+  Updates<TlsSettings> tls_settings;  // the CAs and client certificates of Gateways
+
+  HostOwners owners;  // some of them, for the next routes
+
+  std::optional<std::vector<Route>> routes;
+  bool more = false;                       // further routes follow
+  std::vector<GatewayListener> listeners;  // of all Gateways, with the last routes
+
+  std::optional<std::uint16_t> listen;  // with a socket that listens on that port
+  bool tls = false;
+
+  std::optional<std::uint16_t> close;  // no new connections on that port
+
+  bool log = false;  // with the file for the access log
+};
+void json_fields(api::JsonFields& f, ConfigFrame& frame);
+
 class FrameSocket {
  public:
   struct Frame {
-    api::Value value;
+    ConfigFrame value;
     int fd = -1;  // the receiver must close it
   };
 
@@ -33,8 +46,8 @@ class FrameSocket {
   }
 
   // One sender and one receiver at a time. The caller keeps ownership of `fd`. An Error means that
-  // the peer is gone.
-  Task<Result<void>> send(api::Value value, int fd = -1);
+  // the peer is gone (unavailable), or has sent a malformed frame.
+  Task<Result<void>> send(ConfigFrame value, int fd = -1);
   Task<Result<Frame>> receive();
 
  private:

@@ -43,8 +43,7 @@ struct HostOwners {
   std::map<std::string, HostOwner, std::less<>> hosts;
 };
 
-Value to_value(const HostOwner& owner);
-HostOwner host_owner_from(const Value& value);
+void json_fields(api::JsonFields& f, HostOwner& owner);
 
 struct HostClaim {
   api::ObjectPtr object;

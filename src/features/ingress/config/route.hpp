@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "config/credentials.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/features/ingress/api_types.hpp"
 
 namespace skiff::ingress {
@@ -191,17 +192,12 @@ struct ServerIdentity {
   bool operator==(const ServerIdentity&) const = default;
 };
 
-Value to_value(const Route& route);
-Route route_from(const Value& value);
-Value to_value(const GatewayListener& listener);
-GatewayListener listener_from(const Value& value);
-Value to_value(const TlsSettings& settings);
-TlsSettings tls_settings_from(const Value& value);
-Value to_value(const Pool& pool);
-Pool pool_from(const Value& value);
-Value to_value(const PolicySource& source);
-PolicySource policy_source_from(const Value& value);
-Value to_value(const ServerIdentity& identity);
-ServerIdentity identity_from(const Value& value);
+// Entries to replace, by name. An empty one is removed.
+template <class T>
+using Updates = std::map<std::string, std::optional<T>>;
+
+void json_fields(api::JsonFields& f, Route& route);
+void json_fields(api::JsonFields& f, GatewayListener& listener);
+void json_fields(api::JsonFields& f, ServerIdentity& identity);
 
 }  // namespace skiff::ingress

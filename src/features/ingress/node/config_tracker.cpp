@@ -23,26 +23,26 @@ bool affects_routes(const Ptr<T>& before, const Ptr<T>& now) {
          before->annotations() != now->annotations() || before->deleting() != now->deleting();
 }
 
-// Adds a frame {key: {name: value}} for the entries that differ from `sent`, and updates `sent`.
-// Entries that are gone go into a frame in `removals`, with null values.
+// Adds a frame for the entries that differ from `sent`, and updates `sent`.
+// Entries that are gone go into a frame in `removals`.
 template <class T>
-void add_differences(const char* key, const std::map<std::string, T>& wanted,
-                     std::map<std::string, T>& sent, std::vector<Value>& updates,
-                     std::vector<Value>& removals) {
-  Value changed = Value::object(), removed = Value::object();
+void add_differences(Updates<T> ConfigFrame::*member, const std::map<std::string, T>& wanted,
+                     std::map<std::string, T>& sent, std::vector<ConfigFrame>& updates,
+                     std::vector<ConfigFrame>& removals) {
+  Updates<T> changed, removed;
   for (const auto& [name, entry] : wanted) {
     const auto previous = sent.find(name);
     if (previous != sent.end() && previous->second == entry) continue;
-    changed.set(name, to_value(entry));
+    changed.emplace(name, entry);
     sent.insert_or_assign(name, entry);
   }
   std::erase_if(sent, [&](const auto& entry) {
     if (wanted.contains(entry.first)) return false;
-    removed.set(entry.first, Value());
+    removed.emplace(entry.first, std::nullopt);
     return true;
   });
-  if (!changed.empty()) updates.push_back(Value::object({{key, std::move(changed)}}));
-  if (!removed.empty()) removals.push_back(Value::object({{key, std::move(removed)}}));
+  if (!changed.empty()) updates.emplace_back().*member = std::move(changed);
+  if (!removed.empty()) removals.emplace_back().*member = std::move(removed);
 }
 
 std::set<std::string> pools_of(const std::vector<Route>& routes) {
@@ -353,12 +353,12 @@ ServerIdentity ConfigTracker::generate_default_identity() const {
 }
 
 Task<Result<void>> ConfigTracker::send_owners(
-    const std::function<Task<Result<void>>(Value)>* send) const {
+    const std::function<Task<Result<void>>(ConfigFrame)>* send) const {
   constexpr std::size_t kHostsPerFrame = 256;
   for (auto next = owners_.hosts.begin(); next != owners_.hosts.end();) {
-    Value frame = Value::object({{"http", web_ports_.http}, {"https", web_ports_.https}});
+    ConfigFrame frame{.owners = {web_ports_}};
     for (std::size_t i = 0; i < kHostsPerFrame && next != owners_.hosts.end(); ++i, ++next) {
-      frame.member("hostOwners").set(next->first, to_value(next->second));
+      frame.owners.hosts.insert(*next);
     }
     SKIFF_CO_CHECK(co_await (*send)(std::move(frame)));
     co_await yield();
@@ -366,21 +366,18 @@ Task<Result<void>> ConfigTracker::send_owners(
   co_return Result<void>();
 }
 
-Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(Value)> send) {
-  std::vector<Value> frames, removals;
+Task<Result<void>> ConfigTracker::send_changes(
+    std::function<Task<Result<void>>(ConfigFrame)> send) {
+  std::vector<ConfigFrame> frames, removals;
   if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
-    Value list = Value::array(), requests = Value::object();
-    for (const ServerIdentity& i : identities_) list.push_back(to_value(i));
-    for (const auto& [host, ca_pem] : certificate_requests_) requests.set(host, ca_pem);
-    frames.push_back(Value::object(
-        {{"identities", std::move(list)}, {"certificateRequests", std::move(requests)}}));
+    frames.push_back({.identities = identities_, .certificate_requests = certificate_requests_});
     sent_identities_ = identities_;
     sent_certificate_requests_ = certificate_requests_;
   }
-  add_differences("pools", pools_.pools(), sent_pools_, frames, removals);
-  add_differences("policies", policies_, sent_policies_, frames, removals);
-  add_differences("tlsSettings", tls_settings_, sent_tls_settings_, frames, removals);
-  for (Value& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
+  add_differences(&ConfigFrame::pools, pools_.pools(), sent_pools_, frames, removals);
+  add_differences(&ConfigFrame::policies, policies_, sent_policies_, frames, removals);
+  add_differences(&ConfigFrame::tls_settings, tls_settings_, sent_tls_settings_, frames, removals);
+  for (ConfigFrame& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
   if (sent_routes_ != routes_ || sent_listeners_ != listeners_ || sent_owners_ != owners_) {
     constexpr std::size_t kRoutesPerFrame = 256;
     SKIFF_CO_CHECK(co_await send_owners(&send));
@@ -388,21 +385,18 @@ Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(
     sent_routes_.emplace();
     sent_listeners_ = listeners_;
     for (bool more = true; more;) {
-      Value list = Value::array();
+      std::vector<Route> list;
       while (list.size() < kRoutesPerFrame && sent_routes_->size() < routes_.size()) {
-        list.push_back(to_value(sent_routes_->emplace_back(routes_[sent_routes_->size()])));
+        list.push_back(sent_routes_->emplace_back(routes_[sent_routes_->size()]));
       }
       more = sent_routes_->size() < routes_.size();
-      Value frame = Value::object({{"routes", std::move(list)}, {"more", more}});
-      if (!more) {
-        for (const GatewayListener& l : listeners_)
-          frame.member("listeners").push_back(to_value(l));
-      }
+      ConfigFrame frame{.routes = std::move(list), .more = more};
+      if (!more) frame.listeners = listeners_;
       SKIFF_CO_CHECK(co_await send(std::move(frame)));
       if (more) co_await yield();  // sending does not have to suspend
     }
   }
-  for (Value& frame : removals) SKIFF_CO_CHECK(co_await send(std::move(frame)));
+  for (ConfigFrame& frame : removals) SKIFF_CO_CHECK(co_await send(std::move(frame)));
   co_return Result<void>();
 }
 

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "config/frames.hpp"
 #include "config/plan.hpp"
 #include "node/gateway_watcher.hpp"
 #include "node/object_watcher.hpp"
@@ -38,7 +39,7 @@ class ConfigTracker {
 
   // Passes the frames (frames.hpp) for changes since the last call to `send`, ordered so that every
   // request stays routable. Must not overlap with refresh().
-  Task<Result<void>> send_changes(std::function<Task<Result<void>>(Value)> send);
+  Task<Result<void>> send_changes(std::function<Task<Result<void>>(ConfigFrame)> send);
   // Makes the next send_changes() send everything, for a restarted proxy.
   void forget_sent();
 
@@ -52,7 +53,7 @@ class ConfigTracker {
   // These record a Warning Event, unless they have done so for the object.
   void report_conflict(const api::Object& object, const std::string& host);
   void report_dropped(networkingv1::Ingress ingress);
-  Task<Result<void>> send_owners(const std::function<Task<Result<void>>(Value)>* send) const;
+  Task<Result<void>> send_owners(const std::function<Task<Result<void>>(ConfigFrame)>* send) const;
   ServerIdentity generate_default_identity() const;
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
   // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.

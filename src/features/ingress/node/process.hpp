@@ -21,7 +21,7 @@ class Process {
   // Notifies the process to shut down.
   ~Process();
 
-  Task<Result<void>> send(api::Value frame, int fd = -1) {
+  Task<Result<void>> send(ConfigFrame frame, int fd = -1) {
     return socket_.send(std::move(frame), fd);
   }
 

@@ -106,7 +106,7 @@ struct ProxyManager::State {
     if (needs_restart || !process) start_proxy();
     if (reopen_log) SKIFF_CO_CHECK(co_await send_log());
     SKIFF_CO_CHECK(co_await config.send_changes(
-        [this](api::Value frame) { return process->send(std::move(frame)); }));
+        [this](ConfigFrame frame) { return process->send(std::move(frame)); }));
     co_return co_await serve_ports();
   }
 
@@ -150,7 +150,7 @@ struct ProxyManager::State {
     for (const auto& [port, tls] : std::map(served)) {
       const auto desired = wanted.find(port);
       if (desired != wanted.end() && desired->second == tls) continue;
-      api::Value frame = api::Value::object({{"close", port}});
+      ConfigFrame frame{.close = port};
       SKIFF_CO_CHECK(co_await process->send(std::move(frame)));
       listeners.close(port);
       served.erase(port);
@@ -167,7 +167,7 @@ struct ProxyManager::State {
         proxy_ports.back().error = problem->message;
         continue;
       }
-      api::Value frame = api::Value::object({{"listen", port}, {"tls", tls}});
+      ConfigFrame frame{.listen = port, .tls = tls};
       SKIFF_CO_CHECK(co_await process->send(std::move(frame), *socket));
       served.emplace(port, tls);
       log::info("ingress", "serving", {{"port", port}, {"protocol", tls ? "HTTPS" : "HTTP"}});
@@ -184,7 +184,7 @@ struct ProxyManager::State {
       log::warn("ingress", "failed to open the ingress access log", {{"error", fd.error()}});
       co_return Result<void>{};
     }
-    api::Value frame = api::Value::object({{"log", true}});
+    ConfigFrame frame{.log = true};
     co_return co_await process->send(std::move(frame), fd->get());
   }
 

@@ -5,12 +5,12 @@
 
 namespace skiff::ingress {
 
-void GatewayTls::update(const Value& settings) {
-  for (const api::Member& entry : settings.members()) {
-    settings_.erase(entry.name);
-    NamedTls tls{"gateway-" + std::to_string(++last_id_), tls_settings_from(entry.value)};
-    if (tls.settings.ca_pem.empty()) continue;
-    settings_.emplace(entry.name, std::make_shared<const NamedTls>(std::move(tls)));
+void GatewayTls::update(const Updates<TlsSettings>& settings) {
+  for (const auto& [name, entry] : settings) {
+    settings_.erase(name);
+    if (!entry || entry->ca_pem.empty()) continue;
+    NamedTls tls{"gateway-" + std::to_string(++last_id_), *entry};
+    settings_.emplace(name, std::make_shared<const NamedTls>(std::move(tls)));
   }
 }
 

@@ -18,8 +18,7 @@ class GatewayTls {
  public:
   explicit GatewayTls(Env env) : env_(env) {}
 
-  // Applies the "tlsSettings" of a frame: replaces each entry, or removes it if it is null.
-  void update(const Value& settings);
+  void update(const Updates<TlsSettings>& settings);
   NamedTlsPtr find(const std::string& name) const;  // null if there is none
 
   // Whether the client's certificate, or its lack of one, is acceptable to `listener`.

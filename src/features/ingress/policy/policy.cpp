@@ -38,14 +38,13 @@ Policy::Policy(Env env, std::string unique_id, const PolicySource& source)
 
 Policy::~Policy() = default;
 
-void Policies::update(const Value& policies) {
-  for (const api::Member& entry : policies.members()) {
-    policies_.erase(entry.name);
-    if (entry.value.is_null()) continue;
-    auto policy =
-        std::make_shared<Policy>(env_, std::to_string(++last_id_), policy_source_from(entry.value));
+void Policies::update(const Updates<PolicySource>& policies) {
+  for (const auto& [name, entry] : policies) {
+    policies_.erase(name);
+    if (!entry) continue;
+    auto policy = std::make_shared<Policy>(env_, std::to_string(++last_id_), *entry);
     // The routes that refuse an invalid Ingress arrive after its policy.
-    if (policy->settings.invalid.empty()) policies_.emplace(entry.name, std::move(policy));
+    if (policy->settings.invalid.empty()) policies_.emplace(name, std::move(policy));
   }
 }
 

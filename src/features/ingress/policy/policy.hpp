@@ -41,8 +41,7 @@ class Policies {
  public:
   explicit Policies(Env env) : env_(env) {}
 
-  // Applies the "policies" of a frame: replaces each entry, or removes it if it is null.
-  void update(const Value& policies);
+  void update(const Updates<PolicySource>& policies);
   PolicyPtr find(const std::string& name) const;  // null if there is none
 
  private:

@@ -41,6 +41,8 @@ class Proxy {
     tasks_.spawn("response timeouts", forwarder_.timeouts().run());
     for (;;) {
       auto frame = co_await node_.receive();
+      if (!frame && frame.error().code != Code::unavailable)
+        log::error("ingress", "failed to read the configuration", {{"error", frame.error()}});
       if (!frame) break;
       co_await apply_frame(std::move(*frame));
     }
@@ -58,48 +60,34 @@ class Proxy {
   };
 
   Task<void> apply_frame(FrameSocket::Frame frame) {
-    const api::Value& v = frame.value;
-    if (v.has("identities")) {
-      identities_.clear();
-      for (const api::Value& i : v["identities"].items()) identities_.push_back(identity_from(i));
-      certificate_requests_.clear();
-      for (const api::Member& host : v["certificateRequests"].members()) {
-        certificate_requests_.emplace(host.name, host.value.as_string());
-      }
+    ConfigFrame& v = frame.value;
+    forwarder_.backends().update(v.pools);
+    forwarder_.policies().update(v.policies);
+    forwarder_.gateway_tls().update(v.tls_settings);
+    if (v.identities) {
+      identities_ = std::move(*v.identities);
+      certificate_requests_ = std::move(v.certificate_requests);
       for (auto& [port, listener] : listeners_) {
         http::TlsServerOptions tls = tls_for(port);
         if (!listener.tls || tls.identity.empty()) continue;  // a port without one is closed next
         log_listen_result(port, listener.server->set_tls(std::move(tls)));
       }
-    } else if (v.has("pools")) {
-      forwarder_.backends().update(v["pools"]);
-    } else if (v.has("policies")) {
-      forwarder_.policies().update(v["policies"]);
-    } else if (v.has("tlsSettings")) {
-      forwarder_.gateway_tls().update(v["tlsSettings"]);
-    } else if (v.has("hostOwners")) {
-      next_owners_.ports.http = static_cast<std::uint16_t>(v["http"].as_int());
-      next_owners_.ports.https = static_cast<std::uint16_t>(v["https"].as_int());
-      for (const api::Member& host : v["hostOwners"].members()) {
-        next_owners_.hosts.emplace(host.name, host_owner_from(host.value));
-      }
+    } else if (!v.owners.hosts.empty()) {
+      next_owners_.ports = v.owners.ports;
+      next_owners_.hosts.merge(v.owners.hosts);
       co_await yield();
-    } else if (v.has("routes")) {
-      std::vector<GatewayListener> gateway_listeners;
-      for (const api::Value& l : v["listeners"].items())
-        gateway_listeners.push_back(listener_from(l));
-      for (const api::Value& r : v["routes"].items()) next_routes_.push_back(route_from(r));
-      Task<void> next = v["more"].as_bool()
-                            ? yield()  // receiving does not have to suspend
-                            : forwarder_.routing().set_routes(std::exchange(next_routes_, {}),
-                                                              std::move(gateway_listeners),
-                                                              std::exchange(next_owners_, {}));
+    } else if (v.routes) {
+      std::ranges::move(*v.routes, std::back_inserter(next_routes_));
+      Task<void> next = v.more ? yield()  // receiving does not have to suspend
+                               : forwarder_.routing().set_routes(std::exchange(next_routes_, {}),
+                                                                 std::move(v.listeners),
+                                                                 std::exchange(next_owners_, {}));
       co_await std::move(next);
-    } else if (v.has("listen")) {
-      listen(static_cast<std::uint16_t>(v["listen"].as_int()), v["tls"].as_bool(), frame.fd);
-    } else if (v.has("close")) {
-      close_port(static_cast<std::uint16_t>(v["close"].as_int()));
-    } else if (v.has("log")) {
+    } else if (v.listen) {
+      listen(*v.listen, v.tls, frame.fd);
+    } else if (v.close) {
+      close_port(*v.close);
+    } else if (v.log) {
       forwarder_.log().write_to(frame.fd);
     }
   }

@@ -30,18 +30,18 @@ const WeightedBackend* pick_backend(const Route& route, Random& random) {
   return nullptr;
 }
 
-void Backends::update(const api::Value& pools) {
-  for (const api::Member& pool : pools.members()) {
-    refused_.erase(pool.name);
-    if (pool.value.is_null()) {
-      pools_.erase(pool.name);
+void Backends::update(const Updates<Pool>& pools) {
+  for (const auto& [name, entry] : pools) {
+    refused_.erase(name);
+    if (!entry) {
+      pools_.erase(name);
       continue;
     }
     // Keep the state of endpoints that remain in the pool.
-    std::vector<EndpointPtr>& known = pools_[pool.name];
+    std::vector<EndpointPtr>& known = pools_[name];
     std::vector<EndpointPtr> updated;
-    const Pool wanted = pool_from(pool.value);
-    if (wanted.refused) refused_.emplace(pool.name);
+    const Pool& wanted = *entry;
+    if (wanted.refused) refused_.emplace(name);
     for (const std::string& item : wanted.endpoints) {
       const std::string authority = item.substr(item.rfind('/') + 1);
       const auto same = std::ranges::find(known, authority, &Endpoint::authority);

@@ -39,8 +39,7 @@ class Backends {
  public:
   explicit Backends(Env env) : env_(env) {}
 
-  // Applies the "pools" of a frame: replaces each entry, or removes it if it is null.
-  void update(const api::Value& pools);
+  void update(const Updates<Pool>& pools);
 
   // Picks the less loaded of two random endpoints. Returns null if all were already tried.
   EndpointPtr pick(const std::string& pool, const std::set<std::string>& tried) const;

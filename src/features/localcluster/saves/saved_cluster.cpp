@@ -9,6 +9,7 @@
 #include "saves/cluster_root.hpp"
 #include "saves/freeze.hpp"
 #include "saves/layout.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -86,6 +87,18 @@ bool has_usable_keys(const std::string& directory) {
          pki::EncryptionKeys::parse(*encryption);
 }
 
+struct SaveRecord {
+  std::int64_t format = 0;
+  std::string time, origin, architecture;
+
+  void json_fields(api::JsonFields& f) {
+    f("format", format);
+    f("time", time);
+    f("origin", origin);
+    f("architecture", architecture);
+  }
+};
+
 }  // namespace
 
 Result<SavedCluster> SavedCluster::capture(const cmdutil::LocalCluster& cluster,
@@ -113,18 +126,17 @@ Result<SavedCluster> SavedCluster::capture(const cmdutil::LocalCluster& cluster,
 }
 
 Result<SavedCluster> SavedCluster::read(const std::string& directory) {
-  SKIFF_TRY(const std::string text, files::read(directory + "/" + kSaveRecordFile));
-  SKIFF_TRY(const api::Value record, api::parse_json(text));
-  if (record["format"].as_int() != kSaveFormat) {
+  SKIFF_TRY(const auto record, api::read_record<SaveRecord>(directory + "/" + kSaveRecordFile));
+  if (record.format != kSaveFormat) {
     return invalid("the cluster was saved by a newer version of skiff");
   }
-  if (const std::string& saved = record["architecture"].as_string(); saved != host_architecture()) {
+  if (const std::string& saved = record.architecture; saved != host_architecture()) {
     return invalid("the cluster's images are for " + saved + ", not " + host_architecture());
   }
   SavedCluster out;
   out.directory = directory;
-  out.origin = record["origin"].as_string();
-  SKIFF_TRY(out.time, parse_time(record["time"].as_string()));
+  out.origin = record.origin;
+  SKIFF_TRY(out.time, parse_time(record.time));
   SKIFF_TRY(out.settings, cmdutil::LocalCluster::at(directory).settings());
   if (out.origin.size() < 2 || !out.origin.starts_with('/') || out.settings.nodes < 1 ||
       out.settings.nodes > kMaxMachines) {
@@ -135,13 +147,10 @@ Result<SavedCluster> SavedCluster::read(const std::string& directory) {
 }
 
 Result<void> SavedCluster::write() const {
-  const api::Value record = api::Value::object({{"format", kSaveFormat},
-                                                {"time", format_time(time)},
-                                                {"origin", origin},
-                                                {"architecture", host_architecture()}});
+  const SaveRecord record{kSaveFormat, format_time(time), origin, host_architecture()};
   SKIFF_CHECK(backup::write_snapshot(state, directory + "/" + kSaveSnapshotFile, {}, time));
   SKIFF_CHECK(cmdutil::LocalCluster::at(directory).save(settings));
-  return files::write_private(directory + "/" + kSaveRecordFile, api::to_json(record) + "\n");
+  return files::write_private(directory + "/" + kSaveRecordFile, api::record_json(record) + "\n");
 }
 
 Result<void> SavedCluster::share_into(const std::string& to) {

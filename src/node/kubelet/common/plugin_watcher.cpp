@@ -33,14 +33,23 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
   return out;
 }
 
+struct PluginInfo : Plugin {
+  void proto_fields(grpc::Fields& f) { f(1, type)(2, name)(3, endpoint)(4, versions); }
+};
+
+struct RegistrationStatus {
+  bool registered = false;
+  std::string error;
+  void proto_fields(grpc::Fields& f) { f(1, registered)(2, error); }
+};
+
 }  // namespace
 
 Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntry* known) {
   SKIFF_CO_TRY(
       const std::string response,
       co_await grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout));
-  SKIFF_CO_TRY(const auto info, grpc::Fields::read(response));
-  Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
+  SKIFF_CO_TRY(Plugin plugin, grpc::decode<PluginInfo>(response));
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
   const auto handler = handlers_.find(plugin.type);
   Result<void> accepted =
@@ -48,11 +57,10 @@ Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntr
   if (handler != handlers_.end()) {
     accepted = co_await handler->second.added(plugin);
   }
-  grpc::Message status;
-  status.number(1, accepted ? 1 : 0).text(2, accepted ? "" : accepted.error().message);
+  const RegistrationStatus status{accepted.has_value(), accepted.error().message};
   const auto acknowledged =
       co_await grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
-                          status.take(), kTimeout);
+                          grpc::encode(status), kTimeout);
   if (!acknowledged)
     log::debug("kubelet", "failed to notify plugin of its registration status",
                {{"error", acknowledged.error()}});

@@ -10,40 +10,27 @@ namespace skiff::kubelet {
 namespace {
 
 namespace fs = std::filesystem;
-using api::Value;
 
 constexpr std::size_t kMaxFile = 1 << 20;
 
-template <class List, class Same>
-bool contains_if(const List& list, Same same) {
-  return std::any_of(list.begin(), list.end(), same);
-}
-
-void add_edits(const Value& edits, DeviceEdits& out) {
-  for (const Value& e : edits["env"].items()) {
-    const std::string& text = e.as_string();
+void add_edits(const CdiEdits& edits, DeviceEdits& out) {
+  for (const std::string& text : edits.env) {
     const std::size_t equals = std::min(text.find('='), text.size());
     out.env.emplace_back(text.substr(0, equals), text.substr(std::min(equals + 1, text.size())));
   }
-  for (const Value& d : edits["deviceNodes"].items()) {
-    const std::string& path = d["path"].as_string();
-    const std::string& host = d["hostPath"].as_string();
-    if (contains_if(out.devices, [&](const auto& known) { return known.container_path == path; }))
-      continue;
-    out.devices.push_back(
-        {host.empty() ? path : host, path, std::string(d["permissions"].as_string_or("rwm"))});
+  for (runtime::Device d : edits.device_nodes) {
+    if (d.host_path.empty()) d.host_path = d.container_path;
+    if (d.permissions.empty()) d.permissions = "rwm";
+    if (std::ranges::count(out.devices, d.container_path, &runtime::Device::container_path) == 0)
+      out.devices.push_back(std::move(d));
   }
-  for (const Value& m : edits["mounts"].items()) {
-    runtime::Mount mount;
-    mount.host_path = m["hostPath"].as_string();
-    mount.container_path = m["containerPath"].as_string();
-    const auto options = m["options"].items();
-    mount.read_only = std::find(options.begin(), options.end(), Value("ro")) != options.end();
-    mount.no_exec = std::find(options.begin(), options.end(), Value("noexec")) != options.end();
-    const auto same = [&](const auto& k) { return k.container_path == mount.container_path; };
-    if (!contains_if(out.mounts, same)) out.mounts.push_back(std::move(mount));
+  for (CdiMount m : edits.mounts) {
+    m.read_only = std::ranges::count(m.options, "ro") > 0;
+    m.no_exec = std::ranges::count(m.options, "noexec") > 0;
+    if (std::ranges::count(out.mounts, m.container_path, &runtime::Mount::container_path) == 0)
+      out.mounts.push_back(m);
   }
-  for (const Value& g : edits["additionalGids"].items()) out.groups.push_back(g.as_int());
+  out.groups.insert(out.groups.end(), edits.additional_gids.begin(), edits.additional_gids.end());
 }
 
 }  // namespace
@@ -58,19 +45,18 @@ void DeviceEdits::apply(runtime::ContainerConfig& config) const {
   all.insert(all.end(), groups.begin(), groups.end());
 }
 
-Result<void> add_cdi_device(const std::vector<Value>& documents, const std::string& name,
+Result<void> add_cdi_device(const std::vector<CdiSpec>& documents, const std::string& name,
                             DeviceEdits& edits) {
   const std::size_t equals = name.find('=');
   const std::string kind = name.substr(0, equals);
   const std::string device = equals == std::string::npos ? "" : name.substr(equals + 1);
-  for (const Value& document : documents) {
-    if (document["kind"].as_string() != kind) continue;
-    for (const Value& d : document["devices"].items()) {
-      if (d["name"].as_string() != device) continue;
-      add_edits(document["containerEdits"], edits);
-      add_edits(d["containerEdits"], edits);
-      const bool has_hooks =
-          !document["containerEdits"]["hooks"].empty() || !d["containerEdits"]["hooks"].empty();
+  for (const CdiSpec& document : documents) {
+    if (document.kind != kind) continue;
+    for (const CdiDevice& d : document.devices) {
+      if (d.name != device) continue;
+      add_edits(document.edits, edits);
+      add_edits(d.edits, edits);
+      const bool has_hooks = !document.edits.hooks.empty() || !d.edits.hooks.empty();
       if (has_hooks && std::ranges::count(edits.cdi_devices, name) == 0)
         edits.cdi_devices.push_back(name);
       return {};
@@ -79,8 +65,8 @@ Result<void> add_cdi_device(const std::vector<Value>& documents, const std::stri
   return Error{Code::not_found, "unresolvable CDI devices " + name};
 }
 
-std::vector<Value> read_cdi_directories(const std::vector<std::string>& directories) {
-  std::vector<Value> out;
+std::vector<CdiSpec> read_cdi_directories(const std::vector<std::string>& directories) {
+  std::vector<CdiSpec> out;
   for (auto directory = directories.rbegin(); directory != directories.rend(); ++directory) {
     std::error_code ec;
     for (const auto& entry : fs::directory_iterator(*directory, ec)) {
@@ -88,7 +74,8 @@ std::vector<Value> read_cdi_directories(const std::vector<std::string>& director
       if ((extension != ".json" && extension != ".yaml") || entry.file_size(ec) > kMaxFile)
         continue;
       const auto text = files::read(entry.path(), kMaxFile);
-      auto document = text ? api::parse_yaml(*text) : text.error();  // JSON is YAML
+      const auto yaml = text ? api::parse_yaml(*text) : text.error();  // JSON is YAML
+      auto document = yaml ? api::decode_record<CdiSpec>(*yaml) : yaml.error();
       if (document) {
         out.push_back(std::move(*document));
       } else {

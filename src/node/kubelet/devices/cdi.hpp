@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::kubelet {
@@ -24,13 +24,69 @@ struct DeviceEdits {
   void apply(runtime::ContainerConfig& config) const;
 };
 
+struct CdiDeviceNode : runtime::Device {
+  void json_fields(api::JsonFields& f) {
+    f("path", container_path);
+    f("hostPath", host_path);
+    f("permissions", permissions);
+  }
+};
+
+struct CdiMount : runtime::Mount {
+  std::vector<std::string> options;
+
+  void json_fields(api::JsonFields& f) {
+    f("hostPath", host_path);
+    f("containerPath", container_path);
+    f("options", options);
+  }
+};
+
+struct CdiEdits {
+  std::vector<std::string> env;  // "NAME=value"
+  std::vector<CdiDeviceNode> device_nodes;
+  std::vector<CdiMount> mounts;
+  std::vector<std::int64_t> additional_gids;
+  api::Value hooks;
+
+  void json_fields(api::JsonFields& f) {
+    f("env", env);
+    f("deviceNodes", device_nodes);
+    f("mounts", mounts);
+    f("additionalGids", additional_gids);
+    f("hooks", hooks);
+  }
+};
+
+struct CdiDevice {
+  std::string name;
+  CdiEdits edits;
+
+  void json_fields(api::JsonFields& f) {
+    f("name", name);
+    f("containerEdits", edits);
+  }
+};
+
+struct CdiSpec {
+  std::string kind;
+  std::vector<CdiDevice> devices;
+  CdiEdits edits;  // for each of the devices
+
+  void json_fields(api::JsonFields& f) {
+    f("kind", kind);
+    f("devices", devices);
+    f("containerEdits", edits);
+  }
+};
+
 // Adds the device's edits from `documents` (CDI specs). Skips duplicate nodes and mounts. Fails
 // with not_found for an unknown device.
-Result<void> add_cdi_device(const std::vector<api::Value>& documents, const std::string& name,
+Result<void> add_cdi_device(const std::vector<CdiSpec>& documents, const std::string& name,
                             DeviceEdits& edits);
 
 // The specifications in these directories, those of later ones first. Blocking.
-std::vector<api::Value> read_cdi_directories(const std::vector<std::string>& directories = {
-                                                 "/etc/cdi", "/var/run/cdi"});
+std::vector<CdiSpec> read_cdi_directories(const std::vector<std::string>& directories = {
+                                              "/etc/cdi", "/var/run/cdi"});
 
 }  // namespace skiff::kubelet

@@ -1,12 +1,23 @@
 #include "devices/device_health.hpp"
 
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/message.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-using grpc::Fields;
+// v1alpha1.DeviceHealth
+struct HealthReport {
+  enum Status : std::uint8_t { unknown, healthy, unhealthy };
+  std::string pool, device, message;
+  Status status = unknown;
+  std::int64_t timeout_seconds = 0;
+  void proto_fields(grpc::Fields& f) {
+    f.message(1)(1, pool)(2, device);
+    f(2, status)(4, timeout_seconds)(5, message);
+  }
+};
 
 constexpr Duration kRetryDelay = 5s;      // after a stream has ended
 constexpr Duration kHealthTimeout = 30s;  // default lifetime of a health report
@@ -50,26 +61,23 @@ Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uin
 }
 
 void DeviceHealth::record_report(const std::string& driver, const std::string& report) {
-  const auto fields = Fields::read(report);
-  if (!fields) return;
+  const auto all = grpc::decode<grpc::ListOf<HealthReport>>(report);
+  if (!all) {
+    log::warn("kubelet", "ignoring a health report", {{"driver", driver}, {"error", all.error()}});
+    return;
+  }
   std::map<std::string, Health>& known = known_[driver];
   bool changed = false;
-  for (const std::string_view one : fields->items(1)) {
-    const auto device = Fields::read(one);
-    if (!device) continue;
-    const std::string identifier = device->text(1);
-    const auto id = Fields::read(identifier);
-    if (!id) continue;
+  for (const HealthReport& one : all->value) {
     Health health;
-    const std::uint64_t status = device->number(2);
-    if (status == 1) health.status = "Healthy";
-    if (status == 2) health.status = "Unhealthy";
-    health.message = shorten(device->text(5));
-    const auto seconds = static_cast<std::int64_t>(device->number(4));
+    if (one.status == HealthReport::healthy) health.status = "Healthy";
+    if (one.status == HealthReport::unhealthy) health.status = "Unhealthy";
+    health.message = shorten(one.message);
+    const std::int64_t seconds = one.timeout_seconds;
     constexpr std::int64_t kYear = 365 * 24 * 3600;
     health.until = env_.clock->now() +
                    (seconds > 0 ? std::chrono::seconds(std::min(seconds, kYear)) : kHealthTimeout);
-    Health& before = known[id->text(1) + "/" + id->text(2)];
+    Health& before = known[one.pool + "/" + one.device];
     changed = changed || !(before == health);
     before = std::move(health);
   }

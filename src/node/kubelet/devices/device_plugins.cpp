@@ -8,6 +8,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/grpc/message.hpp"
 
@@ -15,8 +16,35 @@ namespace skiff::kubelet {
 namespace {
 
 namespace fs = std::filesystem;
-using grpc::Fields;
-using grpc::Message;
+
+// The messages of k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1.
+struct RegisterRequest {
+  std::string version, endpoint, resource;
+  bool pre_start = false;
+  void proto_fields(grpc::Fields& f) {
+    f(1, version)(2, endpoint)(3, resource).message(4)(1, pre_start);
+  }
+};
+
+struct PluginMount : runtime::Mount {
+  void proto_fields(grpc::Fields& f) { f(1, container_path)(2, host_path)(3, read_only); }
+};
+
+struct PluginDevice : runtime::Device {
+  void proto_fields(grpc::Fields& f) { f(1, container_path)(2, host_path)(3, permissions); }
+};
+
+struct ContainerAllocateResponse {
+  grpc::Strings env, annotations;
+  std::vector<PluginMount> mounts;
+  std::vector<PluginDevice> devices;
+  std::vector<grpc::StringValue> cdi;
+  void proto_fields(grpc::Fields& f) { f(1, env)(2, mounts)(3, devices)(4, annotations)(5, cdi); }
+};
+
+using ListAndWatchResponse = grpc::Wrapper<grpc::Strings>;  // health by device ID
+using ContainerRequest = grpc::ListOf<std::string>;         // device IDs
+using AllocateResponse = grpc::ListOf<std::string>;         // encoded ContainerAllocateResponses
 
 constexpr const char* kVersion = "v1beta1";
 constexpr Duration kDevicePluginTimeout = 30s;
@@ -34,29 +62,14 @@ std::map<std::string, std::int64_t> extended_resources(corev1::Container contain
 }
 
 // Adds the edits of a plugin's ContainerAllocateResponse to `out`.
-Result<void> add_response(const std::string& response, const std::vector<Value>& cdi,
+Result<void> add_response(const std::string& response, const std::vector<CdiSpec>& cdi,
                           DeviceEdits& out) {
-  SKIFF_TRY(const Fields fields, Fields::read(response));
-  SKIFF_TRY(const grpc::Strings env, fields.map(1));
-  out.env.insert(out.env.end(), env.begin(), env.end());
-  for (const std::string_view one : fields.items(2)) {
-    SKIFF_TRY(const Fields m, Fields::read(one));
-    runtime::Mount mount;
-    mount.container_path = m.text(1);
-    mount.host_path = m.text(2);
-    mount.read_only = m.number(3) != 0;
-    out.mounts.push_back(std::move(mount));
-  }
-  for (const std::string_view one : fields.items(3)) {
-    SKIFF_TRY(const Fields d, Fields::read(one));
-    out.devices.push_back({d.text(2), d.text(1), d.text(3)});
-  }
-  SKIFF_TRY(const grpc::Strings annotations, fields.map(4));
-  out.annotations.insert(annotations.begin(), annotations.end());
-  for (const std::string_view one : fields.items(5)) {
-    SKIFF_TRY(const Fields device, Fields::read(one));
-    SKIFF_CHECK(add_cdi_device(cdi, device.text(1), out));
-  }
+  SKIFF_TRY(const auto edits, grpc::decode<ContainerAllocateResponse>(response));
+  out.env.insert(out.env.end(), edits.env.begin(), edits.env.end());
+  out.mounts.insert(out.mounts.end(), edits.mounts.begin(), edits.mounts.end());
+  out.devices.insert(out.devices.end(), edits.devices.begin(), edits.devices.end());
+  out.annotations.insert(edits.annotations.begin(), edits.annotations.end());
+  for (const auto& name : edits.cdi) SKIFF_CHECK(add_cdi_device(cdi, name.value, out));
   return {};
 }
 
@@ -69,6 +82,33 @@ DeviceManager::DeviceManager(Env env, const Options& options)
       server_(env, {{"/v1beta1.Registration/Register",
                      [this](std::string request) { return on_register(std::move(request)); }}}),
       tasks_(env.executor) {}
+
+struct DeviceManager::Checkpoint {
+  std::vector<DeviceAllocation> allocations;
+  void json_fields(api::JsonFields& f) { f("grants", allocations); }
+};
+
+void DeviceManager::read_checkpoint() {
+  auto checkpoint = api::read_record<Checkpoint>(directory_ + "/kubelet_internal_checkpoint");
+  if (checkpoint) {
+    allocations_ = std::move(checkpoint->allocations);
+    for (DeviceAllocation& allocation : allocations_) allocation.complete = true;
+  } else if (checkpoint.error().code != Code::not_found) {
+    log::warn("kubelet", "failed to read device allocation checkpoint",
+              {{"error", checkpoint.error()}});
+  }
+}
+
+void DeviceManager::write_checkpoint() const {
+  Checkpoint checkpoint{allocations_};
+  std::erase_if(checkpoint.allocations, [](const DeviceAllocation& a) { return !a.complete; });
+  const Result<void> written = files::write_private(directory_ + "/kubelet_internal_checkpoint",
+                                                    api::record_json(checkpoint));
+  if (!written) {
+    log::warn("kubelet", "failed to write device allocation checkpoint",
+              {{"error", written.error()}});
+  }
+}
 
 Result<void> DeviceManager::start() {
   std::error_code ec;
@@ -120,11 +160,10 @@ DeviceManager::DeviceIds DeviceManager::allocatable() const {
 }
 
 Task<Result<std::string>> DeviceManager::on_register(std::string request) {
-  SKIFF_CO_TRY(const Fields fields, Fields::read(request));
-  const std::string name = fields.text(3);
-  const std::string endpoint = fields.text(2);
-  if (fields.text(1) != kVersion) {
-    co_return Error{Code::invalid, "requested API version \"" + fields.text(1) +
+  SKIFF_CO_TRY(const auto plugin, grpc::decode<RegisterRequest>(request));
+  const auto& [version, endpoint, name, pre_start] = plugin;
+  if (version != kVersion) {
+    co_return Error{Code::invalid, "requested API version \"" + version +
                                        "\" is not supported by kubelet. Supported version is " +
                                        kVersion};
   }
@@ -132,11 +171,9 @@ Task<Result<std::string>> DeviceManager::on_register(std::string request) {
       endpoint.find('/') != std::string::npos) {
     co_return Error{Code::invalid, "the ResourceName \"" + name + "\" is invalid"};
   }
-  const std::string encoded_options = fields.text(4);
-  SKIFF_CO_TRY(const Fields options, Fields::read(encoded_options));
   PluginResource& resource = resources_[name];
   resource.socket = directory_ + "/" + endpoint;
-  resource.pre_start = options.number(1) != 0;
+  resource.pre_start = pre_start;
   resource.registration = ++registrations_;
   log::info("kubelet", "device plugin registered", {{"resource", name}});
   tasks_.spawn("devices " + name, list_and_watch(name, resource.registration));
@@ -152,13 +189,10 @@ Task<void> DeviceManager::list_and_watch(std::string name, std::uint64_t registr
     PluginResource& resource = resources_.at(name);
     if (resource.registration != registration) co_return;
     if (!message || !*message) break;
-    const auto fields = Fields::read(**message);
-    if (!fields) break;
+    const auto devices = grpc::decode<ListAndWatchResponse>(**message);
+    if (!devices) break;
     std::map<std::string, bool> listed;
-    for (const std::string_view one : fields->items(1)) {
-      const auto device = Fields::read(one);
-      if (device) listed[device->text(1)] = device->text(2) == "Healthy";
-    }
+    for (const auto& [id, health] : devices->value) listed[id] = health == "Healthy";
     if (listed == resource.devices) continue;
     resource.devices = std::move(listed);
     if (changed_) changed_();
@@ -223,22 +257,20 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
   const bool reusable = init.is_set() && !api::is_sidecar(init);
   // Reserve the devices while the plugin is being called.
   allocations_.push_back({uid, container, resource, ids, "", false, reusable});
-  Message container_request;
-  for (const std::string& id : ids) container_request.item(1, id);
+  const grpc::Wrapper<ContainerRequest> request{{ids}};
   const std::string socket = resources_.at(resource).socket;
-  const auto reply =
-      co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
-                          Message().item(1, container_request.take()).take(), kDevicePluginTimeout);
+  const auto reply = co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
+                                         grpc::encode(request), kDevicePluginTimeout);
   DeviceAllocation* allocation = find(uid, container, resource);
   if (allocation == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
-  const auto fields = reply ? Fields::read(*reply) : reply.error();
-  if (!fields || fields->items(1).size() != 1) {
+  const auto responses = grpc::decode_response<AllocateResponse>(reply);
+  if (!responses || responses->value.size() != 1) {
     allocations_.erase(allocations_.begin() + (allocation - allocations_.data()));
-    co_return fields ? Error{Code::invalid, "the device plugin of " + resource +
-                                                " returned no container allocation response"}
-                     : annotate(fields.error(), "Allocate failed");
+    co_return responses ? Error{Code::invalid, "the device plugin of " + resource +
+                                                   " returned no container allocation response"}
+                        : annotate(responses.error(), "Allocate failed");
   }
-  allocation->reply = fields->items(1).front();
+  allocation->reply = responses->value.front();
   allocation->complete = true;
   write_checkpoint();
   co_return Result<void>();
@@ -254,15 +286,14 @@ Task<Result<DeviceEdits>> DeviceManager::allocate(PodPtr pod, std::string contai
     const DeviceAllocation* allocation = find(pod->uid(), container, resource);
     const std::string reply = allocation->reply;
     if (resources_.contains(resource) && resources_.at(resource).pre_start) {
-      Message ids;
-      for (const std::string& id : allocation->ids) ids.item(1, id);
+      const ContainerRequest ids{allocation->ids};
       const std::string socket = resources_.at(resource).socket;
       const auto ready =
-          co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
-                              kDevicePluginTimeout);
+          co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer",
+                              grpc::encode(ids), kDevicePluginTimeout);
       if (!ready) co_return annotate(ready.error(), "PreStartContainer failed");
     }
-    const std::vector<Value> cdi =
+    const std::vector<CdiSpec> cdi =
         co_await env_.blocking->run([] { return read_cdi_directories(); });
     SKIFF_CO_CHECK(add_response(reply, cdi, out));
   }

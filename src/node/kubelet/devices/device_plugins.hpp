@@ -16,6 +16,7 @@
 
 #include "common/api_types.hpp"
 #include "devices/cdi.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "spec/admission.hpp"
@@ -69,7 +70,17 @@ class DeviceManager {
     std::string reply;      // the plugin's ContainerAllocateResponse
     bool complete = false;  // the plugin has replied
     bool reusable = false;  // an init container's, so later containers may reuse it
+
+    void json_fields(api::JsonFields& f) {
+      f("podUID", uid);
+      f("containerName", container);
+      f("resourceName", resource);
+      f("deviceIDs", ids);
+      f("allocResp", api::Base64{reply});
+      f("reusable", reusable);
+    }
   };
+  struct Checkpoint;
 
   Task<Result<std::string>> on_register(std::string request);
   Task<void> list_and_watch(std::string name, std::uint64_t registration);

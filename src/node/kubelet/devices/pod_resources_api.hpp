@@ -21,7 +21,8 @@ class PodResourcesApi {
   Task<Result<std::string>> list();
   Task<Result<std::string>> get(std::string request);
   Task<Result<std::string>> allocatable();
-  std::string encode(corev1::Pod pod) const;
+  struct PodResources;
+  PodResources resources_of(corev1::Pod pod) const;
 
   const DeviceManager& devices_;
   const DraManager& claims_;

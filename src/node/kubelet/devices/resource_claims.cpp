@@ -7,6 +7,7 @@
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/message.hpp"
@@ -14,8 +15,29 @@
 namespace skiff::kubelet {
 namespace {
 
-using grpc::Fields;
-using grpc::Message;
+// The messages of k8s.io/kubelet/pkg/apis/dra/v1.
+struct DraClaim {
+  std::string ns, uid, name;
+  void proto_fields(grpc::Fields& f) { f(1, ns)(2, uid)(3, name); }
+};
+
+struct DraDevice {
+  std::vector<std::string> requests, cdi;
+  std::string pool, name;
+  void proto_fields(grpc::Fields& f) { f(1, requests)(2, pool)(3, name)(4, cdi); }
+};
+
+struct PrepareResult {
+  std::vector<DraDevice> devices;
+  std::string error;
+  void proto_fields(grpc::Fields& f) { f(1, devices)(2, error); }
+};
+
+struct UnprepareResult : PrepareResult {
+  void proto_fields(grpc::Fields& f) { f(1, error); }
+};
+
+using DraResponse = grpc::Wrapper<grpc::Strings>;  // one of those, encoded, for each claim UID
 
 namespace resourcev1 = api::resourcev1;
 
@@ -185,6 +207,7 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
                           uid + " still exists (a force-deleted pod has not terminated yet)"};
     }
     Claim& claim = claims_[object->uid()];
+    claim.uid = object->uid();
     claim.ns = object->ns();
     claim.name = object->name();
     claim.pods.insert(pod->uid());
@@ -207,43 +230,57 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
 Task<Result<void>> DraManager::call(std::string driver, std::string method,
                                     std::vector<std::string> claims) {
   SKIFF_CO_TRY(const Endpoint endpoint, endpoint_of(driver));
-  Message request;
+  grpc::ListOf<DraClaim> request;
   for (const std::string& uid : claims) {
     const Claim& claim = claims_.at(uid);
-    request.item(1, Message().text(1, claim.ns).text(2, uid).text(3, claim.name).take());
+    request.value.push_back({claim.ns, uid, claim.name});
   }
   const auto response =
       co_await grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
-                          request.take(), kDraDriverTimeout);
+                          grpc::encode(request), kDraDriverTimeout);
   if (!response) co_return annotate(response.error(), method);
-  SKIFF_CO_TRY(const Fields fields, Fields::read(*response));
-  SKIFF_CO_TRY(const grpc::Strings results, fields.map(1));
+  SKIFF_CO_TRY(const auto results, grpc::decode<DraResponse>(*response));
   const bool prepares = method == "NodePrepareResources";
   for (const std::string& uid : claims) {
-    const auto result = results.find(uid);
-    if (result == results.end()) {
+    const auto result = results.value.find(uid);
+    if (result == results.value.end()) {
       co_return Error{Code::invalid, method + " skipped ResourceClaim " + claims_.at(uid).name};
     }
-    SKIFF_CO_TRY(const Fields one, Fields::read(result->second));
-    const std::string error = one.text(prepares ? 2 : 1);
-    if (!error.empty()) {
-      co_return Error{Code::unavailable,
-                      method + " failed for ResourceClaim " + claims_.at(uid).name + ": " + error};
+    SKIFF_CO_TRY(const PrepareResult one, prepares ? grpc::decode<PrepareResult>(result->second)
+                                                   : grpc::decode<UnprepareResult>(result->second));
+    if (!one.error.empty()) {
+      co_return Error{Code::unavailable, method + " failed for ResourceClaim " +
+                                             claims_.at(uid).name + ": " + one.error};
     }
-    if (prepares) SKIFF_CO_CHECK(record_devices(driver, uid, result->second));
+    for (const DraDevice& d : one.devices)
+      claims_.at(uid).devices[driver].push_back({d.requests, d.cdi, d.pool + "/" + d.name});
   }
   co_return Result<void>();
 }
 
-Result<void> DraManager::record_devices(const std::string& driver, const std::string& claim,
-                                        const std::string& response) {
-  SKIFF_TRY(const Fields fields, Fields::read(response));
-  std::vector<Device>& devices = claims_.at(claim).devices[driver];
-  for (const std::string_view one : fields.items(1)) {
-    SKIFF_TRY(const Fields device, Fields::read(one));
-    devices.push_back({device.texts(1), device.texts(4), device.text(2) + "/" + device.text(3)});
+struct DraManager::Checkpoint {
+  std::vector<Claim> claims;
+  void json_fields(api::JsonFields& f) { f("claims", claims); }
+};
+
+void DraManager::read_checkpoint() {
+  const auto checkpoint = api::read_record<Checkpoint>(options_.root_dir + "/dra_manager_state");
+  if (checkpoint) {
+    for (const Claim& claim : checkpoint->claims) claims_.emplace(claim.uid, claim);
+  } else if (checkpoint.error().code != Code::not_found) {
+    log::warn("kubelet", "failed to read ResourceClaim checkpoint",
+              {{"error", checkpoint.error()}});
   }
-  return {};
+}
+
+void DraManager::write_checkpoint() const {
+  Checkpoint checkpoint;
+  for (const auto& [uid, claim] : claims_) checkpoint.claims.push_back(claim);
+  const Result<void> written =
+      files::write_private(options_.root_dir + "/dra_manager_state", api::record_json(checkpoint));
+  if (!written) {
+    log::warn("kubelet", "failed to write ResourceClaim checkpoint", {{"error", written.error()}});
+  }
 }
 
 std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>>
@@ -294,7 +331,7 @@ Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
     }
   }
   if (names.empty()) co_return out;
-  const std::vector<Value> documents =
+  const std::vector<CdiSpec> documents =
       co_await env_.blocking->run([] { return read_cdi_directories(); });
   for (const std::string& id : names) SKIFF_CO_CHECK(add_cdi_device(documents, id, out));
   co_return out;

@@ -18,6 +18,7 @@
 #include "devices/cdi.hpp"
 #include "devices/device_health.hpp"
 #include "skiff/api/client/client.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
@@ -69,14 +70,31 @@ class DraManager {
     std::vector<std::string> requests;  // none: all of the claim
     std::vector<std::string> cdi;
     std::string name;  // "pool/name"
+
+    void json_fields(api::JsonFields& f) {
+      f("device", name);
+      f("requests", requests);
+      f("cdi", cdi);
+    }
   };
   struct Claim {
+    std::string uid;
     std::string ns;
     std::string name;
     std::set<std::string> pods;  // uids
     bool prepared = false;
     std::map<std::string, std::vector<Device>> devices;  // by driver
+
+    void json_fields(api::JsonFields& f) {
+      f("uid", uid);
+      f("namespace", ns);
+      f("name", name);
+      f("prepared", prepared);
+      f("pods", pods);
+      f("drivers", devices);
+    }
   };
+  struct Checkpoint;
   struct Endpoint {
     std::string socket;
     std::string service;  // "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"
@@ -90,8 +108,6 @@ class DraManager {
   Result<Endpoint> endpoint_of(const std::string& driver) const;
   Task<Result<Ptr<api::resourcev1::ResourceClaim>>> read_claim(PodPtr pod, std::string name) const;
   Task<Result<void>> call(std::string driver, std::string method, std::vector<std::string> claims);
-  Result<void> record_devices(const std::string& driver, const std::string& claim,
-                              const std::string& response);
   Task<Result<void>> delete_slices(std::string driver);
   Task<bool> driver_responds(std::string driver) const;
   void read_checkpoint();

@@ -4,7 +4,7 @@
 
 #include <cerrno>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
@@ -19,21 +19,11 @@ Result<std::string> read_chunk(int fd, off_t from) {
   return files::read_at(fd, static_cast<std::uint64_t>(from), kChunkBytes, "a layer");
 }
 
-http::Response image_response(const api::Value& value) {
+template <class T>
+http::Response image_response(std::vector<T> items) {
   http::Buffers body;
-  body.emplace_back(api::to_json(value));
+  body.emplace_back(api::record_json(api::ItemList<T>{std::move(items)}));
   return http::Response::make(200, "application/json", std::move(body));
-}
-
-http::Response to_response(const std::vector<runtime::PullProgress>& pulls) {
-  api::Value items = api::Value::array();
-  for (const runtime::PullProgress& pull : pulls) {
-    api::Value item = api::Value::object({{"ref", pull.ref}});
-    item.set("done", static_cast<std::int64_t>(pull.done));
-    item.set("total", static_cast<std::int64_t>(pull.total));
-    items.push_back(std::move(item));
-  }
-  return image_response(api::Value::object({{"items", std::move(items)}}));
 }
 
 http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
@@ -42,11 +32,7 @@ http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
     const int status = code == Code::not_found ? 404 : code == Code::conflict ? 409 : 400;
     return http::Response::text(status, images.error().message + "\n");
   }
-  api::Value items = api::Value::array();
-  for (const runtime::Image& image : *images) items.push_back(runtime::to_value(image));
-  api::Value list = api::Value::object();
-  list.set("items", std::move(items));
-  return image_response(list);
+  return image_response(*images);
 }
 
 }  // namespace
@@ -99,7 +85,8 @@ Task<http::Response> handle_images(runtime::ImageService* images, http::Request 
   if (request.method == http::Method::get && request.path == "/images") {
     result = co_await images->list();
   } else if (request.method == http::Method::get && request.path == "/images/pulls") {
-    co_return to_response(store != nullptr ? store->pulls() : std::vector<runtime::PullProgress>());
+    co_return image_response(store != nullptr ? store->pulls()
+                                              : std::vector<runtime::PullProgress>());
   } else if (request.method != http::Method::post) {
     co_return http::Response::text(405, "method not allowed\n");
   } else if (store == nullptr &&

@@ -40,9 +40,9 @@ Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port)
 // `response` is a grpc.health.v1.HealthCheckResponse.
 Result<void> check_serving(std::string_view response) {
   constexpr const char* kNames[] = {"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"};
-  const auto fields = grpc::Fields::read(response);
-  if (!fields) return unavailable("health rpc probe failed: " + fields.error().message);
-  const std::uint64_t status = fields->number(1);
+  const auto health = grpc::decode<grpc::Wrapper<std::uint64_t>>(response);
+  if (!health) return unavailable("health rpc probe failed: " + health.error().message);
+  const std::uint64_t status = health->value;
   if (status == 1) return {};
   const std::string name = status < std::size(kNames) ? kNames[status] : "an unknown status";
   return unavailable("service unhealthy (responded with \"" + name + "\")");
@@ -172,7 +172,7 @@ Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::
   headers.user_agent = "kube-probe/" + api::release().text();
   const auto response = co_await grpc::call_over_tcp(std::move(socket), std::move(headers),
                                                      "/grpc.health.v1.Health/Check",
-                                                     grpc::Message().text(1, service).take());
+                                                     grpc::encode(grpc::StringValue{service}));
   if (!response) co_return unavailable("health rpc probe failed: " + response.error().message);
   co_return check_serving(*response);
 }

@@ -6,7 +6,7 @@
 
 #include <filesystem>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
@@ -14,10 +14,23 @@
 #include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
+
+static void json_fields(api::JsonFields& f, CsiCheckpoint& r) {
+  constexpr std::string_view kModes[] = {"Filesystem", "Block"};
+  constexpr std::string_view kLifecycles[] = {"Persistent", "Ephemeral"};
+  f("driverName", r.driver);
+  f("volumeHandle", r.handle);
+  f("specVolID", r.name);
+  f("attachmentID", r.attachment);
+  f("targetPath", r.target);
+  f("stagingPath", r.staging);
+  f("volumeMode", api::Named{r.block, kModes});
+  f("volumeLifecycleMode", api::Named{r.ephemeral, kLifecycles});
+}
+
 namespace {
 
 namespace fs = std::filesystem;
-using api::Value;
 
 constexpr const char* kFile = "/vol_data.json";
 
@@ -36,19 +49,11 @@ Result<void> make_directories(const std::string& path) {
 }
 
 std::optional<CsiCheckpoint> read_checkpoint(const fs::path& directory, const std::string& uid) {
-  const auto text = files::read(directory.string() + kFile);
-  const auto document = text ? api::parse_json(*text) : text.error();
-  if (!document) return std::nullopt;
-  CsiCheckpoint r;
+  auto read = api::read_record<CsiCheckpoint>(directory.string() + kFile);
+  if (!read) return std::nullopt;
+  CsiCheckpoint& r = *read;
   r.uid = uid;
   r.name = directory.filename();
-  r.driver = (*document)["driverName"].as_string();
-  r.handle = (*document)["volumeHandle"].as_string();
-  r.attachment = (*document)["attachmentID"].as_string();
-  r.target = (*document)["targetPath"].as_string();
-  r.staging = (*document)["stagingPath"].as_string();
-  r.block = (*document)["volumeMode"].as_string() == "Block";
-  r.ephemeral = (*document)["volumeLifecycleMode"].as_string() == "Ephemeral";
   if (r.driver.empty() || r.handle.empty() || (r.target.empty() && r.staging.empty()))
     return std::nullopt;
   return r;
@@ -100,15 +105,7 @@ Result<void> write_csi_checkpoint(const std::string& root, const CsiCheckpoint& 
       return errno_error(errno, "mkdir " + r.staging);
     }
   }
-  Value out = Value::object({{"driverName", r.driver},
-                             {"volumeHandle", r.handle},
-                             {"specVolID", r.name},
-                             {"attachmentID", r.attachment},
-                             {"targetPath", r.target},
-                             {"stagingPath", r.staging}});
-  out.set("volumeMode", r.block ? "Block" : "Filesystem");
-  out.set("volumeLifecycleMode", r.ephemeral ? "Ephemeral" : "Persistent");
-  return files::write_private(directory + kFile, api::to_json(out));
+  return files::write_private(directory + kFile, api::record_json(r));
 }
 
 std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const std::string& uid) {

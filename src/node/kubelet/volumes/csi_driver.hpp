@@ -76,8 +76,9 @@ class CsiDriver {
                                     std::int64_t bytes, Strings secrets);
 
  private:
-  Task<Result<std::string>> call(std::string method, std::string request);
-  std::string encode(const CsiVolumeCapability& capability) const;
+  Task<Result<std::string>> call(const char* method, std::string request);
+  // For the calls whose response is empty.
+  Task<Result<void>> run(const char* method, std::string request);
 
   Env env_;
   std::string name_;

@@ -21,40 +21,21 @@
 namespace skiff::runtime {
 namespace {
 
-using api::Value;
-
-std::vector<sys::DeviceRule> device_rules(const Value& config) {
-  std::vector<sys::DeviceRule> rules;
-  for (const auto& item : config["linux"]["resources"]["devices"].items()) {
-    sys::DeviceRule rule;
-    rule.allow = item["allow"].as_bool();
-    rule.type = item["type"].as_string_or("a").front();
-    rule.major = item["major"].as_int(-1);
-    rule.minor = item["minor"].as_int(-1);
-    rule.access = item["access"].as_string_or("rwm");
-    rules.push_back(std::move(rule));
-  }
-  return rules;
-}
-
-Result<Value> seccomp_section(const ContainerContext& s) {
+Result<std::optional<sys::SeccompProfile>> seccomp_section(const ContainerContext& s) {
   const SecurityContext& security = s.config.security;
-  if (security.privileged || security.seccomp.type == SeccompType::unconfined) return Value();
+  if (security.privileged || security.seccomp.type == SeccompType::unconfined) return std::nullopt;
   sys::CapabilitySet capabilities = 0;
   SKIFF_TRY(capabilities,
             sys::adjust_capabilities(sys::default_capabilities(), security.add_capabilities,
                                      security.drop_capabilities));
   if (security.seccomp.type == SeccompType::runtime_default) {
-    return seccomp_to_json(sys::default_seccomp_profile(capabilities));
+    return sys::default_seccomp_profile(capabilities);
   }
   std::string path = security.seccomp.localhost_path;
   if (!path.starts_with('/')) path = s.seccomp_root + "/" + path;
-  auto text = files::read(path);
-  if (!text) return annotate(text.error(), "cannot load seccomp profile");
-  auto json = api::parse_json(*text);
-  if (!json) return annotate(json.error(), "cannot load seccomp profile " + path);
-  SKIFF_TRY(auto profile, seccomp_from_json(*json, capabilities));
-  return seccomp_to_json(profile);
+  const auto json = api::read_json_file(path);
+  if (!json) return annotate(json.error(), "cannot load seccomp profile");
+  return seccomp_from_json(*json, capabilities);
 }
 
 // A link would move the kernel file system away from its masks (CVE-2023-27561).
@@ -164,11 +145,11 @@ Result<void> relabel_files(const ContainerContext& s, const RootSource& root,
   return sys::relabel(s.layout.layer(s.id), root.label);
 }
 
-Result<void> make_cgroup(const ContainerContext& s, const Value& config) {
+Result<void> make_cgroup(const ContainerContext& s, const oci::Spec& config) {
   std::string group = container_cgroup(s.sandbox, s.id);
   SKIFF_CHECK(s.cgroups->create(group));
   SKIFF_CHECK(s.cgroups->set_limits(group, container_limits(s.config.resources)));
-  return s.cgroups->set_devices(group, device_rules(config));
+  return s.cgroups->set_devices(group, config.device_rules);
 }
 
 Result<PreparedContainer> set_up_container(const ContainerContext& s, const HostPaths& paths,
@@ -207,7 +188,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
             sys::apparmor_profile(s.config.security.apparmor, s.config.security.privileged));
   SKIFF_TRY(in.selinux, sys::selinux_labels(s.config.security.selinux, s.sandbox.uid));
   context.root.label = in.selinux.files;
-  SKIFF_TRY(Value config, make_oci_config(in));
+  SKIFF_TRY(const oci::Spec config, make_oci_config(in));
 
   SKIFF_CHECK(make_directories(dir, 0711));
   if (!s.config.log_path.empty()) {
@@ -216,7 +197,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   }
   SKIFF_CHECK(make_root(s));
   SKIFF_CHECK(relabel_files(s, context.root, in.selinux.layers));
-  const std::string json = api::to_json(config);
+  const std::string json = api::record_json(config);
   const std::size_t bytes = 2 * json.size();  // container.json is about as large
   SKIFF_CHECK(check_state_space(dir, bytes, s.state_usage));
   SKIFF_CHECK(write_text(dir + "/config.json", json));
@@ -229,27 +210,17 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   out.groups = in.user.groups;
 
   // Written last: a container without this file is incomplete, and recover() removes it.
-  Value record = Value::object();
-  record.set("id", s.id);
-  record.set("createdAt", format_micro_time(s.created_at));
-  record.set("user", out.user);
-  record.set("group", out.group);
-  Value& groups = record.set("groups", Value::array());
-  for (auto g : out.groups) groups.push_back(g);
-  Value& canonical = record.set("canonicalSources", Value::array());
-  for (const auto& source : context.canonical_sources) canonical.push_back(source);
-  record.set("overlay", s.overlay);
-  record.set("stateBytes", static_cast<std::int64_t>(bytes));
-  record.set("config", to_value(s.config));
-  SKIFF_CHECK(write_text(dir + "/container.json", api::to_json(record)));
+  const ContainerFile record{{.id = s.id,
+                              .config = s.config,
+                              .created_at = s.created_at,
+                              .user = out.user,
+                              .group = out.group,
+                              .groups = out.groups},
+                             context.canonical_sources,
+                             s.overlay,
+                             bytes};
+  SKIFF_CHECK(write_text(dir + "/container.json", api::record_json(record)));
   return out;
-}
-
-Result<Value> load_json(const std::string& path) {
-  SKIFF_TRY(std::string text, files::read(path));
-  auto json = api::parse_json(text);
-  if (!json) return annotate(json.error(), path);
-  return std::move(*json);
 }
 
 }  // namespace
@@ -264,19 +235,18 @@ Result<PreparedContainer> prepare_container(const ContainerContext& s, const Hos
 
 Result<LaunchPlan> load_plan(const ContainerContext& s) {
   std::string dir = s.layout.container(s.sandbox_id, s.id);
-  SKIFF_TRY(Value config, load_json(dir + "/config.json"));
-  SKIFF_TRY(Value record, load_json(dir + "/container.json"));
+  SKIFF_TRY(const auto config, api::read_record<oci::Spec>(dir + "/config.json"));
+  SKIFF_TRY(const auto record, api::read_record<ContainerFile>(dir + "/container.json"));
   LaunchContext context = launch_context(s);
-  context.root.label = config["linux"]["mountLabel"].as_string();
-  for (const auto& source : record["canonicalSources"].items()) {
-    context.canonical_sources.push_back(source.as_string());
-  }
+  context.root.label = config.mount_label;
+  context.canonical_sources = record.canonical_sources;
   return s.executor->launch(config, context);
 }
 
 Result<LaunchPlan> exec_plan(const ContainerContext& s, const std::vector<std::string>& command,
                              bool tty) {
-  SKIFF_TRY(Value config, load_json(s.layout.container(s.sandbox_id, s.id) + "/config.json"));
+  SKIFF_TRY(const auto config,
+            api::read_record<oci::Spec>(s.layout.container(s.sandbox_id, s.id) + "/config.json"));
   return s.executor->exec(config, make_exec_process(config, command, tty), launch_context(s));
 }
 

@@ -372,14 +372,13 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
   c->status.config.resources = resources;
   const std::string path = layout_.container(c->status.sandbox_id, id) + "/container.json";
-  co_return co_await save_config(path, to_value(c->status.config));
+  co_return co_await save_config(path, api::encode_record(c->status.config));
 }
 
 // Replaces the configuration in a record, so that a resize is known after a restart.
 Task<Result<void>> RuntimeImpl::save_config(std::string path, api::Value config) {
   auto work = [path, config]() -> Result<void> {
-    SKIFF_TRY(std::string text, files::read(path));
-    SKIFF_TRY(api::Value record, api::parse_json(text));
+    SKIFF_TRY(api::Value record, api::read_json_file(path));
     record.set("config", config);
     return write_text(path, api::to_json(record));
   };

@@ -26,11 +26,11 @@ constexpr Duration recovery_timeout = 5s;
 
 struct RecoveredContainer {
   std::string id;
-  api::Value record;
+  ContainerFile record;
 };
 struct RecoveredSandbox {
   std::string id;
-  api::Value record;  // null if creation was interrupted
+  std::optional<SandboxFile> record;  // absent if creation was interrupted
   bool stopped = false;
   std::vector<RecoveredContainer> containers;
   std::vector<std::string> incomplete;
@@ -41,11 +41,13 @@ struct RecoveredState {
   std::string overlay_error;
 };
 
-api::Value load_record(const std::string& path) {
-  auto text = files::read(path);
-  if (!text) return {};
-  auto value = api::parse_json(*text);
-  return value ? std::move(*value) : api::Value();
+template <class File>
+std::optional<File> load_record(const std::string& path) {
+  Result<File> file = api::read_record<File>(path);
+  if (file) return std::move(*file);
+  if (file.error().code != Code::not_found)
+    log::warn("runtime", "failed to read a record", {{"error", file.error()}});
+  return std::nullopt;
 }
 
 bool exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
@@ -75,14 +77,14 @@ Result<RecoveredState> open_state_directory(const Layout& layout) {
     RecoveredSandbox s;
     s.id = id;
     if (exists(layout.sandbox(id) + "/ready"))
-      s.record = load_record(layout.sandbox(id) + "/sandbox.json");
+      s.record = load_record<SandboxFile>(layout.sandbox(id) + "/sandbox.json");
     s.stopped = exists(layout.sandbox(id) + "/stopped");
     for (const auto& cid : directory_entries(layout.containers(id))) {
-      api::Value record = load_record(layout.container(id, cid) + "/container.json");
-      if (record.is_null()) {
+      auto record = load_record<ContainerFile>(layout.container(id, cid) + "/container.json");
+      if (!record) {
         s.incomplete.push_back(cid);
       } else {
-        s.containers.push_back({cid, std::move(record)});
+        s.containers.push_back({cid, std::move(*record)});
       }
     }
     found.sandboxes.push_back(std::move(s));
@@ -99,23 +101,14 @@ std::string prepare_netns_directory(const std::string& wanted, const std::string
   return fallback;
 }
 
-WallTime creation_time(const api::Value& record) {
-  auto t = parse_time(record["createdAt"].as_string());
-  return t ? *t : WallTime{};
-}
-
 ContainerPtr recovered_container(skiff::Executor executor, const SandboxStatus& sandbox,
                                  const RecoveredContainer& found) {
   auto c = std::make_shared<ContainerRecord>(std::move(executor));
+  c->status = found.record.status;
   c->status.id = found.id;
   c->status.sandbox_id = sandbox.id;
-  c->status.config = container_config(found.record["config"]);
-  c->status.created_at = creation_time(found.record);
-  c->status.user = found.record["user"].as_int();
-  c->status.group = found.record["group"].as_int();
-  for (const auto& g : found.record["groups"].items()) c->status.groups.push_back(g.as_int());
-  c->state_bytes = static_cast<std::uint64_t>(found.record["stateBytes"].as_int());
-  c->overlay = found.record["overlay"].as_bool(true);
+  c->state_bytes = found.record.state_bytes;
+  c->overlay = found.record.overlay;
   const auto& log_path = c->status.config.log_path;
   if (!log_path.empty()) {
     c->status.log_path = sandbox.config.log_directory + "/" + log_path;
@@ -169,8 +162,10 @@ std::set<std::string> recorded_images(const std::string& state_dir) {
   std::set<std::string> images;
   for (const std::string& sandbox : directory_entries(layout.sandboxes())) {
     for (const std::string& id : directory_entries(layout.containers(sandbox))) {
-      const api::Value record = load_record(layout.container(sandbox, id) + "/container.json");
-      const ContainerConfig config = container_config(record["config"]);
+      const auto record =
+          load_record<ContainerFile>(layout.container(sandbox, id) + "/container.json");
+      if (!record) continue;
+      const ContainerConfig& config = record->status.config;
       images.insert(config.image_id);
       images.insert(config.volume_images.begin(), config.volume_images.end());
     }
@@ -290,8 +285,8 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
   auto connected = co_await connect(sandbox, layout_.sandbox(id));
   if (connected) (void)co_await stop_shim(sandbox);
   auto work = [layout = layout_, id, cgroups = cgroups_.get()]() -> Result<void> {
-    SandboxConfig config =
-        sandbox_config(load_record(layout.sandbox(id) + "/sandbox.json")["config"]);
+    const auto record = load_record<SandboxFile>(layout.sandbox(id) + "/sandbox.json");
+    const SandboxConfig config = record ? record->config : SandboxConfig();
     std::vector<std::string> containers;
     if (!config.uid.empty()) containers = directory_entries(layout.containers(id));
     SKIFF_CHECK(release_sandbox(layout, config, id, containers, *cgroups));
@@ -324,14 +319,14 @@ Task<Result<void>> RuntimeImpl::recover() {
   }
   const TimePoint deadline = env_.clock->now() + recovery_timeout;
   for (auto& f : found.sandboxes) {
-    if (f.record.is_null()) {
+    if (!f.record) {
       co_await remove_incomplete(f.id);
       continue;
     }
     auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
     sandbox->status.id = f.id;
-    sandbox->status.config = sandbox_config(f.record["config"]);
-    sandbox->status.created_at = creation_time(f.record);
+    sandbox->status.config = f.record->config;
+    sandbox->status.created_at = f.record->created_at;
     if (!sandbox->status.config.host_network) sandbox->status.netns_path = layout_.netns(f.id);
     sandboxes_[f.id] = sandbox;
     for (const auto& fc : f.containers) {

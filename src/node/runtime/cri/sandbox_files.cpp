@@ -21,8 +21,6 @@
 namespace skiff::runtime {
 namespace {
 
-using api::Value;
-
 // A shim uses little memory and should be the OOM killer's last choice.
 constexpr std::int64_t shim_oom_score_adj = -998;
 constexpr mode_t private_mode = 0700;
@@ -168,11 +166,8 @@ Result<void> set_up_sandbox(const SandboxContext& s, const std::string& dir) {
   SKIFF_CHECK(make_directories(s.layout.containers(s.id), private_mode));
   SKIFF_CHECK(make_directories(dir + "/empty", 0555));
   SKIFF_CHECK(make_directories(s.layout.netns_dir, 0755));
-  Value record = Value::object();
-  record.set("id", s.id);
-  record.set("createdAt", format_micro_time(s.created_at));
-  record.set("config", to_value(s.config));
-  SKIFF_CHECK(write_text(dir + "/sandbox.json", api::to_json(record)));
+  const SandboxFile record{s.id, s.created_at, s.config};
+  SKIFF_CHECK(write_text(dir + "/sandbox.json", api::record_json(record)));
   SKIFF_CHECK(write_shared_files(s));
   SKIFF_CHECK(s.cgroups->create(shims_cgroup));
   SKIFF_CHECK(s.cgroups->create(pod_cgroup(s.config)));

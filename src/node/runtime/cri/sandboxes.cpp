@@ -389,7 +389,7 @@ Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resourc
   sandbox->status.config.resources = resources;
   co_await update_qos_shares();
   const std::string path = layout_.sandbox(id) + "/sandbox.json";
-  co_return co_await save_config(path, to_value(sandbox->status.config));
+  co_return co_await save_config(path, api::encode_record(sandbox->status.config));
 }
 
 }  // namespace skiff::runtime

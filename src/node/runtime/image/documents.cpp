@@ -4,39 +4,25 @@
 #include <sys/utsname.h>
 
 #include "image/digest.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::runtime {
 namespace {
 
-using api::Value;
-
 constexpr std::size_t kMaxLayers = 512;  // overlayfs takes 500 lower directories
 constexpr std::size_t kMaxLayerUrls = 8;
 constexpr api::ParseLimits kLimits{8U << 20U, 100};
 
-std::vector<std::string> string_items(const Value& array) {
-  std::vector<std::string> out;
-  for (const auto& v : array.items()) out.push_back(v.as_string());
-  return out;
-}
+// A set as Go has it: the keys of an object. Only for reading.
+struct ObjectKeys {
+  std::vector<std::string>& keys;
 
-std::vector<std::string> names(const Value& object) {
-  std::vector<std::string> out;
-  for (const auto& m : object.members()) out.push_back(m.name);
-  return out;
-}
-
-// Other runtimes are written in Go, whose JSON decoder ignores the case of names and keeps the last
-// match. Handwritten configurations, as for Nix's image builder, rely on that.
-const Value& field_in_any_case(const Value& object, std::string_view name) {
-  const Value* found = &object[name];
-  for (const auto& m : object.members()) {
-    if (iequals(m.name, name)) found = &m.value;
+  void json_fields(api::JsonFields& f) {
+    if (!f.expect(api::Value::Type::object)) return;
+    for (const auto& member : f.in().members()) keys.push_back(member.name);
   }
-  return *found;
-}
+};
 
 // Translates the names of uname(2), which image indexes contain too.
 std::string go_architecture(std::string_view name) {
@@ -52,58 +38,83 @@ Error corrupt_image(std::string reason) {
   return {Code::invalid, "corrupt image: " + std::move(reason)};
 }
 
-Result<Value> object(std::string_view json, std::string_view what) {
+Result<api::Value> object(std::string_view json, std::string_view what) {
   auto v = api::parse_json(json, kLimits);
   if (!v) return corrupt_image(fmt::format("{}: {}", what, v.error().message));
   if (!v->is_object()) return corrupt_image(fmt::format("{} is not an object", what));
   return v;
 }
 
-Result<Descriptor> descriptor(const Value& v) {
-  Descriptor d;
-  d.media_type = v["mediaType"].as_string();
-  d.digest = v["digest"].as_string();
-  d.size = static_cast<std::uint64_t>(std::max<std::int64_t>(0, v["size"].as_int()));
-  for (std::string& url : string_items(v["urls"])) {
-    const bool supported = url.starts_with("https://") || url.starts_with("http://");
-    if (supported && d.urls.size() < kMaxLayerUrls) d.urls.push_back(std::move(url));
-  }
-  const Value& platform = v["platform"];
-  d.architecture = go_architecture(platform["architecture"].as_string());
-  d.os = lower(platform["os"].as_string());
-  d.variant = platform["variant"].as_string();
-  const Value& annotations = v["annotations"];
-  d.name = annotations["io.containerd.image.name"].as_string();
-  d.ref_name = annotations["org.opencontainers.image.ref.name"].as_string();
-  if (sha256_digest_hex(d.digest).empty()) {
-    return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", d.digest));
-  }
-  return d;
+template <class T>
+Result<T> image_document(const api::Value& document, std::string_view what) {
+  Result<T> out = api::decode_record<T>(document);
+  if (!out) return corrupt_image(fmt::format("{}: {}", what, out.error().message));
+  return out;
 }
 
 }  // namespace
 
+// These documents are only read. Entries are checked one by one, because millions of empty ones
+// would take far more memory than their text.
+static void json_fields(api::JsonFields& f, Descriptor& d) {
+  f("mediaType", d.media_type);
+  f("digest", d.digest);
+  f("size", d.size);
+  f("urls", d.urls);
+  f.object("platform")("architecture", d.architecture);
+  f.object("platform")("os", d.os);
+  f.object("platform")("variant", d.variant);
+  f.object("annotations")("io.containerd.image.name", d.name);
+  f.object("annotations")("org.opencontainers.image.ref.name", d.ref_name);
+  if (sha256_digest_hex(d.digest).empty()) f.object("digest").fail("is not a sha256 digest");
+  std::erase_if(d.urls, [](const std::string& url) {
+    return !url.starts_with("https://") && !url.starts_with("http://");
+  });
+  d.urls.resize(std::min(d.urls.size(), kMaxLayerUrls));
+  d.architecture = go_architecture(d.architecture);
+  d.os = lower(d.os);
+}
+
+static void json_fields(api::JsonFields& f, ManifestDocument& m) {
+  m.index = f.in()["manifests"].is_array();
+  if (m.index) return f("manifests", m.manifests);
+  f.required("config", m.config);
+  f("layers", m.layers);
+}
+
+static void json_fields(api::JsonFields& f, DockerArchiveEntry& entry) {
+  f("Config", entry.config);
+  f("RepoTags", entry.tags);
+  f("Layers", entry.layers);
+  if (entry.config.empty()) f.fail("names no configuration");
+}
+
+static void json_fields(api::JsonFields& f, ConfigDocument& d) {
+  f("architecture", d.architecture);
+  f("os", d.os);
+  f.object("rootfs")("diff_ids", d.diff_ids);
+  // Other runtimes are written in Go. Handwritten configurations, as for Nix's image builder, rely
+  // on its decoder.
+  f.ignore_case();
+  api::JsonFields config = f.object("config");
+  config("Entrypoint", d.config.entrypoint);
+  config("Cmd", d.config.cmd);
+  config("Env", d.config.env);
+  config("WorkingDir", d.config.working_dir);
+  config("User", d.config.user);
+  config("StopSignal", d.config.stop_signal);
+  config("ExposedPorts", ObjectKeys{d.config.exposed_ports});
+  config("Volumes", ObjectKeys{d.config.volumes});
+  config("Labels", d.config.labels);
+}
+
 Result<ConfigDocument> parse_config(std::string_view json) {
   SKIFF_TRY(const auto doc, object(json, "its configuration"));
-  ConfigDocument out;
-  const Value& config = field_in_any_case(doc, "config");
-  const auto c = [&](const char* name) -> const Value& { return field_in_any_case(config, name); };
-  out.config.entrypoint = string_items(c("Entrypoint"));
-  out.config.cmd = string_items(c("Cmd"));
-  out.config.env = string_items(c("Env"));
-  out.config.working_dir = c("WorkingDir").as_string();
-  out.config.user = c("User").as_string();
-  out.config.stop_signal = c("StopSignal").as_string();
-  out.config.exposed_ports = names(c("ExposedPorts"));
-  out.config.volumes = names(c("Volumes"));
-  for (const auto& m : c("Labels").members()) out.config.labels[m.name] = m.value.as_string();
-  out.architecture = doc["architecture"].as_string();
-  out.os = doc["os"].as_string();
-  for (const auto& id : string_items(doc["rootfs"]["diff_ids"])) {
-    out.diff_ids.push_back(sha256_digest_hex(id));
-    if (out.diff_ids.back().empty()) {
-      return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", id));
-    }
+  SKIFF_TRY(auto out, image_document<ConfigDocument>(doc, "its configuration"));
+  for (std::string& id : out.diff_ids) {
+    const std::string hex = sha256_digest_hex(id);
+    if (hex.empty()) return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", id));
+    id = hex;
   }
   if (out.diff_ids.size() > kMaxLayers) {
     return corrupt_image(
@@ -114,25 +125,12 @@ Result<ConfigDocument> parse_config(std::string_view json) {
 
 Result<ManifestDocument> parse_manifest(std::string_view json) {
   SKIFF_TRY(const auto doc, object(json, "its manifest"));
-  ManifestDocument out;
   if (doc["schemaVersion"].as_int() == 1) {
     return Error{Code::invalid,
                  "the registry offers only a schema 1 manifest, which is obsolete: push the image "
                  "again with a current tool"};
   }
-  if (doc["manifests"].is_array()) {
-    out.index = true;
-    for (const auto& m : doc["manifests"].items()) {
-      SKIFF_TRY(auto d, descriptor(m));
-      out.manifests.push_back(std::move(d));
-    }
-    return out;
-  }
-  SKIFF_TRY(out.config, descriptor(doc["config"]));
-  for (const auto& l : doc["layers"].items()) {
-    SKIFF_TRY(auto d, descriptor(l));
-    out.layers.push_back(std::move(d));
-  }
+  SKIFF_TRY(auto out, image_document<ManifestDocument>(doc, "its manifest"));
   if (out.layers.size() > kMaxLayers) {
     return corrupt_image(
         fmt::format("it has {} layers; the maximum is {}", out.layers.size(), kMaxLayers));
@@ -174,16 +172,9 @@ std::string machine_architecture() {
 }
 
 Result<std::vector<DockerArchiveEntry>> parse_docker_manifest(std::string_view json) {
-  auto doc = api::parse_json(json, kLimits);
-  if (!doc) return corrupt_image("manifest.json: " + doc.error().message);
-  std::vector<DockerArchiveEntry> images;
-  for (const auto& item : doc->items()) {
-    DockerArchiveEntry image{item["Config"].as_string(), string_items(item["RepoTags"]),
-                             string_items(item["Layers"])};
-    if (image.config.empty()) return corrupt_image("manifest.json names no configuration");
-    images.push_back(std::move(image));
-  }
-  if (images.empty()) return corrupt_image("manifest.json lists no image");
+  auto images = api::parse_record<std::vector<DockerArchiveEntry>>(json, kLimits);
+  if (!images) return corrupt_image("manifest.json: " + images.error().message);
+  if (images->empty()) return corrupt_image("manifest.json lists no image");
   return images;
 }
 

@@ -5,58 +5,14 @@
 #include <algorithm>
 
 #include "image/digest.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/node/runtime/image_names.hpp"
 
 namespace skiff::runtime {
 namespace {
 
-using api::Value;
-
 constexpr std::size_t kMinIdPrefix = 6;
 constexpr std::string_view kSha = "sha256:";
-
-template <class Strings>
-Value array_of(const Strings& strings) {
-  Value v = Value::array();
-  for (const auto& s : strings) v.push_back(s);
-  return v;
-}
-
-template <class Strings>
-Strings strings_of(const Value& array) {
-  Strings out;
-  for (const auto& v : array.items()) out.insert(out.end(), v.as_string());
-  return out;
-}
-
-Value encode_config(const ImageConfig& c) {
-  Value v = Value::object();
-  if (!c.entrypoint.empty()) v.set("entrypoint", array_of(c.entrypoint));
-  if (!c.cmd.empty()) v.set("cmd", array_of(c.cmd));
-  if (!c.env.empty()) v.set("env", array_of(c.env));
-  if (!c.working_dir.empty()) v.set("workingDir", c.working_dir);
-  if (!c.user.empty()) v.set("user", c.user);
-  if (!c.stop_signal.empty()) v.set("stopSignal", c.stop_signal);
-  if (!c.exposed_ports.empty()) v.set("exposedPorts", array_of(c.exposed_ports));
-  if (!c.volumes.empty()) v.set("volumes", array_of(c.volumes));
-  for (const auto& [name, value] : c.labels) v.member("labels").set(name, value);
-  return v;
-}
-
-ImageConfig decode_config(const Value& v) {
-  ImageConfig c;
-  c.entrypoint = strings_of<std::vector<std::string>>(v["entrypoint"]);
-  c.cmd = strings_of<std::vector<std::string>>(v["cmd"]);
-  c.env = strings_of<std::vector<std::string>>(v["env"]);
-  c.working_dir = v["workingDir"].as_string();
-  c.user = v["user"].as_string();
-  c.stop_signal = v["stopSignal"].as_string();
-  c.exposed_ports = strings_of<std::vector<std::string>>(v["exposedPorts"]);
-  c.volumes = strings_of<std::vector<std::string>>(v["volumes"]);
-  for (const auto& m : v["labels"].members()) c.labels[m.name] = m.value.as_string();
-  return c;
-}
 
 bool is_hex(std::string_view s) {
   return std::all_of(s.begin(), s.end(),
@@ -76,7 +32,61 @@ std::string familiar_name(const ImageReference& ref) {
              : "";
 }
 
+struct IndexFile : ImageIndex {
+  std::int64_t version = 1;
+  std::vector<ImageRecord> list;
+
+  void json_fields(api::JsonFields& f) {
+    f.required("version", version);
+    f.required("layers", layers);
+    f.omit_empty("builtinNames", builtin_names);
+    f.required("images", list);
+  }
+};
+
 }  // namespace
+
+void json_fields(api::JsonFields& f, ImageConfig& c) {
+  f.omit_empty("entrypoint", c.entrypoint);
+  f.omit_empty("cmd", c.cmd);
+  f.omit_empty("env", c.env);
+  f.omit_empty("workingDir", c.working_dir);
+  f.omit_empty("user", c.user);
+  f.omit_empty("stopSignal", c.stop_signal);
+  f.omit_empty("volumes", c.volumes);
+}
+
+void json_fields(api::JsonFields& f, Image& image) {
+  f("id", image.id);
+  f("tags", image.tags);
+  f("digests", image.digests);
+  f("size", image.size);
+  f("pinned", image.pinned);
+  f("replaced", image.replaced);
+}
+
+void json_fields(api::JsonFields& f, PullProgress& pull) {
+  f("ref", pull.ref);
+  f("done", pull.done);
+  f("total", pull.total);
+}
+
+static void json_fields(api::JsonFields& f, ImageRecord& r) {
+  f("id", r.id);
+  f("tags", r.tags);
+  f("digests", r.digests);
+  f.omit_empty("importedDigests", r.imported_digests);
+  f.omit_empty("replaced", r.replaced);
+  f("layers", r.layers);
+  f.omit_empty("manifest", r.manifest);
+  f("config", r.config);
+  f.object("config").omit_empty("exposedPorts", r.config.exposed_ports);
+  f.object("config").omit_empty("labels", r.config.labels);
+  std::optional<std::vector<std::string>> identities;
+  if (r.access.is_restricted()) identities = r.access.identities();
+  f("restrictedTo", identities);
+  if (f.reading() && identities) r.access = ImageAccess::only(*identities);
+}
 
 bool same_name(const ImageReference& wanted, const ImageReference& stored,
                const std::string& default_registry) {
@@ -104,60 +114,20 @@ std::string ImageRecord::tag_for(std::string_view text, const std::string& defau
 
 Result<ImageIndex> ImageIndex::parse(std::string_view json) {
   SKIFF_TRY(const auto doc, api::parse_json(json, {256U << 20U, 32}));
-  ImageIndex index;
   if (doc["version"].as_int() > 1) {
     return Error{Code::conflict, "a newer version of skiff wrote the image index"};
   }
-  if (doc["version"].as_int() != 1 || !doc["layers"].is_object() || !doc["images"].is_array()) {
-    return Error{Code::invalid, "the image index is incomplete"};
-  }
-  for (const auto& m : doc["layers"].members()) {
-    index.layers[m.name] = static_cast<std::uint64_t>(m.value.as_int());
-  }
-  for (const auto& m : doc["builtinNames"].members()) {
-    index.builtin_names[m.name] = m.value.as_string();
-  }
-  for (const auto& item : doc["images"].items()) {
-    ImageRecord r;
-    r.id = item["id"].as_string();
-    r.tags = strings_of<std::set<std::string>>(item["tags"]);
-    r.digests = strings_of<std::set<std::string>>(item["digests"]);
-    r.imported_digests = strings_of<std::set<std::string>>(item["importedDigests"]);
-    r.layers = strings_of<std::vector<std::string>>(item["layers"]);
-    if (item.has("restrictedTo")) {
-      r.access = ImageAccess::only(strings_of<std::vector<std::string>>(item["restrictedTo"]));
-    }
-    r.replaced = item["replaced"].as_bool();
-    r.manifest = item["manifest"].as_string();
-    r.config = decode_config(item["config"]);
-    index.images[r.id] = std::move(r);
-  }
-  return index;
+  auto file = api::decode_record<IndexFile>(doc);
+  if (!file) return annotate(file.error(), "the image index is incomplete");
+  if (file->version != 1) return invalid("the image index has an invalid version");
+  for (ImageRecord& r : file->list) file->images[r.id] = std::move(r);
+  return ImageIndex(std::move(*file));
 }
 
 std::string ImageIndex::encode() const {
-  Value doc = Value::object({{"version", 1}});
-  Value sizes = Value::object();
-  for (const auto& [id, size] : layers) sizes.set(id, static_cast<std::int64_t>(size));
-  doc.set("layers", std::move(sizes));
-  if (!builtin_names.empty()) {
-    Value& names = doc.set("builtinNames", Value::object());
-    for (const auto& [name, builtin] : builtin_names) names.set(name, builtin);
-  }
-  Value& list = doc.set("images", Value::array());
-  for (const auto& [id, r] : images) {
-    Value v = Value::object({{"id", id}});
-    v.set("tags", array_of(r.tags));
-    v.set("digests", array_of(r.digests));
-    if (!r.imported_digests.empty()) v.set("importedDigests", array_of(r.imported_digests));
-    if (r.access.is_restricted()) v.set("restrictedTo", array_of(r.access.identities()));
-    if (r.replaced) v.set("replaced", true);
-    v.set("layers", array_of(r.layers));
-    if (!r.manifest.empty()) v.set("manifest", r.manifest);
-    v.set("config", encode_config(r.config));
-    list.push_back(std::move(v));
-  }
-  return api::to_json(doc);
+  IndexFile file{{.layers = layers, .builtin_names = builtin_names}};
+  for (const auto& [id, record] : images) file.list.push_back(record);
+  return api::record_json(file);
 }
 
 const ImageRecord* ImageIndex::find(std::string_view text,

@@ -8,7 +8,6 @@
 #include "remote/host_files.hpp"
 #include "remote/remote_runtime.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/node/runtime/cgroup_name.hpp"
 #include "skiff/node/runtime/error_reasons.hpp"
@@ -20,6 +19,11 @@ constexpr Duration kRelistPeriod = 1s, kLogCheckPeriod = 10s;
 constexpr Duration kQueryTimeout = 10s;
 // As upstream: a shorter outage, such as a restart, leaves the node ready.
 constexpr Duration kMaxOutage = 30s;
+
+struct SavedResources {
+  Resources resources;
+  void json_fields(api::JsonFields& f) { f.required("resources", resources); }
+};
 
 // containerd reports its network as ready without looking for the plugins.
 Result<void> check_cni_plugins(const api::Value& cni) {
@@ -44,19 +48,18 @@ Result<void> check_cni_plugins(const api::Value& cni) {
 
 Task<Result<RuntimeInfo>> inspect_runtime(const Client* client) {
   const std::string empty;
-  const auto version = co_await client->call("RuntimeService/Version", empty, kQueryTimeout);
+  const auto version =
+      co_await client->query<v1::VersionResponse>("RuntimeService/Version", empty, kQueryTimeout);
   if (!version && version.error().code == Code::not_acceptable)
     co_return invalid("the runtime does not serve the CRI v1 API; enable its CRI plugin");
   if (!version) co_return version.error();
-  RuntimeInfo info;
-  info.name = version->text(2);
-  info.version = version->text(3);
-  SKIFF_CO_TRY(const Reply status,
-               co_await client->call("RuntimeService/Status", empty, kQueryTimeout));
+  RuntimeInfo info = *version;
+  SKIFF_CO_TRY(const auto status, co_await client->query<v1::StatusResponse>(
+                                      "RuntimeService/Status", empty, kQueryTimeout));
   decode_runtime_status(status, info);
-  SKIFF_CO_TRY(const Reply disks,
-               co_await client->call("ImageService/ImageFsInfo", empty, kQueryTimeout));
-  info.image_directory = disks.message(1).message(2).text(1);
+  SKIFF_CO_TRY(const auto disks, co_await client->query<v1::ImageFsInfoResponse>(
+                                     "ImageService/ImageFsInfo", empty, kQueryTimeout));
+  info.image_directory = disks.mount_point;
   co_return info;
 }
 
@@ -129,44 +132,39 @@ Task<Result<void>> RemoteRuntime::refresh_info() {
   co_return Result<void>();
 }
 
-// A List request whose filter has its label selector in `field`.
-std::string RemoteRuntime::owner_filter(std::uint32_t field) const {
-  const StringMap labels{{kOwnerLabel, cgroup_name(options_.state_dir)}};
-  return grpc::Message().item(1, grpc::Message().map(field, labels).take()).take();
-}
-
 // The lists only tell what to refresh, because an operation may overtake them.
 Task<Result<void>> RemoteRuntime::relist() {
-  SKIFF_CO_TRY(const Reply sandboxes, co_await client_.call("RuntimeService/ListPodSandbox",
-                                                            owner_filter(3), kQueryTimeout));
+  const StringMap owner{{kOwnerLabel, cgroup_name(options_.state_dir)}};
+  std::string request = grpc::encode(v1::ListPodSandboxRequest{owner});
+  SKIFF_CO_TRY(const auto sandboxes, co_await client_.query<grpc::ListOf<v1::PodSandbox>>(
+                                         "RuntimeService/ListPodSandbox", request, kQueryTimeout));
   std::set<std::string> stale;
   for (const auto& [id, sandbox] : sandboxes_) {
     if (sandbox.state == SandboxState::ready) stale.insert(id);
   }
-  for (const Reply& item : sandboxes.messages(1)) {
-    const auto known = sandboxes_.find(item.text(1));
-    stale.insert(item.text(1));
-    if (known != sandboxes_.end() &&
-        (known->second.state == SandboxState::ready) == (item.number(3) == 0))
-      stale.erase(item.text(1));
+  for (const auto& item : sandboxes.value) {
+    const auto known = sandboxes_.find(item.id);
+    stale.insert(item.id);
+    if (known != sandboxes_.end() && (known->second.state == SandboxState::ready) != item.not_ready)
+      stale.erase(item.id);
   }
   for (const std::string& id : stale) SKIFF_CO_CHECK(co_await refresh_sandbox(id));
 
-  SKIFF_CO_TRY(const Reply containers, co_await client_.call("RuntimeService/ListContainers",
-                                                             owner_filter(4), kQueryTimeout));
+  request = grpc::encode(v1::ListContainersRequest{owner});
+  SKIFF_CO_TRY(const auto containers, co_await client_.query<grpc::ListOf<v1::Container>>(
+                                          "RuntimeService/ListContainers", request, kQueryTimeout));
   stale.clear();
   for (const auto& [id, container] : containers_) {
     if (container.state != ContainerState::exited) stale.insert(id);
   }
-  for (const Reply& item : containers.messages(1)) {
-    const std::string id = item.text(1);
+  for (const auto& item : containers.value) {
+    const std::string id = item.id;
     const auto known = containers_.find(id);
     stale.insert(id);
     // As upstream, make sure that it has ended.
-    if (item.number(6) == kUnknownState) {
+    if (item.state == v1::State::unknown) {
       (void)co_await client_.call_on("RuntimeService/StopContainer", id);
-    } else if (known != containers_.end() &&
-               known->second.state == container_state(item.number(6))) {
+    } else if (known != containers_.end() && known->second.state == container_state(item.state)) {
       stale.erase(id);
     }
   }
@@ -176,10 +174,11 @@ Task<Result<void>> RemoteRuntime::relist() {
 
 Task<Result<void>> RemoteRuntime::refresh_sandbox(std::string id) {
   const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
-  const Result<Reply> reply = co_await client_.call_on("RuntimeService/PodSandboxStatus", id);
+  const auto reply = grpc::decode_response<grpc::Wrapper<v1::PodSandboxStatus>>(
+      co_await client_.call_on("RuntimeService/PodSandboxStatus", id));
   if (!reply && reply.error().code != Code::not_found) co_return reply.error();
   if (reply) {
-    SandboxStatus status = decode_sandbox(reply->message(1));
+    SandboxStatus status = decode_sandbox(reply->value);
     co_await load_resources(id, &status.config.resources);
     if (status.state == SandboxState::ready && !status.config.host_network)
       status.netns_path = co_await netns_path(id);
@@ -205,20 +204,21 @@ Task<std::string> RemoteRuntime::netns_path(std::string sandbox_id) {
 
 // For network statistics. Zero if the runtime's verbose status lacks it.
 Task<int> RemoteRuntime::container_pid(std::string id) {
-  const Result<Reply> reply =
-      co_await client_.call("RuntimeService/ContainerStatus",
-                            grpc::Message().text(1, id).number(2, 1).take(), kQueryTimeout);
+  const std::string request = grpc::encode(v1::VerboseStatusRequest{id});
+  auto reply = co_await client_.query<v1::VerboseStatusResponse>("RuntimeService/ContainerStatus",
+                                                                 request, kQueryTimeout);
   if (!reply) co_return 0;
-  const Result<api::Value> details = api::parse_json(reply->entry(2, "info"));
+  const Result<api::Value> details = api::parse_json(reply->info["info"]);
   co_return details ? static_cast<int>((*details)["pid"].as_int()) : 0;
 }
 
 Task<Result<void>> RemoteRuntime::refresh_container(std::string id) {
   const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
-  const Result<Reply> reply = co_await client_.call_on("RuntimeService/ContainerStatus", id);
+  const auto reply = grpc::decode_response<grpc::Wrapper<v1::ContainerStatus>>(
+      co_await client_.call_on("RuntimeService/ContainerStatus", id));
   if (!reply && reply.error().code != Code::not_found) co_return reply.error();
   if (reply) {
-    ContainerStatus status = decode_container(reply->message(1));
+    ContainerStatus status = decode_container(reply->value);
     status.runtime_name = info_.name;
     co_await load_resources(id, &status.config.resources);
     if (status.state == ContainerState::running) status.pid = co_await container_pid(id);
@@ -262,17 +262,15 @@ std::string RemoteRuntime::resources_file(const std::string& id) const {
 }
 
 Task<void> RemoteRuntime::load_resources(std::string id, Resources* resources) {
-  const Result<std::string> text =
-      co_await env_.blocking->run([path = resources_file(id)] { return files::read(path); });
-  if (!text) co_return;
-  if (const auto saved = api::parse_json(*text)) *resources = container_config(*saved).resources;
+  const auto saved = co_await env_.blocking->run(
+      [path = resources_file(id)] { return api::read_record<SavedResources>(path); });
+  if (saved) *resources = saved->resources;
 }
 
 Task<Result<void>> RemoteRuntime::save_resources(std::string id, Resources resources) {
-  api::Value saved;
-  saved.set("resources", to_value(resources));
+  const SavedResources saved{resources};
   co_return co_await env_.blocking->run(
-      [path = resources_file(id), text = api::to_json(saved)]() -> Result<void> {
+      [path = resources_file(id), text = api::record_json(saved)]() -> Result<void> {
         SKIFF_CHECK(make_directories(path.substr(0, path.rfind('/')), 0711));
         return write_text(path, text);
       });

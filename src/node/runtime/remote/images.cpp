@@ -13,9 +13,9 @@
 namespace skiff::runtime::remote {
 namespace {
 
-std::string image_request(const std::string& ref) {
-  return grpc::Message().item(1, grpc::Message().text(1, ref).take()).take();
-}
+using ImageStatusResponse = grpc::Wrapper<std::optional<v1::Image>>;
+
+std::string image_request(const std::string& ref) { return grpc::encode(v1::ImageRequest{ref}); }
 
 // A runtime lets every pod use every image, so skiff records who has pulled which (KEP-2535):
 //
@@ -41,20 +41,19 @@ class RemoteImages final : public ImageService {
                        ref.find_first_not_of("0123456789abcdef") == std::string::npos;
     const std::string full =
         name && !is_id ? normalize_reference(*name, default_registry_).to_string() : ref;
-    SKIFF_CO_TRY(const Reply reply,
-                 co_await client_.call("ImageService/ImageStatus", image_request(full)));
-    if (!reply.has(1)) co_return Error{Code::not_found, "image \"" + ref + "\" not found"};
-    co_return decode(reply.message(1));
+    SKIFF_CO_TRY(const auto reply, co_await client_.query<ImageStatusResponse>(
+                                       "ImageService/ImageStatus", image_request(full)));
+    if (!reply.value) co_return Error{Code::not_found, "image \"" + ref + "\" not found"};
+    co_return decode(*reply.value);
   }
 
   Task<Result<std::vector<Image>>> list() override {
     const std::string empty_request;
-    SKIFF_CO_TRY(const Reply reply,
-                 co_await client_.call("ImageService/ListImages", empty_request, 5s));
+    SKIFF_CO_TRY(const auto reply, co_await client_.query<grpc::ListOf<v1::Image>>(
+                                       "ImageService/ListImages", empty_request, 5s));
     std::vector<Image> out;
     used_bytes_ = 0;
-    for (const Reply& image : reply.messages(1))
-      used_bytes_ += out.emplace_back(decode(image)).size;
+    for (const auto& image : reply.value) used_bytes_ += out.emplace_back(decode(image)).size;
     std::ranges::sort(out, {}, &Image::id);
     co_return out;
   }
@@ -104,20 +103,14 @@ class RemoteImages final : public ImageService {
     SKIFF_CO_TRY(const api::Value config, co_await client_.details(no_sandbox, "config"));
     const std::string name = config["sandboxImage"].as_string();
     if (name.empty()) co_return std::string();
-    SKIFF_CO_TRY(const Reply reply,
-                 co_await client_.call("ImageService/ImageStatus", image_request(name)));
-    co_return reply.message(1).text(1);
+    SKIFF_CO_TRY(const auto reply, co_await client_.query<ImageStatusResponse>(
+                                       "ImageService/ImageStatus", image_request(name)));
+    co_return reply.value ? reply.value->id : "";
   }
 
-  Image decode(const Reply& message) const {
-    Image image;
-    image.id = message.text(1);
-    image.tags = message.texts(2);
-    image.digests = message.texts(3);
-    image.size = message.number(4);
-    const auto uid = static_cast<std::int64_t>(message.message(5).number(1));
-    image.config.user = message.has(5) ? std::to_string(uid) : message.text(6);
-    image.pinned = message.number(8) != 0;
+  Image decode(const v1::Image& message) const {
+    Image image = message;
+    if (message.uid) image.config.user = fmt::to_string(message.uid->value);
     image.access = access_of(image);
     return image;
   }
@@ -149,13 +142,11 @@ class RemoteImages final : public ImageService {
       records_.member("repositories").set(name.name(), true);
       SKIFF_CO_CHECK(co_await save());
     }
-    grpc::Message request, credentials;
-    credentials.text(1, auth.username).text(2, auth.password).text(5, auth.identity_token);
-    request.item(1, grpc::Message().text(1, ref).take()).text(2, credentials.take());
-    SKIFF_CO_TRY(const Reply reply,
-                 co_await client_.call("ImageService/PullImage", request.take(), 24h));
-    const std::string pulled = reply.text(1);
-    SKIFF_CO_TRY(Image image, co_await resolve(pulled));
+    v1::ImageRequest request{ref};
+    if (!grpc::encode(auth).empty()) request.auth = auth;
+    SKIFF_CO_TRY(const auto pulled, co_await client_.query<grpc::StringValue>(
+                                        "ImageService/PullImage", grpc::encode(request), 24h));
+    SKIFF_CO_TRY(Image image, co_await resolve(pulled.value));
     if (identities.empty() && !image.access.is_restricted()) co_return image;
     if (before && before->id == image.id && !before->access.is_restricted()) image.access = {};
     image.access.extend(identities.empty() ? ImageAccess() : ImageAccess::only(identities));

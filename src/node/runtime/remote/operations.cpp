@@ -38,13 +38,6 @@ std::uint64_t whole_seconds(Duration d) {
       std::max<std::int64_t>(std::chrono::ceil<std::chrono::seconds>(d).count(), 0));
 }
 
-grpc::Message command_request(const std::string& id, const std::vector<std::string>& command) {
-  grpc::Message request;
-  request.text(1, id);
-  for (const std::string& part : command) request.item(2, part);
-  return request;
-}
-
 // A container does not swap, and an OOM kill ends all its processes. runc fails on a file that does
 // not exist, as with cgroup v1.
 StringMap unified_settings(const sys::Cgroups& cgroups, const SandboxConfig& pod) {
@@ -59,7 +52,7 @@ StringMap unified_settings(const sys::Cgroups& cgroups, const SandboxConfig& pod
 }  // namespace
 
 Task<Result<void>> RemoteRuntime::call_ignoring_not_found(const char* method, std::string id) {
-  const Result<Reply> reply = co_await client_.call_on(method, id);
+  const auto reply = co_await client_.call_on(method, id);
   if (!reply && reply.error().code != Code::not_found) co_return reply.error();
   co_return Result<void>();
 }
@@ -67,9 +60,11 @@ Task<Result<void>> RemoteRuntime::call_ignoring_not_found(const char* method, st
 // As upstream, the node uses the driver of the runtime's default handler (KEP-4033).
 Task<Result<CgroupDriver>> RemoteRuntime::cgroup_driver() {
   const std::string empty;
-  const Result<Reply> reply = co_await client_.call("RuntimeService/RuntimeConfig", empty);
+  const auto reply =
+      co_await client_.query<v1::RuntimeConfigResponse>("RuntimeService/RuntimeConfig", empty);
   if (!reply && reply.error().code != Code::not_acceptable) co_return reply.error();
-  bool systemd = reply && reply->has(1) && reply->message(1).number(1) == 0;
+  bool systemd = reply && reply->cgroup_driver &&
+                 reply->cgroup_driver->value == v1::RuntimeConfigResponse::systemd;
   if (!reply) {  // containerd 1.x lacks that call, but shows its configuration
     SKIFF_CO_TRY(const api::Value config, co_await client_.details(empty, "config"));
     const api::Value& containerd = config["containerd"];
@@ -105,10 +100,9 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
     return cgroups->set_limits(pod_cgroup(config), cgroup_limits(config.resources));
   };
   SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(create)));
-  grpc::Message request;
-  request.item(1, encode_sandbox(config, options_)).text(2, config.runtime_handler);
-  const Result<Reply> reply =
-      co_await client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
+  const v1::RunPodSandboxRequest request{encode_sandbox(config, options_)};
+  const auto reply = co_await client_.query<grpc::StringValue>(
+      "RuntimeService/RunPodSandbox", grpc::encode(request), 2 * Client::kTimeout);
   if (!reply) {
     // The caller can only remove a sandbox that this call has left if it is in the cache.
     for (;;) {
@@ -121,7 +115,7 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
         [cgroups, group = pod_cgroup(config)] { return cgroups->remove(group); });
     co_return reply.error();
   }
-  const std::string id = reply->text(1);
+  const std::string id = reply->value;
   SKIFF_CO_CHECK(co_await refresh_sandbox(id));
   co_await update_qos_shares(config);
   co_return id;
@@ -243,21 +237,21 @@ Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id
                                                      }));
   SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
   const StringMap unified = unified_settings(*cgroups, sandbox.config);
-  grpc::Message request;
-  request.text(1, sandbox_id).item(2, encode_container(config, sandbox, options_, unified));
   SandboxConfig pod = sandbox.config;
   pod.privileged |= config.security.privileged;  // an ephemeral container is newer than its sandbox
-  request.item(3, encode_sandbox(pod, options_));
-  SKIFF_CO_TRY(const Reply reply,
-               co_await client_.call("RuntimeService/CreateContainer", request.take()));
-  const std::string id = reply.text(1);
+  const v1::CreateContainerRequest request{sandbox_id,
+                                           encode_container(config, sandbox, options_, unified),
+                                           encode_sandbox(pod, options_)};
+  SKIFF_CO_TRY(const auto reply, co_await client_.query<grpc::StringValue>(
+                                     "RuntimeService/CreateContainer", grpc::encode(request)));
+  const std::string id = reply.value;
   SKIFF_CO_CHECK(co_await refresh_container(id));
   co_return id;
 }
 
 Task<Result<void>> RemoteRuntime::start_container(std::string id) {
   SKIFF_CO_TRY(const ContainerStatus container, container_status(id));
-  const Result<Reply> started = co_await client_.call_on("RuntimeService/StartContainer", id);
+  const auto started = co_await client_.call_on("RuntimeService/StartContainer", id);
   const Result<void> refreshed = co_await refresh_container(id);
   // Without an answer, the runtime may be about to mount them. stop_sandbox() removes what is left.
   if (const auto now = container_status(id); now && now->state != ContainerState::created)
@@ -271,9 +265,9 @@ Task<Result<void>> RemoteRuntime::stop_container(std::string id, Duration grace)
   if (!container || container->state == ContainerState::exited) co_return Result<void>();
   // A deadline must stay representable, however long the grace period is.
   const Duration wait = std::min<Duration>(grace, 24h) + Client::kTimeout;
-  const Result<Reply> stopped = co_await client_.call(
-      "RuntimeService/StopContainer",
-      grpc::Message().text(1, id).number(2, whole_seconds(grace)).take(), wait);
+  const v1::StopContainerRequest request{id, whole_seconds(grace)};
+  const auto stopped =
+      co_await client_.call("RuntimeService/StopContainer", grpc::encode(request), wait);
   if (!stopped && stopped.error().code != Code::not_found)
     co_return runtime_failure(stopped.error());
   const Result<void> refreshed = co_await refresh_container(id);
@@ -293,9 +287,9 @@ Task<Result<void>> RemoteRuntime::remove_container(std::string id) {
 }
 
 Task<Result<void>> RemoteRuntime::update_container_resources(std::string id, Resources resources) {
-  SKIFF_CO_CHECK(co_await client_.call(
-      "RuntimeService/UpdateContainerResources",
-      grpc::Message().text(1, id).item(2, encode_resources(resources)).take()));
+  const v1::UpdateResourcesRequest request{id, encode_resources(resources)};
+  SKIFF_CO_CHECK(
+      co_await client_.call("RuntimeService/UpdateContainerResources", grpc::encode(request)));
   SKIFF_CO_CHECK(co_await save_resources(id, resources));
   co_return co_await refresh_container(id);
 }
@@ -304,23 +298,18 @@ Task<Result<ExecResult>> RemoteRuntime::exec_sync(std::string id, std::vector<st
                                                   Duration timeout) {
   const Duration wait =
       timeout > Duration::zero() ? std::min<Duration>(timeout, 24h) + Client::kTimeout : 24h;
-  const Result<Reply> reply = co_await client_.call(
-      "RuntimeService/ExecSync",
-      command_request(id, command).number(3, whole_seconds(timeout)).take(), wait);
-  if (!reply && reply.error().code == Code::timeout) co_return reply.error();
-  if (!reply) co_return runtime_failure(reply.error());
-  ExecResult result;
-  result.exit_code = static_cast<int>(reply->number(3));
-  result.out = reply->text(1);
-  result.err = reply->text(2);
-  co_return result;
+  const v1::ExecSyncRequest request{id, command, whole_seconds(timeout)};
+  auto reply =
+      co_await client_.query<ExecResult>("RuntimeService/ExecSync", grpc::encode(request), wait);
+  if (!reply && reply.error().code != Code::timeout) co_return runtime_failure(reply.error());
+  co_return reply;
 }
 
 Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::exec(std::string id, ExecRequest request) {
-  grpc::Message message = command_request(id, request.command);
-  message.number(3, request.tty).number(4, request.stdin_open).number(5, 1).number(6, !request.tty);
-  SKIFF_CO_TRY(const Reply reply, co_await client_.call("RuntimeService/Exec", message.take()));
-  co_return co_await open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
+  const v1::ExecRequest message{request, id};
+  SKIFF_CO_TRY(const auto reply, co_await client_.query<grpc::StringValue>("RuntimeService/Exec",
+                                                                           grpc::encode(message)));
+  co_return co_await open_command_stream(env_, &tasks_, reply.value, std::move(request));
 }
 
 Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id, bool with_stdin) {
@@ -328,18 +317,16 @@ Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id, bool
   ExecRequest request;
   request.tty = container.config.tty;
   request.stdin_open = with_stdin && container.config.stdin_open;
-  grpc::Message message;
-  message.text(1, id).number(2, request.stdin_open).number(3, request.tty);
-  SKIFF_CO_TRY(const Reply reply,
-               co_await client_.call("RuntimeService/Attach",
-                                     message.number(4, 1).number(5, !request.tty).take()));
-  co_return co_await open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
+  const v1::AttachRequest message{{request, id}};
+  SKIFF_CO_TRY(const auto reply, co_await client_.query<grpc::StringValue>("RuntimeService/Attach",
+                                                                           grpc::encode(message)));
+  co_return co_await open_command_stream(env_, &tasks_, reply.value, std::move(request));
 }
 
 Task<Result<int>> RemoteRuntime::dial(std::string sandbox_id, std::uint16_t port) {
-  SKIFF_CO_TRY(const Reply reply,
-               co_await client_.call_on("RuntimeService/PortForward", sandbox_id));
-  co_return co_await open_port_stream(env_, &tasks_, reply.text(1), port);
+  SKIFF_CO_TRY(const auto reply, grpc::decode_response<grpc::StringValue>(co_await client_.call_on(
+                                     "RuntimeService/PortForward", sandbox_id)));
+  co_return co_await open_port_stream(env_, &tasks_, reply.value, port);
 }
 
 Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
@@ -350,12 +337,12 @@ Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
 // Cgroups come first: they have more figures than the CRI, and eviction must work without an
 // answer.
 Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id) {
-  const Result<Reply> reply = co_await client_.call(
-      "RuntimeService/ListContainerStats",
-      grpc::Message().item(1, grpc::Message().text(2, sandbox_id).take()).take(), kStatsTimeout);
-  std::map<std::string, Reply> reported;
+  const v1::ListContainerStatsRequest request{sandbox_id};
+  const auto reply = co_await client_.query<grpc::ListOf<v1::ContainerStats>>(
+      "RuntimeService/ListContainerStats", grpc::encode(request), kStatsTimeout);
+  std::map<std::string, v1::ContainerStats> reported;
   if (reply) {
-    for (const Reply& stats : reply->messages(1)) reported[stats.message(1).text(1)] = stats;
+    for (const v1::ContainerStats& stats : reply->value) reported[stats.id] = stats;
   }
   std::vector<ContainerUsage> out;
   const std::vector<ContainerStatus> all = list_containers();
@@ -368,14 +355,14 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
         co_await env_.blocking->run([cgroups, pod = pod_cgroup(sandbox->second.config), id = c.id] {
           return container_cgroup_stats(*cgroups, pod, id);
         });
-    const Reply& stats = reported[c.id];
-    if (!measured && !stats.has(2)) continue;
+    const v1::ContainerStats& stats = reported[c.id];
+    if (!measured && !stats.cpu) continue;
     const WallTime now = env_.clock->wall();
     Usage usage = measured ? Usage{*measured, now} : decode_usage(stats, now);
     usage.memory_limit = static_cast<std::uint64_t>(
         std::max<std::int64_t>(c.config.resources.memory_limit_bytes, 0));
-    out.push_back({c.id, c.sandbox_id, c.config.name, std::move(usage),
-                   stats.message(4).message(3).number(1)});
+    out.push_back(
+        {c.id, c.sandbox_id, c.config.name, std::move(usage), stats.writable_layer_bytes});
   }
   co_return out;
 }

@@ -57,7 +57,6 @@ class RemoteRuntime final : public Runtime {
   Task<int> container_pid(std::string id);
   Task<void> rotate_logs();
   void emit(RuntimeEvent::Type type, const std::string& sandbox_id, std::string container_id = "");
-  std::string owner_filter(std::uint32_t field) const;
   std::vector<std::string> containers_of(const std::string& sandbox_id) const;
 
   // The CRI cannot update annotations, so resources that have changed since the creation are in

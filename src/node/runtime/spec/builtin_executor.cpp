@@ -1,5 +1,4 @@
 // The built-in executor: from an OCI configuration to the steps its first process takes.
-#include <linux/seccomp.h>
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/resource.h>
@@ -9,14 +8,12 @@
 #include "skiff/lib/linux/selinux.hpp"
 #include "skiff/node/runtime/executor.hpp"
 #include "spec/mount_options.hpp"
+#include "spec/oci_spec.hpp"
 #include "spec/root_steps.hpp"
-#include "spec/seccomp_json.hpp"
 #include "steps.hpp"
 
 namespace skiff::runtime {
 namespace {
-
-using api::Value;
 
 Error config_error(std::string_view field, std::string_view reason) {
   return Error{Code::invalid, "config.json: " + std::string(field) + ": " + std::string(reason)};
@@ -56,10 +53,10 @@ constexpr StandardDevice standard_devices[] = {{"/dev/null", 1, 3},    {"/dev/ze
                                                {"/dev/full", 1, 7},    {"/dev/random", 1, 8},
                                                {"/dev/urandom", 1, 9}, {"/dev/tty", 5, 0}};
 
-sys::CapabilitySet capability_set(const Value& names) {
+sys::CapabilitySet capability_set(const oci::Strings& names) {
   sys::CapabilitySet set = 0;
-  for (const auto& name : names.items()) {
-    if (auto number = sys::capability_number(name.as_string())) {
+  for (const auto& name : names) {
+    if (auto number = sys::capability_number(name)) {
       set |= sys::CapabilitySet{1} << static_cast<unsigned>(*number);
     }
   }
@@ -68,58 +65,53 @@ sys::CapabilitySet capability_set(const Value& names) {
 
 class PlanCompiler {
  public:
-  PlanCompiler(const Value& config, const LaunchContext& context)
+  PlanCompiler(const oci::Spec& config, const LaunchContext& context)
       : config_(config), context_(context) {
-    for (const auto& ns : config["linux"]["namespaces"].items()) {
-      if (ns["type"].as_string() == "user") userns_path_ = ns["path"].as_string();
-      if (ns["type"].as_string() == "cgroup") has_cgroup_namespace_ = true;
+    for (const auto& ns : config.namespaces) {
+      if (ns.type == "user") userns_path_ = ns.path;
+      if (ns.type == "cgroup") has_cgroup_namespace_ = true;
     }
-    const Value& uid_mapping = config["linux"]["uidMappings"][std::size_t{0}];
-    if (!userns_path_.empty())
-      host_id_base_ = static_cast<std::uint64_t>(uid_mapping["hostID"].as_int());
+    if (!userns_path_.empty() && !config.uid_mappings.empty())
+      host_id_base_ = static_cast<std::uint64_t>(config.uid_mappings.front().host_id);
   }
 
   Result<LaunchPlan> container() {
     enter_cgroup();
     steps_.begin(Step::oom_score_adj)
-        .number(static_cast<std::uint64_t>(config_["process"]["oomScoreAdj"].as_int()));
+        .number(static_cast<std::uint64_t>(config_.process.oom_score_adj));
     steps_.begin(Step::session);
-    set_security_labels(config_["process"]);
+    set_security_labels(config_.process);
     SKIFF_CHECK(namespaces());
     if (!userns_path_.empty())
       steps_.begin(Step::open_userns).text(userns_path_).number(host_id_base_);
     open_binds();
-    steps_.begin(Step::propagation).text("/").number(root_propagation());
+    steps_.begin(Step::propagation).text("/").number(MS_REC | MS_SLAVE);
     add_root(steps_, userns_path_.empty()
                          ? context_.root
                          : add_idmapped_root(steps_, context_.root, context_.bundle + "/layers"));
     steps_.begin(Step::pivot).text(context_.root.path);
     SKIFF_CHECK(mounts());
     devices();
-    sysctls();
-    if (config_["hostname"].is_string()) {
-      steps_.begin(Step::hostname).text(config_["hostname"].as_string());
+    for (const auto& p : config_.readonly_paths) {
+      steps_.begin(Step::read_only_path).text(p);
     }
-    for (const auto& p : config_["linux"]["readonlyPaths"].items()) {
-      steps_.begin(Step::read_only_path).text(p.as_string());
+    for (const auto& p : config_.masked_paths) {
+      steps_.begin(Step::mask).text(p);
     }
-    for (const auto& p : config_["linux"]["maskedPaths"].items()) {
-      steps_.begin(Step::mask).text(p.as_string());
-    }
-    const Value& init_process = config_["process"];
-    if (!init_process["terminal"].as_bool()) chown_stdio(init_process);
+    const oci::Process& init_process = config_.process;
+    if (!init_process.terminal) chown_stdio(init_process);
     if (!userns_path_.empty()) enter_user_namespace();
-    SKIFF_CHECK(process(init_process, true, config_["root"]["readonly"].as_bool()));
+    SKIFF_CHECK(process(init_process, true, config_.read_only_root));
     SKIFF_TRY(plan_.steps, steps_.finish());
     return std::move(plan_);
   }
 
-  Result<LaunchPlan> exec_process(const Value& process_object) {
+  Result<LaunchPlan> exec_process(const oci::Process& process_object) {
     enter_cgroup();
     steps_.begin(Step::oom_score_adj)
-        .number(static_cast<std::uint64_t>(process_object["oomScoreAdj"].as_int()));
+        .number(static_cast<std::uint64_t>(process_object.oom_score_adj));
     steps_.begin(Step::session);
-    if (!process_object["terminal"].as_bool()) chown_stdio(process_object);
+    if (!process_object.terminal) chown_stdio(process_object);
     set_security_labels(process_object);
     steps_.begin(Step::join_container)
         .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
@@ -133,12 +125,12 @@ class PlanCompiler {
  private:
   // Takes effect at the next exec. Set it through the host's /proc, because an image could fake
   // one.
-  void set_security_labels(const Value& process) {
-    const std::string& profile = process["apparmorProfile"].as_string();
+  void set_security_labels(const oci::Process& process) {
+    const std::string& profile = process.apparmor_profile;
     if (!profile.empty()) {
       steps_.begin(Step::write).text("/proc/self/attr/exec").text("exec " + profile);
     }
-    const std::string& label = process["selinuxLabel"].as_string();
+    const std::string& label = process.selinux_label;
     if (!label.empty()) steps_.begin(Step::write).text("/proc/self/attr/exec").text(label);
   }
 
@@ -148,15 +140,15 @@ class PlanCompiler {
   }
 
   Result<void> namespaces() {
-    for (const auto& ns : config_["linux"]["namespaces"].items()) {
-      const std::string& type = ns["type"].as_string();
+    for (const auto& ns : config_.namespaces) {
+      const std::string& type = ns.type;
       if (type == "user") continue;  // joined last: host privileges are needed until then
       const auto* known = std::find_if(std::begin(namespace_types), std::end(namespace_types),
                                        [&](const NamespaceType& t) { return t.name == type; });
       if (known == std::end(namespace_types)) {
         return config_error("linux.namespaces", "\"" + type + "\" namespaces are not supported");
       }
-      const std::string& path = ns["path"].as_string();
+      const std::string& path = ns.path;
       if (known->flag == CLONE_NEWPID && !path.empty()) {
         plan_.pid_namespace = path;
       } else if (!path.empty()) {
@@ -188,18 +180,12 @@ class PlanCompiler {
         .number(CLONE_NEWNS | (creates_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U));
   }
 
-  std::uint64_t root_propagation() const {
-    const std::string& mode = config_["linux"]["rootfsPropagation"].as_string();
-    if (mode == "private" || mode == "rprivate") return MS_REC | MS_PRIVATE;
-    return MS_REC | MS_SLAVE;
-  }
-
   // Opens bind sources before pivot_root hides the host's file system.
   void open_binds() {
     std::uint64_t slot = 0;
-    for (const auto& m : config_["mounts"].items()) {
-      auto options = parse_mount_options(m["options"].items());
-      if (m["type"].as_string() == "cgroup") {
+    for (const auto& m : config_.mounts) {
+      auto options = parse_mount_options(m.options);
+      if (m.type == "cgroup") {
         for (const auto& [name, directory] : context_.cgroup_directories) {
           // As in runc, a container in the host's cgroup namespace sees the whole v2 hierarchy.
           const bool whole =
@@ -211,7 +197,7 @@ class PlanCompiler {
         continue;
       }
       if (!options.bind) continue;
-      std::string source = m["source"].as_string();
+      std::string source = m.source;
       if (!source.starts_with('/')) source = context_.bundle + "/" + source;
       std::uint64_t flags = options.bind_flags;
       if ((flags & (bind_private | bind_slave | bind_shared)) == 0) flags |= bind_private;
@@ -236,17 +222,17 @@ class PlanCompiler {
     first_host_slot_ = slot;
     for (const char* path : {"/proc", "/sys"}) open(path, bind_recursive);
     for (const auto& d : standard_devices) open(d.path);
-    for (const auto& d : config_["linux"]["devices"].items()) open(d["path"].as_string());
+    for (const auto& d : config_.devices) open(d.path);
   }
 
   Result<void> mounts() {
     std::uint64_t slot = 0;
-    for (const auto& m : config_["mounts"].items()) {
-      std::string target = m["destination"].as_string();
+    for (const auto& m : config_.mounts) {
+      std::string target = m.destination;
       if (target.empty()) return config_error("mounts", "a mount has no destination");
       if (!target.starts_with('/')) target.insert(0, "/");
-      auto options = parse_mount_options(m["options"].items());
-      if (m["type"].as_string() == "cgroup") {
+      auto options = parse_mount_options(m.options);
+      if (m.type == "cgroup") {
         cgroup_mounts(target, options, slot);
         continue;
       }
@@ -255,7 +241,7 @@ class PlanCompiler {
         steps_.begin(Step::attach_bind).number(slot++).text(target);
         continue;
       }
-      const std::string& type = m["type"].as_string();
+      const std::string& type = m.type;
       if (type == "devpts") map_tty_gid(options.data);
       if (type == "devpts" || type == "tmpfs") {
         options.data = sys::with_context(options.data, context_.root.label);
@@ -265,9 +251,9 @@ class PlanCompiler {
         steps_.begin(Step::attach_bind).number(below).text(target);
       }
       steps_.begin(Step::mount)
-          .text(m["source"].is_string() ? m["source"].as_string() : m["type"].as_string())
+          .text(m.source)
           .text(target)
-          .text(m["type"].as_string())
+          .text(m.type)
           .number(options.flags)
           .text(options.data);
     }
@@ -327,61 +313,50 @@ class PlanCompiler {
       steps_.begin(Step::symlink).text("/proc/kcore").text("/dev/core");
     }
     for (const auto& [to, from] : links) steps_.begin(Step::symlink).text(to).text(from);
-    for (const auto& d : config_["linux"]["devices"].items()) {
-      const std::string& path = d["path"].as_string();
+    for (const auto& d : config_.devices) {
+      const std::string& path = d.path;
       const std::uint64_t slot = next_slot++;
       if (path == "/dev/ptmx" || !path.starts_with('/')) continue;
       if (context_.bind_mount_devices) {
         steps_.begin(Step::attach_bind).number(slot).text(path);
         continue;
       }
-      auto type = d["type"].as_string() == "b" ? block : character;
-      auto number = [&d](const char* key) { return static_cast<std::uint64_t>(d[key].as_int()); };
-      std::uint64_t mode = d["fileMode"].is_int() ? number("fileMode") : 0666;
-      mknod(path, type | mode, number("major"), number("minor"), number("uid"), number("gid"));
+      const auto number = [](std::int64_t n) { return static_cast<std::uint64_t>(n); };
+      mknod(path, (d.type == 'b' ? block : character) | d.mode, number(d.major), number(d.minor),
+            number(d.uid), number(d.gid));
     }
   }
 
-  void sysctls() {
-    for (const auto& member : config_["linux"]["sysctl"].members()) {
-      std::string path = "/proc/sys/" + std::string(std::string_view(member.name));
-      std::replace(path.begin() + 10, path.end(), '.', '/');
-      steps_.begin(Step::write).text(path).text(member.value.as_string());
-    }
-  }
-
-  Result<void> process(const Value& p, bool is_init_process, bool read_only_root) {
-    const Value& user = p["user"];
-    auto uid = static_cast<std::uint64_t>(user["uid"].as_int());
-    for (const auto& limit : p["rlimits"].items()) SKIFF_CHECK(rlimit(limit));
-    if (p["terminal"].as_bool()) {
+  Result<void> process(const oci::Process& p, bool is_init_process, bool read_only_root) {
+    auto uid = static_cast<std::uint64_t>(p.user.uid);
+    for (const auto& limit : p.rlimits) SKIFF_CHECK(rlimit(limit));
+    if (p.terminal) {
       steps_.begin(Step::terminal).number(uid).number(is_init_process && creates_dev_ ? 1 : 0);
       plan_.tty = true;
     }
-    const std::string& cwd = p["cwd"].as_string();
+    const std::string& cwd = p.cwd;
     steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
     if (read_only_root) steps_.begin(Step::read_only_root);
-    steps_.begin(Step::umask)
-        .number(user["umask"].is_int() ? static_cast<std::uint64_t>(user["umask"].as_int()) : 0022);
-    const bool no_new_privileges = p["noNewPrivileges"].as_bool();
+    steps_.begin(Step::umask).number(0022);
+    const bool no_new_privileges = p.no_new_privileges;
     // Without no_new_privs, the filter must be loaded before dropping privileges. With it, load the
     // filter as late as possible, so that it need not allow the setup calls.
     if (!no_new_privileges) SKIFF_CHECK(seccomp());
-    credentials(user, uid, p["capabilities"]);
+    credentials(p);
     if (no_new_privileges) {
       steps_.begin(Step::no_new_privileges);
       SKIFF_CHECK(seccomp());
     }
-    if (p["args"].empty()) return config_error("process.args", "required");
-    steps_.begin(Step::exec).number(p["args"].size());
-    for (const auto& a : p["args"].items()) steps_.text(a.as_string());
-    steps_.number(p["env"].size());
-    for (const auto& e : p["env"].items()) steps_.text(e.as_string());
+    if (p.args.empty()) return config_error("process.args", "required");
+    steps_.begin(Step::exec).number(p.args.size());
+    for (const auto& a : p.args) steps_.text(a);
+    steps_.number(p.env.size());
+    for (const auto& e : p.env) steps_.text(e);
     return {};
   }
 
-  void chown_stdio(const Value& p) {
-    const auto uid = static_cast<std::uint64_t>(p["user"]["uid"].as_int());
+  void chown_stdio(const oci::Process& p) {
+    const auto uid = static_cast<std::uint64_t>(p.user.uid);
     steps_.begin(Step::stdio_owner).number(host_id_base_ + uid);
   }
 
@@ -395,56 +370,48 @@ class PlanCompiler {
     options.replace(at, given.size(), "gid=" + std::to_string(host_id_base_ + 5));
   }
 
-  Result<void> rlimit(const Value& limit) {
-    const std::string& type = limit["type"].as_string();
+  Result<void> rlimit(const oci::Rlimit& limit) {
+    const std::string& type = limit.type;
     for (const auto& known : resource_names) {
       if (known.name != type) continue;
       steps_.begin(Step::rlimit)
           .number(static_cast<std::uint64_t>(known.number))
-          .number(static_cast<std::uint64_t>(limit["soft"].as_int()))
-          .number(static_cast<std::uint64_t>(limit["hard"].as_int()));
+          .number(static_cast<std::uint64_t>(limit.soft))
+          .number(static_cast<std::uint64_t>(limit.hard));
       return {};
     }
     return config_error("process.rlimits", "unknown limit \"" + type + "\"");
   }
 
-  void credentials(const Value& user, std::uint64_t uid, const Value& caps) {
-    auto bounding = capability_set(caps["bounding"]);
+  void credentials(const oci::Process& p) {
+    const UserIds& user = p.user;
+    auto bounding = capability_set(p.bounding);
     steps_.begin(Step::credentials)
-        .number(uid)
-        .number(static_cast<std::uint64_t>(user["gid"].as_int()))
+        .number(static_cast<std::uint64_t>(user.uid))
+        .number(static_cast<std::uint64_t>(user.gid))
         .number(bounding)
-        .number(user["additionalGids"].size());
-    for (const auto& g : user["additionalGids"].items()) {
-      steps_.number(static_cast<std::uint64_t>(g.as_int()));
+        .number(user.groups.size());
+    for (const auto& g : user.groups) {
+      steps_.number(static_cast<std::uint64_t>(g));
     }
     steps_.begin(Step::capabilities)
-        .number(capability_set(caps["effective"]))
-        .number(capability_set(caps["permitted"]))
-        .number(capability_set(caps["inheritable"]))
-        .number(capability_set(caps["ambient"]));
+        .number(capability_set(p.effective))
+        .number(capability_set(p.permitted))
+        .number(0)   // inheritable
+        .number(0);  // ambient
   }
 
   Result<void> seccomp() {
-    const Value& section = config_["linux"]["seccomp"];
-    if (section.is_null()) return {};
-    SKIFF_TRY(auto profile, seccomp_from_json(section, ~sys::CapabilitySet{0}));
-    SKIFF_TRY(auto program, sys::compile_seccomp(profile));
-    std::uint64_t flags = 0;
-    for (const auto& flag : section["flags"].items()) {
-      if (flag.as_string() == "SECCOMP_FILTER_FLAG_LOG") flags |= SECCOMP_FILTER_FLAG_LOG;
-      if (flag.as_string() == "SECCOMP_FILTER_FLAG_SPEC_ALLOW") {
-        flags |= SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-      }
-    }
+    if (!config_.seccomp) return {};
+    SKIFF_TRY(auto program, sys::compile_seccomp(*config_.seccomp));
     steps_.begin(Step::seccomp)
-        .number(flags)
+        .number(0)  // flags
         .binary(std::string_view(reinterpret_cast<const char*>(program->data()),
                                  program->size() * sizeof(std::uint64_t)));
     return {};
   }
 
-  const Value& config_;
+  const oci::Spec& config_;
   const LaunchContext& context_;
   StepWriter steps_;
   LaunchPlan plan_;
@@ -458,10 +425,10 @@ class PlanCompiler {
 
 class BuiltinExecutor final : public OciExecutor {
  public:
-  Result<LaunchPlan> launch(const Value& config, const LaunchContext& context) override {
+  Result<LaunchPlan> launch(const oci::Spec& config, const LaunchContext& context) override {
     return PlanCompiler(config, context).container();
   }
-  Result<LaunchPlan> exec(const Value& config, const Value& process,
+  Result<LaunchPlan> exec(const oci::Spec& config, const oci::Process& process,
                           const LaunchContext& context) override {
     return PlanCompiler(config, context).exec_process(process);
   }

@@ -2,7 +2,6 @@
 
 #include <sys/mount.h>
 
-#include "skiff/api/value.hpp"
 #include "steps.hpp"
 
 namespace skiff::runtime {
@@ -50,10 +49,9 @@ constexpr KnownOption known_options[] = {
 
 }  // namespace
 
-MountOptions parse_mount_options(std::span<const api::Value> options) {
+MountOptions parse_mount_options(std::span<const std::string> options) {
   MountOptions out;
-  for (const auto& option : options) {
-    const std::string& text = option.as_string();
+  for (const std::string& text : options) {
     const KnownOption* known = std::find_if(std::begin(known_options), std::end(known_options),
                                             [&](const KnownOption& w) { return w.name == text; });
     if (known == std::end(known_options)) {

@@ -5,10 +5,6 @@
 #include <span>
 #include <string>
 
-namespace skiff::api {
-class Value;
-}
-
 namespace skiff::runtime {
 
 struct MountOptions {
@@ -18,6 +14,6 @@ struct MountOptions {
   std::string data;  // file system options, comma-separated
 };
 
-MountOptions parse_mount_options(std::span<const api::Value> options);
+MountOptions parse_mount_options(std::span<const std::string> options);
 
 }  // namespace skiff::runtime

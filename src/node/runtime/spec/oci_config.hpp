@@ -6,21 +6,10 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
 #include "skiff/lib/linux/selinux.hpp"
-#include "skiff/node/runtime/runtime.hpp"
-#include "spec/users.hpp"
+#include "spec/oci_spec.hpp"
 
 namespace skiff::runtime {
-
-struct HostDevice {
-  std::string path;  // in the container
-  char type = 'c';
-  std::int64_t major = 0, minor = 0;
-  std::uint32_t mode = 0666;
-  std::int64_t uid = 0, gid = 0;
-  std::string access = "rwm";
-};
 
 // The machine and pod properties that the configuration depends on.
 struct OciInputs {
@@ -40,8 +29,8 @@ struct OciInputs {
   UserIds user;
   std::vector<Mount> mounts;        // host paths resolved, sub paths included
   std::vector<HostDevice> devices;  // the container's, and all of the host's when privileged
-  api::Value seccomp;               // null: unconfined
-  std::string apparmor;             // a profile that the kernel has; "": none
+  std::optional<sys::SeccompProfile> seccomp;  // absent: unconfined
+  std::string apparmor;                        // a profile that the kernel has; "": none
   sys::SelinuxLabels selinux;
   std::vector<Mount> anonymous_volumes;  // for the image's VOLUME paths
   // May change, reorder or refuse `mounts` together with the pod's shared ones. May be empty.
@@ -52,10 +41,10 @@ struct OciInputs {
 const std::vector<std::string>& default_masked_paths();
 const std::vector<std::string>& default_readonly_paths();
 
-Result<api::Value> make_oci_config(const OciInputs& in);
+Result<oci::Spec> make_oci_config(const OciInputs& in);
 // The process object for a further process in the same container.
-api::Value make_exec_process(const api::Value& config, const std::vector<std::string>& command,
-                             bool tty);
+oci::Process make_exec_process(const oci::Spec& config, const std::vector<std::string>& command,
+                               bool tty);
 
 // Whether `path` is `directory` or below it. Both are normalized and have no trailing slash.
 bool is_within(const std::string& path, const std::string& directory);

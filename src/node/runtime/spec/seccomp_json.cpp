@@ -3,8 +3,6 @@
 namespace skiff::runtime {
 namespace {
 
-using api::Value;
-
 #if defined(__x86_64__)
 constexpr std::string_view native_arch = "amd64";
 constexpr std::string_view native_scmp = "SCMP_ARCH_X86_64";
@@ -16,115 +14,122 @@ constexpr std::string_view native_arch = "other";
 constexpr std::string_view native_scmp = "";
 #endif
 
-Value name_list(const std::vector<std::string>& list) {
-  Value out = Value::array();
-  for (const auto& s : list) out.push_back(s);
-  return out;
-}
+// The includes or excludes of a rule. Its minKernel is older than any kernel skiff runs on.
+struct RuleCondition {
+  std::vector<std::string> caps, arches;
 
-std::vector<std::string> name_list(const Value& list) {
-  std::vector<std::string> out;
-  for (const auto& item : list.items()) out.push_back(item.as_string());
-  return out;
-}
+  void json_fields(api::JsonFields& f) {
+    f("caps", caps);
+    f("arches", arches);
+  }
 
-// The result of evaluating an includes or excludes condition.
-struct Condition {
-  bool any_matches = false;
-  bool all_match = true;
+  // Whether one of its terms has this result.
+  bool has_term(bool result, sys::CapabilitySet capabilities) const {
+    for (const std::string& cap : caps) {
+      const auto number = sys::capability_number(cap);
+      if ((number && ((capabilities >> static_cast<unsigned>(*number)) & 1U) != 0) == result)
+        return true;
+    }
+    return !arches.empty() && (std::ranges::count(arches, native_arch) > 0) == result;
+  }
 };
 
-Condition evaluate(const Value& condition, sys::CapabilitySet capabilities) {
-  Condition c;
-  auto add_result = [&c](bool matches) {
-    c.any_matches |= matches;
-    c.all_match &= matches;
-  };
-  for (const auto& cap : condition["caps"].items()) {
-    auto number = sys::capability_number(cap.as_string());
-    add_result(number && ((capabilities >> static_cast<unsigned>(*number)) & 1U) != 0);
-  }
-  if (condition["arches"].size() > 0) {
-    auto arches = name_list(condition["arches"]);
-    add_result(std::find(arches.begin(), arches.end(), native_arch) != arches.end());
-  }
-  // "minKernel" is older than any kernel skiff runs on.
-  return c;
-}
+struct ConditionalRule {
+  std::optional<std::string> name;
+  RuleCondition includes, excludes;
 
-std::uint64_t unsigned_of(const Value& v) {
-  return v.is_int() ? static_cast<std::uint64_t>(v.as_int())
-                    : static_cast<std::uint64_t>(v.as_double());
-}
-
-std::optional<unsigned> optional_errno(const Value& v) {
-  if (!v.is_int()) return std::nullopt;
-  return static_cast<unsigned>(v.as_int());
-}
-
-sys::SeccompRule parse_rule(const Value& item) {
-  sys::SeccompRule rule;
-  rule.names = name_list(item["names"]);
-  if (item["name"].is_string()) rule.names.push_back(item["name"].as_string());
-  rule.action = item["action"].as_string();
-  rule.errno_ret = optional_errno(item["errnoRet"]);
-  for (const auto& a : item["args"].items()) {
-    sys::SeccompArg arg;
-    arg.index = static_cast<unsigned>(a["index"].as_int());
-    arg.value = unsigned_of(a["value"]);
-    arg.value_two = unsigned_of(a["valueTwo"]);
-    arg.op = a["op"].as_string();
-    rule.args.push_back(std::move(arg));
+  void json_fields(api::JsonFields& f) {
+    f("name", name);
+    f("includes", includes);
+    f("excludes", excludes);
   }
-  return rule;
-}
+};
+
+struct ArchitectureFamily {
+  std::string architecture;
+  std::vector<std::string> sub_architectures;
+
+  void json_fields(api::JsonFields& f) {
+    f("architecture", architecture);
+    f("subArchitectures", sub_architectures);
+  }
+};
+
+struct ProfileFile {
+  sys::SeccompProfile profile;
+  std::vector<ArchitectureFamily> arch_map;
+  std::vector<ConditionalRule> conditions;  // one for each of the profile's rules
+
+  void json_fields(api::JsonFields& f) {
+    f("archMap", arch_map);
+    f("syscalls", conditions);
+    f.visit(profile);
+  }
+};
+
+// The operand of a comparison has 64 bits. skiff writes it with a sign; others may not.
+struct SeccompOperand {
+  std::uint64_t& bits;
+
+  void json_fields(api::JsonFields& f) {
+    constexpr double kSignBit = 0x1p63;
+    if (!f.reading()) {
+      f.out() = static_cast<std::int64_t>(bits);
+    } else if (const double large = f.in().as_double(); !f.in().is_int() && large >= kSignBit) {
+      bits = large < 2 * kSignBit ? static_cast<std::uint64_t>(large) : UINT64_MAX;
+    } else {
+      bits = static_cast<std::uint64_t>(f.read_integer(INT64_MIN, INT64_MAX));
+    }
+  }
+};
 
 }  // namespace
 
-Value seccomp_to_json(const sys::SeccompProfile& profile) {
-  Value out = Value::object();
-  out.set("defaultAction", profile.default_action);
-  if (profile.default_errno_ret) out.set("defaultErrnoRet", *profile.default_errno_ret);
-  std::vector<std::string> architectures = {std::string(native_scmp)};
-  for (const auto& a : profile.architectures) architectures.push_back(a);
-  out.set("architectures", name_list(architectures));
-  Value& rules = out.set("syscalls", Value::array());
-  for (const auto& rule : profile.rules) {
-    Value& item = rules.push_back(Value::object());
-    item.set("names", name_list(rule.names));
-    item.set("action", rule.action);
-    if (rule.errno_ret) item.set("errnoRet", *rule.errno_ret);
-    if (rule.args.empty()) continue;
-    Value& args = item.set("args", Value::array());
-    for (const auto& a : rule.args) {
-      Value& arg = args.push_back(Value::object());
-      arg.set("index", a.index);
-      arg.set("value", static_cast<std::int64_t>(a.value));
-      if (a.value_two) arg.set("valueTwo", static_cast<std::int64_t>(a.value_two));
-      arg.set("op", a.op);
-    }
+Result<sys::SeccompProfile> seccomp_from_json(const api::Value& json,
+                                              sys::CapabilitySet capabilities) {
+  auto file = api::decode_record<ProfileFile>(json);
+  if (!file) return annotate(file.error(), "seccomp profile");
+  sys::SeccompProfile& profile = file->profile;
+  for (const ArchitectureFamily& family : file->arch_map) {
+    if (family.architecture != native_scmp) continue;
+    for (const std::string& a : family.sub_architectures) profile.architectures.push_back(a);
   }
-  return out;
-}
-
-Result<sys::SeccompProfile> seccomp_from_json(const Value& json, sys::CapabilitySet capabilities) {
-  sys::SeccompProfile profile;
-  profile.default_action = json["defaultAction"].as_string();
-  if (profile.default_action.empty()) {
-    return Error{Code::invalid, "seccomp profile: \"defaultAction\" is missing"};
+  auto condition = file->conditions.begin();
+  for (sys::SeccompRule& rule : std::exchange(profile.rules, {})) {
+    const auto& [name, includes, excludes] = *condition++;
+    if (includes.has_term(false, capabilities) || excludes.has_term(true, capabilities)) continue;
+    if (name) rule.names.push_back(*name);
+    profile.rules.push_back(std::move(rule));
   }
-  profile.default_errno_ret = optional_errno(json["defaultErrnoRet"]);
-  profile.architectures = name_list(json["architectures"]);
-  for (const auto& entry : json["archMap"].items()) {
-    if (entry["architecture"].as_string() != native_scmp) continue;
-    for (auto& a : name_list(entry["subArchitectures"])) profile.architectures.push_back(a);
-  }
-  for (const auto& item : json["syscalls"].items()) {
-    if (!item["includes"].empty() && !evaluate(item["includes"], capabilities).all_match) continue;
-    if (!item["excludes"].empty() && evaluate(item["excludes"], capabilities).any_matches) continue;
-    profile.rules.push_back(parse_rule(item));
-  }
-  return profile;
+  return std::move(profile);
 }
 
 }  // namespace skiff::runtime
+
+namespace skiff::sys {
+
+static void json_fields(api::JsonFields& f, SeccompArg& arg) {
+  f("index", arg.index);
+  f("value", runtime::SeccompOperand{arg.value});
+  f("valueTwo", runtime::SeccompOperand{arg.value_two});
+  f("op", arg.op);
+}
+
+static void json_fields(api::JsonFields& f, SeccompRule& rule) {
+  f("names", rule.names);
+  f("action", rule.action);
+  f("errnoRet", rule.errno_ret);
+  f.omit_empty("args", rule.args);
+}
+
+void json_fields(api::JsonFields& f, SeccompProfile& profile) {
+  f.required("defaultAction", profile.default_action);
+  f("defaultErrnoRet", profile.default_errno_ret);
+  f("architectures", profile.architectures);
+  f("syscalls", profile.rules);
+  // Only the document lists the native one.
+  if (f.reading()) std::erase(profile.architectures, runtime::native_scmp);
+  if (!f.reading()) f.object("architectures").out().push_back(runtime::native_scmp);
+}
+
+}  // namespace skiff::sys

@@ -63,7 +63,7 @@ TEST_CASE("ports beyond the limit of probes are reported as untested") {
   nodes[0].first_pod->host_addresses = {ip("192.0.2.1")};
   nodes[0].ingress_ports.assign(agent::kMaxProbes, {80, false, true, ""});
   const ProbePlan plan = plan_own_probes(nodes[0], {{ip("10.43.0.1"), 443}, {}});
-  CHECK(agent::ProbeRequest::parse(api::to_json(plan.request.to_value())).has_value());
+  CHECK(agent::ProbeRequest::parse(api::record_json(plan.request)).has_value());
   REQUIRE(plan.skipped.size() == 1);
   CHECK(plan.skipped[0].outcome == Measurement::Outcome::unknown);
 }
@@ -71,9 +71,9 @@ TEST_CASE("ports beyond the limit of probes are reported as untested") {
 TEST_CASE("a node cannot choose the URL to which its probes are sent") {
   agent::TestPodInfo info;
   info.id = "0a-1b";
-  CHECK(agent::TestPodInfo::parse(info.to_value()).has_value());
+  CHECK(api::decode_record<agent::TestPodInfo>(api::encode_record(info)).has_value());
   info.id = "../../../namespaces/default";
-  CHECK_FALSE(agent::TestPodInfo::parse(info.to_value()).has_value());
+  CHECK_FALSE(api::decode_record<agent::TestPodInfo>(api::encode_record(info)).has_value());
 }
 
 }  // namespace

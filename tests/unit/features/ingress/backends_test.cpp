@@ -118,9 +118,9 @@ TEST_CASE("a waiting request fails once its endpoint stops accepting connections
 TEST_CASE("endpoints that failed or were tried are picked last") {
   test::Loop loop;
   Backends backends(loop.env);
-  api::Value pools;
-  pools.set("web", to_value(Pool{.endpoints = {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"}}));
-  pools.set("empty", to_value(Pool{}));
+  Updates<Pool> pools;
+  pools["web"] = Pool{.endpoints = {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"}};
+  pools["empty"] = Pool{};
   backends.update(pools);
   using Names = std::set<std::string>;
   const auto picked = [&](const Names& tried) {

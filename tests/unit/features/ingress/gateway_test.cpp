@@ -87,9 +87,11 @@ struct GatewayCluster {
   // The route that a node chooses, after the transfer to the proxy.
   std::string served(std::uint16_t port, const std::string& host, const std::string& path) const {
     std::vector<Route> routes;
-    for (const Route& r : node.routes) routes.push_back(route_from(to_value(r)));
+    for (const Route& r : node.routes)
+      routes.push_back(api::decode_record<Route>(api::encode_record(r)).value());
     std::vector<GatewayListener> listeners;
-    for (const auto& l : node.listeners) listeners.push_back(listener_from(to_value(l)));
+    for (const auto& l : node.listeners)
+      listeners.push_back(api::decode_record<GatewayListener>(api::encode_record(l)).value());
     CHECK((routes == node.routes && listeners == node.listeners));
     const Router router(std::move(routes), std::move(listeners));
     http::Request request;

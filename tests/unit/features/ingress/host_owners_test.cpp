@@ -70,8 +70,9 @@ struct Objects {
     conflicts = hosts.conflicts.size();
     IngressPlan served = plan_ingresses(ingresses, hosts.owners);
     std::ranges::move(served.routes, std::back_inserter(all.routes));
-    for (Route& one : all.routes) one = route_from(to_value(one));
-    for (auto& [host, owner] : served.owners.hosts) owner = host_owner_from(to_value(owner));
+    for (Route& one : all.routes) one = api::decode_record<Route>(api::encode_record(one)).value();
+    for (auto& [host, owner] : served.owners.hosts)
+      owner = api::decode_record<HostOwner>(api::encode_record(owner)).value();
     router.emplace(all.routes, all.listeners, served.owners);
   }
   // The key of the object that serves the request, or else the status.

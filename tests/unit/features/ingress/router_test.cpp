@@ -185,9 +185,9 @@ TEST_CASE("routes and certificates round-trip through the control protocol") {
   r.rewrite = PathChange{false, "/z"};
   r.new_host = "inner";
   r.timeout = 1500;
-  CHECK(route_from(to_value(r)) == r);
+  CHECK(api::decode_record<Route>(api::encode_record(r)).value() == r);
   const ServerIdentity i{{443}, {"a.example"}, "certificate", "key"};
-  CHECK(identity_from(to_value(i)) == i);
+  CHECK(api::decode_record<ServerIdentity>(api::encode_record(i)).value() == i);
 }
 
 TEST_CASE("regular expressions are for whole paths and values") {

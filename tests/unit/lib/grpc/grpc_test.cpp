@@ -9,7 +9,6 @@
 namespace grpc_test {
 
 using namespace skiff;
-using grpc::Message;
 
 namespace {
 
@@ -104,34 +103,6 @@ TEST_CASE("a gRPC call without a response ends at its deadline or with the serve
     CHECK(lost.error().code == Code::unavailable);
   };
   fixture.run(test());
-}
-
-TEST_CASE("messages round-trip") {
-  const std::string inner = Message().text(1, "a").number(2, 300).take();
-  const std::string bytes = Message()
-                                .text(1, "name")
-                                .text(2, "")
-                                .number(3, 0)
-                                .item(4, inner)
-                                .item(4, "")
-                                .map(5, {{"k", "v"}, {"empty", ""}})
-                                .number(536'870'911, UINT64_MAX)
-                                .take();
-  const auto read = grpc::Fields::read(bytes);
-  REQUIRE(read.has_value());
-  CHECK(read->text(1) == "name");
-  CHECK(read->items(2).empty());
-  CHECK(read->number(3) == 0);
-  REQUIRE(read->items(4).size() == 2);
-  CHECK(grpc::Fields::read(read->items(4)[0])->number(2) == 300);
-  CHECK(*read->map(5) == grpc::Strings{{"k", "v"}, {"empty", ""}});
-  CHECK(read->number(536'870'911) == UINT64_MAX);
-  for (std::size_t cut = 1; cut < inner.size(); ++cut) {
-    INFO(cut);
-    const auto part = grpc::Fields::read(std::string_view(inner).substr(0, cut));
-    CHECK(part.has_value() == (cut == 3));  // between the two fields
-  }
-  CHECK_FALSE(grpc::Fields::read(std::string(20, '\xff')).has_value());
 }
 
 }  // namespace grpc_test

@@ -90,7 +90,7 @@ spec:
 }
 
 TEST_CASE("CDI devices add their container edits") {
-  const std::vector<Value> documents = {api::parse_yaml(R"(
+  const auto yaml = api::parse_yaml(R"(
 cdiVersion: 0.6.0
 kind: vendor.test/gpu
 containerEdits: {env: [DRIVER=1]}
@@ -104,8 +104,8 @@ devices:
   containerEdits:
     hooks: [{hookName: createContainer, path: /bin/x}]
     mounts: [{hostPath: /lib/x, containerPath: /usr/x}]
-)")
-                                            .value()};
+)");
+  const std::vector documents = {api::decode_record<CdiSpec>(yaml.value()).value()};
   DeviceEdits edits;
   REQUIRE(add_cdi_device(documents, "vendor.test/gpu=zero", edits).has_value());
   const std::vector<std::pair<std::string, std::string>> env = {

@@ -55,8 +55,8 @@ TEST_CASE("configurations round-trip through files") {
   s.resources.memory_limit_bytes = -1;
   s.host_network = true;
   s.sysctls = {{"net.core.somaxconn", "1"}};
-  auto s2 = sandbox_config(to_value(s));
-  CHECK(to_value(s2) == to_value(s));
+  auto s2 = api::decode_record<SandboxConfig>(api::encode_record(s)).value();
+  CHECK(api::encode_record(s2) == api::encode_record(s));
   CHECK(s2.dns->searches == s.dns->searches);
   CHECK(s2.host_network);
   CHECK(s2.shm_size_bytes == 64 << 20);
@@ -74,8 +74,8 @@ TEST_CASE("configurations round-trip through files") {
   c.image_config.entrypoint = {"/e"};
   c.image_config.stop_signal = "SIGQUIT";
   c.tty = true;
-  auto c2 = container_config(to_value(c));
-  CHECK(to_value(c2) == to_value(c));
+  auto c2 = api::decode_record<ContainerConfig>(api::encode_record(c)).value();
+  CHECK(api::encode_record(c2) == api::encode_record(c));
   CHECK(c2.security.run_as_user == 0);
   CHECK(!c2.security.run_as_group);
   CHECK(c2.security.masked_paths == std::vector<std::string>{});
@@ -84,8 +84,8 @@ TEST_CASE("configurations round-trip through files") {
   CHECK(c2.mounts[0].propagation == Propagation::bidirectional);
   CHECK(c2.log_max_bytes == c.log_max_bytes);
   // Records from another version, and absent records.
-  CHECK(sandbox_config(api::Value()).qos_class == "besteffort");
-  CHECK(container_config(*api::parse_json(R"({"name": "x", "future": {"y": [1]}})")).name == "x");
+  CHECK(api::decode_record<SandboxConfig>(api::Value())->qos_class == "besteffort");
+  CHECK(api::parse_record<ContainerConfig>(R"({"name": "x", "future": {"y": [1]}})")->name == "x");
 }
 
 TEST_CASE("exit records") {

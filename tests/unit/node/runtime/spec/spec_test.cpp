@@ -46,11 +46,13 @@ struct Fixture {
   Value config() {
     auto created = make_oci_config(in);
     if (!created) FAIL(created.error().message);
-    return std::move(*created);
+    return api::encode_record(*created);
   }
+  // As after a restart, when it is read from config.json.
+  oci::Spec spec() { return api::decode_record<oci::Spec>(config()).value(); }
   // Compiles the plan into `last`, and returns the kinds of its steps.
   std::vector<Step> steps() {
-    auto plan = make_builtin_executor()->launch(config(), context);
+    auto plan = make_builtin_executor()->launch(spec(), context);
     if (!plan) FAIL(plan.error().message);
     last = std::move(*plan);
     std::vector<Step> out;
@@ -194,9 +196,8 @@ TEST_CASE("mount options") {
       {{"defaults"}, 0, 0, ""},
   };
   for (const auto& row : rows) {
-    Value list = Value::array();
-    for (const char* w : row.words) list.push_back(w);
-    auto options = parse_mount_options(list.items());
+    const std::vector<std::string> list(row.words.begin(), row.words.end());
+    auto options = parse_mount_options(list);
     CHECK(options.flags == row.flags);
     CHECK(options.bind_flags == row.bind_flags);
     CHECK(options.data == row.data);
@@ -290,7 +291,7 @@ TEST_CASE("the OCI configuration of containers with extra privileges") {
 TEST_CASE("steps come in an order that is safe") {
   Fixture f;
   f.container.security.read_only_root = true;
-  f.in.seccomp = seccomp_to_json(sys::default_seccomp_profile(sys::default_capabilities()));
+  f.in.seccomp = sys::default_seccomp_profile(sys::default_capabilities());
   f.in.mounts = {{"/vol", "/host/vol", "", false, false, false, Propagation::none}};
   f.context.canonical_sources = {"/host/vol"};
   auto steps = f.steps();
@@ -363,7 +364,7 @@ TEST_CASE("invalid OCI configurations are rejected") {
   auto refused = [&](const char* section, const char* key, Value v) {
     Value c = f.config();
     c.member(section).set(key, std::move(v));
-    auto plan = executor->launch(c, f.context);
+    auto plan = executor->launch(api::decode_record<oci::Spec>(c).value(), f.context);
     return plan.has_error() && plan.error().code == Code::invalid;
   };
   CHECK(refused("linux", "namespaces", Value::array()));
@@ -376,12 +377,12 @@ TEST_CASE("invalid OCI configurations are rejected") {
 
 TEST_CASE("an exec process inherits the container's settings") {
   Fixture f;
-  f.in.seccomp = seccomp_to_json(sys::default_seccomp_profile(sys::default_capabilities()));
-  Value c = f.config();
-  Value p = make_exec_process(c, {"ls", "-l"}, true);
-  CHECK(joined(p["args"]) == "ls -l");
-  CHECK(p["terminal"].as_bool());
-  CHECK(joined(p["env"]).ends_with("TERM=xterm"));
+  f.in.seccomp = sys::default_seccomp_profile(sys::default_capabilities());
+  const oci::Spec c = f.spec();
+  const oci::Process p = make_exec_process(c, {"ls", "-l"}, true);
+  CHECK(p.args == oci::Strings{"ls", "-l"});
+  CHECK(p.terminal);
+  CHECK(p.env.back() == "TERM=xterm");
   auto plan = make_builtin_executor()->exec(c, p, f.context);
   REQUIRE(plan.has_value());
   std::vector<Step> steps;
@@ -399,7 +400,7 @@ TEST_CASE("an exec process inherits the container's settings") {
 
 TEST_CASE("seccomp profiles as JSON") {
   auto profile = sys::default_seccomp_profile(sys::default_capabilities());
-  auto again = seccomp_from_json(seccomp_to_json(profile), ~sys::CapabilitySet{0});
+  auto again = seccomp_from_json(api::encode_record(profile), ~sys::CapabilitySet{0});
   REQUIRE(again.has_value());
   CHECK(*sys::compile_seccomp(profile) != nullptr);
   CHECK(**sys::compile_seccomp(profile) == **sys::compile_seccomp(*again));

@@ -1,0 +1,105 @@
+#include "spec/oci_spec.hpp"
+
+#include "spec/seccomp_json.hpp"
+
+namespace skiff::sys {
+
+static void json_fields(api::JsonFields& f, DeviceRule& rule) {
+  f("allow", rule.allow);
+  f("access", rule.access);
+  if (f.reading() || rule.type != 'a') f("type", rule.type);
+  if (f.reading() || rule.major >= 0) f("major", rule.major);
+  if (f.reading() || rule.minor >= 0) f("minor", rule.minor);
+}
+
+}  // namespace skiff::sys
+
+namespace skiff::runtime {
+
+static void json_fields(api::JsonFields& f, HostDevice& d) {
+  f("path", d.path);
+  f("type", d.type);
+  f("major", d.major);
+  f("minor", d.minor);
+  f("fileMode", d.mode);
+  f("uid", d.uid);
+  f("gid", d.gid);
+}
+
+static void json_fields(api::JsonFields& f, UserIds& user) {
+  f.required("uid", user.uid);
+  f.required("gid", user.gid);
+  f("additionalGids", user.groups);
+}
+
+namespace oci {
+
+static void json_fields(api::JsonFields& f, Rlimit& limit) {
+  f("type", limit.type);
+  f("soft", limit.soft);
+  f("hard", limit.hard);
+}
+
+static void json_fields(api::JsonFields& f, Process& p) {
+  f.omit_empty("terminal", p.terminal);
+  f.required("user", p.user);
+  f("args", p.args);
+  f("env", p.env);
+  f("cwd", p.cwd);
+  f.object("capabilities")("bounding", p.bounding);
+  f.object("capabilities")("effective", p.effective);
+  f.object("capabilities")("permitted", p.permitted);
+  f.omit_empty("rlimits", p.rlimits);
+  f("noNewPrivileges", p.no_new_privileges);
+  f("oomScoreAdj", p.oom_score_adj);
+  f.omit_empty("apparmorProfile", p.apparmor_profile);
+  f.omit_empty("selinuxLabel", p.selinux_label);
+}
+
+static void json_fields(api::JsonFields& f, Mount& mount) {
+  f("destination", mount.destination);
+  f("type", mount.type);
+  f("source", mount.source);
+  f("options", mount.options);
+}
+
+static void json_fields(api::JsonFields& f, Namespace& ns) {
+  f("type", ns.type);
+  f.omit_empty("path", ns.path);
+}
+
+static void json_fields(api::JsonFields& f, IdMapping& ids) {
+  f("containerID", ids.container_id);
+  f("hostID", ids.host_id);
+  f("size", ids.size);
+}
+
+void json_fields(api::JsonFields& f, Spec& spec) {
+  f("ociVersion", std::string("1.0.2"));
+  f.object("root")("path", std::string("rootfs"));
+  f.object("root")("readonly", spec.read_only_root);
+  f.required("process", spec.process);
+  f("mounts", spec.mounts);
+  f("annotations", spec.annotations);
+  api::JsonFields os = f.object("linux");
+  os("namespaces", spec.namespaces);
+  os.omit_empty("uidMappings", spec.uid_mappings);
+  os.omit_empty("gidMappings", spec.gid_mappings);
+  os("cgroupsPath", spec.cgroups_path);
+  os.omit_empty("mountLabel", spec.mount_label);
+  os.omit_empty("devices", spec.devices);
+  os("seccomp", spec.seccomp);
+  os.omit_empty("maskedPaths", spec.masked_paths);
+  os.omit_empty("readonlyPaths", spec.readonly_paths);
+  api::JsonFields resources = os.object("resources");
+  resources("devices", spec.device_rules);
+  Resources& r = spec.resources;
+  if (r.memory_limit_bytes) resources.object("memory")("limit", r.memory_limit_bytes);
+  if (r.cpu_shares) resources.object("cpu")("shares", r.cpu_shares);
+  if (r.cpu_quota_us) resources.object("cpu")("quota", r.cpu_quota_us);
+  if (r.cpu_quota_us) resources.object("cpu")("period", r.cpu_period_us);
+  if (r.pids_limit) resources.object("pids")("limit", r.pids_limit);
+}
+
+}  // namespace oci
+}  // namespace skiff::runtime

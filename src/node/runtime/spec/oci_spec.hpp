@@ -1,0 +1,74 @@
+// The part of a bundle's config.json that skiff writes and executes (OCI runtime-spec 1.0,
+// config.md and config-linux.md).
+#pragma once
+
+#include "skiff/api/record.hpp"
+#include "skiff/lib/linux/security.hpp"
+#include "skiff/node/runtime/runtime.hpp"
+#include "spec/users.hpp"
+
+namespace skiff::runtime {
+
+struct HostDevice {
+  std::string path;  // in the container
+  char type = 'c';
+  std::int64_t major = 0, minor = 0;
+  std::uint32_t mode = 0666;
+  std::int64_t uid = 0, gid = 0;
+  std::string access = "rwm";
+};
+
+namespace oci {
+
+using Strings = std::vector<std::string>;
+
+struct Rlimit {
+  std::string type;
+  std::int64_t soft = 0, hard = 0;  // -1: unlimited
+};
+
+struct Process {
+  bool terminal = false;
+  UserIds user;
+  Strings args, env;
+  std::string cwd;
+  Strings bounding, effective, permitted;  // capabilities
+  std::vector<Rlimit> rlimits;
+  bool no_new_privileges = false;
+  std::int64_t oom_score_adj = 0;
+  std::string apparmor_profile, selinux_label;
+};
+
+struct Mount {
+  std::string destination, type, source;
+  Strings options;
+};
+
+struct Namespace {
+  std::string type;
+  std::string path;  // "": a new one
+};
+
+struct IdMapping {
+  std::int64_t container_id = 0, host_id = 0, size = 0;
+};
+
+struct Spec {
+  Process process;
+  bool read_only_root = false;
+  std::vector<Mount> mounts;
+  StringMap annotations;
+  std::vector<Namespace> namespaces;
+  std::vector<IdMapping> uid_mappings, gid_mappings;
+  std::string cgroups_path, mount_label;
+  std::vector<sys::DeviceRule> device_rules;
+  Resources resources;  // only written, for other tools
+  std::vector<HostDevice> devices;
+  std::optional<sys::SeccompProfile> seccomp;
+  Strings masked_paths, readonly_paths;
+};
+
+void json_fields(api::JsonFields& f, Spec& spec);
+
+}  // namespace oci
+}  // namespace skiff::runtime
