@@ -64,7 +64,6 @@ void check_certificate(Authority& authority, std::string_view der) {
   (void)certificate->issuer_name();
   (void)certificate->dns_names();
   (void)certificate->ip_addresses();
-  (void)certificate->serial();
   (void)certificate->renew_at();
   (void)certificate->public_key().id();
   (void)pki::verify_chain(certificate->to_pem(), authority.ca.certificate().to_pem(),

@@ -306,7 +306,6 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host,
 
 void TlsContext::describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info) const {
   info.tls_version = SSL_get_version(&ssl);
-  info.tls_cipher = SSL_get_cipher_name(&ssl);
   if (!certificate_requests_.empty()) return describe_requested_certificate(ssl, info);
   X509* peer = SSL_get0_peer_certificate(&ssl);
   if (peer == nullptr) return;

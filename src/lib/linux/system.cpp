@@ -182,9 +182,6 @@ class RealSystem final : public System {
     return checked(::syscall(SYS_clone3, &args, sizeof args));
   }
   int pidfd_open(pid_t pid) override { return checked(::syscall(SYS_pidfd_open, pid, 0)); }
-  int pidfd_signal(int pidfd, int signal) override {
-    return checked(::syscall(SYS_pidfd_send_signal, pidfd, signal, nullptr, 0));
-  }
   int kill(pid_t pid, int signal) override { return checked(::kill(pid, signal)); }
 
   // The raw calls: glibc's wrappers signal every thread, which a forked child must not try.

@@ -194,11 +194,6 @@ WallTime Certificate::not_before() const { return time_of(X509_get0_notBefore(im
 WallTime Certificate::not_after() const { return time_of(X509_get0_notAfter(impl_->x509.get())); }
 bool Certificate::is_authority() const { return X509_check_ca(impl_->x509.get()) == 1; }
 
-std::string Certificate::serial() const {
-  const ASN1_INTEGER* number = X509_get0_serialNumber(impl_->x509.get());
-  return to_hex(string_of(number));
-}
-
 std::string Certificate::fingerprint() const { return sha256_hex(der()); }
 
 PublicKey Certificate::public_key() const {

@@ -250,7 +250,7 @@ Task<void> Proxy::State::watch_sysctls() {
     co_await env.clock->sleep_for(kSysctlPeriod);
     if (statistics.rebuilds == 0 || !failure.empty()) continue;
     if (owners.needs_listeners()) co_await update_owners();
-    const bool localnet = options.localhost_node_ports && !tables.front().v6();
+    const bool localnet = !tables.front().v6();
     const std::vector<std::string> restored =
         co_await env.blocking->run([localnet] { return apply_sysctls(localnet, false); });
     if (restored.empty()) continue;
@@ -362,10 +362,9 @@ Task<bool> Proxy::State::sync() {
   co_await update_services();
   update_pods();
   const bool full_sync = std::exchange(rebuild, false);
-  statistics.service_ports = statistics.endpoints = 0;
+  statistics.service_ports = 0;
   for (const Table& t : tables) {
     statistics.service_ports += t.service_ports();
-    statistics.endpoints += t.endpoints();
   }
   bool done = true;
   if (userspace_proxy) {
@@ -453,8 +452,7 @@ Task<bool> Proxy::State::write(Table* table, bool full_sync) {
 }
 
 Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
-  const std::size_t operations = batch.operations();
-  const bool localnet = full_sync && !v6 && options.localhost_node_ports;
+  const bool localnet = full_sync && !v6;
   const std::int64_t entries = conntrack_entries(options, ::sysconf(_SC_NPROCESSORS_ONLN));
   auto work = [kernel = kernel, batch = std::move(batch), full_sync, localnet, entries]() mutable {
     auto done = kernel->apply(std::move(batch));
@@ -466,15 +464,12 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
   };
   auto done = co_await env.blocking->run(std::move(work));
   if (done) {
-    ++statistics.transactions;
     if (full_sync) ++statistics.rebuilds;
     statistics.last_bytes = *done;
-    statistics.last_operations = operations;
     if (!failure.empty()) log::info("proxy", "Service rule sync recovered");
     failure.clear();
     co_return true;
   }
-  ++statistics.failures;
   if (failures != nullptr) failures->add();
   // An incremental change fails if another program flushed the table, which a rebuild repairs.
   const auto level = full_sync ? log::Level::error : log::Level::warn;

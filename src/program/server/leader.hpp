@@ -30,7 +30,6 @@ class Leader {
   void start();
   // Stops all components. After start(), must complete before destruction.
   Task<void> stop();
-  bool leading() const noexcept { return components_ != nullptr; }
 
  private:
   struct Components;

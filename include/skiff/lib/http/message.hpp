@@ -124,7 +124,6 @@ struct ConnectionInfo {
   std::string local_address;
   std::uint16_t local_port = 0;
   std::string tls_version;  // "TLSv1.3"; "" for plain text
-  std::string tls_cipher;
   std::optional<ClientCertificate> client_certificate;
   // Why a presented client certificate was rejected. The client may still authenticate by other
   // means.

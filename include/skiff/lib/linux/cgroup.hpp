@@ -52,8 +52,7 @@ struct CgroupLimits {
   std::int64_t cpu_quota_us = 0;  // -1: unlimited
   std::uint64_t cpu_period_us = 100'000;
   std::int64_t memory_bytes = 0;  // -1: unlimited; no additional swap is allowed
-  std::int64_t memory_min_bytes = 0;
-  std::int64_t pids = 0;  // -1: unlimited
+  std::int64_t pids = 0;          // -1: unlimited
   // Huge page size -> limit, both in bytes. Sizes that are not listed get a limit of zero.
   std::map<std::int64_t, std::int64_t> huge_pages;
   // With v2, an OOM kill ends all processes of the group. For a pod's group, that would include the

@@ -64,7 +64,6 @@ class RulesetState {
   // Replaces the entries of `owner`; empty `items` removes the owner. If owners disagree about a
   // slot, the first by name wins.
   void set(const std::string& owner, Items items);
-  bool has(const std::string& owner) const { return owners_.contains(owner); }
 
   // Returns the net changes since the last call.
   Changes take_changes();

@@ -68,7 +68,7 @@ class Rule {
                       std::uint32_t checksum_offset);
   Rule& meta(Meta key, Reg to);
   Rule& set_meta(Meta key, Reg from);
-  Rule& ct_state(Reg to);  // bits: kCtInvalid, kCtEstablished, kCtRelated, kCtNew
+  Rule& ct_state(Reg to);  // bits: kCtEstablished, kCtRelated, kCtNew
   Rule& compare(Compare op, Reg reg, ByteView value);
   Rule& compare_u32(Compare op, Reg reg, std::uint32_t host_order);
   // to = (from & mask) ^ flip, over mask.size() bytes.
@@ -104,7 +104,6 @@ class Rule {
   std::string comment_;
 };
 
-inline constexpr std::uint32_t kCtInvalid = 1;
 inline constexpr std::uint32_t kCtEstablished = 2;
 inline constexpr std::uint32_t kCtRelated = 4;
 inline constexpr std::uint32_t kCtNew = 8;

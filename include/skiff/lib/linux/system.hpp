@@ -72,7 +72,6 @@ class System {
   // only make system calls.
   virtual pid_t fork_into(std::uint64_t flags, int cgroup_fd, int* pidfd) = 0;
   virtual int pidfd_open(pid_t pid) = 0;
-  virtual int pidfd_signal(int pidfd, int signal) = 0;
   virtual int kill(pid_t pid, int signal) = 0;
 
   // Credentials and limits.

@@ -51,7 +51,6 @@ class Certificate {
   WallTime not_before() const;
   WallTime not_after() const;
   bool is_authority() const;
-  std::string serial() const;       // hex
   std::string fingerprint() const;  // SHA-256 of the DER form, hex
   PublicKey public_key() const;
 

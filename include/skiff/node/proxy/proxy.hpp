@@ -46,11 +46,9 @@ struct Options {
   // families. Empty: IPv4 only, without masquerading.
   netlink::Ranges cluster_cidr;
   std::string table = "skiff-proxy";
-  // Serves node ports on 127.0.0.1 too (not on ::1, which the kernel never routes out). Sets
-  // net.ipv4.conf.all.route_localnet, and drops packets for 127.0.0.0/8 from other links so that
-  // nothing else is exposed.
-  bool localhost_node_ports = true;
   // Node ports are served only on the host's addresses in these ranges. Empty: on all.
+  // That includes 127.0.0.1 (not ::1, which the kernel never routes out), for which the proxy sets
+  // route_localnet, and drops packets for 127.0.0.0/8 from other links.
   std::vector<netlink::Prefix> node_port_ranges;
   // As in kube-proxy: the host's conntrack table is enlarged to the greater of `conntrack_min` and
   // `conntrack_max_per_core` entries for each core, unless the latter is 0.
@@ -62,13 +60,9 @@ struct Options {
 };
 
 struct Statistics {
-  std::uint64_t transactions = 0;
   std::uint64_t rebuilds = 0;
-  std::uint64_t failures = 0;
-  std::size_t last_bytes = 0;       // of the last transaction's datagram
-  std::size_t last_operations = 0;  // nf_tables messages in it
+  std::size_t last_bytes = 0;  // of the last transaction's datagram
   std::size_t service_ports = 0;
-  std::size_t endpoints = 0;
 };
 
 class Proxy {

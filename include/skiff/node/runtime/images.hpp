@@ -273,8 +273,6 @@ class ImageStore final : public ImageService {
   // archive's only image. The returned images list only the tags from this import. Checks the
   // content of layers that are already present, and replaces damaged ones.
   Task<Result<std::vector<Image>>> import_archive(std::string path, std::string name = "");
-  // The same from a descriptor, which stays open.
-  Task<Result<std::vector<Image>>> import_archive(int fd, std::string name = "");
 
   Task<Result<void>> tag(std::string ref, std::string new_name);
   // Untags an image. Removing the last name, or removing by ID, deletes the image and its unshared

@@ -42,9 +42,8 @@ struct Resources {
   std::uint64_t cpu_shares = 0;   // cgroup v1 scale, 2..262144; v2's weight is derived
   std::int64_t cpu_quota_us = 0;  // per cpu_period_us; -1: unlimited
   std::uint64_t cpu_period_us = 100'000;
-  std::int64_t memory_limit_bytes = 0;    // -1: unlimited
-  std::int64_t memory_request_bytes = 0;  // v2 memory.min when MemoryQoS asks for it; else 0
-  std::int64_t pids_limit = 0;            // -1: unlimited
+  std::int64_t memory_limit_bytes = 0;  // -1: unlimited
+  std::int64_t pids_limit = 0;          // -1: unlimited
   std::int64_t oom_score_adj = 0;
   StringMap huge_pages;  // as in the pod, "2Mi" -> "100Mi"; other sizes get zero
 };

@@ -36,7 +36,6 @@ class Writer {
     protozero::add_varint_to_buffer(&out_, size);
   }
 
-  std::size_t size() const noexcept { return out_.size(); }
   std::string take() { return std::move(out_); }
 
  private:

@@ -134,9 +134,6 @@ Result<void> CgroupsImpl::set_memory_v2(const std::string& dir, const CgroupLimi
     system_.write_file((dir + "/memory.swap.max").c_str(), no_swap ? "0" : "max");
   }
   if (limits.oom_kills_group) SKIFF_CHECK(write(dir + "/memory.oom.group", "1"));
-  if (limits.memory_min_bytes > 0) {
-    SKIFF_CHECK(write(dir + "/memory.min", std::to_string(limits.memory_min_bytes)));
-  }
   return {};
 }
 

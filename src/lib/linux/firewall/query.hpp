@@ -15,7 +15,6 @@ class Attributes {
   explicit Attributes(ByteView bytes);
   static Attributes of_message(ByteView payload);  // skips the nfgenmsg header
 
-  bool has(std::uint16_t type) const { return values_.at(type).data() != nullptr; }
   // A missing attribute reads as empty or 0.
   ByteView bytes(std::uint16_t type) const { return values_.at(type); }
   std::string text(std::uint16_t type) const;

@@ -55,8 +55,6 @@ class CsiDriver {
   CsiDriver(Env env, std::string name, std::string socket)
       : env_(env), name_(std::move(name)), socket_(std::move(socket)) {}
 
-  const std::string& name() const noexcept { return name_; }
-  const std::string& socket() const noexcept { return socket_; }
   bool has_capability(CsiCapability capability) const { return capabilities_.contains(capability); }
 
   // Queries the driver's capabilities and node information. Call first.

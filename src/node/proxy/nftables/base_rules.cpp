@@ -113,7 +113,7 @@ void write_services(nft::Batch& batch, const Options& options, const IpHeader& i
   }
   write_frontend_rules(batch, ip, cluster, FrontendKind::service_ips, FrontendKind::local_ips);
   // Packets from ::1 cannot leave the host, regardless of sysctls.
-  if (!options.localhost_node_ports || ip.v6) {
+  if (ip.v6) {
     Rule loopback;
     nft::match_range(loopback, ip.destination, loopback_of(ip.v6), Compare::eq, kScratch);
     batch.add_rule("services", loopback.verdict(ret()));
@@ -196,7 +196,7 @@ void write_guards(nft::Batch& batch, const Options& options, const IpHeader& ip)
   only_new(firewall);
   load_frontend(firewall, ip).verdict_map("firewalled", kKey);
   batch.add_rule("firewall", firewall);
-  if (!options.localhost_node_ports || ip.v6) return;
+  if (ip.v6) return;
   batch.add_chain("localnet", BaseChain{"filter", Hook::prerouting, nft::kPriorityRaw});
   Rule guard;
   netlink::Bytes lo(16, 0);

@@ -95,7 +95,6 @@ void visit_resources(Visit&& f, R& r) {
   f("cpuQuota", r.cpu_quota_us);
   f("cpuPeriod", r.cpu_period_us);
   f("memoryLimit", r.memory_limit_bytes);
-  f("memoryRequest", r.memory_request_bytes);
   f("pidsLimit", r.pids_limit);
   f("oomScoreAdj", r.oom_score_adj);
   f("hugePages", r.huge_pages);

@@ -118,7 +118,6 @@ sys::CgroupLimits cgroup_limits(const Resources& r) {
   limits.cpu_quota_us = r.cpu_quota_us;
   limits.cpu_period_us = r.cpu_period_us;
   limits.memory_bytes = r.memory_limit_bytes;
-  limits.memory_min_bytes = r.memory_request_bytes;
   limits.pids = r.pids_limit;
   for (const auto& [size, amount] : r.huge_pages) {
     const auto page = api::Quantity::parse(size);

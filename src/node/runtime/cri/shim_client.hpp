@@ -59,7 +59,6 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
 
   bool connected() const noexcept { return connected_; }
   void close();
-  const Executor& executor() const noexcept { return executor_; }
 
  private:
   struct Pending {

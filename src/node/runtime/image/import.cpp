@@ -173,10 +173,4 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
   co_return std::move(images);
 }
 
-Task<Result<std::vector<Image>>> ImageStore::import_archive(int fd, std::string name) {
-  const auto state = state_;
-  auto images = co_await state->import_fd(fd, std::move(name));
-  co_return std::move(images);
-}
-
 }  // namespace skiff::runtime

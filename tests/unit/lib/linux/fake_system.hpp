@@ -104,7 +104,6 @@ class FakeSystem final : public System {
   int loopback_up() override { return -ENOSYS; }
   pid_t fork_into(std::uint64_t, int, int*) override { return -ENOSYS; }
   int pidfd_open(pid_t) override { return -ENOSYS; }
-  int pidfd_signal(int, int) override { return -ENOSYS; }
   int set_groups(const gid_t*, std::size_t) override { return -ENOSYS; }
   int set_gid(gid_t) override { return -ENOSYS; }
   int set_uid(uid_t) override { return -ENOSYS; }

@@ -21,8 +21,8 @@ daemon::ServerOptions options_in(const Directory& directory) {
   return o;
 }
 
-std::string serial(const pki::KeyPair& pair) {
-  return pki::Certificate::from_pem(pair.certificate_pem)->serial();
+std::string fingerprint(const pki::KeyPair& pair) {
+  return pki::Certificate::from_pem(pair.certificate_pem)->fingerprint();
 }
 
 Identity load(Loop& loop, const daemon::ServerOptions& options) {
@@ -39,13 +39,13 @@ TEST_CASE("certificates are reused until their parameters change") {
   daemon::ServerOptions options = options_in(directory);
   const Identity first = load(loop, options);
   const Identity again = load(loop, options);
-  CHECK(serial(again.server) == serial(first.server));
+  CHECK(fingerprint(again.server) == fingerprint(first.server));
   CHECK(again.cluster_id == first.cluster_id);
   CHECK(again.cluster_id.size() == 64);
   options.tls_san = {"api.example"};
   const Identity named = load(loop, options);
-  CHECK(serial(named.server) != serial(first.server));
-  CHECK(serial(named.admin) == serial(first.admin));
+  CHECK(fingerprint(named.server) != fingerprint(first.server));
+  CHECK(fingerprint(named.admin) == fingerprint(first.admin));
   CHECK(named.cluster_id == first.cluster_id);
 }
 
@@ -59,9 +59,9 @@ TEST_CASE("a mismatched key and certificate are reissued") {
   const std::string key = pki::PrivateKey::generate(other).to_pem();
   REQUIRE(ok(files::write_private(directory.path + "/pki/server.key", key)));
   const Identity reissued = load(loop, options);
-  CHECK(serial(reissued.server) != serial(first.server));
+  CHECK(fingerprint(reissued.server) != fingerprint(first.server));
   std::filesystem::remove(directory.path + "/pki/admin.crt");
-  CHECK(serial(load(loop, options).admin) != serial(first.admin));
+  CHECK(fingerprint(load(loop, options).admin) != fingerprint(first.admin));
   // The CA is not regenerated, because that would invalidate the certificates it issued.
   REQUIRE(ok(files::write_private(directory.path + "/pki/ca.key", key)));
   const auto refused = load_or_create_identity(loop.env, options, "10.43.0.1");
@@ -82,12 +82,12 @@ TEST_CASE("certificates are renewed while the server runs, long before they expi
   CHECK(renewed.empty());
   loop.run(std::chrono::hours(24 * 60));
   REQUIRE(renewed.size() == 1);
-  CHECK(serial(renewed[0].server) != serial(first.server));
-  CHECK(serial(renewed[0].peer) != serial(first.peer));
+  CHECK(fingerprint(renewed[0].server) != fingerprint(first.server));
+  CHECK(fingerprint(renewed[0].peer) != fingerprint(first.peer));
   CHECK(renewed[0].ca_pem == first.ca_pem);
   const auto old = pki::Certificate::from_pem(first.server.certificate_pem);
   CHECK(old->not_after() - loop.clock.wall() > std::chrono::hours(24 * 60));
-  CHECK(serial(load(loop, options).server) == serial(renewed[0].server));
+  CHECK(fingerprint(load(loop, options).server) == fingerprint(renewed[0].server));
   // A clock that jumps a year ahead is noticed at once.
   loop.clock.jump_wall(std::chrono::hours(24 * 365));
   loop.run();

@@ -146,7 +146,6 @@ struct V2 {
                                   {"memory.max", ""},
                                   {"memory.swap.max", ""},
                                   {"memory.oom.group", ""},
-                                  {"memory.min", ""},
                                   {"pids.max", ""},
                                   {"cgroup.procs", ""},
                                   {"cgroup.kill", ""},
@@ -261,7 +260,6 @@ TEST_CASE("cgroup v2 limits") {
   CgroupLimits limits;
   limits.cpu_quota_us = -1;
   limits.memory_bytes = 4096;
-  limits.memory_min_bytes = 1024;
   REQUIRE(cgroups.set_limits("pods/a", limits).has_value());
   CHECK(v.system.files["/cg/skiff/pods/a/cpu.max"] == "max 100000");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.max"] == "4096");
@@ -270,7 +268,6 @@ TEST_CASE("cgroup v2 limits") {
   limits.oom_kills_group = true;
   REQUIRE(cgroups.set_limits("pods/a", limits).has_value());
   CHECK(v.system.files["/cg/skiff/pods/a/memory.oom.group"] == "1");
-  CHECK(v.system.files["/cg/skiff/pods/a/memory.min"] == "1024");
   auto entry = cgroups.entry("pods/a");
   CHECK(entry.task_files.empty());
   CHECK(entry.unified_directory == "/cg/skiff/pods/a");

@@ -313,7 +313,7 @@ TEST_CASE("images from compressed OCI layouts through a pipe") {
     ::close(ends[1]);
   });
   Store store(loop, dir.path);
-  const auto images = loop.run(store->import_archive(ends[0]));
+  const auto images = loop.run(store->import_archive(fmt::format("/proc/self/fd/{}", ends[0])));
   writer.join();
   ::close(ends[0]);
   REQUIRE(images.has_value());
