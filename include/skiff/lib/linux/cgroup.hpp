@@ -55,9 +55,10 @@ struct CgroupLimits {
   std::int64_t pids = 0;          // -1: unlimited
   // Huge page size -> limit, both in bytes. Sizes that are not listed get a limit of zero.
   std::map<std::int64_t, std::int64_t> huge_pages;
-  // With v2, an OOM kill ends all processes of the group. For a pod's group, that would include the
-  // containers that are within their limits.
-  bool oom_kills_group = false;
+  // With v2, a container's group gets no swap and runc's CPU weight, and an OOM kill ends all its
+  // processes. In a pod's group, that would include the containers that are within their limits.
+  enum class Level : std::uint8_t { above_containers, container };
+  Level level = Level::above_containers;
 };
 
 // Returns the preallocated huge pages: page size -> total (may be 0), both in bytes.

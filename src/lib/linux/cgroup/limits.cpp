@@ -17,7 +17,9 @@
 namespace skiff::sys {
 namespace {
 
-bool is_for_container(const CgroupLimits& limits) { return limits.oom_kills_group; }
+bool is_for_container(const CgroupLimits& limits) {
+  return limits.level == CgroupLimits::Level::container;
+}
 
 // Maps [2, 262144] onto [1, 10000]. The kubelet does so linearly for pods (KEP-2254). For
 // containers, runc 1.3.2 and later use a parabola in logarithmic scale that maps 1024 to 100.
@@ -133,7 +135,7 @@ Result<void> CgroupsImpl::set_memory_v2(const std::string& dir, const CgroupLimi
   if (no_swap || limits.memory_bytes < 0) {
     system_.write_file((dir + "/memory.swap.max").c_str(), no_swap ? "0" : "max");
   }
-  if (limits.oom_kills_group) SKIFF_CHECK(write(dir + "/memory.oom.group", "1"));
+  if (is_for_container(limits)) SKIFF_CHECK(write(dir + "/memory.oom.group", "1"));
   return {};
 }
 

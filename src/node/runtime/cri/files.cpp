@@ -129,7 +129,7 @@ sys::CgroupLimits cgroup_limits(const Resources& r) {
 
 sys::CgroupLimits container_limits(const Resources& r) {
   sys::CgroupLimits limits = cgroup_limits(r);
-  limits.oom_kills_group = true;
+  limits.level = sys::CgroupLimits::Level::container;
   return limits;
 }
 

@@ -227,7 +227,7 @@ TEST_CASE("a container's v2 cgroup has runc's CPU weight, and no swap even witho
   CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("a").has_value());
   CgroupLimits limits;
-  limits.oom_kills_group = true;
+  limits.level = CgroupLimits::Level::container;
   const std::map<std::uint64_t, std::string> weights = {
       {2, "1"}, {102, "17"}, {512, "59"}, {1024, "100"}, {262144, "10000"}};
   for (const auto& [shares, weight] : weights) {
@@ -265,7 +265,7 @@ TEST_CASE("cgroup v2 limits") {
   CHECK(v.system.files["/cg/skiff/pods/a/memory.max"] == "4096");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.swap.max"] == "0");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.oom.group"].empty());
-  limits.oom_kills_group = true;
+  limits.level = CgroupLimits::Level::container;
   REQUIRE(cgroups.set_limits("pods/a", limits).has_value());
   CHECK(v.system.files["/cg/skiff/pods/a/memory.oom.group"] == "1");
   auto entry = cgroups.entry("pods/a");
