@@ -190,7 +190,7 @@ void write_rejections(nft::Batch& batch, const IpHeader& ip) {
   add_base_chain("filter-output", Hook::output);
 }
 
-void write_guards(nft::Batch& batch, const Options& options, const IpHeader& ip) {
+void write_guards(nft::Batch& batch, const IpHeader& ip) {
   batch.add_chain("firewall", BaseChain{"filter", Hook::prerouting, kPriorityFirewall});
   Rule firewall;
   only_new(firewall);
@@ -216,7 +216,7 @@ void write_base_rules(nft::Batch& batch, const Options& options, const IpHeader&
   write_services(batch, options, ip);
   write_masquerading(batch, ip);
   write_rejections(batch, ip);
-  write_guards(batch, options, ip);
+  write_guards(batch, ip);
 }
 
 Result<void> check() {
