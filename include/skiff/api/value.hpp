@@ -22,7 +22,8 @@ struct Member;
 
 // An object member's name: a std::string_view that owns its characters. Names that are common in
 // Kubernetes documents ("metadata", "name", ...) are interned, so they need no allocation and have
-// static lifetime.
+// static lifetime. A view of any other name ends with it. Never change one through a
+// std::string_view&.
 class Name : public std::string_view {
  public:
   Name() noexcept = default;
@@ -46,6 +47,10 @@ class Name : public std::string_view {
   }
 
  private:
+  // The view must keep covering the allocation that the destructor frees.
+  using std::string_view::remove_prefix;
+  using std::string_view::remove_suffix;
+
   void forget() noexcept { static_cast<std::string_view&>(*this) = std::string_view(); }
   static const char* const pool_begin_;
   static const char* const pool_end_;

@@ -138,7 +138,6 @@ inline const Ref kReplicationControllers{"", "v1", "replicationcontrollers"};
 inline const Ref kPersistentVolumes{"", "v1", "persistentvolumes"};
 inline const Ref kResourceQuotas{"", "v1", "resourcequotas"};
 inline const Ref kLeases{"coordination.k8s.io", "v1", "leases"};
-inline const Ref kPriorityClasses{"scheduling.k8s.io", "v1", "priorityclasses"};
 inline const Ref kCustomResourceDefinitions{"apiextensions.k8s.io", "v1",
                                             "customresourcedefinitions"};
 inline const Ref kPodDisruptionBudgets{"policy", "v1", "poddisruptionbudgets"};
