@@ -17,7 +17,6 @@ void json_fields(api::JsonFields& f, Resources& r) {
   f("cpuQuota", r.cpu_quota_us);
   f("cpuPeriod", r.cpu_period_us);
   f("memoryLimit", r.memory_limit_bytes);
-  f("memoryRequest", r.memory_request_bytes);
   f("pidsLimit", r.pids_limit);
   f("oomScoreAdj", r.oom_score_adj);
   f.omit_empty("hugePages", r.huge_pages);

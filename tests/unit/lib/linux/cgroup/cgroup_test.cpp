@@ -146,7 +146,6 @@ struct V2 {
                                   {"memory.max", ""},
                                   {"memory.swap.max", ""},
                                   {"memory.oom.group", ""},
-                                  {"memory.min", ""},
                                   {"pids.max", ""},
                                   {"cgroup.procs", ""},
                                   {"cgroup.kill", ""},
@@ -228,7 +227,7 @@ TEST_CASE("a container's v2 cgroup has runc's CPU weight, and no swap even witho
   CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("a").has_value());
   CgroupLimits limits;
-  limits.oom_kills_group = true;
+  limits.level = CgroupLimits::Level::container;
   const std::map<std::uint64_t, std::string> weights = {
       {2, "1"}, {102, "17"}, {512, "59"}, {1024, "100"}, {262144, "10000"}};
   for (const auto& [shares, weight] : weights) {
@@ -261,16 +260,14 @@ TEST_CASE("cgroup v2 limits") {
   CgroupLimits limits;
   limits.cpu_quota_us = -1;
   limits.memory_bytes = 4096;
-  limits.memory_min_bytes = 1024;
   REQUIRE(cgroups.set_limits("pods/a", limits).has_value());
   CHECK(v.system.files["/cg/skiff/pods/a/cpu.max"] == "max 100000");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.max"] == "4096");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.swap.max"] == "0");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.oom.group"].empty());
-  limits.oom_kills_group = true;
+  limits.level = CgroupLimits::Level::container;
   REQUIRE(cgroups.set_limits("pods/a", limits).has_value());
   CHECK(v.system.files["/cg/skiff/pods/a/memory.oom.group"] == "1");
-  CHECK(v.system.files["/cg/skiff/pods/a/memory.min"] == "1024");
   auto entry = cgroups.entry("pods/a");
   CHECK(entry.task_files.empty());
   CHECK(entry.unified_directory == "/cg/skiff/pods/a");
