@@ -47,7 +47,8 @@ sys::SeccompProfile unpack_profile() {
       "munmap mremap madvise futex getrandom geteuid clock_gettime exit_group",
       " "));
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-  allow({"sigaltstack", "rt_sigprocmask", "getpid", "gettid", "sched_yield"});  // for the runtime
+  // For the runtime. UBSan writes to a pipe to find out whether memory is readable.
+  allow({"sigaltstack", "rt_sigprocmask", "getpid", "gettid", "sched_yield", "pipe", "pipe2"});
 #endif
   allow({"mmap", "mprotect"}, {{2, PROT_EXEC, 0, "SCMP_CMP_MASKED_EQ"}});
   allow({"fcntl"}, {{1, F_GETFL, 0, "SCMP_CMP_EQ"}});
