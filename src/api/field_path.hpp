@@ -1,6 +1,8 @@
 // The paths of fields in messages: `spec.containers[0].name`.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <string>
 #include <string_view>
 
@@ -11,12 +13,10 @@ using Path = std::string;
 inline Path child(const Path& path, std::string_view name) {
   return path.empty() ? Path(name) : path + "." + std::string(name);
 }
-inline Path at(const Path& path, std::size_t index) {
-  return path + "[" + std::to_string(index) + "]";
-}
+inline Path at(const Path& path, std::size_t index) { return fmt::format("{}[{}]", path, index); }
 // at(child(parent, field), index), without the intermediate strings.
 inline Path element_path(std::string_view parent, std::string_view field, std::size_t index) {
-  const std::string digits = std::to_string(index);
+  const std::string digits = fmt::to_string(index);
   const std::string_view dot = parent.empty() ? "" : ".";
   Path path;
   path.reserve(parent.size() + dot.size() + field.size() + digits.size() + 2);

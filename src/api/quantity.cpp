@@ -149,7 +149,7 @@ std::string decimal_text(Wide nanos, bool exponent_form) {
   for (; exponent % 3 != 0; --exponent) nanos *= 10;
   std::string out = to_text(nanos);
   if (exponent == 0) return out;
-  if (exponent_form || exponent > 18) return out + "e" + std::to_string(exponent);
+  if (exponent_form || exponent > 18) return fmt::format("{}e{}", out, exponent);
   constexpr char kSuffix[] = "num kMGTPE";
   return out + kSuffix[exponent / 3 + 3];
 }

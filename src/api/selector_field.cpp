@@ -32,8 +32,8 @@ Result<std::string> unescape(std::string_view text) {
                            std::string(text.substr(i - 1, 2)));
       }
     } else if (text[i] == ',' || text[i] == '=') {
-      return bad_request("invalid field selector: unescaped character in value: " +
-                         std::to_string(static_cast<int>(text[i])));
+      return bad_request(fmt::format("invalid field selector: unescaped character in value: {}",
+                                     static_cast<int>(text[i])));
     }
     out += text[i];
   }

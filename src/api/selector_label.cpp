@@ -249,7 +249,7 @@ Result<void> LabelSelector::check(const Requirement& r) {
     for (const std::string& v : r.values) values.push_back(v);
     problems.push_back(invalid_value_message("values", values, reason));
   };
-  const auto value_path = [](std::size_t i) { return "values[" + std::to_string(i) + "]"; };
+  const auto value_path = [](std::size_t i) { return fmt::format("values[{}]", i); };
   switch (r.op) {
     case Operator::in:
     case Operator::not_in:

@@ -35,17 +35,21 @@ def check_includes(path, module, text, out):
             out.append(f"{path}:{number}: module {module} may not include {match[1]}")
 
 
+NOT_FMT = "use fmt::format or base/print.hpp"
 FORBIDDEN = [
     (re.compile(r"std::(mutex|recursive_mutex|shared_mutex)\b"), "a mutex outside base"),
     (re.compile(r"std::atomic<std::shared_ptr<"), "races in libstdc++ 12: use AtomicSharedPtr"),
     (re.compile(r"(system_clock|steady_clock)::now"), "reads a clock outside base"),
     (re.compile(r"std::random_device"), "reads randomness outside base"),
     (re.compile(r'^(?!.*\bgroup\b).*(\.|->)plural [!=]= "'), "a plural without its group: ask Resource::is"),
+    (re.compile(r"std::to_string\(|::\w*printf\(|::f?puts\(|fmt::print\("), NOT_FMT),
     (re.compile(r"asio::detached"), "a detached task"),
     (re.compile(r"\b(TODO|FIXME|XXX)\b"), "unfinished work"),
 ]
 # The memory budgets are the only state that connection threads share (docs/decisions/0049-connection-threads.md).
 ALLOWED = {("src/lib/http/server/memory_budget.cpp", "a mutex outside base")}
+# The schema compiler is also built for the host of a cross build, without any library.
+ALLOWED |= {(str(path.relative_to(ROOT)), NOT_FMT) for path in ROOT.glob("src/api/tool/*")}
 
 
 def check_words(path, text, out):

@@ -2,6 +2,8 @@
 // emulate() in emulation.hpp selects it. The functions may be called on any thread.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <compare>
 #include <string>
 
@@ -11,7 +13,7 @@ namespace skiff::api {
 struct Release {
   int minor = 0;
 
-  std::string text() const { return "1." + std::to_string(minor); }
+  std::string text() const { return fmt::format("1.{}", minor); }
   auto operator<=>(const Release&) const = default;
 };
 

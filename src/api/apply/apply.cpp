@@ -334,7 +334,7 @@ Error conflict_error(Managers conflicts) {
   }
   if (count > details->causes.size()) list += "\nfurther conflicts are omitted";
   const Cause& first = details->causes.front();
-  std::string message = "Apply failed with " + std::to_string(count);
+  std::string message = fmt::format("Apply failed with {}", count);
   message +=
       count == 1 ? " conflict: " + first.message + ": " + first.field : " conflicts: " + list;
   return Error{Code::conflict, std::move(message), std::move(details)};

@@ -27,7 +27,7 @@ Result<Manager> read_manager(metav1::ManagedFieldsEntry entry, std::size_t index
   if (out.api_version.empty()) return bad_request("apiVersion must not be empty");
   const std::string& type = entry.fields_type();
   if (type != "FieldsV1") {
-    const std::string where = " in managed fields entry " + std::to_string(index);
+    const std::string where = fmt::format(" in managed fields entry {}", index);
     return bad_request(type.empty() ? "missing fieldsType" + where
                                     : "invalid fieldsType " + to_json(Value(type)) + where);
   }

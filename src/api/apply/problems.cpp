@@ -1,4 +1,6 @@
 // Schema validation errors of server-side apply, in the wording of upstream's typed values.
+#include <fmt/format.h>
+
 #include <set>
 
 #include "apply/typed.hpp"
@@ -86,11 +88,11 @@ class ProblemFinder {
     std::set<std::string, std::less<>> seen;
     std::size_t index = 0;
     for (const Value& item : v.items()) {
-      Name step = "i:" + std::to_string(index);
+      Name step = fmt::format("i:{}", index);
       if (!shape.atomic) {
         Result<Name> own = item_step(shape, keys, item);
         if (!own) {
-          return add_error(frame, "element " + std::to_string(index) + ": " + own.error().message);
+          return add_error(frame, fmt::format("element {}: {}", index, own.error().message));
         }
         if (!seen.emplace(*own).second) {
           add_error(frame, "duplicate entries for key " + format_step(*own));

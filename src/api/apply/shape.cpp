@@ -164,7 +164,7 @@ std::vector<Item> items_of(const Shape& list, const Value& value) {
   out.reserve(value.size());
   for (const Value& item : value.items()) {
     Result<Name> step = item_step(list, keys, item);
-    out.push_back({step ? std::move(*step) : Name("i:" + std::to_string(out.size())), &item});
+    out.push_back({step ? std::move(*step) : Name(fmt::format("i:{}", out.size())), &item});
   }
   return out;
 }

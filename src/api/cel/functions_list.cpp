@@ -1,4 +1,6 @@
 // CEL list, set, optional and math functions from cel-go's and Kubernetes' libraries.
+#include <fmt/format.h>
+
 #include <cmath>
 
 #include "cel/functions.hpp"
@@ -140,8 +142,8 @@ Result<Data> slice(EvalContext&, Arguments a) {
   if (!is_list(a[0]) || !from || !to) return no_overload();
   const std::vector<Data> items = items_of(a[0]);
   if (*from < 0 || *to < *from || *to > static_cast<std::int64_t>(items.size())) {
-    return evaluation_error("cannot slice(" + std::to_string(*from) + ", " + std::to_string(*to) +
-                            "), list is length " + std::to_string(items.size()));
+    return evaluation_error(
+        fmt::format("cannot slice({}, {}), list is length {}", *from, *to, items.size()));
   }
   return make_list({items.begin() + *from, items.begin() + *to});
 }

@@ -127,7 +127,7 @@ Result<Data> char_at(EvalContext&, Arguments a) {
   if (!s || !i) return no_overload();
   const auto at = character_offsets(*s);
   if (*i < 0 || static_cast<std::size_t>(*i) >= at.size()) {
-    return evaluation_error("index out of range: " + std::to_string(*i));
+    return evaluation_error(fmt::format("index out of range: {}", *i));
   }
   const auto n = static_cast<std::size_t>(*i);
   return Data(n + 1 < at.size() ? s->substr(at[n], at[n + 1] - at[n]) : std::string());
@@ -250,12 +250,11 @@ Result<Data> substring(EvalContext&, Arguments a) {
   if (a.size() == 3) {
     const auto* end = a[2].get<std::int64_t>();
     if (!end) return no_overload();
-    if (*end < 0 || *end > to)
-      return evaluation_error("index out of range: " + std::to_string(*end));
+    if (*end < 0 || *end > to) return evaluation_error(fmt::format("index out of range: {}", *end));
     to = *end;
   }
   if (*from < 0 || *from > to)
-    return evaluation_error("index out of range: " + std::to_string(*from));
+    return evaluation_error(fmt::format("index out of range: {}", *from));
   const std::size_t begin = at[static_cast<std::size_t>(*from)];
   return Data(s->substr(begin, at[static_cast<std::size_t>(to)] - begin));
 }
@@ -297,37 +296,30 @@ Result<Data> format(EvalContext& context, Arguments a) {
         precision = std::min(precision * 10 + ((*s)[i] - '0'), 100);
       if (i == s->size()) return evaluation_error("unexpected end of string");
     }
-    if (next == values.size())
-      return evaluation_error("index " + std::to_string(next) + " out of range");
+    if (next == values.size()) return evaluation_error(fmt::format("index {} out of range", next));
     const Value v = to_json_value(values[next++]);
-    char buffer[512];
     switch ((*s)[i]) {
       case 's':
         out += v.is_string() ? v.as_string() : to_json(v);
         break;
       case 'd':
         if (!v.is_int()) return evaluation_error("decimal clause can only be used on integers");
-        out += std::to_string(v.as_int());
+        out += fmt::to_string(v.as_int());
         break;
       case 'f':
       case 'e':
         if (!v.is_number())
           return evaluation_error("fixed-point clause can only be used on doubles");
-        std::snprintf(buffer, sizeof buffer, (*s)[i] == 'f' ? "%.*f" : "%.*e", precision,
-                      v.as_double());
-        out += buffer;
+        out += (*s)[i] == 'f' ? fmt::format("{:.{}f}", v.as_double(), precision)
+                              : fmt::format("{:.{}e}", v.as_double(), precision);
         break;
       case 'x':
       case 'X':
       case 'o':
         if (!v.is_int())
           return evaluation_error("this formatting clause can only be used on integers");
-        std::snprintf(buffer, sizeof buffer,
-                      (*s)[i] == 'x'   ? "%llx"
-                      : (*s)[i] == 'X' ? "%llX"
-                                       : "%llo",
-                      static_cast<unsigned long long>(v.as_int()));
-        out += buffer;
+        out += fmt::format(fmt::runtime(std::string("{:") + (*s)[i] + "}"),
+                           static_cast<std::uint64_t>(v.as_int()));
         break;
       case 'b': {
         std::string digits;

@@ -48,10 +48,8 @@ struct Bucket {
 };
 
 std::string nanos_hex(WallTime t) {
-  char buffer[24];
   const auto nanos = std::chrono::duration_cast<std::chrono::nanoseconds>(t.time_since_epoch());
-  std::snprintf(buffer, sizeof buffer, "%llx", static_cast<unsigned long long>(nanos.count()));
-  return buffer;
+  return fmt::format("{:x}", nanos.count());
 }
 
 // Builds the reference for Event.involvedObject.

@@ -34,7 +34,7 @@ http::Query query_of(const ListOptions& options) {
   add_if(query, "resourceVersion", options.resource_version);
   add_if(query, "resourceVersionMatch", options.resource_version_match);
   add_if(query, "continue", options.continue_token);
-  if (options.limit > 0) query.add("limit", std::to_string(options.limit));
+  if (options.limit > 0) query.add("limit", fmt::to_string(options.limit));
   return query;
 }
 
@@ -234,7 +234,7 @@ struct HttpClient::State {
     env.metrics
         ->counter(
             "rest_client_requests_total", "Number of requests to API servers.", {"code", "method"},
-            {status == 0 ? "<error>" : std::to_string(status), std::string(http::name_of(method))})
+            {status == 0 ? "<error>" : fmt::to_string(status), std::string(http::name_of(method))})
         .add();
   }
   void observe(http::Method method, TimePoint began) const {

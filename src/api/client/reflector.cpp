@@ -32,7 +32,7 @@ void deliver(Reflector* r, std::vector<WatchEvent> events) {
   const WatchEvent& last = events.back();
   const std::int64_t revision =
       last.revision != 0 ? last.revision : parse_revision(last.object->resource_version());
-  r->revision = std::to_string(revision);
+  r->revision = fmt::to_string(revision);
   std::erase_if(events, [](const WatchEvent& e) { return e.type == WatchEvent::Type::bookmark; });
   if (!events.empty()) r->sink->changes(events);
   r->sink->on_progress(revision);

@@ -95,7 +95,7 @@ Error error_from_status(const Value& document) {
 Error error_from_response(int status, std::string_view body) {
   const auto parsed = api::parse_json(body);
   if (parsed && api::metav1::Status(*parsed).kind() == "Status") return error_from_status(*parsed);
-  std::string message = "the server returned HTTP status " + std::to_string(status);
+  std::string message = fmt::format("the server returned HTTP status {}", status);
   if (!body.empty()) message += ": " + std::string(body.substr(0, 200));
   return {code_of(status), std::move(message)};
 }

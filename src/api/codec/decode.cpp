@@ -30,7 +30,7 @@ void append_path(const DecodeFrame* frame, std::string& out) {
   if (!frame || (!frame->parent && frame->name.empty())) return;
   append_path(frame->parent, out);
   if (frame->name.empty()) {
-    out += '[' + std::to_string(frame->index) + ']';
+    out += fmt::format("[{}]", frame->index);
   } else {
     if (!out.empty()) out += '.';
     out += frame->name;

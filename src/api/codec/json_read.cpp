@@ -220,7 +220,7 @@ void Builder::report_duplicate(std::string_view name, std::size_t parents) {
       if (!path.empty()) path += '.';
       path += members_[f.target].name;
     } else {
-      path += "[" + std::to_string(values_.size() - f.start) + "]";
+      path += fmt::format("[{}]", values_.size() - f.start);
     }
   }
   if (!path.empty()) path += '.';
@@ -346,7 +346,7 @@ Error error_of(const rapidjson::ParseResult& result, std::string_view text, std:
   const std::size_t at = well_formed ? result.Offset() : here;
   const std::string message = well_formed ? rejected_token_message(text.substr(at))
                                           : explain(result.Code(), text, result.Offset(), here);
-  return Error{Code::bad_request, message + " (offset " + std::to_string(at) + ")"};
+  return Error{Code::bad_request, fmt::format("{} (offset {})", message, at)};
 }
 
 Result<Value> read(std::string_view text, std::size_t max_depth,
@@ -398,7 +398,7 @@ Result<Value> parse_json(std::string_view text, ParseLimits limits,
                          std::vector<std::string>* duplicate_fields) {
   if (text.size() > limits.max_bytes) {
     return Error{Code::too_large,
-                 "Request entity too large: limit is " + std::to_string(limits.max_bytes)};
+                 fmt::format("Request entity too large: limit is {}", limits.max_bytes)};
   }
   return read(text, limits.max_depth, duplicate_fields);
 }

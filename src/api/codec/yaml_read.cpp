@@ -114,7 +114,7 @@ Error Reader::parser_error() const {
   } else if (parser_.context_mark.line != 0) {
     line = parser_.context_mark.line;
   }
-  std::string where = line != 0 ? "line " + std::to_string(line) + ": " : "";
+  std::string where = line != 0 ? fmt::format("line {}: ", line) : "";
   return Error{Code::bad_request, "yaml: " + where +
                                       (parser_.problem != nullptr ? parser_.problem
                                                                   : "unknown problem parsing YAML "
@@ -122,8 +122,8 @@ Error Reader::parser_error() const {
 }
 
 Error Reader::error(const yaml_event_t& event, std::string_view what) const {
-  return Error{Code::bad_request, "yaml: line " + std::to_string(event.start_mark.line + 1) + ": " +
-                                      std::string(what)};
+  return Error{Code::bad_request,
+               fmt::format("yaml: line {}: {}", event.start_mark.line + 1, what)};
 }
 
 Result<bool> Reader::parse_event(yaml_event_t& event) {
@@ -175,7 +175,7 @@ Result<void> Reader::handle(const yaml_event_t& event) {
 
 Result<void> Reader::open(const yaml_event_t& event, bool is_object) {
   if (frames_.size() >= limits_.max_depth) {
-    return error(event, "exceeded max depth of " + std::to_string(limits_.max_depth));
+    return error(event, fmt::format("exceeded max depth of {}", limits_.max_depth));
   }
   if (!frames_.empty()) {
     const Frame& parent = frames_.back();
@@ -251,7 +251,7 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   if (expansion_ > kMaxAliasExpansion) return error(event, "document contains excessive aliasing");
   Value v = *found->second;
   if (frames_.size() + v.depth() > limits_.max_depth) {
-    return error(event, "exceeded max depth of " + std::to_string(limits_.max_depth));
+    return error(event, fmt::format("exceeded max depth of {}", limits_.max_depth));
   }
   YamlTag tag = YamlTag::string;
   switch (v.type()) {
@@ -329,8 +329,8 @@ void Reader::set_member(Frame& frame, Value v) {
   }
   *existing = std::move(v);
   if (can_add_report(duplicates_)) {
-    duplicates_->push_back("line " + std::to_string(frame.key_line) + ": key " +
-                           to_json(Value(frame.key)) + " already set in map");
+    duplicates_->push_back(fmt::format("line {}: key {} already set in map", frame.key_line,
+                                       to_json(Value(frame.key))));
   }
 }
 
@@ -377,7 +377,7 @@ Result<std::vector<Value>> read_documents(Reader& reader) {
 Result<void> check_size(std::string_view text, ParseLimits limits) {
   if (text.size() <= limits.max_bytes) return {};
   return Error{Code::too_large,
-               "Request entity too large: limit is " + std::to_string(limits.max_bytes)};
+               fmt::format("Request entity too large: limit is {}", limits.max_bytes)};
 }
 
 }  // namespace

@@ -169,7 +169,7 @@ void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
   if (k.list_kind.empty()) k.list_kind = d.keep(names.kind() + "List");
   k.definition = d.source;
   const auto metadata = d.crd().metadata();
-  k.spec_version = metadata.uid() + "/" + std::to_string(metadata.generation());
+  k.spec_version = fmt::format("{}/{}", metadata.uid(), metadata.generation());
   const std::string& revision = metadata.resource_version();
   std::from_chars(revision.data(), revision.data() + revision.size(), k.revision);
   k.terminating = metadata.has_deletion_timestamp();

@@ -31,7 +31,7 @@ class Pruner {
     const std::size_t length = path_.size();
     std::size_t index = 0;
     for (Value& item : value.mutable_items()) {
-      path_ += '[' + std::to_string(index++) + ']';
+      path_ += fmt::format("[{}]", index++);
       if (items || !schema || !preserves_unknown_fields(*schema)) {
         SKIFF_CHECK(prune(item, items, false));
       }

@@ -25,13 +25,9 @@ std::uint64_t product(std::uint64_t a, std::uint64_t b) {
 
 std::string cost_exceeded_message(std::string_view what, std::uint64_t cost, std::uint64_t limit) {
   const double factor = static_cast<double>(cost) / static_cast<double>(limit);
-  std::array<char, 64> text{};
-  if (factor > 100) {
-    std::snprintf(text.data(), text.size(), "more than 100x");
-  } else {
-    std::snprintf(text.data(), text.size(), factor < 1.5 ? "%fx" : "%.1fx", factor);
-  }
-  return std::string(what) + " exceeds budget by factor of " + text.data() +
+  const std::string text =
+      factor > 100 ? "more than 100x" : fmt::format("{:.{}f}x", factor, factor < 1.5 ? 6 : 1);
+  return std::string(what) + " exceeds budget by factor of " + text +
          " (try simplifying the rule, or adding maxItems, maxProperties, and maxLength where "
          "arrays, maps, and strings are declared)";
 }

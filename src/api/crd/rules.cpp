@@ -68,8 +68,7 @@ class RuleWalk {
       std::size_t index = 0;
       const OldItemIndex old_items(schema, old);
       for (const Value& item : value.items()) {
-        walk(items, item, old_items.find(item), path + "[" + std::to_string(index++) + "]",
-             unchanged);
+        walk(items, item, old_items.find(item), fmt::format("{}[{}]", path, index++), unchanged);
       }
     }
   }
@@ -165,7 +164,7 @@ class RuleWalk {
 void check_rules(const std::string& path, const Value& rules, FieldErrors& errors) {
   std::size_t index = 0;
   for (const ValidationRule rule : ListView<ValidationRule>(rules)) {
-    const std::string here = path + "[" + std::to_string(index++) + "]";
+    const std::string here = fmt::format("{}[{}]", path, index++);
     const std::string& text = rule.rule();
     const std::string& message = rule.message();
     if (text.find_first_not_of(" \t\r\n") == std::string::npos) {

@@ -165,7 +165,7 @@ class Validator {
       if (valid_count != 1) {
         report("must validate one and only one schema (oneOf). " +
                (valid_count == 0 ? "Found none valid"
-                                 : "Found " + std::to_string(valid_count) + " valid alternatives"));
+                                 : fmt::format("Found {} valid alternatives", valid_count)));
         if (valid_count == 0) out.merge(std::move(best));
       }
     }
@@ -216,7 +216,7 @@ class Validator {
     if (const Value& minimum = schema["minLength"]; minimum.is_int()) {
       if (static_cast<std::int64_t>(character_count(text)) < minimum.as_int()) {
         add_error(out, path, value,
-                  "should be at least " + std::to_string(minimum.as_int()) + " chars long");
+                  fmt::format("should be at least {} chars long", minimum.as_int()));
       }
     }
     if (const std::string& pattern = schema["pattern"].as_string(); !pattern.empty()) {
@@ -307,8 +307,8 @@ class Validator {
     }
     if (minimum.is_int() && n < minimum.as_int()) {
       add_error(out, path, n,
-                "should have at least " + std::to_string(minimum.as_int()) +
-                    (what == "Items" ? " items" : " properties"));
+                fmt::format("should have at least {}{}", minimum.as_int(),
+                            what == "Items" ? " items" : " properties"));
     }
   }
 
@@ -319,7 +319,7 @@ class Validator {
       const OldItemIndex old_items(schema, old);
       for (const Value& item : value.items()) {
         if (out.full()) break;
-        const std::string here = path + "[" + std::to_string(index++) + "]";
+        const std::string here = fmt::format("{}[{}]", path, index++);
         out.merge(check(*items, item, old_items.find(item), here));
       }
     }
@@ -378,7 +378,7 @@ void report_duplicates(const std::string& path, const std::vector<Value>& keys,
   std::map<std::string, int> seen;
   for (std::size_t i = 0; i < keys.size(); ++i) {
     if (++seen[to_json(keys[i])] == 2) {
-      errors.duplicate(path + "[" + std::to_string(i) + "]", keys[i]);
+      errors.duplicate(fmt::format("{}[{}]", path, i), keys[i]);
     }
   }
 }
@@ -415,7 +415,7 @@ void check_list_types(const Value& schema, const Value& value, const std::string
   const Value& items = schema["items"];
   std::size_t index = 0;
   for (const Value& item : value.items()) {
-    check_list_types(items, item, path + "[" + std::to_string(index++) + "]", errors);
+    check_list_types(items, item, fmt::format("{}[{}]", path, index++), errors);
   }
 }
 

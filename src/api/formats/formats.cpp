@@ -85,14 +85,12 @@ bool is_name(std::string_view s) noexcept {
                      [](char c) { return is_alnum(c) || c == '-' || c == '_' || c == '.'; });
 }
 
-std::string too_long(std::size_t max) {
-  return "must be no more than " + std::to_string(max) + " bytes";
-}
+std::string too_long(std::size_t max) { return fmt::format("must be no more than {} bytes", max); }
 
 }  // namespace
 
 std::string range_text(std::int64_t low, std::int64_t high) {
-  return "must be between " + std::to_string(low) + " and " + std::to_string(high) + ", inclusive";
+  return fmt::format("must be between {} and {}, inclusive", low, high);
 }
 
 ErrorMessages dns1123_label_errors(std::string_view s) {

@@ -81,8 +81,8 @@ Result<std::uint64_t> parse_range(std::string_view text, const Bounds& bounds, b
   if (all && step == 1) *any = true;
   const auto range_error = [&](const char* what, unsigned value, const char* relation,
                                unsigned bound) {
-    return bad_request(std::string(what) + " of range (" + std::to_string(value) + ") " + relation +
-                       " (" + std::to_string(bound) + "): " + std::string(text));
+    return bad_request(
+        fmt::format("{} of range ({}) {} ({}): {}", what, value, relation, bound, text));
   };
   if (first < bounds.min) return range_error("beginning", first, "below minimum", bounds.min);
   if (last > bounds.max) return range_error("end", last, "above maximum", bounds.max);
@@ -137,8 +137,8 @@ Result<Schedule> Schedule::parse(std::string_view text) {
   if (fields.size() != 5) {
     std::string list;
     for (const std::string_view f : fields) list += (list.empty() ? "" : " ") + std::string(f);
-    return bad_request("expected exactly 5 fields, found " + std::to_string(fields.size()) + ": [" +
-                       list + "]");
+    return bad_request(
+        fmt::format("expected exactly 5 fields, found {}: [{}]", fields.size(), list));
   }
   bool any = false;
   SKIFF_TRY(out.minutes_, parse_field(fields[0], kMinute, &any));

@@ -153,7 +153,7 @@ void host_ports(ObjectMeta, PodSpec spec, Violations& found) {
     bool bad = false;
     for (const auto port : container.ports()) {
       if (port.host_port() == 0) continue;
-      values.insert(std::to_string(port.host_port()));
+      values.insert(fmt::to_string(port.host_port()));
       bad = true;
     }
     return bad;
@@ -541,7 +541,7 @@ bool is_safe_sysctl(std::string_view name, int minor) {
 std::string to_string(const Policy& policy) {
   constexpr std::array<std::string_view, 3> names{"privileged", "baseline", "restricted"};
   const std::string version =
-      policy.minor == kLatest ? "latest" : "v1." + std::to_string(policy.minor);
+      policy.minor == kLatest ? "latest" : fmt::format("v1.{}", policy.minor);
   return std::string(names[static_cast<std::size_t>(policy.level)]) + ':' + version;
 }
 

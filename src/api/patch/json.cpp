@@ -231,9 +231,10 @@ Result<void> JsonPatch::copy(const Pointer& from, const Pointer& path) {
   if (source == nullptr) return missing("copy", "from path", from);
   copied_ += to_json(*source).size();
   if (copied_ > kMaxCopiedBytes) {
-    return invalid("Unable to complete the copy, the accumulated size increase of copy is " +
-                   std::to_string(copied_) + ", exceeding the limit " +
-                   std::to_string(kMaxCopiedBytes));
+    return invalid(
+        fmt::format("Unable to complete the copy, the accumulated size increase of copy is {}, "
+                    "exceeding the limit {}",
+                    copied_, kMaxCopiedBytes));
   }
   return add(path, *source, "copy");
 }
@@ -263,9 +264,9 @@ Result<void> JsonPatch::apply(const Value& operation) {
 Result<void> json_patch(Value& doc, const Value& operations) {
   if (!operations.is_array()) return bad_request("a JSON patch must be an array of operations");
   if (operations.size() > kMaxOperations) {
-    return Error{Code::too_large, "The allowed maximum operations in a JSON patch is " +
-                                      std::to_string(kMaxOperations) + ", got " +
-                                      std::to_string(operations.size())};
+    return Error{Code::too_large,
+                 fmt::format("The allowed maximum operations in a JSON patch is {}, got {}",
+                             kMaxOperations, operations.size())};
   }
   Value result = doc;
   JsonPatch patch(result);

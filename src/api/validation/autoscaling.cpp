@@ -28,7 +28,7 @@ void check_autoscaler(const Subject& s) {
   const std::int64_t minimum = can_scale_from_zero && feature_enabled("HPAScaleToZero") ? 0 : 1;
   if (spec.has_min_replicas() && spec.min_replicas() < minimum)
     s.errors.invalid("spec.minReplicas", spec.min_replicas(),
-                     "must be greater than or equal to " + std::to_string(minimum));
+                     fmt::format("must be greater than or equal to {}", minimum));
   if (spec.max_replicas() < 1)
     s.errors.invalid("spec.maxReplicas", spec.max_replicas(), "must be greater than 0");
   if (spec.max_replicas() < spec.min_replicas())

@@ -177,7 +177,7 @@ void check_max_expiration(FieldErrors& errors, const Path& path, std::int64_t se
   const bool built_in = domain == "kubernetes.io" || domain.ends_with(".kubernetes.io");
   const std::int64_t longest = built_in ? kDay : 91 * kDay;
   if (seconds < kHour || seconds > longest)
-    errors.invalid(path, seconds, "must be from 3600 to " + std::to_string(longest));
+    errors.invalid(path, seconds, fmt::format("must be from 3600 to {}", longest));
 }
 
 void check_user_annotations(FieldErrors& errors, const Path& path,

@@ -195,9 +195,10 @@ void validate_against_pod(FieldErrors& errors, const Path& path, corev1::Contain
   const std::int64_t grace = pod.termination_grace_period_seconds();
   const auto check_sleep = [&](std::string_view field, corev1::SleepAction sleep) {
     if (sleep.is_set() && (sleep.seconds() < 0 || sleep.seconds() > grace))
-      errors.invalid(child(path, field), sleep.seconds(),
-                     "must be non-negative and less than terminationGracePeriodSeconds (" +
-                         std::to_string(grace) + ")");
+      errors.invalid(
+          child(path, field), sleep.seconds(),
+          fmt::format("must be non-negative and less than terminationGracePeriodSeconds ({})",
+                      grace));
   };
   check_sleep("lifecycle.postStart.sleep", container.lifecycle().post_start().sleep());
   check_sleep("lifecycle.preStop.sleep", container.lifecycle().pre_stop().sleep());
@@ -274,7 +275,7 @@ void validate_host_ports(FieldErrors& errors, Elements<corev1::Container> contai
     for (const auto& [here, port] : elements(path, "ports", container.ports())) {
       if (port.host_port() == 0) continue;
       const std::string binding =
-          port.protocol().str() + "/" + port.host_ip() + "/" + std::to_string(port.host_port());
+          fmt::format("{}/{}/{}", port.protocol().str(), port.host_ip(), port.host_port());
       if (!used.insert(binding).second) errors.duplicate(child(here, "hostPort"), binding);
     }
   }

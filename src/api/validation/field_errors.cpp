@@ -65,14 +65,13 @@ void FieldErrors::forbidden(std::string field, std::string detail) {
 
 void FieldErrors::too_long(std::string field, std::size_t max) {
   add("FieldValueTooLong", std::move(field),
-      format_message("Too long", nullptr,
-                     "may not be more than " + std::to_string(max) + " bytes"));
+      format_message("Too long", nullptr, fmt::format("may not be more than {} bytes", max)));
 }
 
 void FieldErrors::too_many(std::string field, std::size_t actual, std::size_t max) {
   Value count(actual);
   add("FieldValueTooMany", std::move(field),
-      format_message("Too many", &count, "must have at most " + std::to_string(max) + " items"));
+      format_message("Too many", &count, fmt::format("must have at most {} items", max)));
 }
 
 void FieldErrors::not_found(std::string field, const Value& value) {

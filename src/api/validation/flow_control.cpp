@@ -110,7 +110,7 @@ void check_limit_response(FieldErrors& errors, const Path& path,
                      count = response.queuing().queues();
   if (hand_size > count)
     errors.invalid(child(here, "handSize"), hand_size,
-                   "should not be greater than queues (" + std::to_string(count) + ")");
+                   fmt::format("should not be greater than queues ({})", count));
   else if (count > 0 &&
            std::log2(static_cast<double>(count)) * static_cast<double>(hand_size) > kMaxHashBits)
     errors.invalid(child(here, "handSize"), hand_size, "is too large for this number of queues");

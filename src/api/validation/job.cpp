@@ -180,13 +180,15 @@ void check_success_policy(FieldErrors& errors, const Path& path, batchv1::JobSpe
     if (rule.succeeded_count() < 0)
       errors.invalid(child(here, "succeededCount"), rule.succeeded_count(),
                      std::string(kNotNegative));
-    check_at_most(errors, child(here, "succeededCount"), count, completions,
-                  "must be less than or equal to " + std::to_string(completions) +
-                      " (the number of specified completions)");
+    check_at_most(
+        errors, child(here, "succeededCount"), count, completions,
+        fmt::format("must be less than or equal to {} (the number of specified completions)",
+                    completions));
     if (index_count < completions)
       check_at_most(errors, child(here, "succeededCount"), count, index_count,
-                    "must be less than or equal to " + std::to_string(index_count) +
-                        " (the number of indexes in the specified succeededIndexes field)");
+                    fmt::format("must be less than or equal to {} (the number of indexes in the "
+                                "specified succeededIndexes field)",
+                                index_count));
   }
 }
 
@@ -218,7 +220,7 @@ void check_job_spec(FieldErrors& errors, const Path& path, batchv1::JobSpec spec
 void check_host_name(FieldErrors& errors, batchv1::Job job) {
   const std::int64_t completions = job.spec().completions();
   if (!is_indexed(job.spec()) || completions <= 0) return;
-  const std::string host = job.name() + "-" + std::to_string(completions - 1);
+  const std::string host = fmt::format("{}-{}", job.name(), completions - 1);
   if (!dns1123_label_errors(host).empty())
     errors.invalid("metadata.name", as_encoded(job.metadata(), job.name()),
                    "will not able to create pod with invalid DNS label: " + host);

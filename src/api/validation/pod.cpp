@@ -173,7 +173,7 @@ void validate_pod_resources(FieldErrors& errors, const Path& path, corev1::PodSp
     for (const auto& [name, limit] : amounts_of(spec.containers()[i].resources().limits().json())) {
       const auto maximum = limits.find(name);
       if (maximum == limits.end() || !(maximum->second < limit)) continue;
-      errors.invalid(child(path, "containers[" + std::to_string(i) + "][" + name + "].limits"),
+      errors.invalid(child(path, fmt::format("containers[{}][{}].limits", i, name)),
                      limit.to_string(),
                      "must be less than or equal to pod limits of " + maximum->second.to_string());
     }

@@ -44,13 +44,13 @@ void validate_service_ports(FieldErrors& errors, corev1::ServiceSpec spec) {
     const std::string& protocol = port.protocol().str();
     if (spec.type() == ServiceType::kClusterIP && port.node_port() != 0)
       errors.forbidden(child(here, "nodePort"), "may not be used when `type` is 'ClusterIP'");
-    if (!used.insert(protocol + "/" + std::to_string(port.port())).second) {
+    if (!used.insert(fmt::format("{}/{}", protocol, port.port())).second) {
       Document<corev1::ServicePort> identity;
       identity.edit().set_port(port.port()).set_protocol(port.protocol());
       errors.duplicate(here, identity.json());
     }
     if (port.node_port() == 0) continue;
-    if (!node_ports.insert(protocol + "/" + std::to_string(port.node_port())).second)
+    if (!node_ports.insert(fmt::format("{}/{}", protocol, port.node_port())).second)
       errors.duplicate(child(here, "nodePort"), port.node_port());
   }
 }
@@ -65,8 +65,8 @@ void validate_cluster_ip_families(FieldErrors& errors, ListView<std::string> ips
     const bool v6 = family == AddressFamily::v6;
     if (index < families.size() && (families[index] == "IPv6") != v6) {
       errors.invalid(at("spec.clusterIPs", index), ip,
-                     std::string("expected an ") + (v6 ? "IPv4" : "IPv6") +
-                         " value as indicated by `ipFamilies[" + std::to_string(index) + "]`");
+                     fmt::format("expected an {} value as indicated by `ipFamilies[{}]`",
+                                 v6 ? "IPv4" : "IPv6", index));
     }
     seen.push_back(family);
   }

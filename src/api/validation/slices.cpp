@@ -205,8 +205,8 @@ void check_device(FieldErrors& errors, const Path& path, resourcev1::Device devi
   const std::size_t entries = device.attributes().size() + device.capacity().size();
   if (entries > kMaxEntries) {
     errors.invalid(path, Value(entries),
-                   "the total number of attributes and capacities must not exceed " +
-                       std::to_string(kMaxEntries));
+                   fmt::format("the total number of attributes and capacities must not exceed {}",
+                               kMaxEntries));
   }
   for (const auto [name, attribute] : device.attributes()) {
     check_attribute_name(errors, child(path, "attributes"), name);

@@ -205,7 +205,7 @@ class SchemaValidator {
       return errors_.invalid(frame.text(), v, range_text(f.minimum, f.maximum));
     if (f.minimum > 1)
       return errors_.invalid(frame.text(), v,
-                             "must be greater than or equal to " + std::to_string(f.minimum));
+                             fmt::format("must be greater than or equal to {}", f.minimum));
     errors_.invalid(frame.text(), v, std::string(f.minimum == 0 ? kNotNegative : kPositive));
   }
 

@@ -107,10 +107,10 @@ std::string IndexSet::to_string() const {
   std::string out;
   for (const Interval& i : intervals_) {
     if (!out.empty()) out += ',';
-    out += std::to_string(i.first);
+    out += fmt::to_string(i.first);
     if (i.last == i.first) continue;
     out += i.last == i.first + 1 ? ',' : '-';
-    out += std::to_string(i.last);
+    out += fmt::to_string(i.last);
   }
   return out;
 }

@@ -60,9 +60,9 @@ std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_u
 std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions) {
   std::string text;
   append_canonical_json(text, pod_template);
-  if (collisions) text += "#" + std::to_string(*collisions);
+  if (collisions) text += fmt::format("#{}", *collisions);
   static constexpr std::string_view kSafe = "bcdfghjklmnpqrstvwxz2456789";
-  std::string encoded = std::to_string(fnv1a_32(text));
+  std::string encoded = fmt::to_string(fnv1a_32(text));
   for (char& c : encoded) c = kSafe[static_cast<std::uint8_t>(c) % kSafe.size()];
   return encoded;
 }

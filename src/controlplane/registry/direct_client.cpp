@@ -148,7 +148,7 @@ Task<Result<client::List>> DirectClient::list(client::Ref ref, ListOptions optio
   client::List out;
   out.items.reserve(listing.items.size());
   for (const ItemPtr& item : listing.items) out.items.push_back(object_of(item));
-  out.resource_version = std::to_string(listing.revision);
+  out.resource_version = fmt::to_string(listing.revision);
   out.continue_token = listing.continue_token;
   out.remaining = listing.remaining.value_or(0);
   co_return out;

@@ -202,7 +202,7 @@ Result<std::vector<Profile>> read_profiles(kubeschedulerv1::KubeSchedulerConfigu
   }
   std::set<std::string> names;
   for (std::size_t i = 0; i < profiles.size(); ++i) {
-    const std::string path = "profiles[" + std::to_string(i) + "]";
+    const std::string path = fmt::format("profiles[{}]", i);
     SKIFF_TRY(Profile profile, read_profile(profiles[i], path, default_percentage));
     if (profile.scheduler_name.empty() && profiles.size() == 1) {
       profile.scheduler_name = "default-scheduler";

@@ -70,8 +70,8 @@ Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
   auto result = co_await client_.request(std::move(request));
   if (!result) co_return annotate(result.error(), options_.url);
   if (result->status != 200) {
-    co_return Error{Code::unavailable, "failed " + verb + " with extender at URL " + options_.url +
-                                           ", code " + std::to_string(result->status)};
+    co_return Error{Code::unavailable, fmt::format("failed {} with extender at URL {}, code {}",
+                                                   verb, options_.url, result->status)};
   }
   co_return api::parse_json(result->body);
 }

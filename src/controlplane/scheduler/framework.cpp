@@ -1,5 +1,7 @@
 #include "framework.hpp"
 
+#include <fmt/format.h>
+
 #include <set>
 
 #include "cycle.hpp"
@@ -22,11 +24,11 @@ std::string Status::message() const {
 std::string unschedulable_message(std::size_t nodes,
                                   const std::map<std::string, std::size_t>& reasons) {
   if (nodes == 0) return "no nodes available to schedule pods";
-  std::string out = "0/" + std::to_string(nodes) + " nodes are available: ";
+  std::string out = fmt::format("0/{} nodes are available: ", nodes);
   std::vector<std::string> parts;
   parts.reserve(reasons.size());
   for (const auto& [reason, count] : reasons) {
-    parts.push_back(std::to_string(count) + " " + reason);
+    parts.push_back(fmt::format("{} {}", count, reason));
   }
   std::sort(parts.begin(), parts.end());
   for (std::size_t i = 0; i < parts.size(); ++i) out += (i > 0 ? ", " : "") + parts[i];
@@ -92,9 +94,8 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
     if (out.queue_sort_plugin_ == plugin.get()) ++queue_sorts;
   }
   if (queue_sorts != 1) {
-    return Error{Code::bad_request, profile.scheduler_name +
-                                        ": queueSort: expected one plugin, not " +
-                                        std::to_string(queue_sorts)};
+    return Error{Code::bad_request, fmt::format("{}: queueSort: expected one plugin, not {}",
+                                                profile.scheduler_name, queue_sorts)};
   }
   // Filters run in the profile's order. The default profile lists the cheap ones first.
   const auto index_of = [&](const Plugin* plugin) {

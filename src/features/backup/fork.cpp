@@ -13,6 +13,7 @@
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/controlplane/registry/direct_client.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -58,10 +59,10 @@ Result<void> parse_state_line(const std::string& line, State* state) {
   if (doc.has("keys")) {
     state->complete = doc["keys"].as_int() == static_cast<std::int64_t>(state->records.size());
     if (const std::int64_t corrupt = doc["corrupt"].as_int(); corrupt > 0) {
-      std::fprintf(stderr,
-                   "skiff fork: warning: corrupt records left out of the copy: %lld; the server's "
-                   "log lists their keys\n",
-                   static_cast<long long>(corrupt));
+      print_err(
+          "skiff fork: warning: corrupt records left out of the copy: {}; the server's log lists "
+          "their keys\n",
+          corrupt);
     }
     return {};
   }
@@ -92,7 +93,7 @@ Task<Result<void>> read_state(Env env, ForkArguments arguments, State* state) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/state";
-  if (arguments.revision > 0) request.url += "?revision=" + std::to_string(arguments.revision);
+  if (arguments.revision > 0) request.url += fmt::format("?revision={}", arguments.revision);
   SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
   if (stream->status() != 200) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
@@ -143,8 +144,7 @@ void apply_isolation(ClusterState& state, WallTime now) {
                        {"Available", "False", "Fork", "a fork does not call other servers"}, now);
   });
   for (const auto& [consequence, list] : names) {
-    std::fprintf(stderr, "skiff fork: warning: the copy %s: %s\n", consequence.c_str(),
-                 join(list, ", ").c_str());
+    print_err("skiff fork: warning: the copy {}: {}\n", consequence, join(list, ", "));
   }
 }
 
@@ -193,7 +193,7 @@ Result<int> run_fork(const ForkArguments& arguments, const std::string& director
   // A fork runs no node lifecycle controller, which would remove the taint from new nodes.
   const std::vector<std::string> flags{"--data-dir=" + directory,
                                        "--bind-address=127.0.0.1",
-                                       "--https-port=" + std::to_string(arguments.https_port),
+                                       fmt::format("--https-port={}", arguments.https_port),
                                        "--durability=relaxed",
                                        "--log-level=" + arguments.log_level,
                                        "--node-ip=127.0.0.1",
@@ -209,10 +209,10 @@ Result<int> run_fork(const ForkArguments& arguments, const std::string& director
                                &service_cidr);
   }));
   options->node.cluster.service_cidr = service_cidr;
-  std::printf(
-      "running a copy of revision %lld; press Ctrl-C to stop\n"
-      "  kubectl --kubeconfig %s/kubeconfig get all -A\n",
-      static_cast<long long>(state.revision), directory.c_str());
+  print_out(
+      "running a copy of revision {}; press Ctrl-C to stop\n"
+      "  kubectl --kubeconfig {}/kubeconfig get all -A\n",
+      state.revision, directory);
   std::fflush(stdout);
   return server::run_server(std::move(*options));
 }

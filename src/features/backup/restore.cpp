@@ -12,6 +12,7 @@
 #include "skiff/features/backup/staging_directory.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/cluster_settings.hpp"
@@ -61,8 +62,8 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
     if (log.error().code == Code::conflict || log.error().code == Code::unavailable) {
       co_return annotate(log.error(), "stop the server first");
     }
-    std::printf("failed to read the existing database (%s); keeping it as a backup\n",
-                log.error().message.c_str());
+    print_out("failed to read the existing database ({}); keeping it as a backup\n",
+              log.error().message);
     co_return kUnknownRevision;
   }
   std::function<void(store::Record)> ignore = [](const store::Record&) {};
@@ -125,7 +126,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
     SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
     location.key = prefix + name;
   }
-  std::printf("fetching %s\n", location.to_string().c_str());
+  print_out("fetching {}\n", location.to_string());
   const std::string file = stage + "/fetched";
   std::string key = location.key;
   std::string to = file;
@@ -140,7 +141,7 @@ Result<std::string> prompt_passphrase() {
   if (::tcgetattr(STDIN_FILENO, &before) != 0) {
     return bad_request("the snapshot is encrypted; set --passphrase-file FILE");
   }
-  std::fputs("passphrase: ", stderr);
+  print_err("passphrase: ");
   termios no_echo = before;
   no_echo.c_lflag &= ~static_cast<tcflag_t>(ECHO | ICANON | ISIG);
   ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &no_echo);
@@ -154,7 +155,7 @@ Result<std::string> prompt_passphrase() {
     if (!is(VKILL) && !is(VERASE)) out += c;
   }
   ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
-  std::fputs("\n", stderr);
+  print_err("\n");
   if (out.empty()) return bad_request("no passphrase was given");
   return out;
 }
@@ -303,14 +304,12 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
   SKIFF_CO_TRY(const std::string backups,
                install_files(verified, r, staged_database, env.clock->wall()));
-  std::printf("restored %s: revision %lld, %llu keys%s\n", r.from.c_str(),
-              static_cast<long long>(verified.info.revision),
-              static_cast<unsigned long long>(verified.info.keys),
-              verified.pki.empty() ? "" : ", and the cluster's keys");
-  if (!backups.empty()) std::printf("the previous data is kept as %s\n", backups.c_str());
-  std::printf("start the server to use it%s%s\n",
-              non_default_flags(verified.settings).empty() ? "" : ", with",
-              non_default_flags(verified.settings).c_str());
+  print_out("restored {}: revision {}, {} keys{}\n", r.from, verified.info.revision,
+            verified.info.keys, verified.pki.empty() ? "" : ", and the cluster's keys");
+  if (!backups.empty()) print_out("the previous data is kept as {}\n", backups);
+  print_out("start the server to use it{}{}\n",
+            non_default_flags(verified.settings).empty() ? "" : ", with",
+            non_default_flags(verified.settings));
   co_return Result<void>();
 }
 

@@ -1,5 +1,7 @@
 #include "routes.hpp"
 
+#include <fmt/format.h>
+
 #include <fstream>
 #include <set>
 
@@ -71,8 +73,8 @@ Task<Result<void>> serve_snapshot_file(registry::Registry* registry, ServerSnaps
   if (!open) co_return Error{Code::internal, "failed to read the saved snapshot"};
   http::Response head = http::Response::make(200, "application/octet-stream", {});
   head.compressible = false;
-  head.headers.add("Skiff-Revision", std::to_string(info.revision));
-  head.headers.add("Skiff-Bytes", std::to_string(info.bytes));
+  head.headers.add("Skiff-Revision", fmt::to_string(info.revision));
+  head.headers.add("Skiff-Bytes", fmt::to_string(info.bytes));
   SKIFF_CO_CHECK(co_await call->start_stream(std::move(head)));
   std::uint64_t sent = 0;
   while (true) {

@@ -15,6 +15,7 @@
 #include "s3_upload.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -58,9 +59,7 @@ struct SnapshotArguments {
 };
 
 void print_saved(const SnapshotInfo& info, const std::string& path) {
-  std::printf("%s: revision %lld, %llu keys, %llu bytes\n", path.c_str(),
-              static_cast<long long>(info.revision), static_cast<unsigned long long>(info.keys),
-              static_cast<unsigned long long>(info.bytes));
+  print_out("{}: revision {}, {} keys, {} bytes\n", path, info.revision, info.keys, info.bytes);
 }
 
 Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
@@ -104,7 +103,7 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
                             const store::Encryptor* encryptor) {
   SKIFF_TRY(const auto records,
             raft::read_unapplied_records(data_dir + "/raft", state.revision, encryptor));
-  std::fputs("warning: this server is stopped; other servers may have newer writes\n", stderr);
+  print_err("warning: this server is stopped; other servers may have newer writes\n");
   std::map<std::string, store::Record> latest;
   for (const store::Record& record : records) {
     latest.insert_or_assign(record.item->key, record);
@@ -191,7 +190,7 @@ std::string temp_state_path(const std::string& data_dir) {
             .value_or(0);
     if (process > 0 && ::kill(process, 0) != 0 && errno == ESRCH) fs::remove(entry.path(), ec);
   }
-  return data_dir + "/" + std::string(kSavingPrefix) + std::to_string(::getpid());
+  return fmt::format("{}/{}{}", data_dir, kSavingPrefix, ::getpid());
 }
 
 // Removes the file on destruction.
@@ -235,7 +234,7 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
   }
   print_saved(info, path);
   if (keys.encryption.empty()) {
-    std::printf(
+    print_out(
         "the encryption keys come from a command and are not included; restore with "
         "--encryption-keys-command\n");
   }
@@ -255,10 +254,10 @@ Task<Result<void>> save(Env env, SnapshotArguments arguments) {
   }
   SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, arguments));
   print_saved(saved, arguments.path);
-  std::printf(
+  print_out(
       "saved without the cluster's keys, so it can only be restored into this data directory; use "
       "--passphrase-file FILE to include them\n");
-  if (arguments.local) std::printf("it has no volumes or images; skiff save includes those\n");
+  if (arguments.local) print_out("it has no volumes or images; skiff save includes those\n");
   co_return Result<void>();
 }
 
@@ -267,19 +266,18 @@ void print_list(const Value& items, const cmdutil::OutputFlag& output) {
   std::size_t width = 30;
   for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
   const int w = static_cast<int>(width);
-  std::printf("%-*s %-16s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
-              "VERIFIED");
+  print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", "FILE", w, "REVISION", "TIME", "KEYS",
+            "BYTES", "VERIFIED");
   for (const Value& i : items.items()) {
     const std::string& file = i["file"].as_string();
     if (const Value* problem = i.find("problem")) {
-      std::printf("%-*s %-58s no: %s\n", w, file.c_str(), "", problem->as_string().c_str());
+      print_out("{:<{}} {:<58} no: {}\n", file, w, "", problem->as_string());
       continue;
     }
-    const std::string keys = i.has("keys") ? std::to_string(i["keys"].as_int()) : "-";
-    std::printf("%-*s %-16lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
-                static_cast<long long>(i["revision"].as_int()), i["time"].as_string().c_str(),
-                keys.c_str(), static_cast<long long>(i["bytes"].as_int()),
-                i["whole"].as_bool() ? "yes" : "encrypted");
+    const std::string keys = i.has("keys") ? fmt::to_string(i["keys"].as_int()) : "-";
+    print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", file, w, i["revision"].as_int(),
+              i["time"].as_string(), keys, i["bytes"].as_int(),
+              i["whole"].as_bool() ? "yes" : "encrypted");
   }
 }
 
@@ -308,7 +306,7 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments arguments) {
 
 void print_failure(const char* what, const Value& report) {
   const Value* failure = report.find("error");
-  if (failure) std::printf("%s: %s\n", what, failure->as_string().c_str());
+  if (failure) print_out("{}: {}\n", what, failure->as_string());
 }
 
 // Returns the root keys that a restore with the same flags would have.
@@ -344,19 +342,18 @@ Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
     co_return Result<void>();
   }
   const std::int64_t every = report["everySeconds"].as_int();
-  std::printf("%s", report["directory"].as_string().c_str());
+  print_out("{}", report["directory"].as_string());
   if (every > 0) {
-    std::printf(": one every %s s, %lld are kept\n", std::to_string(every).c_str(),
-                static_cast<long long>(report["keep"].as_int()));
+    print_out(": one every {} s, {} are kept\n", every, report["keep"].as_int());
   } else {
-    std::printf(": no schedule (skiff server --snapshot-schedule)\n");
+    print_out(": no schedule (skiff server --snapshot-schedule)\n");
   }
   print_failure("the last snapshot failed", report);
   if (const Value* copies = report.find("copies")) {
     const std::string& last = (*copies)["last"].as_string();
-    std::printf("copies in %s, %lld are kept%s%s\n", (*copies)["place"].as_string().c_str(),
-                static_cast<long long>((*copies)["keep"].as_int()), last.empty() ? "" : "; last ",
-                last.c_str());
+    print_out("copies in {}, {} are kept{}{}\n", (*copies)["place"].as_string(),
+              static_cast<long long>((*copies)["keep"].as_int()), last.empty() ? "" : "; last ",
+              last);
     print_failure("the last upload failed", *copies);
   }
   print_list(report["items"], arguments.output);

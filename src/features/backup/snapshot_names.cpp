@@ -1,5 +1,7 @@
 #include "snapshot_names.hpp"
 
+#include <fmt/format.h>
+
 #include <charconv>
 
 namespace skiff::backup {
@@ -22,7 +24,7 @@ std::optional<WallTime> stamp_time(std::string_view stamp) {
 std::string SnapshotName::to_string() const {
   std::string stamp = format_time(time);
   std::erase_if(stamp, [](char c) { return c == '-' || c == ':'; });
-  std::string out = std::string(kPrefix) + stamp + "-r" + std::to_string(revision);
+  std::string out = fmt::format("{}{}-r{}", kPrefix, stamp, revision);
   if (owner.empty()) return out + std::string(kSnapshotSuffix);
   return out + "-" + owner + std::string(kEncryptedSuffix);
 }

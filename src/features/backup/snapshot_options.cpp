@@ -72,9 +72,10 @@ Result<std::string> read_passphrase(const std::string& file, bool for_encryption
   if (out.empty())
     return bad_request("invalid passphrase: the first line of " + file + " is empty");
   if (for_encryption && out.size() < kMinPassphrase) {
-    return bad_request("the passphrase in " + file + " is too short: expected " +
-                       std::to_string(kMinPassphrase) +
-                       " characters or more; generate one with \"openssl rand -base64 24\"");
+    return bad_request(
+        fmt::format("the passphrase in {} is too short: expected {} characters or more; generate "
+                    "one with \"openssl rand -base64 24\"",
+                    file, kMinPassphrase));
   }
   return out;
 }

@@ -117,7 +117,7 @@ Task<Result<void>> proxy_stream(Env env, client::HttpClient* cluster, http::Requ
   SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, std::move(request), exchange,
                                                              std::string(kStreamProtocol)));
   http::Buffers status;
-  status.emplace_back("{\"status\":" + std::to_string(response->status()) + "}");
+  status.emplace_back(fmt::format("{{\"status\":{}}}", response->status()));
   SKIFF_CO_CHECK(co_await socket->write(std::move(status), true));
   co_await race(copy_stream(response.get(), socket.get()), wait_for_disconnect(socket.get()));
   co_return Result<void>();

@@ -15,6 +15,7 @@
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/history/undo.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -91,7 +92,7 @@ class DashboardBackend {
                  co_await diagnostics::read_workloads(env_, client_, ns, revision));
     std::string path = "/api/v1/nodes";
     if (revision != 0)
-      path += "?resourceVersionMatch=Exact&resourceVersion=" + std::to_string(revision);
+      path += fmt::format("?resourceVersionMatch=Exact&resourceVersion={}", revision);
     const Result<Value> nodes = co_await diagnostics::read_list(client_, path);
     if (!nodes)
       workloads.unreadable.push_back("the state of nodes is unknown: " + nodes.error().message);
@@ -161,7 +162,7 @@ Value switchable_clusters(const std::string& kubeconfig) {
       api::edit<api::clientcmdv1::Config>(*config).set_current_context(added.name);
       const auto selected = cmdutil::LocalCluster::current(*config);
       if (!selected || selected->directory() != cluster.directory()) continue;
-      const std::string server = "https://127.0.0.1:" + std::to_string(settings->port);
+      const std::string server = fmt::format("https://127.0.0.1:{}", settings->port);
       out.push_back(
           Value::object({{"name", cluster.name()}, {"context", added.name}, {"server", server}}));
       break;
@@ -271,7 +272,7 @@ Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
   for (;;) {
     co_await in.async_read_some(asio::buffer(line), asio::redirect_error(asio::use_awaitable, ec));
     if (ec) co_return;
-    std::printf("%s\n", server->new_link().c_str());
+    print_out("{}\n", server->new_link());
     std::fflush(stdout);
   }
 }
@@ -280,10 +281,10 @@ Task<Result<void>> serve(Env env, OpenArguments arguments) {
   Dashboards dashboards(env, arguments);
   SKIFF_CO_TRY(Dashboards::Instance* const first, co_await dashboards.open(arguments));
   const std::string link = first->server->new_link();
-  std::printf("Dashboard for %s (%s); this link works once:\n\n  %s\n\n",
-              first->client.access().server.c_str(), first->version.c_str(), link.c_str());
+  print_out("Dashboard for {} ({}); this link works once:\n\n  {}\n\n",
+            first->client.access().server, first->version, link);
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
-  std::printf("%sCtrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
+  print_out("{}Ctrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
   std::fflush(stdout);
   // Other users can read the browser's arguments. The printed link is secret, and must also work
   // where the client's user is different or unknown, as through a tunnel or from a WSL host.

@@ -1,7 +1,6 @@
 #include "open_forwards.hpp"
 
-#include <cstdio>
-
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::dashboard {
@@ -18,8 +17,8 @@ Task<Result<void>> PortForwards::open(kubectl::ForwardTarget target) {
   SKIFF_CO_CHECK(co_await kubectl::check_forward(env_, client_->access(), target));
   if (forwards_.contains(target)) co_return Result<void>();
   if (forwards_.size() >= kMaxForwards) {
-    co_return bad_request("failed to forward the port: " + std::to_string(kMaxForwards) +
-                          " forwards are open; stop one of them");
+    co_return bad_request(fmt::format(
+        "failed to forward the port: {} forwards are open; stop one of them", kMaxForwards));
   }
   constexpr std::uint32_t kFirstAddress = 0x7f01'0000;  // 127.1.0.0
   constexpr std::uint32_t kAddressCount = 0x00fe'0000;
@@ -32,7 +31,7 @@ Task<Result<void>> PortForwards::open(kubectl::ForwardTarget target) {
   if (!ec) acceptor.bind(asio::ip::tcp::endpoint(address, 0), ec);
   if (!ec) acceptor.listen(asio::socket_base::max_listen_connections, ec);
   if (ec) co_return errno_error(ec.value(), "failed to listen on " + address.to_string());
-  forward->address = address.to_string() + ":" + std::to_string(acceptor.local_endpoint(ec).port());
+  forward->address = fmt::format("{}:{}", address.to_string(), acceptor.local_endpoint(ec).port());
   forward->tasks.spawn("port forward", accept(forward.get(), target));
   forwards_[target] = std::move(forward);
   co_return Result<void>();
@@ -95,8 +94,8 @@ Task<void> PortForwards::serve(asio::ip::tcp::socket socket, kubectl::ForwardTar
   const Result<void> result =
       co_await kubectl::forward_connection(env_, client_->access(), target, std::move(socket));
   if (result) co_return;
-  std::fprintf(stderr, "skiff open: failed to forward to %s/%s: %s\n", target.ns.c_str(),
-               target.name.c_str(), result.error().message.c_str());
+  print_err("skiff open: failed to forward to {}/{}: {}\n", target.ns, target.name,
+            result.error().message);
 }
 
 }  // namespace skiff::dashboard

@@ -11,6 +11,7 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/linux/check.hpp"
 #include "skiff/node/network/network.hpp"
@@ -77,26 +78,26 @@ api::Value describe_writes(const store::WriteSummary& writes) {
 void print_writes(const std::string& data_dir) {
   const auto summary = fetch_write_summary(data_dir);
   if (!summary) {
-    std::printf("\nNo server is running on %s, so disk write statistics are unavailable.\n",
-                data_dir.c_str());
+    print_out("\nNo server is running on {}, so disk write statistics are unavailable.\n",
+              data_dir);
     return;
   }
   constexpr std::size_t kMaxRows = 8;
   const store::WriteSummary& writes = *summary;
-  std::printf("\nThe server has written %s to its database since it started",
-              format_bytes(writes.bytes).c_str());
+  print_out("\nThe server has written {} to its database since it started",
+            format_bytes(writes.bytes));
   if (has_daily_estimate(writes)) {
-    std::printf("; at this rate %s a day.\n", format_bytes(writes.per_day).c_str());
+    print_out("; at this rate {} a day.\n", format_bytes(writes.per_day));
   } else {
-    std::printf(". A daily estimate is available after one hour.\n");
+    print_out(". A daily estimate is available after one hour.\n");
   }
   std::uint64_t rest = 0;
   for (std::size_t i = 0; i < writes.records.size(); ++i) {
     const auto& [what, bytes] = writes.records[i];
-    if (i < kMaxRows) std::printf("  %-40s %s\n", what.c_str(), format_bytes(bytes).c_str());
+    if (i < kMaxRows) print_out("  {:<40} {}\n", what, format_bytes(bytes));
     if (i >= kMaxRows) rest += bytes;
   }
-  if (rest > 0) std::printf("  %-40s %s\n", "other", format_bytes(rest).c_str());
+  if (rest > 0) print_out("  {:<40} {}\n", "other", format_bytes(rest));
 }
 
 // Prints `checks` as text or, if `document` is not null, as a part of it. Returns the exit code.
@@ -190,8 +191,8 @@ api::Value check_requirements(const std::string& data_dir,
 int check_for_local_clusters(const std::string& data_dir, const api::Value& document) {
   const localcluster::IdMappings id_mappings = localcluster::find_id_mappings();
   if (document.is_null()) {
-    std::printf("Requirements for %slocal clusters (skiff up):\n",
-                id_mappings.rootless ? "rootless " : "");
+    print_out("Requirements for {}local clusters (skiff up):\n",
+              id_mappings.rootless ? "rootless " : "");
     std::fflush(stdout);
   }
   const localcluster::DelegatedScope scope =

@@ -1,6 +1,5 @@
 // `skiff check network`: tests connectivity in a cluster and explains failures.
 #include <algorithm>
-#include <cstdio>
 
 #include "commands.hpp"
 #include "probe_timeout_flag.hpp"
@@ -14,6 +13,7 @@
 #include "skiff/features/diagnostics/workloads.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 #include "skiff/features/ingress/support.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/node/network/explain.hpp"
 #include "skiff/node/network/routes.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -78,7 +78,7 @@ struct CheckResults {
   std::size_t failures = 0;
   Value checks = Value::array();
   void report(bool ok, const std::string& text) {
-    if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", cmdutil::one_line(text).c_str());
+    if (!json) print_out("{:<5} {}\n", ok ? "ok" : "MISS", cmdutil::one_line(text));
     checks.push_back(Value::object({{"result", ok ? "pass" : "fail"}, {"detail", text}}));
     if (!ok) ++failures;
   }
@@ -88,7 +88,7 @@ struct CheckResults {
       const std::string advice = measured.advice.empty() ? "" : "; " + measured.advice;
       return report(measured.outcome == Measurement::Outcome::passed, measured.what + advice);
     }
-    if (!json) std::printf("note  %s\n", measured.what.c_str());
+    if (!json) print_out("note  {}\n", measured.what);
     checks.push_back(Value::object({{"result", "note"}, {"detail", measured.what}}));
   }
 };
@@ -124,7 +124,7 @@ std::string no_endpoints_reason(const Cluster& cluster, corev1::Service service)
   const std::size_t pods = selected_pods(cluster, service).size();
   if (pods == 0)
     return "no pod has the labels " + api::LabelSelector::from_map(selector.json()).to_string();
-  return std::to_string(pods) + " pods match, and none is ready";
+  return fmt::format("{} pods match, and none is ready", pods);
 }
 
 void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, CheckResults& results) {
@@ -287,8 +287,8 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
   Objects<corev1::Pod> targets;
   if (service) {
     if (destination.port != 0 && !accepts_port(*service, destination.port)) {
-      return results.report(false, "Service " + service->key().to_string() + " has no port " +
-                                       std::to_string(destination.port));
+      return results.report(false, fmt::format("Service {} has no port {}",
+                                               service->key().to_string(), destination.port));
     }
     targets = selected_pods(cluster, *service);
     const std::string reason = no_endpoints_reason(cluster, *service);

@@ -6,11 +6,10 @@
 
 #include <sys/stat.h>
 
-#include <cstdio>
-
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -57,9 +56,7 @@ Finding check_file(const std::string& path, mode_t limit) {
     return {CheckStatus::fail, errno_error(errno, "failed to stat " + path).message};
   }
   const mode_t mode = info.st_mode & 0777U;
-  char text[8];
-  std::snprintf(text, sizeof text, "%04o", mode);
-  return evaluate((mode & ~limit) == 0, path + " has mode " + text);
+  return evaluate((mode & ~limit) == 0, fmt::format("{} has mode {:04o}", path, mode));
 }
 
 Task<Finding> data_directory(const CheckContext* context) {
@@ -102,7 +99,7 @@ Task<Finding> anonymous_api(const CheckContext* context) {
   const int status = co_await request_anonymously(
       context->env, context->client->access().server + "/api/v1/secrets");
   co_return evaluate(status == 401 || status == 403,
-                     "an anonymous request returns " + std::to_string(status));
+                     fmt::format("an anonymous request returns {}", status));
 }
 
 Task<Finding> anonymous_kubelet(const CheckContext* context) {
@@ -111,7 +108,7 @@ Task<Finding> anonymous_kubelet(const CheckContext* context) {
   if (status == 0)
     co_return Finding{CheckStatus::not_applicable, "no kubelet is listening on port 10250"};
   co_return evaluate(status == 401 || status == 403,
-                     "an anonymous request returns " + std::to_string(status));
+                     fmt::format("an anonymous request returns {}", status));
 }
 
 Task<Finding> read_only_port(const CheckContext* context) {
@@ -261,16 +258,15 @@ Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
                                     {"name", control.title},
                                     {"result", result},
                                     {"detail", finding.detail}}));
-    if (!json)
-      std::printf("%-5s %-17s %s: %s\n", label, control.id, control.title, finding.detail.c_str());
+    if (!json) print_out("{:<5} {:<17} {}: {}\n", label, control.id, control.title, finding.detail);
   }
   if (json) cmdutil::print_json(Value::object({{"ok", failed == 0}, {"checks", checks}}));
   if (!json)
-    std::printf(
+    print_out(
         "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
         "\"CHECK\": needs manual review.\n");
   if (failed == 0) co_return Result<void>();
-  co_return Error{Code::invalid, std::to_string(failed) + " checks failed"};
+  co_return Error{Code::invalid, fmt::format("{} checks failed", failed)};
 }
 
 }  // namespace

@@ -56,9 +56,10 @@ void check_node(Node node, Health& out) {
   }
   for (const ingress::ProxyPort& port : ingress::proxy_ports(node)) {
     if (port.error.empty()) continue;
-    out.warnings.push_back({"node " + name + " does not serve Ingresses or Gateways on port " +
-                                std::to_string(port.number) + ": " + port.error,
-                            "remove the cause; skiff retries"});
+    out.warnings.push_back(
+        {fmt::format("node {} does not serve Ingresses or Gateways on port {}: {}", name,
+                     port.number, port.error),
+         "remove the cause; skiff retries"});
   }
   for (const auto& [type, advice] : kPressureAdvice) {
     const auto pressure = api::find_condition(node.status(), type);
@@ -109,10 +110,11 @@ void check_server(const Value& server, Health& out) {
   // A long event loop iteration delays all requests.
   const std::int64_t longest_ms = server["longestTurnMs"].as_int();
   if (longest_ms < kSlowIterationMs) return;
-  out.warnings.push_back({"server " + server["servedBy"].as_string() +
-                              " blocked its event loop for " + std::to_string(longest_ms) +
-                              " ms within the last minute, delaying responses",
-                          "check the machine's load: the server needs up to one full CPU"});
+  out.warnings.push_back(
+      {fmt::format(
+           "server {} blocked its event loop for {} ms within the last minute, delaying responses",
+           server["servedBy"].as_string(), longest_ms),
+       "check the machine's load: the server needs up to one full CPU"});
 }
 
 // Only the server's node counts: other nodes can write their own annotations.
@@ -123,7 +125,7 @@ void add_moved_ports(Node node, Health& out) {
   const auto targets = api::parse_json(metadata.annotations()[wellknown::kForwardedTargets]);
   if (!ports || !targets) return;
   for (const auto& [port, target] : targets->members()) {
-    const std::string number = std::to_string((*ports)[port].as_int());
+    const std::string number = fmt::to_string((*ports)[port].as_int());
     out.moved_ports.push_back({cmdutil::one_line(std::string(port)),
                                metadata.labels()[wellknown::kForwardedFrom] + ":" + number,
                                cmdutil::one_line(target.as_string())});
@@ -131,7 +133,7 @@ void add_moved_ports(Node node, Health& out) {
 }
 
 std::string count_text(std::size_t n, const char* what) {
-  return std::to_string(n) + " " + what + (n == 1 ? "" : "s");
+  return fmt::format("{} {}{}", n, what, n == 1 ? "" : "s");
 }
 
 }  // namespace
@@ -185,8 +187,8 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
     ready += api::is_ready(node) ? 1U : 0U;
     add_moved_ports(node, out);
   }
-  out.nodes = count_text(api::corev1::NodeList(nodes).items().size(), "node") + ", " +
-              std::to_string(ready) + " ready";
+  out.nodes = fmt::format("{}, {} ready",
+                          count_text(api::corev1::NodeList(nodes).items().size(), "node"), ready);
   std::map<std::string, std::size_t> phases;
   for (const auto pod : pods) {
     ++phases[cmdutil::one_line(lower(pod.status().phase()))];
@@ -200,12 +202,12 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
   out.pods = count_text(pods.size(), "pod");
   const char* separator = ": ";
   for (const auto& [phase, count] : phases) {
-    out.pods += std::exchange(separator, ", ") + std::to_string(count) + " " + phase;
+    out.pods += fmt::format("{}{} {}", std::exchange(separator, ", "), count, phase);
   }
   if (out.warnings.size() > kMaxWarnings) {
     const std::size_t more = out.warnings.size() - kMaxWarnings + 1;
     out.warnings.resize(kMaxWarnings - 1);
-    out.warnings.push_back({"and " + std::to_string(more) + " more", "skiff kubectl get pods -A"});
+    out.warnings.push_back({fmt::format("and {} more", more), "skiff kubectl get pods -A"});
   }
   return out;
 }

@@ -48,7 +48,7 @@ std::vector<WorkloadProblem> broken_ingress_backends(const Workloads& workloads)
       if (exists && has_backend_port(found->second, backend)) continue;
       const auto port = backend.port();
       const std::string port_text =
-          port.name().empty() ? std::to_string(port.number()) : port.name();
+          port.name().empty() ? fmt::to_string(port.number()) : port.name();
       const std::string what =
           fmt::format("ingress {} leads to the Service {}, which {}", ingress.key().to_string(),
                       backend.name(), exists ? "has no port " + port_text : "does not exist");

@@ -11,6 +11,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/manifests/views/k3s.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
@@ -31,7 +32,7 @@ struct StatusArguments {
 // Prints one line, whatever the arguments contain.
 template <class... Args>
 void print_line(fmt::format_string<Args...> format, Args&&... args) {
-  std::printf("%s\n", cmdutil::one_line(fmt::format(format, std::forward<Args>(args)...)).c_str());
+  print_out("{}\n", cmdutil::one_line(fmt::format(format, std::forward<Args>(args)...)));
 }
 
 std::string lag_of(const api::Value& server) {
@@ -39,7 +40,7 @@ std::string lag_of(const api::Value& server) {
   if (server["role"].as_string() == "leader" || !server.has("lag")) return "-";
   if (server["role"].as_string() == "alone") return "-";
   if (!server.has("lastContactMs") && server["lag"].as_int() == 0) return "?";
-  return std::to_string(server["lag"].as_int());
+  return fmt::to_string(server["lag"].as_int());
 }
 
 std::string health_of(const api::Value& server) {
@@ -49,20 +50,20 @@ std::string health_of(const api::Value& server) {
 }
 
 void print_table(const api::Value& status) {
-  std::printf("%-20s %-30s %-8s %-10s %s\n", "SERVER", "ADDRESS", "ROLE", "LAG", "HEALTH");
+  print_out("{:<20} {:<30} {:<8} {:<10} {}\n", "SERVER", "ADDRESS", "ROLE", "LAG", "HEALTH");
   for (const api::Value& s : status["servers"].items()) {
     const std::string name = s["name"].as_string() + (s["self"].as_bool() ? " *" : "");
     print_line("{:<20} {:<30} {:<8} {:<10} {}", name, s["address"].as_string(),
                s["role"].as_string(), lag_of(s), health_of(s));
   }
-  std::printf("\n");
+  print_out("\n");
   print_line("datastore {}, revision {}, history from {}; reported by {} (*)",
              status["datastore"].as_string(), status["revision"].as_int(),
              status["compacted"].as_int(), status["servedBy"].as_string());
   if (cmdutil::uses_etcd(status) && !status["quorum"].as_bool()) {
-    std::printf("NO ETCD: writes and consistent reads fail.\n");
+    print_out("NO ETCD: writes and consistent reads fail.\n");
   } else if (!status["quorum"].as_bool()) {
-    std::printf(
+    print_out(
         "NO QUORUM: writes and consistent reads fail. Restart the failed servers. If they are "
         "permanently lost, stop one surviving server and run skiff server --cluster-reset "
         "there.\n");
@@ -78,7 +79,7 @@ Task<void> print_manifests(client::HttpClient* client) {
   const client::ListOptions all;
   const auto list = co_await client->list(addons, all);
   if (!list || list->items.empty()) co_return;
-  std::printf("\n%-20s %-8s %-8s %s\n", "MANIFEST", "APPLIED", "OBJECTS", "SOURCE");
+  print_out("\n{:<20} {:<8} {:<8} {}\n", "MANIFEST", "APPLIED", "OBJECTS", "SOURCE");
   for (const client::ObjectPtr& item : list->items) {
     const api::k3sv1::Addon addon(item->root());
     const auto applied = addon.status().conditions()[0];
@@ -112,9 +113,9 @@ const char* verdict_of(const Health& health) {
 }
 
 void print_warnings(const std::string& summary, const Health& health) {
-  std::printf("%s. %s\n", summary.c_str(), verdict_of(health));
+  print_out("{}. {}\n", summary, verdict_of(health));
   for (const Health::Warning& w : health.warnings) {
-    std::printf("! %s\n    %s\n", w.what.c_str(), w.advice.c_str());
+    print_out("! {}\n    {}\n", w.what, w.advice);
   }
   const std::size_t shown = std::min(health.unmeasured.size(), kMaxWarnings);
   for (const Measurement& measured : std::span(health.unmeasured).first(shown)) {
@@ -123,7 +124,7 @@ void print_warnings(const std::string& summary, const Health& health) {
   if (const std::size_t more = health.unmeasured.size() - shown; more > 0) {
     print_line("and {} more, which skiff check network lists", more);
   }
-  std::printf("\n");
+  print_out("\n");
 }
 
 // Prints node, pod and server health, with a remedy for each problem.
@@ -134,15 +135,15 @@ void print_health(const Result<Health>& health, const api::Value& status) {
   Health servers;
   servers.warnings = machine_warnings(status, api::Value());
   if (!servers.warnings.empty()) return print_warnings(unknown, servers);
-  std::printf("%s\n\n", unknown.c_str());
+  print_out("{}\n\n", unknown);
 }
 
 void print_moved_ports(const Health& health) {
   if (health.moved_ports.empty()) return;
-  std::printf("\nThese ports have another number on the host:\n%-10s %-21s %s\n", "PORT", "ADDRESS",
-              "TARGET");
+  print_out("\nThese ports have another number on the host:\n{:<10} {:<21} {}\n", "PORT", "ADDRESS",
+            "TARGET");
   for (const Health::MovedPort& p : health.moved_ports) {
-    std::printf("%-10s %-21s %s\n", p.port.c_str(), p.address.c_str(), p.target.c_str());
+    print_out("{:<10} {:<21} {}\n", p.port, p.address, p.target);
   }
 }
 

@@ -3,9 +3,8 @@
 #include <archive_entry.h>
 #include <fcntl.h>
 
-#include <cstdio>
-
 #include "commands.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/check.hpp"
 #include "skiff/lib/linux/program.hpp"
@@ -140,12 +139,12 @@ Task<Result<void>> collect(Env env, SupportArguments arguments) {
     bundle.add("server.txt", "unreachable: " + client.error().message + "\n");
   }
   SKIFF_CO_CHECK(bundle.close());
-  std::printf(
-      "%s\n"
+  print_out(
+      "{}\n"
       "The bundle contains node and workload state, metrics and logs. Secrets, ConfigMaps, "
       "environment\n"
       "variable values, arguments and annotations are omitted. Review it before you share it.\n",
-      arguments.output.c_str());
+      arguments.output);
   co_return Result<void>();
 }
 

@@ -111,7 +111,7 @@ void print_node_table(const Explanation& e, bool all_nodes, const std::string& f
   row("NODE", "SCORE", "WHY");
   std::size_t omitted = e.nodes.size() - feasible.size();
   for (const NodeReport* node : feasible) {
-    row(node->node, std::to_string(node->total), scores_text(*node));
+    row(node->node, fmt::to_string(node->total), scores_text(*node));
   }
   for (const auto& [node, others] : rejected) {
     for (const NodeReport::Rejection& rejection : node->rejections) {

@@ -11,6 +11,7 @@
 
 #include "skiff/api/emulation.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
@@ -28,7 +29,7 @@ constexpr const char* kDirectoryPath = "/skiff/data-dir";
 constexpr const char* kReleaseFile = "emulated-version";
 
 int fail_program(const char* program, const std::string& message) {
-  std::fprintf(stderr, "%s: %s\n", program, message.c_str());
+  print_err("{}: {}\n", program, message);
   return 1;
 }
 
@@ -249,7 +250,7 @@ Result<int> envtest_main(cmdutil::CommandLine& line) {
   if (const auto before = release_of_directory(directory / "etcd"); !before || *before != version) {
     SKIFF_CHECK(files::write_public((directory / kReleaseFile).string(), version + "\n"));
   }
-  std::printf("%s\n", directory.c_str());
+  print_out("{}\n", directory);
   return 0;
 }
 
@@ -281,7 +282,7 @@ int kube_apiserver_main(std::vector<std::string> args) {
   if (!rest->empty())
     return fail_program("kube-apiserver", "unexpected argument \"" + rest->front() + "\"");
   if (a.help) {
-    std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
+    print_out("skiff envtest's kube-apiserver\n\n{}", flags.help());
     return 0;
   }
   Result<void> valid = complete_api_options(a, o);

@@ -76,7 +76,7 @@ std::vector<std::string> install_arguments(HelmChartSpec spec) {
   std::sort(set.begin(), set.end());
   for (const auto& [key, value] : set) {
     const std::string plain =
-        value->is_int() ? std::to_string(value->as_int()) : value->as_string();
+        value->is_int() ? fmt::to_string(value->as_int()) : value->as_string();
     if (is_typed(*value)) {
       add("--set", key + "=" + plain);
     } else {
@@ -120,7 +120,7 @@ void add_environment(api::ListEditor<corev1::EnvVar> env, HelmChart chart, HelmC
         .value_from()
         .field_ref()
         .set_field_path("status.hostIP");
-    add("KUBERNETES_SERVICE_PORT", std::to_string(settings.api_port));
+    add("KUBERNETES_SERVICE_PORT", fmt::to_string(settings.api_port));
     add("BOOTSTRAP", "true");
   }
   add("FAILURE_POLICY",
@@ -241,7 +241,7 @@ class Values {
       if (secret.keys().empty() || secret.name() == secret_->name()) continue;
       const auto source = volume_.edit().sources().add().secret().set_name(secret.name());
       for (const std::string& key : secret.keys()) {
-        std::string index = std::to_string(++number);
+        std::string index = fmt::to_string(++number);
         index.insert(0, 3 - std::min<std::size_t>(index.size(), 3), '0');
         source.items().add().set_key(key).set_path(prefix + index + "-" + owner +
                                                    "-ValuesSecret.yaml");
@@ -344,7 +344,7 @@ void append_values(std::string& out, const Value& value) {
   if (!value.is_object() && !value.is_array()) return api::append_json(out, value);
   std::map<std::string, const Value*> sorted;
   for (const api::Member& m : value.members()) sorted.emplace(m.name, &m.value);
-  for (const Value& item : value.items()) sorted.emplace(std::to_string(sorted.size()), &item);
+  for (const Value& item : value.items()) sorted.emplace(fmt::to_string(sorted.size()), &item);
   out += value.is_object() ? '{' : '[';
   for (const auto& [name, member] : sorted) {
     api::append_json(out, Value(name));

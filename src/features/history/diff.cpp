@@ -72,7 +72,7 @@ void compare_lists(const std::string& path, const Value& a, const Value& b,
   if (field.empty()) {
     const std::size_t longest = std::max(a.items().size(), b.items().size());
     for (std::size_t i = 0; i < longest; ++i) {
-      compare(path + "[" + std::to_string(i) + "]", i < a.items().size() ? &a.items()[i] : nullptr,
+      compare(fmt::format("{}[{}]", path, i), i < a.items().size() ? &a.items()[i] : nullptr,
               i < b.items().size() ? &b.items()[i] : nullptr, out);
     }
     return;
@@ -110,14 +110,14 @@ void compare(const std::string& path, const Value* a, const Value* b,
 
 std::string value_text(const Value& v, bool hidden) {
   if (hidden) {
-    return "(" + std::to_string(v.is_string() ? v.as_string().size() : api::to_json(v).size()) +
-           " characters, not shown)";
+    return fmt::format("({} characters, not shown)",
+                       v.is_string() ? v.as_string().size() : api::to_json(v).size());
   }
   std::string text = api::to_json(v);
   if (text.size() <= kMaxValueBytes) return text;
   std::size_t end = kMaxValueBytes;
   while (end > 0 && (static_cast<unsigned char>(text[end]) & 0xC0U) == 0x80U) --end;
-  return text.substr(0, end) + "... (" + std::to_string(text.size()) + " characters)";
+  return fmt::format("{}... ({} characters)", text.substr(0, end), text.size());
 }
 
 }  // namespace

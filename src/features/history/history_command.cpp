@@ -1,10 +1,10 @@
 // skiff history: the changes of an object, a kind or a namespace, as a readable diff.
-#include <cstdio>
 
 #include "commands.hpp"
 #include "diff.hpp"
 #include "history_reads.hpp"
 #include "skiff/api/view.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 
@@ -109,7 +109,7 @@ class DiffListing {
     const auto text =
         requests_deletion ? std::optional(std::string()) : changes_text(c, options_.show_all);
     if (!text) return true;
-    std::string heading = "revision " + std::to_string(c.revision) + "  " + short_time(c.time);
+    std::string heading = fmt::format("revision {}  {}", c.revision, short_time(c.time));
     heading += "  " + (c.author.empty() ? std::string("(unknown author)") : c.author) + "  ";
     heading += c.verb == "kept"    ? "last changed before the retained history: "
                : requests_deletion ? "requested the deletion of "
@@ -120,13 +120,13 @@ class DiffListing {
 
   void print() const {
     const std::vector<std::string>& blocks = preferred_.empty() ? by_controllers_ : preferred_;
-    if (is_full(blocks)) std::printf("(only the last %zu changes; see --limit)\n", blocks.size());
+    if (is_full(blocks)) print_out("(only the last {} changes; see --limit)\n", blocks.size());
     for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
-      std::fputs(block->c_str(), stdout);
+      print_out("{}", *block);
     }
     if (seen_ == blocks.size()) return;
-    std::printf("(%zu status-only changes%s hidden; --all shows them)\n", seen_ - blocks.size(),
-                users_first_ ? " and changes by controllers" : "");
+    print_out("({} status-only changes{} hidden; --all shows them)\n", seen_ - blocks.size(),
+              users_first_ ? " and changes by controllers" : "");
   }
 
  private:
@@ -152,15 +152,15 @@ Value change_document(const Change& c) {
 void print_documents(std::vector<Value> newest_first, const HistoryOptions& options) {
   Value list = Value::array();
   for (auto d = newest_first.rbegin(); d != newest_first.rend(); ++d) list.push_back(std::move(*d));
-  std::printf(
-      "%s%s",
+  print_out(
+      "{}{}",
       options.output == Output::json ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
       options.output == Output::json ? "\n" : "");
 }
 
 Error nothing_found(const Session& s, const NamedResource& named, std::int64_t compacted) {
   const std::string retained =
-      "revision " + std::to_string(compacted) + " onward" + missing_history_note(compacted);
+      fmt::format("revision {} onward{}", compacted, missing_history_note(compacted));
   if (named.resource == nullptr) {
     const std::string scope = s.request.all_namespaces ? "the cluster" : "namespace " + s.ns;
     return {Code::not_found, "nothing changed in " + scope + " from " + retained};
@@ -271,7 +271,7 @@ Task<Result<int>> run_history(Session* s, HistoryOptions options) {
   } else if (has_changes) {
     listing.print();
   } else {
-    std::printf("no changes since %s\n", format_time(*since).c_str());
+    print_out("no changes since {}\n", format_time(*since));
   }
   co_return 0;
 }

@@ -52,9 +52,9 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
   const bool namespaced = named.resource == nullptr || named.resource->namespaced;
   const bool all_namespaces = named.name.empty() && s->request.all_namespaces;
   if (namespaced && !all_namespaces) query.add("namespace", s->ns);
-  query.add("limit", std::to_string(page.limit));
-  if (page.after != 0) query.add("after", std::to_string(page.after));
-  if (page.until != 0) query.add("until", std::to_string(page.until));
+  query.add("limit", fmt::to_string(page.limit));
+  if (page.after != 0) query.add("after", fmt::to_string(page.after));
+  if (page.until != 0) query.add("until", fmt::to_string(page.until));
   SKIFF_CO_TRY(const auto response,
                co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);

@@ -173,9 +173,9 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex
         "parameter");
   }
   if (!target.resource) co_await drop_forbidden_changes(call, &found.changes);
-  std::string out = "{\"revision\":" + std::to_string(found.revision) +
-                    ",\"compacted\":" + std::to_string(found.compacted) +
-                    ",\"completeAfter\":" + std::to_string(found.complete_after) + ",\"changes\":[";
+  std::string out =
+      fmt::format("{{\"revision\":{},\"compacted\":{},\"completeAfter\":{},\"changes\":[",
+                  found.revision, found.compacted, found.complete_after);
   const bool identity_only = q.get("objects") == "heads";
   std::set<std::string_view> seen;  // objects whose previous change is in the response
   for (const StoredChange& change : found.changes) {

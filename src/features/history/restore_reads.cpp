@@ -58,7 +58,7 @@ Task<Result<api::Value>> read_document(Session* s, std::string path) {
 }
 
 std::string exact_revision_query(std::int64_t revision) {
-  return "?resourceVersion=" + std::to_string(revision) + "&resourceVersionMatch=Exact";
+  return fmt::format("?resourceVersion={}&resourceVersionMatch=Exact", revision);
 }
 
 Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t revision) {

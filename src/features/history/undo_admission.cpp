@@ -59,7 +59,7 @@ class UndoPlugin final : public registry::AdmissionPlugin {
 }  // namespace
 
 std::string undo_manager(store::Revision revision) {
-  return std::string(kManagerPrefix) + std::to_string(revision);
+  return fmt::format("{}{}", kManagerPrefix, revision);
 }
 
 store::Revision restored_revision(std::string_view manager) {

@@ -20,8 +20,7 @@ using api::ObjectView;
 using api::Value;
 
 std::string compacted_message(std::int64_t revision, std::int64_t compacted) {
-  return "revision " + std::to_string(revision) + " has been compacted" +
-         missing_history_note(compacted);
+  return fmt::format("revision {} has been compacted{}", revision, missing_history_note(compacted));
 }
 
 // Explains a 410 response to a read at `revision`.
@@ -30,8 +29,9 @@ Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
   const std::int64_t oldest = store ? (*store)["compacted"].as_int() : 0;
   if (revision < oldest) co_return bad_request(compacted_message(revision, oldest));
   co_return bad_request(
-      "failed to read revision " + std::to_string(revision) +
-      ": it has been compacted, or you lack permission for the history subresource");
+      fmt::format("failed to read revision {}: it has been compacted, or you lack permission for "
+                  "the history subresource",
+                  revision));
 }
 
 // Finds the data of the PVCs that `steps` recreate. Fails before anything is written if some of it
@@ -72,8 +72,8 @@ Task<Result<ResourceObject>> deleted_namespace(Session* s, std::int64_t revision
   const std::string earlier_path = path + exact_revision_query(revision);
   SKIFF_CO_TRY(Value earlier, co_await read_document(s, earlier_path));
   if (earlier.is_null()) {
-    co_return bad_request("namespace " + s->ns + " does not exist, nor did it at revision " +
-                          std::to_string(revision));
+    co_return bad_request(
+        fmt::format("namespace {} does not exist, nor did it at revision {}", s->ns, revision));
   }
   co_return ResourceObject{&r, std::move(earlier)};
 }
@@ -224,8 +224,8 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, U
       co_return co_await unreadable_revision(s, revision);
     if (!old) co_return old.error();
     if (old->is_null()) {
-      co_return bad_request(name + " did not exist at revision " + std::to_string(revision) +
-                            (exists ? "; kubectl delete removes it" : ""));
+      co_return bad_request(fmt::format("{} did not exist at revision {}{}", name, revision,
+                                        exists ? "; kubectl delete removes it" : ""));
     }
     co_return EarlierState{{&r, std::move(*old)}, revision};
   }

@@ -1,10 +1,9 @@
 #include "undo_report.hpp"
 
-#include <cstdio>
-
 #include "diff.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/lib/base/print.hpp"
 
 namespace skiff::history {
 
@@ -42,8 +41,10 @@ void report_omissions(const std::string& unread, const Omissions& omitted, std::
         derived += (derived.empty() ? "" : ", ") + name;
         break;
       case Omission::controlled:
-        out += name + " is not rolled back, because a controller manages it; undo it by name " +
-               "with --to-revision " + std::to_string(revision) + "\n";
+        out += fmt::format(
+            "{} is not rolled back, because a controller manages it; undo it by name with "
+            "--to-revision {}\n",
+            name, revision);
         break;
       case Omission::finished_job:
         out += name + " is not recreated: it had finished, and would run again\n";
@@ -78,12 +79,11 @@ void report_totals(const std::string& ns, std::size_t changes, bool dry_run, Und
 
 void print_report(const UndoReport& report, const UndoOptions& options) {
   for (const std::string& rejection : report.rejections) {
-    std::fprintf(stderr, "error: %s\n", rejection.c_str());
+    print_err("error: {}\n", rejection);
   }
-  std::fputs(report.text.c_str(), stdout);
+  print_out("{}", report.text);
   if (report.changes == 0 && report.rejections.empty() && options.to_revision > 0) {
-    std::printf(
-        "--to-revision keeps the change with that revision; --before-revision reverts it\n");
+    print_out("--to-revision keeps the change with that revision; --before-revision reverts it\n");
   }
 }
 

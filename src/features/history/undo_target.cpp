@@ -51,13 +51,14 @@ Error creation_error(const NamedResource& named, Changes changes) {
   const std::int64_t revision = changes.back().revision;
   if (const Change* deletion = last_significant_change(up_to(changes, revision - 1))) {
     const bool has_contents = r.is("", "namespaces") || r.is("", "persistentvolumeclaims");
-    return bad_request(name + " was deleted and created again; to restore the earlier one, " +
-                       (has_contents ? "delete this one and " : "") +
-                       "run the same command with --before-revision " +
-                       std::to_string(deletion->revision));
+    return bad_request(
+        fmt::format("{} was deleted and created again; to restore the earlier one, {}run the same "
+                    "command with --before-revision {}",
+                    name, has_contents ? "delete this one and " : "", deletion->revision));
   }
-  return bad_request("nothing to undo: " + name + " is as it was created at revision " +
-                     std::to_string(revision) + "; kubectl delete removes it");
+  return bad_request(fmt::format(
+      "nothing to undo: {} is as it was created at revision {}; kubectl delete removes it", name,
+      revision));
 }
 
 }  // namespace
@@ -105,8 +106,8 @@ Task<Result<RevisionAtTime>> revision_at_time(Session* s, NamedResource named, W
   };
   SKIFF_CO_TRY(const std::int64_t compacted, co_await visit_history(s, named, visit));
   if (last && last->time.empty() && last->verb != "kept") {
-    co_return bad_request("the time of revision " + std::to_string(last->revision) +
-                          " is not known; use --to-revision");
+    co_return bad_request(
+        fmt::format("the time of revision {} is not known; use --to-revision", last->revision));
   }
   const bool whole_namespace = named.resource == nullptr;
   const std::string name =

@@ -45,7 +45,7 @@ Result<void> install_in_transient_unit(std::vector<std::string> args) {
   constexpr const char* kScript = R"(cd /proc/$0; test -O .; test root -ef /; )"
                                   R"(exec 3<exe >>fd/1 2>>fd/2; cd /; )"
                                   R"(exec /proc/self/fd/3 install "$@")";
-  const std::string pid = std::to_string(::getpid());
+  const std::string pid = fmt::to_string(::getpid());
   args.insert(std::ranges::find(args, "--"), "--host-root=/");
   args.insert(args.begin(), {"/bin/sh", "-ec", kScript, pid});
   sys::Program unit;

@@ -16,6 +16,7 @@
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/kernel.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/options.hpp"
@@ -100,8 +101,8 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
   SKIFF_TRY(const Value effective, cmdutil::apply_drop_ins(cmdutil::kInstalledConfig, saved));
   for (const auto& [name, value] : saved.members()) {
     if (effective[name] == value || effective[name].is_array()) continue;
-    std::fprintf(stderr, "skiff install: warning: a file in %s.d overrides --%s\n",
-                 cmdutil::kInstalledConfig, std::string(name).c_str());
+    print_err("skiff install: warning: a file in {}.d overrides --{}\n", cmdutil::kInstalledConfig,
+              name);
   }
   return flags;
 }
@@ -229,7 +230,7 @@ Task<void> wait_for_node(Env env, std::string data_dir) {
   Result<void> ready = unavailable("the API server does not answer");
   co_await race(poll_node(env, data_dir, &ready), env.clock->sleep_for(kNodeTimeout));
   if (ready) co_return;
-  std::printf("\nThe node is not ready yet: %s\n", ready.error().message.c_str());
+  print_out("\nThe node is not ready yet: {}\n", ready.error().message);
 }
 
 // Who has written the service and its configuration.
@@ -391,8 +392,8 @@ Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
     return {};
   }
   SKIFF_CHECK(upgrade.roll_back());
-  std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade%s\n",
-               service == nullptr ? "; run it again" : "");
+  print_err("skiff install: rolled back an interrupted upgrade{}\n",
+            service == nullptr ? "; run it again" : "");
   return service != nullptr ? restart_services(*service) : Result<void>();
 }
 
@@ -422,24 +423,22 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
     SKIFF_CO_CHECK(service->install(service_spec(requested)));
     SKIFF_CO_CHECK(co_await start_service(env, service, options.agent));
   }
-  std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
-              std::string(service->name()).c_str(), cmdutil::kInstalledConfig);
+  print_out("skiff is running under {} and starts at boot. Configuration: {}\n", service->name(),
+            cmdutil::kInstalledConfig);
   if (requested.control_plane) {
-    std::printf("The control plane runs without root. Its configuration: %s\n",
-                kControlPlaneConfig);
+    print_out("The control plane runs without root. Its configuration: {}\n", kControlPlaneConfig);
   }
   if (requested.has_server()) {
-    std::printf("\n  export KUBECONFIG=%s\n  skiff kubectl get nodes\n",
-                requested.kubeconfig().c_str());
+    print_out("\n  export KUBECONFIG={}\n  skiff kubectl get nodes\n", requested.kubeconfig());
   }
   if (options.agent && !has_joined(options.data_dir)) {
-    std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
+    print_out("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
   } else if (!options.disabled("kubelet")) {
     co_await wait_for_node(env, options.data_dir);
     fmt::print("\nA host firewall can block pods; skiff status on a server tests that.\n");
   }
   if (const sys::Finding finding = agent::check_cgroup_controllers(); !finding.ok) {
-    std::printf("\nWarning: %s\n  %s\n", finding.detail.c_str(), finding.advice.c_str());
+    print_out("\nWarning: {}\n  {}\n", finding.detail, finding.advice);
   }
   co_return Result<void>();
 }
@@ -572,7 +571,7 @@ Result<int> install_main(cmdutil::CommandLine& line) {
   }
   // A controller may repeat its Job, and also runs one on each node that joins later.
   if (!host_root.empty() && rest.empty() && is_own_binary_installed()) {
-    std::printf("This version of skiff is already installed.\n");
+    print_out("This version of skiff is already installed.\n");
     return 0;
   }
   SKIFF_TRY(const Mode mode, choose_mode(*service, agent, hardened));

@@ -7,6 +7,7 @@
 #include "hardened.hpp"
 #include "install_record.hpp"
 #include "service_manager.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/agent/cleanup.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -46,11 +47,11 @@ Result<void> confirm_data_deletion(const UninstallArguments& arguments) {
   SKIFF_TRY(const daemon::DataEntries entries, daemon::list_data(arguments.data_dir));
   if (entries.own.empty() && !arguments.with_control_plane) return {};
   if (arguments.with_control_plane) {
-    std::printf("This deletes the control plane's data in %s\n", kControlPlaneDataDir);
+    print_out("This deletes the control plane's data in {}\n", kControlPlaneDataDir);
   }
   if (!entries.own.empty()) {
-    std::printf("This deletes the cluster state and volumes in %s: %s\n",
-                arguments.data_dir.c_str(), join(entries.own, ", ").c_str());
+    print_out("This deletes the cluster state and volumes in {}: {}\n", arguments.data_dir,
+              join(entries.own, ", "));
   }
   std::fflush(stdout);
   return arguments.yes ? Result<void>()
@@ -104,8 +105,8 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   std::vector<std::string> report;
   Result<void> done = co_await agent::clean_up_node(env, data_dir, &report);
   if (done) done = remove_installation(arguments, report);
-  for (const std::string& line : report) std::printf("%s.\n", line.c_str());
-  if (done) std::printf("Uninstalled skiff.\n");
+  for (const std::string& line : report) print_out("{}.\n", line);
+  if (done) print_out("Uninstalled skiff.\n");
   co_return done;
 }
 

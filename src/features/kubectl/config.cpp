@@ -1,10 +1,9 @@
 // kubectl config: shows the kubeconfig and selects the current context.
 #include "config.hpp"
 
-#include <cstdio>
-
 #include "output.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace skiff::kubectl {
@@ -14,7 +13,7 @@ namespace clientcmdv1 = api::clientcmdv1;
 using api::Value;
 
 int fail(const std::string& message) {
-  std::fprintf(stderr, "error: %s\n", message.c_str());
+  print_err("error: {}\n", message);
   return 1;
 }
 
@@ -68,7 +67,7 @@ int print_contexts(const Value& config, const Request& r) {
             [&](const Row& a, const Row& b) {
               return a[a.size() > 1 ? 1 : 0] < b[b.size() > 1 ? 1 : 0];
             });
-  std::fputs(format_table(rows).c_str(), stdout);
+  print_out("{}", format_table(rows));
   return 0;
 }
 
@@ -108,7 +107,7 @@ int set_context(const client::Kubeconfig& config, const Request& r, bool namespa
     return true;
   });
   if (!result) return fail(result.error().message);
-  std::printf("Context \"%s\" modified.\n", name.c_str());
+  print_out("Context \"{}\" modified.\n", name);
   return 0;
 }
 
@@ -129,7 +128,7 @@ int config_main(const Request& request, bool namespace_given) {
   if (subcommand == "current-context") {
     const std::string& current = clientcmdv1::Config(config).current_context();
     if (current.empty()) return fail("current-context is not set");
-    std::printf("%s\n", current.c_str());
+    print_out("{}\n", current);
     return 0;
   }
   if (subcommand == "view") {
@@ -140,7 +139,7 @@ int config_main(const Request& request, bool namespace_given) {
     const auto output =
         render(request.output.empty() ? "yaml" : request.output, raw ? config : redacted(config));
     if (!output) return fail(output.error().message);
-    std::fputs(output->c_str(), stdout);
+    print_out("{}", *output);
     return 0;
   }
   if ((subcommand == "use-context" || subcommand == "use") && request.arguments.size() == 2) {
@@ -154,7 +153,7 @@ int config_main(const Request& request, bool namespace_given) {
       return true;
     });
     if (!result) return fail(result.error().message);
-    std::printf("Switched to context \"%s\".\n", name.c_str());
+    print_out("Switched to context \"{}\".\n", name);
     return 0;
   }
   if (subcommand == "set-context") return set_context(*loaded, request, namespace_given);

@@ -416,8 +416,8 @@ Result<Value> generate(const std::vector<std::string>& arguments, const Request&
   const std::size_t expected = has_subtype ? 3 : 2;
   if (arguments.size() != expected) {
     return bad_request(
-        "exactly one NAME is required, got " +
-        std::to_string(arguments.size() + 1 < expected ? 0 : arguments.size() + 1 - expected));
+        fmt::format("exactly one NAME is required, got {}",
+                    arguments.size() + 1 < expected ? 0 : arguments.size() + 1 - expected));
   }
   if (type == "secret") return secret(arguments[1], arguments[2], r);
   if (has_subtype) return service(arguments[1], arguments[2], r);

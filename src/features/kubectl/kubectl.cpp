@@ -1,12 +1,12 @@
 // The entry point of `skiff kubectl`.
 
 #include <algorithm>
-#include <cstdio>
 #include <map>
 
 #include "config.hpp"
 #include "errors.hpp"
 #include "output.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -153,7 +153,7 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
     *exit_code = *result;
     co_return;
   }
-  std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
+  print_err("{}\n", error_line(result.error()));
   *exit_code = failure_code;
 }
 
@@ -194,14 +194,15 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   SKIFF_CHECK(prepare(request));
   if (request.options.client) {
     if (!request.output.empty()) return bad_request("--client has no output formats");
-    return std::puts("Client Version: skiff") < 0 ? 1 : 0;
+    print_out("Client Version: skiff\n");
+    return 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
   if (request.verb == "config") return config_main(request, line.given("namespace"));
   const std::string script =
       completion_script(request.arguments.empty() ? "" : request.arguments[0]);
-  std::fputs(script.empty() ? "expected completion bash|zsh|fish\n" : script.c_str(),
-             script.empty() ? stderr : stdout);
+  print_to(script.empty() ? stderr : stdout, "{}",
+           script.empty() ? "expected completion bash|zsh|fish\n" : script.c_str());
   return script.empty() ? 1 : 0;
 }
 

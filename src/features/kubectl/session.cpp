@@ -13,6 +13,7 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -155,7 +156,7 @@ client::Ref Session::ref_of(const NamedResource& named) const {
 }
 
 void Session::report_error(const Error& error) {
-  std::fprintf(stderr, "%s\n", error_line(error).c_str());
+  print_err("{}\n", error_line(error));
   failed = true;
 }
 

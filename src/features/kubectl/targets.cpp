@@ -4,6 +4,7 @@
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 
 namespace skiff::kubectl {
@@ -90,8 +91,8 @@ void print_result(Session& s, const api::Resource& r, const Value& object,
       s.report_error(text.error());
     }
   } else {
-    std::printf("%s %s%s\n", display_name(r, api::ObjectView(object).name()).c_str(),
-                operation.c_str(), dry_run_suffix(s.request));
+    print_out("{} {}{}\n", display_name(r, api::ObjectView(object).name()), operation,
+              dry_run_suffix(s.request));
   }
   std::fflush(stdout);
 }
@@ -135,7 +136,7 @@ Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref re
   SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
   for (const std::string_view warning : response.headers.all("Warning")) {  // 299 - "text"
     const auto text = api::parse_json(warning.substr(std::min(warning.find('"'), warning.size())));
-    if (text) std::fprintf(stderr, "Warning: %s\n", text->as_string().c_str());
+    if (text) print_err("Warning: {}\n", text->as_string());
   }
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   co_return api::parse_json(response.body, {1U << 28U, 1000});

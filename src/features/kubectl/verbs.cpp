@@ -1,5 +1,6 @@
 #include "verbs.hpp"
 #include "kinds.hpp"
+#include "skiff/lib/base/print.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -176,24 +177,22 @@ Task<Result<int>> run_complete(Session* s) {
     if (!word.starts_with('-')) arguments.push_back(word);
   }
   if (arguments.empty()) {
-    for (const VerbEntry& e : kVerbs) std::printf("%s\n", e.name);
+    for (const VerbEntry& e : kVerbs) print_out("{}\n", e.name);
     co_return 0;
   }
   if (arguments[0] == "proxy") co_return 0;
   const bool takes_pod = lists_verb("logs exec attach port-forward cp debug", arguments[0]);
   if (arguments.size() == 1 && !takes_pod) {
     SKIFF_CO_CHECK(co_await discover_resources(s));
-    for (const api::Resource& r : api::resources())
-      std::printf("%s\n", std::string(r.plural).c_str());
-    for (const api::Resource& r : s->discovered_resources)
-      std::printf("%s\n", std::string(r.plural).c_str());
+    for (const api::Resource& r : api::resources()) print_out("{}\n", r.plural);
+    for (const api::Resource& r : s->discovered_resources) print_out("{}\n", r.plural);
     co_return 0;
   }
   const std::string type_name = takes_pod ? "pods" : arguments[1];
   SKIFF_CO_TRY(const auto names, co_await find_name(s, type_name));
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*names[0].resource), all));
-  for (const auto& object : list.items) std::printf("%s\n", object->name().c_str());
+  for (const auto& object : list.items) print_out("{}\n", object->name());
   co_return 0;
 }
 

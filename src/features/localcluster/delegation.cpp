@@ -34,8 +34,8 @@ DelegatedScope find_delegated_scope() {
                    "--property=Delegate=yes",
                    "--"};
   // XDG_RUNTIME_DIR is another user's, or unset, after su and sudo.
-  scope.environment = {"DBUS_SESSION_BUS_ADDRESS=unix:path=/run/user/" +
-                       std::to_string(::geteuid()) + "/bus"};
+  scope.environment = {
+      fmt::format("DBUS_SESSION_BUS_ADDRESS=unix:path=/run/user/{}/bus", ::geteuid())};
   sys::Program probe{.argv = scope.command, .environment = scope.environment, .timeout = 20s};
   probe.argv.insert(
       probe.argv.end(),
@@ -61,7 +61,7 @@ bool has_delegated_cgroup() {
   if (!hierarchy || std::ranges::count(hierarchy->controllers, "memory") == 0) return false;
   const std::string own = hierarchy->mount_point + hierarchy->own_path;
   const auto processes = files::read(own + "/cgroup.procs");
-  return processes && trim(*processes) == std::to_string(::getpid()) &&
+  return processes && trim(*processes) == fmt::to_string(::getpid()) &&
          ::access((own + "/cgroup.subtree_control").c_str(), W_OK) == 0;
 }
 

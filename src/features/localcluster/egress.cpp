@@ -127,12 +127,12 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   if (restricted && !forwarded) {
     if (reported_.insert(to.port()).second) {
       log::warn("up", "refused a connection to the host; allow it with skiff up --allow-host-ports",
-                {{"port", std::to_string(to.port())}});
+                {{"port", fmt::to_string(to.port())}});
     }
     co_return std::nullopt;
   }
   if (address == kHostLoopbackAddress &&
-      std::ranges::count(registry_aliases_, std::to_string(to.port())) != 0) {
+      std::ranges::count(registry_aliases_, fmt::to_string(to.port())) != 0) {
     to.port(registry_port_);
   }
   std::vector<tcp::endpoint> candidates;

@@ -11,6 +11,7 @@
 #include "commands.hpp"
 #include "operations.hpp"
 #include "skiff/api/views/clientcmd.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -66,7 +67,7 @@ void print_clusters(const Value& clusters) {
                port["name"].as_string();
     }
     fmt::print(kRow, c["name"].as_string(), c["status"].as_string(),
-               c.has("nodes") ? std::to_string(c["nodes"].as_int()) : "-",
+               c.has("nodes") ? fmt::to_string(c["nodes"].as_int()) : "-",
                c["server"].as_string_or("-"), c["registry"].as_string_or("-"),
                c["context"].as_string_or("-"), ports.empty() ? "-" : ports);
   }
@@ -216,7 +217,7 @@ Result<int> run_on_clusters(cmdutil::CommandLine& line, const char* usage, const
   int code = 0;
   for (const cmdutil::LocalCluster& cluster : selection.clusters) {
     const Result<void> changed = change(cluster);
-    if (changed) std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
+    if (changed) print_out("Cluster \"{}\" {}.\n", cluster.name(), done);
     if (!changed) code = line.report(changed.error());
   }
   return code;
@@ -232,9 +233,9 @@ Result<int> ls_main(cmdutil::CommandLine& line) {
   if (output.json()) {
     cmdutil::print_json(clusters);
   } else if (output.names()) {
-    for (const Value& c : clusters.items()) std::printf("%s\n", c["name"].as_string().c_str());
+    for (const Value& c : clusters.items()) print_out("{}\n", c["name"].as_string());
   } else if (clusters.empty()) {
-    std::printf("No clusters. Create one with: skiff up\n");
+    print_out("No clusters. Create one with: skiff up\n");
   } else {
     print_clusters(clusters);
   }
@@ -282,7 +283,7 @@ Result<int> down_main(cmdutil::CommandLine& line) {
       line, "usage: skiff down [NAME...]      delete a local cluster and all its data", "deleted",
       down, LifecycleAction::remove);
   if (const std::string now = current_context(); !now.empty() && now != before) {
-    std::printf("kubectl now uses the context %s.\n", now.c_str());
+    print_out("kubectl now uses the context {}.\n", now);
   }
   return code;
 }

@@ -11,6 +11,7 @@
 #include "node_root.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -92,7 +93,7 @@ Result<void> set_up(const MachineStart& start) {
 pid_t start_command(std::vector<std::string> command) {
   const auto pid =
       sys::spawn_program(std::move(command), {.group = sys::SpawnOptions::Group::new_session});
-  if (!pid) std::fprintf(stderr, "skiff: %s\n", pid.error().message.c_str());
+  if (!pid) print_err("skiff: {}\n", pid.error().message);
   return pid ? *pid : -1;
 }
 
@@ -124,7 +125,7 @@ int wait_for_command(pid_t pid) {
 int run_machine(const MachineStart& start) {
   std::signal(SIGTERM, shut_down_machine);
   if (const Result<void> ready = set_up(start); !ready) {
-    std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), ready.error().message.c_str());
+    print_err("skiff: {}: {}\n", start.name, ready.error().message);
     return 1;
   }
   const RealClock clock;
@@ -140,7 +141,7 @@ int run_machine(const MachineStart& start) {
     if (machine_stopping != 0 || (WIFEXITED(status) && WEXITSTATUS(status) == 0)) return 0;
     early_crashes = clock.now() - start_time < kMinUptime ? early_crashes + 1 : 0;
     if (early_crashes > (WIFSIGNALED(status) ? kMaxEarlyCrashes : 0)) return 1;
-    std::fprintf(stderr, "skiff: the node crashed and is restarting; its pods keep running\n");
+    print_err("skiff: the node crashed and is restarting; its pods keep running\n");
   }
 }
 

@@ -19,6 +19,7 @@
 
 #include "machine.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/nftables.hpp"
@@ -55,7 +56,7 @@ IdRange subordinate_ids(const char* path, const cmdutil::LocalUser& user) {
   if (!text) return {};
   for (std::string_view rest : split(*text, '\n')) {
     const std::string_view owner = next_token(rest, ':');
-    if (owner != user.name && owner != std::to_string(user.uid)) continue;
+    if (owner != user.name && owner != fmt::to_string(user.uid)) continue;
     const std::string first(next_token(rest, ':')), count(rest);
     return {std::atoll(first.c_str()), std::atoll(count.c_str())};
   }
@@ -63,15 +64,15 @@ IdRange subordinate_ids(const char* path, const cmdutil::LocalUser& user) {
 }
 
 Result<void> write_id_mappings(pid_t pid, const IdMappings& mappings) {
-  const std::string process = "/proc/" + std::to_string(pid);
-  const auto uid = std::to_string(::geteuid());
-  const auto gid = std::to_string(::getegid());
+  const std::string process = fmt::format("/proc/{}", pid);
+  const auto uid = fmt::to_string(::geteuid());
+  const auto gid = fmt::to_string(::getegid());
   if (mappings.count > 0) {
     const auto map = [&](const std::string& program, const std::string& own_id,
                          std::int64_t first) -> Result<void> {
       sys::Program helper;
-      helper.argv = {"/usr/bin/" + program, std::to_string(pid),           "0", own_id, "1", "1",
-                     std::to_string(first), std::to_string(mappings.count)};
+      helper.argv = {"/usr/bin/" + program, fmt::to_string(pid),           "0", own_id, "1", "1",
+                     fmt::to_string(first), fmt::to_string(mappings.count)};
       SKIFF_TRY(const sys::ProgramResult result, sys::run_program(helper));
       if (result.status == 0) return {};
       return Error{
@@ -259,7 +260,7 @@ class NamespaceInit {
     for (; i < fields.size() && !fields[i].empty(); ++i) start.cgroup_files.push_back(fields[i]);
     for (++i; i < fields.size(); ++i) start.command.push_back(fields[i]);
     if (const auto started = start_machine(start); !started) {
-      std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), started.error().message.c_str());
+      print_err("skiff: {}: {}\n", start.name, started.error().message);
       (void)send_init_message(control_, {{"ended", start.name}, {}});
     }
   }
@@ -292,11 +293,11 @@ class NamespaceInit {
 
   // Creates a veth pair between the bridge and the node's eth0.
   static Result<void> attach_to_bridge(pid_t pid, int number) {
-    const std::string path = "/proc/" + std::to_string(pid) + "/ns/net";
+    const std::string path = fmt::format("/proc/{}/ns/net", pid);
     const int netns = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
     if (netns < 0) return errno_error(errno, "failed to open " + path);
     netlink::VethPair veth;
-    veth.name = "machine" + std::to_string(number);
+    veth.name = fmt::format("machine{}", number);
     veth.peer_name = "eth0";
     veth.peer_netns = netns;
     const auto attach = [&]() -> Result<void> {

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <cstdio>
 #include <filesystem>
 
 #include "commands.hpp"
@@ -14,6 +13,7 @@
 #include "node_readiness.hpp"
 #include "operations.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -69,8 +69,8 @@ Task<Result<void>> stop_node(Env env, cmdutil::LocalCluster cluster, std::string
     }
   }
   SKIFF_CO_CHECK(set_stopped(cluster, node, true));
-  std::printf("%s is stopped. Start it with: skiff node start %s --cluster %s\n", node.c_str(),
-              node.c_str(), cluster.name().c_str());
+  print_out("{} is stopped. Start it with: skiff node start {} --cluster {}\n", node, node,
+            cluster.name());
   co_return Result<void>();
 }
 
@@ -83,7 +83,7 @@ Task<Result<void>> start_node(Env env, cmdutil::LocalCluster cluster, std::strin
        co_await env.clock->sleep_for(50ms)) {
     const bool responds = co_await node_responds(client.get(), number);
     if (!responds) continue;
-    std::printf("%s is ready.\n", node.c_str());
+    print_out("{} is ready.\n", node);
     co_return Result<void>();
   }
   co_return Error{Code::timeout,
@@ -97,7 +97,7 @@ Result<void> enter_namespaces(const cmdutil::LocalCluster& cluster, const std::s
   if (::geteuid() != 0) kinds.insert(kinds.begin(), "user");
   std::vector<UniqueFd> namespaces;  // /proc changes with the mount namespace
   for (const std::string& kind : kinds) {
-    const std::string path = "/proc/" + std::to_string(machine) + "/ns/" + kind;
+    const std::string path = fmt::format("/proc/{}/ns/{}", machine, kind);
     namespaces.emplace_back(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!namespaces.back()) return errno_error(errno, "failed to open " + path);
   }
@@ -126,7 +126,7 @@ Result<int> run_node_shell(const cmdutil::LocalCluster& cluster, const std::stri
   const pid_t child = ::fork();  // only a child enters the PID namespace
   if (child < 0) return errno_error(errno, "failed to start a process on " + node);
   if (child == 0) {
-    std::fprintf(stderr, "skiff node: %s\n", execute(std::move(command)).message.c_str());
+    print_err("skiff node: {}\n", execute(std::move(command)).message);
     ::_exit(127);
   }
   for (const int number : {SIGINT, SIGQUIT}) std::signal(number, SIG_IGN);  // the child gets them

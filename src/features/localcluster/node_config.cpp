@@ -153,8 +153,8 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   SKIFF_CHECK(files::write_private(directory + "/config.json", api::to_json(config)));
   api::Value images = api::Value::object({{"loopbackHost", kHostLoopbackName}});
   if (settings.logins) {
-    images.set("loginsUrl", std::string("http://") + kHostLoopbackName + ":" +
-                                std::to_string(settings.registry_port) + kLoginsPath);
+    images.set("loginsUrl", fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port,
+                                        kLoginsPath));
     images.set("loginsToken", login_token);
   }
   if (number != 1) images.set("sharedStore", cluster.file("node-1/images"));

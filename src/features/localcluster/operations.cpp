@@ -44,7 +44,7 @@ Result<void> signal_cluster(const cmdutil::LocalCluster& cluster, int number) {
       if (!signaled.insert(tree[i]).second) continue;
       more = true;
       if (::kill(tree[i], number) != 0 && errno != ESRCH) {
-        return errno_error(errno, "failed to signal process " + std::to_string(tree[i]));
+        return errno_error(errno, fmt::format("failed to signal process {}", tree[i]));
       }
     }
   }
@@ -142,7 +142,7 @@ Result<pid_t> find_machine(const cmdutil::LocalCluster& cluster, const std::stri
   if (supervisor == 0) return unavailable("the cluster \"" + cluster.name() + "\" is stopped");
   for (const pid_t pid : cmdutil::process_tree(supervisor)) {
     std::string command_line;
-    const std::string path = "/proc/" + std::to_string(pid) + "/cmdline";
+    const std::string path = fmt::format("/proc/{}/cmdline", pid);
     if (sys::real_system().read_file(path.c_str(), command_line) < 0) continue;
     const pid_t parent = cmdutil::parent_process(pid);
     if (command_line.find(wanted) != std::string::npos && parent > 0) return parent;

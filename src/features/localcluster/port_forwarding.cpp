@@ -90,7 +90,7 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
   for (const std::string& text : settings.publish) {
     SKIFF_TRY(const cmdutil::PublishedPort published, cmdutil::PublishedPort::parse(text));
     const ClusterPort port{published.cluster, published.udp};
-    const PortTarget target{PortTarget::Kind::node, "node-1:" + std::to_string(port.number),
+    const PortTarget target{PortTarget::Kind::node, fmt::format("node-1:{}", port.number),
                             machine_address(1), port.number};
     add_target(fixed, port, target);
     auto sockets = open_host_port(address_, {published.host, port.udp});
@@ -127,7 +127,7 @@ void PortForwarder::forward(ClusterPort port, HostSockets sockets, const PortTar
   };
   const ListenerPtr listener = serve(std::move(sockets.ipv4), false);
   if (sockets.ipv6) listener->ipv6 = serve(std::move(sockets.ipv6), true);
-  listener->address = address_ + ":" + std::to_string(sockets.port);
+  listener->address = fmt::format("{}:{}", address_, sockets.port);
   listener->host_port = sockets.port;
   listeners_.emplace(port, listener);
 }
@@ -196,7 +196,7 @@ void PortForwarder::reconcile() {
   for (auto& [port, listener] : listeners_) listener->set_target(wanted[port]);
   for (const auto& [port, target] : wanted) {
     if (listeners_.contains(port)) continue;
-    if (auto sockets = host_ports_.open(address_, port, std::to_string(port.number))) {
+    if (auto sockets = host_ports_.open(address_, port, fmt::to_string(port.number))) {
       forward(port, std::move(*sockets), target);
     } else {
       log::warn("up", "failed to forward a port", {{"error", sockets.error()}});
@@ -215,7 +215,7 @@ void PortForwarder::record_events() {
     if (!owner.object) continue;
     auto earlier = std::exchange(owner.announced, {});
     for (const auto& [port, target] : owner.plan) {
-      const std::string name = "Port " + std::to_string(port.number) + (port.udp ? "/UDP" : "/TCP");
+      const std::string name = fmt::format("Port {}{}", port.number, port.udp ? "/UDP" : "/TCP");
       const auto found = listeners_.find(port);
       const Listener* listener = found == listeners_.end() ? nullptr : found->second.get();
       std::string message = name + " is not forwarded from the host: no free port was found";
@@ -246,7 +246,7 @@ api::Value PortForwarder::node_annotations() const {
   api::Value targets = api::Value::object();
   for (const auto& [port, listener] : listeners_) {
     const std::int64_t host_port = listener->host_port;
-    const std::string key = (port.udp ? "UDP/" : "TCP/") + std::to_string(port.number);
+    const std::string key = fmt::format("{}{}", port.udp ? "UDP/" : "TCP/", port.number);
     if (host_port != port.number) {
       ports.set(key, host_port);
       targets.set(key, listener->target.name);

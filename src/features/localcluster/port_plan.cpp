@@ -11,7 +11,7 @@ namespace {
 
 std::string port_label(const api::Value& object, std::int64_t port) {
   const auto metadata = api::object_meta(object);
-  return metadata.namespace_() + "/" + metadata.name() + ":" + std::to_string(port);
+  return fmt::format("{}/{}:{}", metadata.namespace_(), metadata.name(), port);
 }
 
 bool is_ipv4(const std::string& text) {

@@ -294,7 +294,7 @@ Task<Result<void>> LocalRegistry::prune(Call* call) {
   // The pool's only thread also stores the manifests.
   SKIFF_CO_TRY(const std::int64_t count,
                co_await env_.blocking->run([&] { return prune_registry(directory_, wanted); }));
-  call->exchange->respond(http::Response::text(200, std::to_string(count)));
+  call->exchange->respond(http::Response::text(200, fmt::to_string(count)));
   co_return Result<void>();
 }
 
@@ -357,7 +357,7 @@ Task<Result<void>> LocalRegistry::upload(Call* call) {
     response.status = request.method == http::Method::get ? 204 : 202;
     response.headers.add("Location", call->location("blobs/uploads") + id);
     response.headers.add("Docker-Upload-UUID", id);
-    response.headers.add("Range", "0-" + std::to_string(size == 0 ? 0 : size - 1));
+    response.headers.add("Range", fmt::format("0-{}", size == 0 ? 0 : size - 1));
   }
   call->exchange->respond(std::move(response));
   co_return Result<void>();

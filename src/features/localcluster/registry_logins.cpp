@@ -46,7 +46,7 @@ std::vector<std::string> login_files() {
   const std::string home = shell_variable("HOME", cmdutil::user_home());
   const std::string runtime = shell_variable("XDG_RUNTIME_DIR");
   const std::string session =
-      runtime.empty() ? "/run/containers/" + std::to_string(::geteuid()) : runtime + "/containers";
+      runtime.empty() ? fmt::format("/run/containers/{}", ::geteuid()) : runtime + "/containers";
   return {shell_variable("REGISTRY_AUTH_FILE", session + "/auth.json"),
           shell_variable("XDG_CONFIG_HOME", home + "/.config") + "/containers/auth.json",
           shell_variable("DOCKER_CONFIG", home + "/.docker") + "/config.json"};

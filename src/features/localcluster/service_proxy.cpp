@@ -53,7 +53,7 @@ Result<ServiceName> parse_service_host(std::string_view authority) {
 Result<tcp::endpoint> endpoint_of_service(api::corev1::Service service, const std::string& wanted) {
   for (const auto port : service.spec().ports()) {
     const bool matches =
-        wanted.empty() || wanted == port.name() || wanted == std::to_string(port.port());
+        wanted.empty() || wanted == port.name() || wanted == fmt::to_string(port.port());
     if (!matches || port.protocol().str() != "TCP") continue;
     for (const std::string& text : service.spec().cluster_ips()) {
       boost::system::error_code ec;

@@ -318,7 +318,7 @@ Result<void> mount_squashed(const std::string& directory, uid_t owner) {
   UniqueFd device(::open("/dev/fuse", O_RDWR | O_CLOEXEC));
   if (!device) return errno_error(errno, "failed to open /dev/fuse, which squash mounts need");
   const std::string options =
-      "rootmode=40000,user_id=0,group_id=0,allow_other,fd=" + std::to_string(device.get());
+      fmt::format("rootmode=40000,user_id=0,group_id=0,allow_other,fd={}", device.get());
   InodeTable inodes(std::move(root));
   SKIFF_TRY(const FuseSession session, make_fuse_session(std::move(device), inodes));
   if (::mount("squash", directory.c_str(), "fuse", MS_NOSUID | MS_NODEV, options.c_str()) != 0) {

@@ -10,6 +10,7 @@
 
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/random.hpp"
 
 namespace skiff::localcluster {
@@ -23,7 +24,7 @@ std::string parent_directory(const cmdutil::LocalCluster& cluster) {
 
 void remove_staged_files(const std::string& directory) {
   const Result<void> removed = remove_cluster_files(directory);
-  if (!removed) std::fprintf(stderr, "warning: %s\n", removed.error().message.c_str());
+  if (!removed) print_err("warning: {}\n", removed.error().message);
 }
 
 }  // namespace

@@ -22,6 +22,7 @@
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -106,7 +107,7 @@ class Supervisor {
   Task<void> run(int* exit_code) {
     const Result<void> started = co_await start();
     if (!started) {
-      std::fprintf(stderr, "skiff: %s\n", started.error().message.c_str());
+      print_err("skiff: {}\n", started.error().message);
       *exit_code = 1;
     }
     while (started && !exiting_) co_await changed_.wait();
@@ -158,7 +159,7 @@ class Supervisor {
   Result<void> start_forwarding() {
     const ClusterPort wanted{ServiceProxy::kFirstPort, false};
     SKIFF_TRY(HostSockets sockets, host_ports_.open("127.0.0.1", wanted, "services"));
-    const std::string address = "127.0.0.1:" + std::to_string(sockets.port);
+    const std::string address = fmt::format("127.0.0.1:{}", sockets.port);
     service_proxy_.listen(std::move(sockets));
     return ports_->start(settings_, address);
   }
@@ -194,7 +195,7 @@ class Supervisor {
     }
     SKIFF_TRY(const std::string config,
               write_node_config(cluster_, settings_, number, logins_.token()));
-    std::vector<std::string> fields = {std::to_string(number), name, cluster_.directory()};
+    std::vector<std::string> fields = {fmt::to_string(number), name, cluster_.directory()};
     fields.insert(fields.end(), cgroup_files.begin(), cgroup_files.end());
     fields.emplace_back("");
     fields.insert(fields.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
@@ -206,7 +207,7 @@ class Supervisor {
   }
 
   Result<void> start_server() {
-    return start_machine(1, {"--https-port", std::to_string(settings_.port)});
+    return start_machine(1, {"--https-port", fmt::to_string(settings_.port)});
   }
 
   // Starts the configured agents that are not running.
@@ -221,8 +222,7 @@ class Supervisor {
         SKIFF_CO_CHECK(files::write_private(cluster_.file("join-token"), token));
       }
       if (shutting_down_) break;
-      const std::string server =
-          "https://" + machine_address(1) + ":" + std::to_string(settings_.port);
+      const std::string server = fmt::format("https://{}:{}", machine_address(1), settings_.port);
       const std::vector<std::string> flags = {"--server", server, "--token-file",
                                               cluster_.file("join-token")};
       SKIFF_CO_CHECK(start_machine(n, flags));

@@ -10,6 +10,7 @@
 #include "commands.hpp"
 #include "operations.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -76,7 +77,7 @@ class Tour {
   void narrate(const std::string& text) {
     if (failed_) return;
     ::usleep(static_cast<useconds_t>(pace_ms_) * 1000);
-    std::printf("\n%s\n", text.c_str());
+    print_out("\n{}\n", text);
     std::fflush(stdout);
   }
 
@@ -87,7 +88,7 @@ class Tour {
 
   void run_step(const std::string& command_line, const std::string& arguments) {
     if (failed_) return;
-    std::printf("$ %s\n", command_line.c_str());
+    print_out("$ {}\n", command_line);
     std::fflush(stdout);
     ::usleep(static_cast<useconds_t>(pace_ms_) * 200);
     failed_ = run_self(arguments) != 0;
@@ -117,7 +118,7 @@ class Tour {
     constexpr useconds_t kPollInterval = 20'000;
     for (int i = 0; i < kTries && service_address().empty(); ++i) ::usleep(kPollInterval);
     const std::string url = "http://" + service_address() + "/";
-    std::printf("$ curl %s   (six times)\n", url.c_str());
+    print_out("$ curl {}   (six times)\n", url);
     run_step([url](Env env) { return sample_responses(env, url); });
   }
 
@@ -132,7 +133,7 @@ class Tour {
       request.timeout = 5s;
       const auto response = co_await client.request(std::move(request));
       if (response && response->status == 200) {
-        std::printf("%s", response->body.c_str());
+        print_out("{}", response->body);
         ++responded;
       } else {
         co_await env.clock->sleep_for(50ms);
@@ -178,7 +179,7 @@ class Tour {
   void power_off_node(const std::string& node) {
     if (failed_) return;
     if (const auto done = power_off(cluster_, node); !done) {
-      std::fprintf(stderr, "skiff tour: %s\n", done.error().message.c_str());
+      print_err("skiff tour: {}\n", done.error().message);
       failed_ = true;
     }
   }
@@ -209,14 +210,14 @@ Result<int> tour_main(cmdutil::CommandLine& line) {
   }
   const int code = Tour(*cluster, pace).run();
   if (keep) {
-    std::printf(
-        "\nThe cluster is still running. Use it with export KUBECONFIG=%s, and delete it with "
+    print_out(
+        "\nThe cluster is still running. Use it with export KUBECONFIG={}, and delete it with "
         "skiff down tour.\n",
-        cluster->kubeconfig().c_str());
+        cluster->kubeconfig());
     return code;
   }
   if (cluster->exists()) cmdutil::run_command(down_main, {"skiff down", {"tour", "--yes"}});
-  if (code == 0) std::printf("Tour complete. Create your own cluster with: skiff up\n");
+  if (code == 0) print_out("Tour complete. Create your own cluster with: skiff up\n");
   return code;
 }
 

@@ -29,6 +29,7 @@
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -73,7 +74,7 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   for (const std::string& flag : start.ports.to_flags()) command.push_back(flag);
   // The cluster inherits only the proxy settings and login_variables() from this shell.
   if (const auto saved = daemon::save_proxy_environment(cluster.file("proxy.env")); !saved) {
-    std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
+    print_err("warning: ignoring the proxy: {}\n", saved.error().message);
   }
   auto variables = daemon::local_proxy_environment(cluster.file("proxy.env"),
                                                    kBridgeNetwork + std::string(",") + kHostName,
@@ -225,7 +226,7 @@ Task<Result<void>> remove_node(Env env, cmdutil::LocalCluster cluster, client::H
 
 // Tells tools such as Tilt where to push images (KEP-1755).
 Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t port) {
-  const Value hosting = Value::object({{"host", "localhost:" + std::to_string(port)}});
+  const Value hosting = Value::object({{"host", fmt::format("localhost:{}", port)}});
   api::Document<api::corev1::ConfigMap> map;
   map.edit().metadata().set_name("local-registry-hosting");
   map.edit().data().set("localRegistryHosting.v1", api::to_yaml(hosting));
@@ -309,22 +310,22 @@ bool has_kubectl() {
 // Prints how to access the cluster and suggests next steps.
 void print_next_steps(const cmdutil::LocalCluster& cluster,
                       const cmdutil::LocalClusterSettings& settings) {
-  std::printf("%s now uses this cluster (context %s in %s).\n",
-              has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
-              settings.contexts.back().name.c_str(), settings.contexts.back().kubeconfig.c_str());
+  print_out("{} now uses this cluster (context {} in {}).\n",
+            has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
+            settings.contexts.back().name, settings.contexts.back().kubeconfig);
   for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != "ingress:http") continue;
     const std::string number = port.address.substr(port.address.find(':'));
     const bool on_localhost = settings.address == "127.0.0.1" || settings.address == "0.0.0.0";
-    std::printf("Ingress: http://%s%s    ",
-                on_localhost ? "NAME.localhost" : settings.address.c_str(),
-                number == ":80" ? "" : number.c_str());
+    print_out("Ingress: http://{}{}    ",
+              on_localhost ? "NAME.localhost" : settings.address.c_str(),
+              number == ":80" ? "" : number.c_str());
   }
-  std::printf("Registry: localhost:%lld\n", static_cast<long long>(settings.registry_port));
+  print_out("Registry: localhost:{}\n", settings.registry_port);
   for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != kServiceProxyName) continue;
-    std::printf("Services: http://NAME.NAMESPACE.svc.localhost%s    or: skiff connect -- COMMAND\n",
-                port.address.substr(port.address.find(':')).c_str());
+    print_out("Services: http://NAME.NAMESPACE.svc.localhost{}    or: skiff connect -- COMMAND\n",
+              port.address.substr(port.address.find(':')));
   }
   // The command must mean this cluster in any shell, and sudo drops the environment.
   std::string prefix = cmdutil::sudo_user() ? "sudo " : "";
@@ -332,8 +333,8 @@ void print_next_steps(const cmdutil::LocalCluster& cluster,
     prefix += "SKIFF_CLUSTERS=" + cmdutil::shell_word(cmdutil::clusters_directory()) + " ";
   }
   const char* name = cluster.name().c_str();
-  std::printf("Dashboard: skiff open %s    Demo: skiff tour    Delete: %sskiff down %s\n", name,
-              prefix.c_str(), name);
+  print_out("Dashboard: skiff open {}    Demo: skiff tour    Delete: {}skiff down {}\n", name,
+            prefix, name);
 }
 
 Result<cmdutil::LocalCluster> resolve_cluster(const std::string& name) {
@@ -407,7 +408,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
     const bool ended = cluster.supervisor() == 0 && ready.error().code != Code::canceled;
     const Result<void> undone =
         is_new ? discard_cluster(cluster) : restore_settings(cluster, before);
-    if (!undone) std::fprintf(stderr, "warning: %s\n", undone.error().message.c_str());
+    if (!undone) print_err("warning: {}\n", undone.error().message);
     const std::string reason = ended ? cmdutil::userns_blocker() : "";
     if (!reason.empty()) co_return Error{Code::forbidden, reason};
     co_return ready.error();
@@ -415,15 +416,15 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
   const Result<void> merged = cmdutil::merge_kubeconfig(cluster, settings, requested.kubeconfig);
   const double seconds = std::chrono::duration<double>(env.clock->now() - start_time).count();
-  std::printf("Cluster \"%s\" is ready: %lld node%s, after %.2f s.\n", cluster.name().c_str(),
-              static_cast<long long>(settings.nodes), settings.nodes == 1 ? "" : "s", seconds);
-  if (is_new) std::fputs(unavailable_features().c_str(), stdout);
+  print_out("Cluster \"{}\" is ready: {} node{}, after {:.2f} s.\n", cluster.name(), settings.nodes,
+            settings.nodes == 1 ? "" : "s", seconds);
+  if (is_new) print_out("{}", unavailable_features());
   for (const std::string& line : range_overlaps(settings)) {
-    std::fprintf(stderr, "warning: %s\n", line.c_str());
+    print_err("warning: {}\n", line);
   }
   if (!merged) {
-    std::printf("%s\nUse it with: export KUBECONFIG=%s\n", merged.error().message.c_str(),
-                cluster.kubeconfig().c_str());
+    print_out("{}\nUse it with: export KUBECONFIG={}\n", merged.error().message,
+              cluster.kubeconfig());
   } else {
     print_next_steps(cluster, settings);
   }

@@ -13,6 +13,7 @@
 #include "skiff/api/version.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -262,9 +263,8 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   if (cluster.supervisor() == 0) {
     SKIFF_CHECK(check_ports(s, requested));
     for (const unsigned port : unavailable_ports(cluster, s.address)) {
-      std::fprintf(
-          stderr,
-          "warning: the cluster's port %u is in use, so it gets another one; see skiff ls\n", port);
+      print_err("warning: the cluster's port {} is in use, so it gets another one; see skiff ls\n",
+                port);
     }
   } else if (const std::string flag = flag_needing_restart(before, s); !flag.empty()) {
     return bad_request("failed to change " + flag + ": the cluster \"" + cluster.name() +

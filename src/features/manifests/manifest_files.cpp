@@ -65,7 +65,7 @@ ManifestFile read_one(const fs::path& path) {
   file.path = path.string();
   std::error_code ec;
   if (fs::file_size(path, ec) > kMaxFileBytes && !ec) {
-    file.read_error = "larger than " + std::to_string(kMaxFileBytes >> 20U) + " MB";
+    file.read_error = fmt::format("larger than {} MB", kMaxFileBytes >> 20U);
     return file;
   }
   const Result<UniqueFd> lease = exclude_writers(path);
@@ -100,7 +100,7 @@ Result<void> add_objects(Value document, std::size_t number, std::vector<Value>&
   if (kind.empty()) missing = "kind";
   if (object.api_version().empty()) missing = "apiVersion";
   if (missing != nullptr) {
-    return Error{Code::bad_request, "document " + std::to_string(number) + " has no " + missing};
+    return Error{Code::bad_request, fmt::format("document {} has no {}", number, missing)};
   }
   // Drop server-populated fields, in case the manifest was exported from a cluster.
   api::edit<api::commonv1::Object>(document).clear_status();

@@ -75,7 +75,7 @@ bool is_applied_by_us(const registry::ItemPtr& item) {
 
 std::string summarize_objects(const std::vector<ManifestObject>& objects) {
   const std::size_t more = objects.size() - 1;
-  return objects.front().to_string() + (more == 0 ? "" : " and " + std::to_string(more) + " more");
+  return objects.front().to_string() + (more == 0 ? "" : fmt::format(" and {} more", more));
 }
 
 // Whether deleting an object of this kind can delete data. What the controller of a custom resource
@@ -352,7 +352,7 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
   }
   if (failed != 0) {
     out.reason = "ApplyManifestFailed";
-    if (failed > 1) out.message += " (and " + std::to_string(failed - 1) + " more)";
+    if (failed > 1) out.message += fmt::format(" (and {} more)", failed - 1);
     co_return out;
   }
   for (const std::string& warning : warnings) {

@@ -87,7 +87,7 @@ std::uint64_t size_of_database(const Plan& plan) {
 }  // namespace
 
 std::string format_mebibytes(std::uint64_t bytes) {
-  return std::to_string((bytes + (1U << 20U) - 1) >> 20U) + " MiB";
+  return fmt::format("{} MiB", (bytes + (1U << 20U) - 1) >> 20U);
 }
 
 Result<std::uint64_t> check_space(const K3sDirectory& k3s, const Plan& plan,

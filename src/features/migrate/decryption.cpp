@@ -30,7 +30,7 @@ unsigned char* buffer_of(std::string& text) {
 std::optional<std::string> decrypt_aes(const std::string& mode, std::string_view secret,
                                        std::string_view iv, std::string_view ciphertext,
                                        std::string tag, std::string_view associated) {
-  const std::string name = "aes-" + std::to_string(secret.size() * 8) + "-" + mode;
+  const std::string name = fmt::format("aes-{}-{}", secret.size() * 8, mode);
   const EVP_CIPHER* cipher = EVP_get_cipherbyname(name.c_str());
   const std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> context(
       EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);

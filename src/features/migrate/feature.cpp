@@ -11,6 +11,7 @@
 #include "copies.hpp"
 #include "dry_run.hpp"
 #include "import.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -36,14 +37,14 @@ void print_sections(const std::vector<Plan::Section>& sections) {
 }
 
 void print_report(const Plan& plan) {
-  if (plan.has_cluster()) std::printf("Objects to import: %zu\n", plan.objects.size());
+  if (plan.has_cluster()) print_out("Objects to import: {}\n", plan.objects.size());
   if (plan.has_cluster()) {
-    std::printf("Kubernetes version: %s in k3s, %s in skiff\n",
-                plan.k3s_release ? plan.k3s_release->text().c_str() : "unknown",
-                api::release().text().c_str());
+    print_out("Kubernetes version: {} in k3s, {} in skiff\n",
+              plan.k3s_release ? plan.k3s_release->text().c_str() : "unknown",
+              api::release().text());
   }
-  if (!plan.node_name.empty()) std::printf("This node: %s\n", plan.node_name.c_str());
-  std::printf("\n");
+  if (!plan.node_name.empty()) print_out("This node: {}\n", plan.node_name);
+  print_out("\n");
   print_sections(plan.report);
 }
 
@@ -109,10 +110,10 @@ Result<void> run_migration(Request request) {
     return run_import(import_plan(env, request, k3s, std::move(plan)), &imported);
   });
   if (!imported) return imported;
-  std::printf("Imported into %s.\n", request.data_dir.c_str());
-  if (has_settings) std::printf("The settings are in %s.\n", settings_path(request).c_str());
-  std::printf("To start skiff, run: skiff install%s%s\n", k3s.is_server() ? "" : " --agent",
-              request.node_only ? " -- --server URL --token TOKEN" : "");
+  print_out("Imported into {}.\n", request.data_dir);
+  if (has_settings) print_out("The settings are in {}.\n", settings_path(request));
+  print_out("To start skiff, run: skiff install{}{}\n", k3s.is_server() ? "" : " --agent",
+            request.node_only ? " -- --server URL --token TOKEN" : "");
   return {};
 }
 

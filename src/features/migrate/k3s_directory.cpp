@@ -75,7 +75,7 @@ std::string K3sDirectory::find_process_using() const {
     for (const fs::path& link : links) {
       if (!fs::read_symlink(link, ec).string().starts_with(path_ + "/")) continue;
       const Result<std::string> name = files::read(process / "comm");
-      return std::to_string(*pid) + " (" + std::string(trim(name ? *name : "")) + ")";
+      return fmt::format("{} ({})", *pid, trim(name ? *name : ""));
     }
   }
   return "";

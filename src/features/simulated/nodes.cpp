@@ -220,7 +220,7 @@ struct Nodes::State {
     std::vector<Write> writes;
     const std::string now = format_time(env.clock->wall());
     for (std::int64_t i = 0; i < options.nodes; ++i) {
-      const std::string name = "sim-" + std::to_string(i);
+      const std::string name = fmt::format("sim-{}", i);
       if (nodes.get("", name)) continue;
       Write write;
       write.ref = client::resources::kNodes;

@@ -25,7 +25,7 @@ constexpr int kSigtermExitCode = 143;
 
 // A pseudo-random number that depends only on the arguments.
 std::uint64_t pod_hash(Pod pod, std::string_view purpose, std::int64_t attempt) {
-  const std::uint64_t hash = fnv1a_64(pod.uid() + std::string(purpose) + std::to_string(attempt));
+  const std::uint64_t hash = fnv1a_64(fmt::format("{}{}{}", pod.uid(), purpose, attempt));
   return hash ^ (hash >> 32U);
 }
 

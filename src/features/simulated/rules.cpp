@@ -64,7 +64,7 @@ Result<std::vector<Rule>> parse_rules(const Value& document) {
   std::vector<Rule> out;
   for (const Value& rule : document["pods"].items()) {
     auto parsed = parse_rule(rule);
-    if (!parsed) return annotate(parsed.error(), "pods[" + std::to_string(out.size()) + "]");
+    if (!parsed) return annotate(parsed.error(), fmt::format("pods[{}]", out.size()));
     out.push_back(std::move(*parsed));
   }
   return out;

@@ -1,6 +1,5 @@
 // `skiff sim FILE`: a cluster in virtual time, from a seed.
 #include <algorithm>
-#include <cstdio>
 #include <fstream>
 #include <map>
 #include <set>
@@ -14,6 +13,7 @@
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/features/simulated/cluster.hpp"
 #include "skiff/lib/base/fnv.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::simulated {
@@ -107,9 +107,7 @@ std::string checksum(Cluster& cluster) {
         pod->key().to_string() + '@' + pod->spec().node_name() + '/' + pod->status().phase() + '\n';
     hash = fnv1a_64(text, hash);
   }
-  char text[17];
-  std::snprintf(text, sizeof text, "%016llx", static_cast<unsigned long long>(hash));
-  return text;
+  return fmt::format("{:016x}", hash);
 }
 
 Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
@@ -178,13 +176,13 @@ Result<int> sim_main(cmdutil::CommandLine& line) {
   SKIFF_TRY(auto scenario, read_scenario(files[0]));
   if (seed) scenario.seed = *seed;
   SKIFF_TRY(const auto report, run_scenario(files[0], std::move(scenario)));
-  std::printf("%s", as_text(report).c_str());
+  print_out("{}", as_text(report));
   if (html.empty()) return 0;
   std::ofstream out(html);
   out << as_html(report);
   out.close();
   if (!out) return unavailable("failed to write " + html);
-  std::printf("\nCharts: %s\n", html.c_str());
+  print_out("\nCharts: {}\n", html);
   return 0;
 }
 

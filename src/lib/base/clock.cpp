@@ -116,18 +116,12 @@ std::string format(WallTime t, bool micros) {
   const std::chrono::year_month_day date(day);
   const auto in_day = t - day;
   const std::chrono::hh_mm_ss clock(std::chrono::floor<std::chrono::seconds>(in_day));
-  char buffer[64];
-  int n = std::snprintf(buffer, sizeof buffer, "%04d-%02u-%02uT%02d:%02d:%02d",
-                        static_cast<int>(date.year()), static_cast<unsigned>(date.month()),
-                        static_cast<unsigned>(date.day()), static_cast<int>(clock.hours().count()),
-                        static_cast<int>(clock.minutes().count()),
-                        static_cast<int>(clock.seconds().count()));
-  if (micros) {
-    const auto us = (in_day % std::chrono::seconds(1)).count();
-    n += std::snprintf(buffer + n, sizeof buffer - static_cast<std::size_t>(n), ".%06d",
-                       static_cast<int>(us));
-  }
-  return std::string(buffer, static_cast<std::size_t>(n)) + "Z";
+  const std::string fraction =
+      micros ? fmt::format(".{:06}", (in_day % std::chrono::seconds(1)).count()) : "";
+  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}{}Z", static_cast<int>(date.year()),
+                     static_cast<unsigned>(date.month()), static_cast<unsigned>(date.day()),
+                     clock.hours().count(), clock.minutes().count(), clock.seconds().count(),
+                     fraction);
 }
 
 // Reads exactly `digits` digits at `pos`, and advances it.

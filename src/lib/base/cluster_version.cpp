@@ -18,14 +18,13 @@ Result<ClusterVersions> ClusterVersions::parse(std::string_view text) {
   return bad_request("invalid range of cluster versions: expected OLDEST-NEWEST");
 }
 
-std::string ClusterVersions::to_string() const {
-  return std::to_string(oldest) + "-" + std::to_string(newest);
-}
+std::string ClusterVersions::to_string() const { return fmt::format("{}-{}", oldest, newest); }
 
 Result<void> ClusterVersions::check(ClusterVersion version) const {
   if (contains(version)) return {};
-  const std::string cause = "the cluster has version " + std::to_string(version) +
-                            ", but this skiff supports cluster versions " + to_string() + "; ";
+  const std::string cause =
+      fmt::format("the cluster has version {}, but this skiff supports cluster versions {}; ",
+                  version, to_string());
   return Error{
       Code::method_not_allowed,
       cause + (version > newest ? "install a newer skiff, because a finalized upgrade is permanent"

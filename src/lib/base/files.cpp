@@ -65,8 +65,7 @@ Result<std::string> read(const std::string& path, std::size_t max_bytes) {
     if (n == 0) return out;
     out.append(buffer, static_cast<std::size_t>(n));
     if (out.size() > max_bytes) {
-      return Error{Code::too_large,
-                   path + " is larger than " + std::to_string(max_bytes) + " bytes"};
+      return Error{Code::too_large, fmt::format("{} is larger than {} bytes", path, max_bytes)};
     }
   }
 }

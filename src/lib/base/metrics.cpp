@@ -11,11 +11,9 @@ namespace {
 
 std::string number(double value) {
   if (value == std::floor(value) && std::abs(value) < 1e18) {
-    return std::to_string(static_cast<long long>(value));
+    return fmt::to_string(static_cast<long long>(value));
   }
-  char buffer[32];  // 15 digits keep the fraction of a Unix time
-  const int n = std::snprintf(buffer, sizeof buffer, "%.15g", value);
-  return {buffer, static_cast<std::size_t>(n)};
+  return fmt::format("{:.15g}", value);  // 15 digits keep the fraction of a Unix time
 }
 
 void append_escaped(std::string& out, std::string_view value) {
@@ -73,10 +71,10 @@ void Histogram::render(std::string& out, std::string_view name, std::string_view
     total += counts_[i].load(std::memory_order_relaxed);
     const std::string bound = i < bounds_.size() ? number(bounds_[i]) : "+Inf";
     append_sample(out, std::string(name) + "_bucket", prefix + "le=\"" + bound + "\"",
-                  std::to_string(total));
+                  fmt::to_string(total));
   }
   append_sample(out, std::string(name) + "_sum", labels, number(sum_.load()));
-  append_sample(out, std::string(name) + "_count", labels, std::to_string(total));
+  append_sample(out, std::string(name) + "_count", labels, fmt::to_string(total));
 }
 
 Registry::Child& Registry::child(std::string name, std::string help, Type type,

@@ -3,12 +3,12 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <stdexcept>
 
 #include "skiff/lib/base/crash_report.hpp"
+#include "skiff/lib/base/print.hpp"
 
 namespace skiff {
 
@@ -134,13 +134,12 @@ Error errno_error(int number, std::string_view what) {
 }
 
 void ensure_failed(const char* message, const char* file, int line) {
-  throw std::logic_error(std::string(message) + " (" + file + ":" + std::to_string(line) + ")");
+  throw std::logic_error(fmt::format("{} ({}:{})", message, file, line));
 }
 
 void assertion_failed(const char* condition, const char* message, const char* file,
                       int line) noexcept {
-  std::fprintf(stderr, "skiff: assertion failed: %s (%s) at %s:%d\n", message, condition, file,
-               line);
+  print_err("skiff: assertion failed: {} ({}) at {}:{}\n", message, condition, file, line);
   abort_with_cause(message);
 }
 

@@ -67,7 +67,7 @@ class Decoder {
 };
 
 Error illegal_base64_error(std::size_t at) {
-  return Error{Code::bad_request, "illegal base64 data at input byte " + std::to_string(at)};
+  return Error{Code::bad_request, fmt::format("illegal base64 data at input byte {}", at)};
 }
 
 std::size_t skip_line_breaks(std::string_view text, std::size_t at) {

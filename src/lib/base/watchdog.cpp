@@ -73,8 +73,8 @@ bool WatchedStep::inspect_all(Duration timeout, Duration period) {
 
 void WatchedStep::inspect(Duration timeout, Duration period) {
   if (period > Duration::zero() && std::exchange(sampled_, true)) {
-    char path[64];
-    std::snprintf(path, sizeof path, "/proc/self/task/%d/stat", static_cast<int>(id_));
+    char path[64] = {};  // the stalled thread may hold the allocator's lock
+    fmt::format_to_n(path, sizeof path - 1, "/proc/self/task/{}/stat", static_cast<int>(id_));
     if (thread_state(UniqueFd(::open(path, O_RDONLY | O_CLOEXEC))) == 'S') asleep_ += period;
   }
   const Duration used = cpu_time(clock_) - cpu_at_start_ + asleep_;

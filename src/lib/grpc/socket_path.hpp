@@ -2,6 +2,7 @@
 #pragma once
 
 #include <fcntl.h>
+#include <fmt/format.h>
 
 #include <boost/asio/local/stream_protocol.hpp>
 #include <string>
@@ -23,7 +24,7 @@ inline Result<SocketAddress> socket_address(std::string path) {
       path.size() > kMaxPath && slash != std::string::npos) {
     out.directory.reset(::open(path.substr(0, slash).c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
     if (!out.directory) return unavailable(errno_error(errno, path).message);
-    path = "/proc/self/fd/" + std::to_string(out.directory.get()) + path.substr(slash);
+    path = fmt::format("/proc/self/fd/{}{}", out.directory.get(), path.substr(slash));
   }
   if (path.size() > kMaxPath) return bad_request(path + ": the socket name is too long");
   out.endpoint.path(path);

@@ -305,7 +305,7 @@ Result<Url> Url::parse(std::string_view text) {
 
 std::string Url::authority() const {
   std::string out = bracket_host(host);
-  if (port != (tls ? 443 : 80)) out += ":" + std::to_string(port);
+  if (port != (tls ? 443 : 80)) out += fmt::format(":{}", port);
   return out;
 }
 

@@ -76,7 +76,7 @@ std::pair<std::string, std::uint16_t> text_of(const SocketAddress& address) {
 
 Error listen_error(int number, const std::string& address, std::uint16_t port,
                    const std::string& port_flag) {
-  const std::string where = address + ":" + std::to_string(port);
+  const std::string where = fmt::format("{}:{}", address, port);
   switch (number) {
     case EADDRINUSE:
       return {Code::unavailable, "address already in use: " + where +
@@ -162,7 +162,7 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
     SocketAddress address{};
     std::memcpy(&address, bytes, std::min(size, sizeof address));
     const auto* first = static_cast<const std::uint8_t*>(bytes);
-    return Endpoint{{first, first + size}, text_of(address).first + ":" + std::to_string(port)};
+    return Endpoint{{first, first + size}, fmt::format("{}:{}", text_of(address).first, port)};
   };
   SKIFF_TRY(const CString name, CString::from(host, "the host name"));
   std::vector<Endpoint> endpoints;
@@ -176,7 +176,7 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
   hints.ai_socktype = SOCK_STREAM;
   hints.ai_flags = AI_ADDRCONFIG;
   addrinfo* found = nullptr;
-  const int rc = ::getaddrinfo(name.c_str(), std::to_string(port).c_str(), &hints, &found);
+  const int rc = ::getaddrinfo(name.c_str(), fmt::to_string(port).c_str(), &hints, &found);
   // Some hosts leave these names (RFC 6761) to an NSS module, which a static binary cannot load.
   if (rc != 0 && (host == "localhost" || host.ends_with(".localhost"))) {
     return resolve("127.0.0.1", port);

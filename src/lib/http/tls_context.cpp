@@ -207,7 +207,7 @@ std::string tls_error_text() {
   ERR_clear_error();
   if (code == 0) return "unknown TLS error";
   const char* reason = ERR_reason_error_string(code);
-  return reason != nullptr ? reason : "TLS error " + std::to_string(code);
+  return reason != nullptr ? reason : fmt::format("TLS error {}", code);
 }
 
 Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServerOptions& options) {
@@ -294,7 +294,7 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host,
     if (ok != 1) return Error{Code::bad_request, "\"" + name + "\" is not a valid TLS server name"};
     set_check_time(ssl.get(), check_time(now));
   }
-  if (port != 0) resume(*ssl, host + ":" + std::to_string(port), check_time(now));
+  if (port != 0) resume(*ssl, fmt::format("{}:{}", host, port), check_time(now));
   return ssl;
 }
 

@@ -37,7 +37,7 @@ void append_fields(std::string& out, const Headers& headers, const Framing& fram
     out += "Transfer-Encoding: chunked\r\n";
   } else if (framing.length_known) {
     out += "Content-Length: ";
-    out += std::to_string(framing.length);
+    out += fmt::to_string(framing.length);
     out += "\r\n";
   }
   if (!framing.connection.empty()) {
@@ -55,7 +55,7 @@ std::string response_head(int status, const Headers& headers, const Framing& fra
   std::string out;
   out.reserve(256);
   out += "HTTP/1.1 ";
-  out += std::to_string(status);
+  out += fmt::to_string(status);
   out += ' ';
   out += reason_of(status);
   out += "\r\n";
@@ -91,14 +91,11 @@ std::string http_date(WallTime time) {
   const auto day = std::chrono::floor<std::chrono::days>(time);
   const std::chrono::year_month_day date(day);
   const std::chrono::hh_mm_ss clock(std::chrono::floor<std::chrono::seconds>(time - day));
-  char text[64];
-  const int n = std::snprintf(
-      text, sizeof text, "%s, %02u %s %04d %02d:%02d:%02d GMT",
-      kDays[std::chrono::weekday(day).c_encoding()], static_cast<unsigned>(date.day()),
-      kMonths[static_cast<unsigned>(date.month()) - 1], static_cast<int>(date.year()),
-      static_cast<int>(clock.hours().count()), static_cast<int>(clock.minutes().count()),
-      static_cast<int>(clock.seconds().count()));
-  return {text, static_cast<std::size_t>(n)};
+  return fmt::format(
+      "{}, {:02} {} {:04} {:02}:{:02}:{:02} GMT", kDays[std::chrono::weekday(day).c_encoding()],
+      static_cast<unsigned>(date.day()), kMonths[static_cast<unsigned>(date.month()) - 1],
+      static_cast<int>(date.year()), clock.hours().count(), clock.minutes().count(),
+      clock.seconds().count());
 }
 
 bool accepts_gzip(const Headers& headers) noexcept {

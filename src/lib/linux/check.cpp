@@ -126,7 +126,7 @@ Finding check_cgroups() {
     return f;
   }
   const auto& h = layout->hierarchies.front();
-  std::string probe = h.mount_point + h.own_path + "/skiff-check-" + std::to_string(::getpid());
+  std::string probe = fmt::format("{}{}/skiff-check-{}", h.mount_point, h.own_path, ::getpid());
   int r = real_system().make_directory(probe.c_str(), 0755);
   if (r == 0) real_system().remove_directory(probe.c_str());
   if (r < 0) {
@@ -209,7 +209,7 @@ Finding check_capabilities() {
   f.what = "capabilities";
   CapabilitySet missing = default_capabilities() & ~bounding_capabilities();
   f.ok = missing == 0 && ::geteuid() == 0;
-  f.detail = ::geteuid() == 0 ? "root" : "user " + std::to_string(::geteuid());
+  f.detail = ::geteuid() == 0 ? "root" : fmt::format("user {}", ::geteuid());
   for (int i = 0; i < 64; ++i) {
     if (((missing >> static_cast<unsigned>(i)) & 1U) != 0) {
       f.detail += ", without " + std::string(capability_name(i));

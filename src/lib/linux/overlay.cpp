@@ -51,7 +51,7 @@ Result<void> mount_read_only_overlay(const std::vector<std::string>& layers,
           : system.mount_overlay({layers.rbegin(), layers.rend()}, "", "", "", target.c_str());
   if (status >= 0) return {};
   return errno_error(-status,
-                     "failed to mount " + std::to_string(layers.size()) + " layers on " + target);
+                     fmt::format("failed to mount {} layers on {}", layers.size(), target));
 }
 
 }  // namespace skiff::sys

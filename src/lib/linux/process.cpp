@@ -166,9 +166,9 @@ std::string signal_name(int number) {
     if (known.number == number) return "SIG" + std::string(known.name);
   }
   if (number >= rt_min && number <= rt_max) {
-    return "SIGRTMIN" + (number == rt_min ? "" : "+" + std::to_string(number - rt_min));
+    return "SIGRTMIN" + (number == rt_min ? "" : fmt::format("+{}", number - rt_min));
   }
-  return "SIG" + std::to_string(number);
+  return fmt::format("SIG{}", number);
 }
 
 Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio)[3],

@@ -118,7 +118,7 @@ Result<SeccompProgram> export_program(void* context) {
 std::string cache_key(const SeccompProfile& profile) {
   std::string key = profile.default_action;
   auto add = [&key](std::string_view s) { key.append(s).push_back('\x1f'); };
-  auto number = [&add](std::uint64_t n) { add(std::to_string(n)); };
+  auto number = [&add](std::uint64_t n) { add(fmt::to_string(n)); };
   number(profile.default_errno_ret.value_or(~0U));
   for (const auto& a : profile.architectures) add(a);
   for (const auto& rule : profile.rules) {

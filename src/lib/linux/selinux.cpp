@@ -51,8 +51,7 @@ std::string level_of(std::string_view pod) {
   const std::size_t hash = std::hash<std::string_view>()(pod);
   const std::size_t one = hash % kCategories;
   const std::size_t other = (one + 1 + hash / kCategories % (kCategories - 1)) % kCategories;
-  return "s0:c" + std::to_string(std::min(one, other)) + ",c" +
-         std::to_string(std::max(one, other));
+  return fmt::format("s0:c{},c{}", std::min(one, other), std::max(one, other));
 }
 
 // Uses descriptors, because another container of the pod may replace a directory with a symbolic
@@ -62,7 +61,7 @@ int relabel_recursive(const std::string& path, const std::string& label, int dep
   if (depth > kMaxDepth) return ELOOP;
   const int fd = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
   if (fd < 0) return errno == ENOENT ? 0 : errno;
-  const std::string fd_path = "/proc/self/fd/" + std::to_string(fd);
+  const std::string fd_path = fmt::format("/proc/self/fd/{}", fd);
   char current[256] = "";
   ::getxattr(fd_path.c_str(), kAttribute, current, sizeof current - 1);
   int error = 0;

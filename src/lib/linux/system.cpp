@@ -234,7 +234,7 @@ int RealSystem::mount_by_descriptors(const std::vector<std::string>& lower_top_f
   for (auto path = lower_top_first.rbegin(); path != lower_top_first.rend(); ++path) {
     const int fd = layers.emplace_back(open_at(AT_FDCWD, path->c_str(), O_PATH, 0, 0)).get();
     if (fd < 0) return fd;
-    names.push_back("/proc/self/fd/" + std::to_string(fd));
+    names.push_back(fmt::format("/proc/self/fd/{}", fd));
   }
   std::string options = with_context(overlay_options(names, upper, work), label);
   if (*upper != 0) options += ",volatile";

@@ -43,9 +43,10 @@ Result<void> set_metadata(int parent, const std::string& name, int fd, const Tre
   // The owner comes first, because changing it clears set-user-ID and capabilities.
   if (::fchownat(parent, name.c_str(), entry.uid, entry.gid, AT_SYMLINK_NOFOLLOW) != 0) {
     if (errno != EINVAL) return create_error(entry.path);
-    return invalid("failed to create " + entry.path + ": its owner " + std::to_string(entry.uid) +
-                   ":" + std::to_string(entry.gid) +
-                   " needs the uidmap package and ranges in /etc/subuid and /etc/subgid");
+    return invalid(
+        fmt::format("failed to create {}: its owner {}:{} needs the uidmap package and ranges in "
+                    "/etc/subuid and /etc/subgid",
+                    entry.path, entry.uid, entry.gid));
   }
   for (const auto& [key, value] : entry.xattrs) {
     if (::fsetxattr(fd, key.c_str(), value.data(), value.size(), 0) == 0) continue;

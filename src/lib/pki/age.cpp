@@ -217,8 +217,8 @@ AgeEncryptor::AgeEncryptor(Random& random, std::string_view passphrase, int work
   const std::string nonce = entropy.text.substr(kFileKeyLength + kSaltLength);
   const Secret wrapping(derive_scrypt(passphrase, salt, work));
   const std::string wrapped = Cipher(wrapping, true).encrypt(Nonce{}, file_key.text);
-  header_ = std::string(kAgeMagic) + std::string(kStanza) + unpadded_base64(salt) + " " +
-            std::to_string(work) + "\n" + unpadded_base64(wrapped) + "\n" + std::string(kFooter);
+  header_ = fmt::format("{}{}{} {}\n{}\n{}", kAgeMagic, kStanza, unpadded_base64(salt), work,
+                        unpadded_base64(wrapped), kFooter);
   const Secret mac_key(hkdf_sha256(file_key, "", "header"));
   header_ += " " + unpadded_base64(hmac(mac_key.text, header_)) + "\n" + nonce;
   const Secret payload(hkdf_sha256(file_key, nonce, "payload"));

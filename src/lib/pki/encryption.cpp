@@ -60,9 +60,9 @@ Result<Key> parse_key(std::string_view line, std::size_t number) {
   if (valid) std::copy(raw->begin(), raw->end(), reinterpret_cast<char*>(key.bytes.data()));
   if (raw) wipe(*raw);
   if (!valid) {
-    return Error{Code::bad_request, "line " + std::to_string(number) +
-                                        " is not a valid key: expected 32 bytes in base64, as "
-                                        "printed by \"openssl rand -base64 32\""};
+    return Error{Code::bad_request, fmt::format("line {} is not a valid key: expected 32 bytes in "
+                                                "base64, as printed by \"openssl rand -base64 32\"",
+                                                number)};
   }
   key.id = id_of(key);
   return key;

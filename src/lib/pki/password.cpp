@@ -79,7 +79,7 @@ Result<void> check_password_hash(std::string_view hash) {
   }
   if (hash.starts_with("$2a$") || hash.starts_with("$2b$") || hash.starts_with("$2y$")) {
     if (parse_integer<int>(hash.substr(4, 2)).value_or(INT_MAX) <= kMaxBcryptCost) return {};
-    return invalid("the bcrypt cost must be at most " + std::to_string(kMaxBcryptCost));
+    return invalid(fmt::format("the bcrypt cost must be at most {}", kMaxBcryptCost));
   }
   if (hash.starts_with("$5$") || hash.starts_with("$6$")) {
     std::string_view rest = hash.substr(3);
@@ -87,7 +87,7 @@ Result<void> check_password_hash(std::string_view hash) {
     if (parse_integer<int>(next_token(rest, '$')).value_or(INT_MAX) <= kMaxShaCryptRounds) {
       return {};
     }
-    return invalid("SHA crypt must have at most " + std::to_string(kMaxShaCryptRounds) + " rounds");
+    return invalid(fmt::format("SHA crypt must have at most {} rounds", kMaxShaCryptRounds));
   }
   constexpr std::size_t kDesLength = 13;
   if (hash.size() == kDesLength && hash.find_first_not_of(kCryptAlphabet) == hash.npos) return {};

@@ -125,7 +125,7 @@ std::map<std::string, std::string> json_web_key(const PublicKey& public_key) {
             {"e", base64url_encode(key_parameter(key, OSSL_PKEY_PARAM_RSA_E))}};
   }
   const auto [x, y] = public_key.point();
-  const std::string curve = "P-" + std::to_string(EVP_PKEY_get_bits(key));
+  const std::string curve = fmt::format("P-{}", EVP_PKEY_get_bits(key));
   return {{"kty", "EC"}, {"alg", algorithm}, {"crv", curve}, {"x", x}, {"y", y}};
 }
 

@@ -77,7 +77,7 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
   if (open) return fd;
   const int error_number = errno;
   ::close(fd);
-  const std::string where = address.to_string() + " port " + std::to_string(port);
+  const std::string where = fmt::format("{} port {}", address.to_string(), port);
   if (error_number == EADDRINUSE) {
     return Error{Code::conflict, where + " is in use: another DNS server runs on this machine"};
   }

@@ -21,8 +21,7 @@ Result<std::int64_t> integer_in_range(std::string_view field, const Value& value
                                       std::int64_t minimum, std::int64_t maximum) {
   if (value.is_int() && value.as_int() >= minimum && value.as_int() <= maximum)
     return value.as_int();
-  return field_error(field, "expected a number from " + std::to_string(minimum) + " to " +
-                                std::to_string(maximum));
+  return field_error(field, fmt::format("expected a number from {} to {}", minimum, maximum));
 }
 
 // {"memory.available": "100Mi"} -> "memory.available<100Mi"
@@ -218,7 +217,7 @@ std::string default_eviction_hard(std::int64_t memory_bytes) {
   constexpr std::string_view kUpstream = "100Mi";
   const std::int64_t mebibytes = std::min<std::int64_t>(100, memory_bytes / 10 >> 20);
   std::string out = Options().eviction_hard;
-  return out.replace(out.find(kUpstream), kUpstream.size(), std::to_string(mebibytes) + "Mi");
+  return out.replace(out.find(kUpstream), kUpstream.size(), fmt::format("{}Mi", mebibytes));
 }
 
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options) {

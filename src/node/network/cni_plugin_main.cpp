@@ -8,6 +8,7 @@
 
 #include "cni_plugin_protocol.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/node/network/cni_plugin.hpp"
 
 namespace skiff::network {
@@ -72,7 +73,7 @@ int cni_plugin_main() {
   api::Value reply = run_plugin(config);
   if (reply.is_null()) return 0;
   reply.set("cniVersion", config["cniVersion"].as_string_or("1.0.0"));
-  std::puts(api::to_json(reply).c_str());
+  print_out("{}\n", api::to_json(reply));
   return reply.has("code") ? 1 : 0;
 }
 

@@ -92,7 +92,7 @@ std::string denial_reason(const Connection& c, Policies policies,
   auto destination = policy_pod(*c.to, false);
   if (!destination) destination = policy_pod(*c.to, true);
   const PolicyPod* target = destination ? &*destination : nullptr;
-  const std::string port = "port " + std::to_string(c.port);
+  const std::string port = fmt::format("port {}", c.port);
   if (c.from) {
     const std::string names = denied_by(*c.from, c.to, target, false, c, policies, labels_of);
     if (!names.empty()) {

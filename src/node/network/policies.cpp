@@ -193,7 +193,7 @@ struct PolicyController::State {
     if (previous == current) return;
     const std::string& name = (now ? now : before)->name();
     for (std::size_t i = 0; i < std::max(previous.size(), current.size()); ++i) {
-      const NamespacedName key{"kube-system", "the proxy of " + name + " " + std::to_string(i)};
+      const NamespacedName key{"kube-system", fmt::format("the proxy of {} {}", name, i)};
       for (PolicyTable& table : tables) table.set_pod(key, std::nullopt, false);
       if (i < current.size())
         set_virtual_pod(key, current[i], PolicyPod{current[i], wellknown::ingress_labels(), {}});

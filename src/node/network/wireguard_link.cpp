@@ -36,7 +36,7 @@ Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& 
   if (!link.up || link.mtu != mtu) {
     const Result<void> up = route.change_link(link.index, {.up = true, .mtu = mtu});
     if (!up)
-      return annotate(up.error(), "WireGuard needs the UDP port " + std::to_string(kWireGuardPort));
+      return annotate(up.error(), fmt::format("WireGuard needs the UDP port {}", kWireGuardPort));
   }
   SKIFF_CHECK(assign_tunnel_addresses(route, link.index, own));
   return link.index;

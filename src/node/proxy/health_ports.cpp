@@ -24,7 +24,7 @@ class HealthPorts::Port final : public http::Handler {
     http::Response response =
         http::Response::text(local_endpoints_ > 0 ? 200 : 503, api::to_json(body));
     response.headers.set("Content-Type", "application/json");
-    response.headers.set("X-Load-Balancing-Endpoint-Weight", std::to_string(local_endpoints_));
+    response.headers.set("X-Load-Balancing-Endpoint-Weight", fmt::to_string(local_endpoints_));
     exchange.respond(std::move(response));
     co_return;
   }

@@ -50,9 +50,9 @@ std::vector<sys::Sysctl> conntrack_sysctls(const ConntrackLimits& current, std::
   constexpr std::int64_t kEntriesPerBucket = 4;
   std::vector<sys::Sysctl> out;
   if (!current.initial_namespace || current.entries >= entries) return out;
-  out.push_back({kConntrackMax, std::to_string(entries)});
+  out.push_back({kConntrackMax, fmt::to_string(entries)});
   const std::int64_t buckets = entries / kEntriesPerBucket;
-  if (current.buckets < buckets) out.push_back({kConntrackBuckets, std::to_string(buckets)});
+  if (current.buckets < buckets) out.push_back({kConntrackBuckets, fmt::to_string(buckets)});
   return out;
 }
 

@@ -167,7 +167,7 @@ void Table::update_pod(const api::NamespacedName& key, corev1::Pod pod) {
                                [](const PodPort& a, const HostPort& b) { return a.spec == b; });
   if (!same) {
     const auto owner = [&](std::size_t i) {
-      return "host-port/" + key.to_string() + "/" + std::to_string(i);
+      return fmt::format("host-port/{}/{}", key.to_string(), i);
     };
     for (std::size_t i = 0; i < known.size(); ++i) {
       record_udp(known[i], false);

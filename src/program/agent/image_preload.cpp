@@ -40,7 +40,7 @@ Archives scan_archives(const std::string& directory) {
     const std::string name = entry.path().filename();
     if (name.starts_with('.') || !entry.is_regular_file(ec)) continue;
     const auto mtime = entry.last_write_time(ec).time_since_epoch().count();
-    out.versions[name] = std::to_string(entry.file_size(ec)) + " " + std::to_string(mtime);
+    out.versions[name] = fmt::format("{} {}", entry.file_size(ec), mtime);
   }
   return out;
 }

@@ -7,13 +7,13 @@
 #include <boost/asio/read.hpp>
 #include <boost/asio/redirect_error.hpp>
 #include <boost/asio/write.hpp>
-#include <cstdio>
 
 #include "prober.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -299,7 +299,7 @@ Task<void> run_probe(Prober prober) { co_await prober.run(); }
 Task<Result<void>> print_probe_results(Env env, std::string json) {
   SKIFF_CO_TRY(const ProbeRequest request, ProbeRequest::parse(json));
   const std::vector<ProbeResult> results = co_await send_probes(env, request);
-  std::puts(api::record_json(results).c_str());
+  print_out("{}\n", api::record_json(results));
   co_return Result<void>();
 }
 

@@ -124,7 +124,7 @@ Task<Result<void>> ServerList::refresh_time_and_ca(http::Client* http, std::stri
   SKIFF_CO_TRY(const auto response, co_await http->request(std::move(request)));
   const auto server_info = api::parse_json(response.body);
   if (response.status != 200 || !server_info) {
-    co_return Error{Code::unavailable, "HTTP status " + std::to_string(response.status)};
+    co_return Error{Code::unavailable, fmt::format("HTTP status {}", response.status)};
   }
   sync_clock(*server_info);
   served_ca_pem_ = (*server_info)["ca"].as_string();

@@ -206,8 +206,8 @@ Task<Result<api::Value>> TestPods::run_probes(std::string container_id, ProbeReq
                co_await runtime_.exec_sync(container_id, std::move(command),
                                            request.timeout + kExecAllowance));
   if (result.exit_code == 0) co_return api::parse_json(result.out);
-  co_return unavailable("a command in its container exited with code " +
-                        std::to_string(result.exit_code) + ": " + std::string(trim(result.err)));
+  co_return unavailable(fmt::format("a command in its container exited with code {}: {}",
+                                    result.exit_code, trim(result.err)));
 }
 
 Task<Result<void>> TestPods::remove(std::string id) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 
 namespace skiff::cmdutil {
@@ -79,18 +80,24 @@ Error CommandLine::usage_error() const {
 }
 
 int CommandLine::report(const Error& error) const {
-  // Unlike fmt::print(), fputs() does not throw if the stream is closed.
-  if (error.reason == kHelpRequested) return std::fputs(error.message.c_str(), stdout) < 0 ? 1 : 0;
+  if (error.reason == kHelpRequested) {
+    print_out("{}", error.message);
+    return 0;
+  }
   const std::string text =
       error.reason == kWrongUsage ? error.message : fmt::format("{}: {}\n", name_, error.message);
   std::fflush(stdout);
-  std::fputs(text.c_str(), stderr);
+  print_err("{}", text);
   return 1;
 }
 
 int run_command(CommandMain main, CommandLine line) {
   const Result<int> code = main(line);
-  return code ? *code : line.report(code.error());
+  if (!code) return line.report(code.error());
+  if (*code == 0 && (std::fflush(stdout) != 0 || std::ferror(stdout) != 0)) {
+    return line.report(Error{Code::unavailable, "failed to write to the standard output"});
+  }
+  return *code;
 }
 
 Result<int> run_task(const std::function<Task<Result<void>>(Env)>& task) {

@@ -19,7 +19,8 @@ Result<void> confirm_deletion(const std::string& target) {
   const char* name = ::ttyname(STDIN_FILENO);
   const UniqueFd reopened(name != nullptr ? ::open(name, O_WRONLY | O_NOCTTY | O_CLOEXEC) : -1);
   const int terminal = reopened.get() >= 0 ? reopened.get() : STDIN_FILENO;
-  if (::dprintf(terminal, "Delete %s? [y/N] ", escape_controls(target).c_str()) < 0) {
+  const std::string question = fmt::format("Delete {}? [y/N] ", escape_controls(target));
+  if (::write(terminal, question.data(), question.size()) < 0) {
     return errno_error(errno, "failed to ask on the terminal; pass --yes to delete without asking");
   }
   std::string line;

@@ -166,7 +166,7 @@ std::string add_context(Value& config, const Value& server_config, const std::st
   for (int n = 2; ForeignEntries(config, server_config, chosen).any() ||
                   ForeignEntries(others, server_config, chosen).any();
        ++n) {
-    chosen = name + "_" + std::to_string(n);
+    chosen = fmt::format("{}_{}", name, n);
   }
   const std::string user = ForeignEntries(config, server_config, chosen).user_name;
   if (config["apiVersion"].is_null()) config.set("apiVersion", "v1");

@@ -40,7 +40,7 @@ bool is_valid_cluster_name(const std::string& name) {
 // The state and the parent PID from /proc/PID/stat. They follow the name, which may hold anything.
 std::vector<std::string> stat_fields(pid_t pid) {
   std::string text;
-  const std::string path = "/proc/" + std::to_string(pid) + "/stat";
+  const std::string path = fmt::format("/proc/{}/stat", pid);
   if (sys::real_system().read_file(path.c_str(), text) < 0) return {};
   const std::size_t end = text.rfind(')');
   if (end == std::string::npos) return {};
@@ -105,7 +105,7 @@ Result<NodeMount> NodeMount::parse(std::string_view text) {
       ": expected SOURCE[:TARGET[:ro|squash]], with an absolute TARGET other than /");
 }
 
-std::string node_name(std::int64_t number) { return "node-" + std::to_string(number); }
+std::string node_name(std::int64_t number) { return fmt::format("node-{}", number); }
 
 std::int64_t node_number(std::string_view name) {
   const std::int64_t number = parse_integer(name.substr(name.rfind('-') + 1)).value_or(0);

@@ -32,7 +32,7 @@ std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid) {
       if (colon == line.size()) break;
       line.remove_prefix(colon + 1);
     }
-    if (fields.size() != kFields || fields[2] != std::to_string(uid)) continue;
+    if (fields.size() != kFields || fields[2] != fmt::to_string(uid)) continue;
     return LocalUser{uid, static_cast<gid_t>(std::atoi(fields[3].c_str())), fields[5], fields[0]};
   }
   return std::nullopt;
@@ -48,7 +48,7 @@ std::optional<LocalUser> user_by_id(uid_t uid) {
   if (auto user = find_user(read_or_empty("/etc/passwd"), uid)) return user;
   // A static executable cannot load NSS modules itself.
   sys::Program getent;
-  getent.argv = {"/usr/bin/getent", "passwd", std::to_string(uid)};
+  getent.argv = {"/usr/bin/getent", "passwd", fmt::to_string(uid)};
   getent.timeout = 10s;
   const auto entry = sys::run_program(getent);
   return entry ? find_user(entry->output, uid) : std::nullopt;

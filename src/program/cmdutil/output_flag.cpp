@@ -2,6 +2,8 @@
 
 #include <cstdio>
 
+#include "skiff/lib/base/print.hpp"
+
 namespace skiff::cmdutil {
 
 void OutputFlag::add_to(Flags& flags, bool names) {
@@ -14,7 +16,7 @@ void OutputFlag::add_to(Flags& flags, bool names) {
 }
 
 void print_json(const api::Value& document) {
-  std::printf("%s\n", api::to_json(document, 2).c_str());
+  print_out("{}\n", api::to_json(document, 2));
   std::fflush(stdout);
 }
 

@@ -2,9 +2,9 @@
 // running server.
 #include <fmt/format.h>
 
-#include <cstdio>
 #include <functional>
 
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -31,10 +31,11 @@ Task<Result<void>> remove_server(Env env, AdminArguments arguments) {
   const std::string name = arguments.positional[0];
   SKIFF_CO_CHECK(co_await cmdutil::send_request(client.get(), http::Method::delete_,
                                                 "/skiff/v1/servers/" + http::percent_encode(name)));
-  std::printf(
-      "server %s removed\nIf skiff is stopped or unreachable there, its pods may still run; "
-      "shut that machine down before you delete its Node.\n",
-      name.c_str());
+  print_out(
+      "server {} removed\n"
+      "If skiff is stopped or unreachable there, its pods may still run; shut that machine down "
+      "before you delete its Node.\n",
+      name);
   co_return Result<void>();
 }
 
@@ -45,8 +46,8 @@ Task<Result<void>> rotate_token(Env env, AdminArguments arguments) {
   const joining::JoinRole role =
       arguments.agent ? joining::JoinRole::agent : joining::JoinRole::server;
   SKIFF_CO_CHECK(co_await membership::rotate_shared_token(env, client.get(), role, secret));
-  if (generated) std::printf("%s\n", secret.c_str());
-  std::fputs("The previous token admits no more machines. Replace it in their settings.\n", stderr);
+  if (generated) print_out("{}\n", secret);
+  print_err("The previous token admits no more machines. Replace it in their settings.\n");
   co_return Result<void>();
 }
 
@@ -61,7 +62,7 @@ Task<Result<void>> create_token(Env env, AdminArguments arguments) {
       joining::token_secret(token, env.clock->wall() + micros, arguments.description, role);
   client::Ref ref = client::resources::kSecrets.in("kube-system");
   SKIFF_CO_CHECK(co_await client->create(std::move(ref), std::move(secret)));
-  std::printf("%s\n", token.to_string().c_str());
+  print_out("{}\n", token.to_string());
   co_return Result<void>();
 }
 
@@ -103,20 +104,19 @@ Task<Result<void>> encryption(Env env, AdminArguments arguments) {
 }
 
 void print_upgrade_status(const api::Value& status) {
-  std::printf("%-7s %-24s %-24s %s\n", "ROLE", "NAME", "VERSION", "CLUSTER VERSIONS");
+  print_out("{:<7} {:<24} {:<24} {}\n", "ROLE", "NAME", "VERSION", "CLUSTER VERSIONS");
   for (const api::Value& m : status["members"].items()) {
     const std::string supported =
         m.has("error") ? "unknown: " + m["error"].as_string() : m["clusterVersions"].as_string();
-    std::printf("%-7s %-24s %-24s %s\n", m["role"].as_string().c_str(),
-                m["name"].as_string().c_str(), m["version"].as_string().c_str(), supported.c_str());
+    print_out("{:<7} {:<24} {:<24} {}\n", m["role"].as_string(), m["name"].as_string(),
+              m["version"].as_string(), supported);
   }
   const long long version = status["clusterVersion"].as_int();
   const long long agreed = status["agreedVersion"].as_int();
-  std::printf("\nThe cluster version is %lld.\n", version);
-  if (status.has("error")) std::printf("Note: %s.\n", status["error"].as_string().c_str());
+  print_out("\nThe cluster version is {}.\n", version);
+  if (status.has("error")) print_out("Note: {}.\n", status["error"].as_string());
   if (agreed <= version) return;
-  std::printf("skiff upgrade finalize raises it to %lld. After that, you cannot roll back.\n",
-              agreed);
+  print_out("skiff upgrade finalize raises it to {}. After that, you cannot roll back.\n", agreed);
 }
 
 Task<Result<void>> upgrade(Env env, AdminArguments arguments) {

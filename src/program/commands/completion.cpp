@@ -1,6 +1,6 @@
 // `skiff completion`: prints a script that derives its candidates from the --help texts.
-#include <cstdio>
 
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/commands/commands.hpp"
 
@@ -35,8 +35,8 @@ Result<int> completion_main(cmdutil::CommandLine& line) {
       "       skiff completion zsh       print a completion script for Zsh\n\n"
       "To enable it, add this to the shell's startup file: source <(skiff completion SHELL)\n";
   SKIFF_TRY(const auto shell, line.parse_subcommand(usage, {{"bash"}, {"zsh"}}));
-  if (shell[0] == "zsh") std::fputs("autoload -U +X bashcompinit && bashcompinit\n", stdout);
-  std::fputs(kBashCompletion, stdout);
+  if (shell[0] == "zsh") print_out("autoload -U +X bashcompinit && bashcompinit\n");
+  print_out("{}", kBashCompletion);
   return 0;
 }
 

@@ -8,6 +8,7 @@
 #include <boost/asio/signal_set.hpp>
 #include <filesystem>
 
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
@@ -138,12 +139,12 @@ class Demo final : public http::Handler {
         return rounds;
       };
       const std::uint64_t rounds = co_await env_.blocking->run(std::move(burn));
-      co_return http::Response::text(200, "burnt " + std::to_string(rounds) + " rounds\n");
+      co_return http::Response::text(200, fmt::format("burnt {} rounds\n", rounds));
     }
     if (request.path == "/memory") {
       const auto mb = static_cast<std::size_t>(query_number(request.query, "mb", 0, 1 << 20));
       held_memory_.assign(mb << 20U, 'x');
-      co_return http::Response::text(200, "holding " + std::to_string(mb) + " MB\n");
+      co_return http::Response::text(200, fmt::format("holding {} MB\n", mb));
     }
     if (request.path == "/exit") {
       const auto code = static_cast<int>(query_number(request.query, "code", 0, 255));
@@ -185,11 +186,11 @@ Task<Result<void>> serve(Env env, Settings settings) {
   options.port_flag = "--port";
   http::Server server(env, demo, std::move(options));
   SKIFF_CO_CHECK(server.listen());
-  std::printf("listening on port %d\n", static_cast<int>(server.port()));
+  print_out("listening on port {}\n", static_cast<int>(server.port()));
   std::fflush(stdout);
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   co_await signals.async_wait(asio::use_awaitable);
-  std::printf("stopping\n");
+  print_out("stopping\n");
   std::fflush(stdout);
   demo.mark_unready();
   // Connections still arrive until every node has removed this endpoint.
@@ -223,7 +224,7 @@ Result<int> demo_main(cmdutil::CommandLine& line) {
   if (tool.size() == 2 && tool[0] == "get") {
     SKIFF_CHECK(cmdutil::run_task([&](Env env) { return fetch(env, tool[1], &exit_code); }));
   } else if (tool.size() == 2 && tool[0] == "dns") {
-    std::fputs(resolve_host(tool[1]).c_str(), stdout);
+    print_out("{}", resolve_host(tool[1]));
   } else {
     return bad_request("unknown tool \"" + tool[0] + "\"; --help lists them");
   }

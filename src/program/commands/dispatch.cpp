@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "demo.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/node/network/cni_plugin.hpp"
 #include "skiff/node/runtime/shim.hpp"
@@ -41,7 +42,7 @@ int report_invalid_options(const std::vector<std::string>& args, const Error& er
   if (std::ranges::find(args, cmdutil::kInstalledConfig) != args.end()) {
     daemon::report_start(cmdutil::installed_data_dir(), error);
   } else {
-    std::fprintf(stderr, "skiff: %s\n", error.message.c_str());
+    print_err("skiff: {}\n", error.message);
   }
   return 1;
 }
@@ -54,7 +55,7 @@ int server_main(std::vector<std::string> args) {
   auto options = server::parse_server_options(args, cmdutil::environment_variables());
   if (!options) return report_invalid_options(args, options.error());
   if (options->process.help) {
-    std::fputs(server::server_help().c_str(), stdout);
+    print_out("{}", server::server_help());
     return 0;
   }
   return server::run_server(std::move(*options));
@@ -64,15 +65,14 @@ int agent_main(std::vector<std::string> args) {
   auto options = agent::parse_agent_options(args, cmdutil::environment_variables());
   if (!options) return report_invalid_options(args, options.error());
   if (options->process.help) {
-    std::fputs(agent::agent_help().c_str(), stdout);
+    print_out("{}", agent::agent_help());
     return 0;
   }
   return agent::run_agent(std::move(*options));
 }
 
 int unexpected_argument(const std::string& argument) {
-  std::fprintf(stderr, "skiff: unexpected argument \"%s\"; see skiff COMMAND --help\n",
-               argument.c_str());
+  print_err("skiff: unexpected argument \"{}\"; see skiff COMMAND --help\n", argument);
   return 1;
 }
 
@@ -127,19 +127,18 @@ const char* heading_of(Command::Section section) {
 }
 
 void print_usage(std::FILE* out, const std::vector<Command>& commands) {
-  std::fputs("skiff: Kubernetes in a single binary\n", out);
+  print_to(out, "skiff: Kubernetes in a single binary\n");
   auto section = Command::Section::hidden;
   for (const Command& command : commands) {
     if (command.section == Command::Section::hidden) continue;
-    if (section != command.section) std::fprintf(out, "\n%s:\n", heading_of(command.section));
+    if (section != command.section) print_to(out, "\n{}:\n", heading_of(command.section));
     section = command.section;
-    std::fprintf(out, "  skiff %-11s %s%s\n", command.name.c_str(), command.summary.c_str(),
-                 command.experimental ? " (experimental)" : "");
+    print_to(out, "  skiff {:<11} {}{}\n", command.name, command.summary,
+             command.experimental ? " (experimental)" : "");
   }
-  std::fputs(
-      "\nRun skiff COMMAND --help for the flags of a command.\n"
-      "Commands and flags are stable unless they are marked as experimental.\n",
-      out);
+  print_to(out,
+           "\nRun skiff COMMAND --help for the flags of a command.\n"
+           "Commands and flags are stable unless they are marked as experimental.\n");
 }
 
 int unknown_command(const std::string& name, const std::vector<Command>& commands) {
@@ -148,9 +147,9 @@ int unknown_command(const std::string& name, const std::vector<Command>& command
     if (command.section != Command::Section::hidden) names.push_back(command.name);
   }
   const std::string suggestion = cmdutil::closest_match(name, names);
-  std::fprintf(stderr, "skiff: unknown command \"%s\"%s%s\n", name.c_str(),
-               suggestion.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
-               suggestion.c_str());
+  print_err("skiff: unknown command \"{}\"{}{}\n", name,
+            suggestion.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
+            suggestion);
   return 1;
 }
 

@@ -16,6 +16,7 @@
 #include "skiff/api/record.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/node/runtime/images.hpp"
@@ -69,18 +70,18 @@ std::string format_image_size(std::int64_t bytes) {
 }
 
 void print_images(const api::Value& list) {
-  std::printf("%-50s %-14s %s\n", "NAME", "ID", "SIZE");
+  print_out("{:<50} {:<14} {}\n", "NAME", "ID", "SIZE");
   for (const api::Value& image : list["items"].items()) {
     const std::string& id = image["id"].as_string();
     const std::string short_id = id.substr(id.find(':') + 1, 12);
     auto names = image["tags"].items();
     if (names.empty()) names = image["digests"].items();
     if (names.empty())
-      std::printf("%-50s %-14s %s\n", "<none>", short_id.c_str(),
-                  format_image_size(image["size"].as_int()).c_str());
+      print_out("{:<50} {:<14} {}\n", "<none>", short_id,
+                format_image_size(image["size"].as_int()));
     for (const api::Value& name : names) {
-      std::printf("%-50s %-14s %s\n", name.as_string().c_str(), short_id.c_str(),
-                  format_image_size(image["size"].as_int()).c_str());
+      print_out("{:<50} {:<14} {}\n", name.as_string(), short_id,
+                format_image_size(image["size"].as_int()));
     }
   }
 }
@@ -117,7 +118,7 @@ Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments ar
   http::Client http(env, std::move(options));
   http::ClientRequest request;
   request.method = method;
-  const std::string images = "https://127.0.0.1:" + std::to_string(args.kubelet_port) + "/images";
+  const std::string images = fmt::format("https://127.0.0.1:{}/images", args.kubelet_port);
   request.url = images + path;
   if (!query.empty()) request.url += "?" + query.to_string();
   request.timeout = 1h;  // for large images
@@ -266,10 +267,11 @@ Task<Result<api::Value>> call_own_node(Env env, Arguments args, NodeCall call) {
     if (locked) co_return co_await run_offline(env, args.data_dir, call);
     co_await env.clock->sleep_for(kNodeRetryDelay);
   }
-  co_return Error{Code::unavailable,
-                  "another skiff process has locked the image store in " + args.data_dir +
-                      " and does not respond on port " + std::to_string(args.kubelet_port) +
-                      "; set --kubelet-port, or run this command in its network namespace"};
+  co_return Error{
+      Code::unavailable,
+      fmt::format("another skiff process has locked the image store in {} and does not respond on "
+                  "port {}; set --kubelet-port, or run this command in its network namespace",
+                  args.data_dir, args.kubelet_port)};
 }
 
 // Keeps what the nodes still have, which a pod may have to pull on another node.
@@ -294,8 +296,7 @@ Task<Result<void>> prune_local_registry(Env env, client::HttpClient* client,
   if (response.status != 200)
     co_return unavailable("failed to prune the registry: " + response.body);
   if (response.body != "0") {
-    std::fprintf(stderr, "manifests removed from the cluster's registry: %s\n",
-                 response.body.c_str());
+    print_err("manifests removed from the cluster's registry: {}\n", response.body);
   }
   co_return Result<void>();
 }
@@ -310,8 +311,7 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
     if (args.local) {
       SKIFF_CO_CHECK(co_await prune_local_registry(env, client.get(), nodes, &args));
     } else {
-      std::fputs("the cluster's registry was not pruned, because it belongs to another user\n",
-                 stderr);
+      print_err("the cluster's registry was not pruned, because it belongs to another user\n");
     }
   } else {
     // Only a running node knows which images its containers use.
@@ -403,7 +403,7 @@ Task<Result<void>> run_image_command(Env env, Arguments args) {
     print_images(result);
   } else {
     for (const api::Value& image : result["items"].items()) {
-      for (const std::string& name : names_to_report(args, image)) std::puts(name.c_str());
+      for (const std::string& name : names_to_report(args, image)) print_out("{}\n", name);
     }
   }
   co_return Result<void>();

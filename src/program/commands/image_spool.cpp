@@ -7,6 +7,7 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -38,8 +39,7 @@ std::vector<std::string> engines_for(const std::string& image) {
     return time ? *time : WallTime();
   };
   const char* newer = created(podman) > created(docker) ? "podman" : "docker";
-  std::fprintf(stderr, "docker and podman both have %s; loading the newer one, from %s\n",
-               image.c_str(), newer);
+  print_err("docker and podman both have {}; loading the newer one, from {}\n", image, newer);
   return {newer};
 }
 

@@ -1,10 +1,10 @@
 // `skiff user add|rm|ls`: manages users, each with a client certificate and a role.
 #include <algorithm>
-#include <cstdio>
 
 #include "skiff/api/editors/certificates.hpp"
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -151,12 +151,11 @@ Task<Result<void>> add_user(Env env, UserArguments arguments) {
     const std::string before = "  context:\n";
     text.insert(text.find(before) + before.size(), "    namespace: " + arguments.ns + "\n");
   }
-  std::fputs(text.c_str(), stdout);
+  print_out("{}", text);
   if (server.find("//127.0.0.1") != std::string::npos) {
-    std::fputs(
+    print_err(
         "skiff user add: this kubeconfig only works on this machine; use --server "
-        "https://ADDRESS:6443 for remote access\n",
-        stderr);
+        "https://ADDRESS:6443 for remote access\n");
   }
   co_return Result<void>();
 }
@@ -193,10 +192,10 @@ Task<Result<void>> remove_user(Env env, UserArguments arguments) {
     const auto removed = co_await client->remove(ref);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }
-  std::printf(
-      "removed the role bindings that skiff user add created for %s; the certificate still "
+  print_out(
+      "removed the role bindings that skiff user add created for {}; the certificate still "
       "authenticates until it expires\n",
-      arguments.positional[1].c_str());
+      arguments.positional[1]);
   co_return Result<void>();
 }
 
@@ -216,11 +215,11 @@ Task<Result<void>> list_users(Env env, UserArguments arguments) {
     cmdutil::print_json(Value::object({{"items", items}}));
     co_return Result<void>();
   }
-  std::printf("%-24s %-20s %s\n", "USER", "ROLE", "NAMESPACE");
+  print_out("{:<24} {:<20} {}\n", "USER", "ROLE", "NAMESPACE");
   for (const Value& item : items.items()) {
     const std::string& ns = item["namespace"].as_string();
-    std::printf("%-24s %-20s %s\n", item["user"].as_string().c_str(),
-                item["role"].as_string().c_str(), ns.empty() ? "(all)" : ns.c_str());
+    print_out("{:<24} {:<20} {}\n", item["user"].as_string(), item["role"].as_string(),
+              ns.empty() ? "(all)" : ns.c_str());
   }
   co_return Result<void>();
 }

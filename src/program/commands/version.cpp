@@ -1,8 +1,7 @@
 #include "version.hpp"
 
-#include <cstdio>
-
 #include "skiff/api/value.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/daemon/version.hpp"
@@ -12,16 +11,15 @@ namespace {
 
 void print_libraries(const api::Value& build) {
   if (build["libraries"].items().empty()) {
-    std::printf(
+    print_out(
         "\nThe libraries are not recorded: that needs a static build from Debian packages.\n");
     return;
   }
-  std::printf("\nLinked from the packages of %s %s:\n",
-              build["distribution"]["id"].as_string().c_str(),
-              build["distribution"]["version"].as_string().c_str());
+  print_out("\nLinked from the packages of {} {}:\n", build["distribution"]["id"].as_string(),
+            build["distribution"]["version"].as_string());
   for (const api::Value& library : build["libraries"].items()) {
-    std::printf("  %-14s %-28s %s\n", library["source"].as_string().c_str(),
-                library["version"].as_string().c_str(), library["package"].as_string().c_str());
+    print_out("  {:<14} {:<28} {}\n", library["source"].as_string(), library["version"].as_string(),
+              library["package"].as_string());
   }
 }
 
@@ -35,7 +33,7 @@ Result<int> version_main(cmdutil::CommandLine& line) {
   SKIFF_TRY(const api::Value build, api::parse_json(linked_libraries_json()));
   const std::string git_version = daemon::kubernetes_version();
   if (!output.json()) {
-    std::printf("skiff %s\n", git_version.c_str());
+    print_out("skiff {}\n", git_version);
     if (!brief) print_libraries(build);
     return 0;
   }

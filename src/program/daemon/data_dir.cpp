@@ -73,7 +73,7 @@ void remove_rotated_logs(const std::string& data_dir) {
 // Returns false if there is no room yet.
 bool create_reserve(const std::string& data_dir) {
   const std::string directory = data_dir + "/reserve";
-  const auto path = [&](std::uint64_t i) { return directory + "/" + std::to_string(i); };
+  const auto path = [&](std::uint64_t i) { return fmt::format("{}/{}", directory, i); };
   if (!is_missing_or_empty(path(kReserveFiles - 1))) return true;
   if (!has_capacity(data_dir, 3)) return false;
   std::error_code ec;
@@ -113,7 +113,7 @@ Result<void> check_not_lost(const std::string& path) {
 Result<std::string> archive_damaged_database(const std::string& data_dir) {
   constexpr int kMaxKept = 3;
   int number = 1;
-  const auto directory = [&] { return data_dir + "/damaged/" + std::to_string(number); };
+  const auto directory = [&] { return fmt::format("{}/damaged/{}", data_dir, number); };
   while (number < kMaxKept && !is_missing_or_empty(directory())) ++number;
   std::error_code ec;
   // A write-ahead log that is left from the previous database would corrupt this one.

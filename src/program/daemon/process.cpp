@@ -20,6 +20,7 @@
 #include "skiff/lib/base/crash_report.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/huge_pages.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -107,7 +108,7 @@ std::unique_ptr<Watchdog> start_watchdog(const std::string& data_dir) {
   auto options = watchdog_options();
   if (options) options->memory_limit = sys::MemoryLimitReader();
   if (options) return std::make_unique<Watchdog>(std::move(*options));
-  std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
+  print_err("skiff: {}\n", options.error().message);
   return nullptr;
 }
 
@@ -117,7 +118,7 @@ int reexec() {
   for (std::string& word : args) argv.push_back(word.data());
   argv.push_back(nullptr);
   ::execv("/proc/self/exe", argv.data());
-  std::fprintf(stderr, "skiff: failed to restart: %s\n", sys::error_text(errno));
+  print_err("skiff: failed to restart: {}\n", sys::error_text(errno));
   return 1;
 }
 

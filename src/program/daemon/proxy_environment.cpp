@@ -66,8 +66,8 @@ std::vector<std::string> local_proxy_environment(const std::string& path, const 
       const std::size_t at = value.rfind('@');
       const std::string scheme_and_user =
           at == std::string::npos ? "http://" : value.substr(0, at + 1);
-      variables.push_back(name + "=" + scheme_and_user + loopback_host + ":" +
-                          std::to_string(proxy->url.port));
+      variables.push_back(
+          fmt::format("{}={}{}:{}", name, scheme_and_user, loopback_host, proxy->url.port));
     } else if (name.starts_with("SSL_CERT_") && value.starts_with('/')) {
       variables.push_back(name + "=" + host_root + value);
     } else {

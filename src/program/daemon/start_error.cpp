@@ -5,9 +5,9 @@
 
 #include <cerrno>
 #include <csignal>
-#include <cstdio>
 
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/proxy.hpp"
@@ -29,7 +29,7 @@ void report_start(const std::string& data_dir, const Result<void>& outcome) {
     ::unlink(path.c_str());
     return;
   }
-  std::fprintf(stderr, "skiff: %s\n", outcome.error().message.c_str());
+  print_err("skiff: {}\n", outcome.error().message);
   // Without root, the file is in the data directory, which a failed start must not create.
   if (::access(data_dir.c_str(), F_OK) != 0 && ::geteuid() != 0) return;
   (void)files::write_private(path,

@@ -17,7 +17,7 @@ Readiness readiness_of(const Result<http::ClientResponse>& response) {
   for (const std::string_view line : split(response->body, '\n')) {
     if (line.starts_with(kFailed)) failures.emplace_back(line.substr(kFailed.size()));
   }
-  if (failures.empty()) failures.push_back("HTTP status " + std::to_string(response->status));
+  if (failures.empty()) failures.push_back(fmt::format("HTTP status {}", response->status));
   return {not_ready, "not ready: " + join(failures, "; ")};
 }
 

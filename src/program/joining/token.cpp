@@ -34,8 +34,8 @@ std::string random_string(Random& random, std::size_t length) {
 std::string format_minutes(Duration d) {
   const auto minutes = std::chrono::round<std::chrono::minutes>(d).count();
   const std::int64_t hours = minutes / 60;
-  std::string out = hours > 0 ? std::to_string(hours) + " h " : "";
-  return out + std::to_string(minutes % 60) + " min";
+  std::string out = hours > 0 ? fmt::format("{} h ", hours) : "";
+  return fmt::format("{}{} min", out, minutes % 60);
 }
 
 }  // namespace

@@ -74,8 +74,8 @@ Task<Result<std::unique_ptr<http::ByteStream>>> TunnelClient::open() {
   SKIFF_CO_TRY(const auto response, co_await http_.stream(std::move(request)));
   if (response->status() == 101) co_return response->upgraded();
   if (response->status() == 204) co_return nullptr;
-  co_return Error{Code::unavailable, "the server returned " + std::to_string(response->status()) +
-                                         " for " + kTunnelPath};
+  co_return Error{Code::unavailable,
+                  fmt::format("the server returned {} for {}", response->status(), kTunnelPath)};
 }
 
 Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {

@@ -30,7 +30,7 @@ Task<Result<ClusterVersions>> request_versions(http::Client* peers, std::string 
   request.timeout = 5s;
   SKIFF_CO_TRY(const auto response, co_await peers->request(std::move(request)));
   if (response.status != 200) {
-    co_return unavailable("it answers with HTTP status " + std::to_string(response.status));
+    co_return unavailable(fmt::format("it answers with HTTP status {}", response.status));
   }
   SKIFF_CO_TRY(const api::Value status, api::parse_json(response.body));
   if (status["servedBy"].as_string() != name) {
@@ -142,11 +142,13 @@ Result<ClusterVersion> agreed_cluster_version(std::span<const MemberVersion> mem
   if (obstacles.empty()) return newest;
   if (const std::size_t count = obstacles.size(); count > kMaxNamed) {
     obstacles.resize(kMaxNamed);
-    obstacles.push_back("and " + std::to_string(count - kMaxNamed) + " more");
+    obstacles.push_back(fmt::format("and {} more", count - kMaxNamed));
   }
-  return Error{Code::conflict, "not all members support cluster version " + std::to_string(newest) +
-                                   ": " + join(obstacles, ", ") +
-                                   "; upgrade and start them, or remove them"};
+  return Error{
+      Code::conflict,
+      fmt::format(
+          "not all members support cluster version {}: {}; upgrade and start them, or remove them",
+          newest, join(obstacles, ", "))};
 }
 
 Task<Result<void>> raise_cluster_version(store::Store* store, ClusterVersion version) {
@@ -155,13 +157,13 @@ Task<Result<void>> raise_cluster_version(store::Store* store, ClusterVersion ver
   const auto stored = store->get(store::kClusterVersionKey);
   std::vector<store::Op> ops(1);
   ops[0].key = store::kClusterVersionKey;
-  ops[0].value = std::to_string(version);
+  ops[0].value = fmt::to_string(version);
   ops[0].expect = stored ? (*stored)->modified : 0;
   const auto results = co_await store->commit(std::move(ops));
   // Another command may have raised it first.
   SKIFF_CO_TRY(const ClusterVersion raised, store::read_cluster_version(*store));
   if (!results.front() && raised < version) co_return results.front().error();
-  log::info("membership", "set the cluster version", {{"version", std::to_string(version)}});
+  log::info("membership", "set the cluster version", {{"version", fmt::to_string(version)}});
   co_return Result<void>();
 }
 

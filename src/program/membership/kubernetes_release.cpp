@@ -105,7 +105,7 @@ Result<void> check_move(const store::Store& store, Release from, const api::Emul
   if (obstacles.empty()) return {};
   if (const std::size_t count = obstacles.size(); count > kMaxListedObjects) {
     obstacles.resize(kMaxListedObjects);
-    obstacles.push_back("and " + std::to_string(count - kMaxListedObjects) + " more");
+    obstacles.push_back(fmt::format("and {} more", count - kMaxListedObjects));
   }
   return refuse("these objects use what " + to.text() + " lacks: " + join(obstacles, ", ") +
                 "; start with --emulated-version " + from.text() + " and change or delete them");

@@ -31,14 +31,14 @@ std::string membership_path(const std::string& data_dir) { return data_dir + "/s
 raft::Id parse_id(const std::string& text) { return std::strtoull(text.c_str(), nullptr, 10); }
 
 const ServerRecord* record_of(const std::vector<ServerRecord>& records, raft::Id id) {
-  const auto found = std::ranges::find(records, std::to_string(id), &ServerRecord::id);
+  const auto found = std::ranges::find(records, fmt::to_string(id), &ServerRecord::id);
   return found == records.end() ? nullptr : &*found;
 }
 
 // A member without a record goes by its ID, so that it can be removed.
 std::string member_name(const std::vector<ServerRecord>& records, raft::Id id) {
   const ServerRecord* record = record_of(records, id);
-  return record != nullptr ? record->name : std::to_string(id);
+  return record != nullptr ? record->name : fmt::to_string(id);
 }
 
 Error removal_error() {
@@ -165,7 +165,7 @@ Task<Result<void>> RaftMembership::prepare() {
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(node_.data_dir));
   const Result<void> joined =
-      co_await join_cluster(env_, &node_, &options_, std::to_string(me_.id));
+      co_await join_cluster(env_, &node_, &options_, fmt::to_string(me_.id));
   if (!joined) co_return joined.error();
   me_.joining = false;
   co_return me_.write(node_.data_dir);
@@ -318,7 +318,7 @@ std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
 // Updates this server's member record. The first server does not join, so it creates its own.
 Task<void> RaftMembership::register_member() {
   store::Store& store = registry_->store();
-  const ServerRecord me{me_.name, std::to_string(me_.id), node_.own_url(),
+  const ServerRecord me{me_.name, fmt::to_string(me_.id), node_.own_url(),
                         daemon::kubernetes_version(), node_.advertised_url()};
   for (;;) {
     const std::string key = std::string(kServerRecords) + me.name;

@@ -218,7 +218,7 @@ std::string TunnelServer::local_endpoint(const std::string& node, const std::str
   listener->node = node;
   listener->target = target;
   listener->address =
-      kLoopbackPrefix + std::to_string(listener->acceptor.local_endpoint(ec).port());
+      fmt::format("{}{}", kLoopbackPrefix, listener->acceptor.local_endpoint(ec).port());
   tasks_.spawn("tunnel to " + node, race(accept_all(listener), remove_when_unused(listener)));
   return listener->address;
 }

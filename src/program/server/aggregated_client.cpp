@@ -82,7 +82,7 @@ bool AggregatedClient::is_aggregated(const client::Ref& ref) const {
 Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListOptions options) {
   if (!is_aggregated(ref)) co_return co_await direct_.list(std::move(ref), std::move(options));
   std::vector<std::pair<std::string, std::string>> query;
-  if (options.limit > 0) query.emplace_back("limit", std::to_string(options.limit));
+  if (options.limit > 0) query.emplace_back("limit", fmt::to_string(options.limit));
   if (!options.continue_token.empty()) query.emplace_back("continue", options.continue_token);
   if (!options.label_selector.empty()) query.emplace_back("labelSelector", options.label_selector);
   SKIFF_CO_TRY(api::Value found, co_await api_.get(unescaped_path(ref), std::move(query)));

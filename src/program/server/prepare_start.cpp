@@ -25,9 +25,10 @@ Result<void> check_port_of_new_server(const daemon::NodeOptions& options) {
       errno != EADDRINUSE) {
     return {};
   }
-  return Error{Code::conflict, "address already in use: " + options.bind_address.to_string() + ":" +
-                                   std::to_string(options.https_port) +
-                                   "; stop the other program, or use --https-port"};
+  return Error{
+      Code::conflict,
+      fmt::format("address already in use: {}:{}; stop the other program, or use --https-port",
+                  options.bind_address.to_string(), options.https_port)};
 }
 
 agent::WorkerAddresses choose_node_ips(daemon::NodeOptions& node) {

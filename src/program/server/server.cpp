@@ -9,6 +9,7 @@
 #include "served_api.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
 #include "skiff/program/agent/options.hpp"
@@ -52,7 +53,7 @@ class Server {
     if (!started) {
       *exit_code = 1;
     } else if (options_.membership.cluster_reset) {
-      std::printf(
+      print_out(
           "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
           "then rejoin the other servers: see docs/guides/high-availability.md.\n");
     } else {

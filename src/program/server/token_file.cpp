@@ -58,7 +58,7 @@ Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view te
   for (int number = 1; !text.empty(); ++number) {
     const std::string_view line = trim(next_token(text, '\n'), "\r");
     if (line.empty()) continue;
-    const std::string where = "line " + std::to_string(number);
+    const std::string where = fmt::format("line {}", number);
     // An empty UID at the end counts as a column: `token,name,`.
     const auto commas = static_cast<std::size_t>(std::count(line.begin(), line.end(), ','));
     auto values = values_of(line);

@@ -101,7 +101,7 @@ Task<Result<void>> EtcdElection::campaign() {
 // Grants the candidate's lease, attaches its key to it, and returns the TTL.
 Task<Result<Duration>> EtcdElection::grant_lease() {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options_.lease).count();
-  std::string body = "{\"TTL\":\"" + std::to_string(seconds) + "\"}";
+  std::string body = fmt::format("{{\"TTL\":\"{}\"}}", seconds);
   auto response = co_await gateway_.call("/v3/lease/grant", std::move(body));
   if (!response) co_return response.error();
   const auto id = parse_int(*response, "ID");
@@ -186,7 +186,7 @@ Task<Result<void>> EtcdElection::wait_for_vacancy(Revision start) {
 
 // Returns the lease's TTL, measured from before the request; zero if it has expired.
 Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
-  const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
+  const std::string body = fmt::format("{{\"ID\":\"{}\"}}", lease);
   const auto response = co_await gateway_.call("/v3/lease/keepalive", body);
   if (!response) co_return response.error();
   const auto ttl = parse_int((*response)["result"], "TTL");
@@ -240,7 +240,7 @@ Task<void> EtcdElection::lost() {
 }
 
 Task<Result<void>> EtcdElection::revoke(std::int64_t lease) {
-  const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
+  const std::string body = fmt::format("{{\"ID\":\"{}\"}}", lease);
   const auto response = co_await gateway_.call("/v3/lease/revoke", body);
   if (!response && response.error().code != Code::not_found) co_return response.error();
   co_return Result<void>();

@@ -1,5 +1,7 @@
 #include "envelope.hpp"
 
+#include <fmt/format.h>
+
 #include <limits>
 
 namespace skiff::etcd {
@@ -130,9 +132,10 @@ Result<Envelope> decode(std::string_view bytes) {
   Reader in(bytes.substr(1));
   const std::uint64_t format = in.number();
   if (!in.failed() && format > kFormat) {
-    return Error{Code::invalid, "it was written by a newer skiff (format " +
-                                    std::to_string(format) + "; this version supports " +
-                                    std::to_string(kFormat) + ")"};
+    return Error{
+        Code::invalid,
+        fmt::format("it was written by a newer skiff (format {}; this version supports {})", format,
+                    kFormat)};
   }
   const std::uint64_t flags = in.number();
   if (format == 0 || flags > kKnownFlags) in.fail();
@@ -161,7 +164,7 @@ Result<Envelope> decode(std::string_view bytes) {
 }
 
 std::string insert_revision(std::string value, std::uint32_t slot, store::Revision revision) {
-  if (slot != store::kNoSlot) value.insert(slot, std::to_string(revision));
+  if (slot != store::kNoSlot) value.insert(slot, fmt::to_string(revision));
   value.shrink_to_fit();
   return value;
 }

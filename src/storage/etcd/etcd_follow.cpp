@@ -48,8 +48,8 @@ Task<Result<Revision>> EtcdLog::probe() {
   if (etcd_cluster_id_.empty()) etcd_cluster_id_ = response->cluster;
   if (response->cluster != etcd_cluster_id_) co_return mark_replaced("the cluster ID changed");
   if (response->revision < known) {
-    co_return mark_replaced("it is at revision " + std::to_string(response->revision) +
-                            ", was at " + std::to_string(known));
+    co_return mark_replaced(
+        fmt::format("it is at revision {}, was at {}", response->revision, known));
   }
   co_return response->kvs.empty() ? Revision{1} : response->kvs[0].modified;
 }
@@ -78,9 +78,11 @@ Task<Result<void>> EtcdLog::check_timeline() {
       co_return Result<void>();
     }
   }
-  co_return Error{Code::expired, "etcd was restored from a backup: it does not have revision " +
-                                     std::to_string(seen.item->modified) +
-                                     " as this server saw it"};
+  co_return Error{
+      Code::expired,
+      fmt::format(
+          "etcd was restored from a backup: it does not have revision {} as this server saw it",
+          seen.item->modified)};
 }
 
 void EtcdLog::remember_newest(const std::vector<store::Record>& state) {
@@ -197,8 +199,9 @@ Result<void> EtcdLog::handle_watch_response(const WatchResponse& response,
     listener_->deliver(std::move(records));
   }
   if (assembled.foreign_revision != 0) {
-    return Error{Code::expired, "another client modified skiff's keys in etcd at revision " +
-                                    std::to_string(assembled.foreign_revision)};
+    return Error{Code::expired,
+                 fmt::format("another client modified skiff's keys in etcd at revision {}",
+                             assembled.foreign_revision)};
   }
   // A response without events is a progress notification.
   if (response.events.empty() && !response.created && !response.fragment) {
@@ -263,7 +266,7 @@ Task<Result<void>> EtcdLog::compact_once(Revision target) {
     if (done >= target) co_return Result<void>();
   }
   TxnRequest txn(key, expect);
-  txn.put(key, std::to_string(target));
+  txn.put(key, fmt::to_string(target));
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
   // A full database rejects this write but needs compaction most, so compact anyway.
   if (!response) co_return co_await compact(target);

@@ -1,5 +1,7 @@
 #include "etcd_log.hpp"
 
+#include <fmt/format.h>
+
 namespace skiff::etcd {
 namespace {
 
@@ -76,7 +78,7 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
 }
 
 Task<Result<void>> EtcdLog::compact(Revision revision) {
-  const std::string body = "{\"revision\":\"" + std::to_string(revision) + "\"}";
+  const std::string body = fmt::format("{{\"revision\":\"{}\"}}", revision);
   const auto response = co_await gateway_.call("/v3/kv/compaction", body);
   if (!response && response.error().code != Code::expired) co_return response.error();
   compacted_ = std::max(compacted_, revision);

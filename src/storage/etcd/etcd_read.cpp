@@ -1,4 +1,6 @@
 // Reads current and historical state from etcd.
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <charconv>
 
@@ -94,7 +96,7 @@ Task<Result<std::string>> EtcdLog::put_if_absent(std::string key, std::string va
 Task<Result<void>> EtcdLog::claim_prefix() {
   SKIFF_CO_CHECK(co_await check_prefix_is_own(&gateway_, options_.prefix));
   const std::string& name = codec_.keys.format;
-  const std::string wanted = std::to_string(kFormat);
+  const std::string wanted = fmt::to_string(kFormat);
   SKIFF_CO_TRY(const std::string format, co_await put_if_absent(name, wanted));
   if (format != wanted) {
     co_return Error{Code::invalid, "etcd at " + gateway_.endpoint() + ": \"" + name +
@@ -102,7 +104,7 @@ Task<Result<void>> EtcdLog::claim_prefix() {
                                        "\", not \"1\": it belongs to a newer skiff or another "
                                        "application; choose another prefix or upgrade"};
   }
-  const std::string random = std::to_string(env_.random->next());
+  const std::string random = fmt::to_string(env_.random->next());
   SKIFF_CO_TRY(instance_, co_await put_if_absent(codec_.keys.instance, random));
   if (options_.cluster.empty()) co_return Result<void>();
   SKIFF_CO_TRY(const std::string cluster,
@@ -160,8 +162,9 @@ Task<Error> EtcdLog::as_expired(Error error) {
   if (error.code != Code::expired) co_return error;
   const auto newest = co_await probe();
   if (newest) (void)co_await refresh_compacted(std::max(*newest, compacted_));
-  co_return Error{Code::expired, "etcd has compacted the revisions before " +
-                                     std::to_string(compacted_) + " and cannot serve them"};
+  co_return Error{
+      Code::expired,
+      fmt::format("etcd has compacted the revisions before {} and cannot serve them", compacted_)};
 }
 
 Task<Result<std::vector<store::Record>>> EtcdLog::state(store::Range range, Revision at,
@@ -279,10 +282,9 @@ Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range ran
       if (at >= until || (limit != 0 && out.size() >= limit)) co_return out;
     }
     if (assembled->foreign_revision != 0) {
-      co_return Error{Code::unavailable,
-                      "another client modified skiff's keys in etcd at revision " +
-                          std::to_string(assembled->foreign_revision) +
-                          "; that history is unavailable"};
+      co_return Error{Code::unavailable, fmt::format("another client modified skiff's keys in etcd "
+                                                     "at revision {}; that history is unavailable",
+                                                     assembled->foreign_revision)};
     }
   }
 }

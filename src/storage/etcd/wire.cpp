@@ -227,8 +227,9 @@ RpcError rpc_error_of(int http_status, std::string_view body) {
     const std::int64_t code = value ? (*value)["code"].as_int() : 0;
     if (code >= 1 && code <= 16) return parse_status(*value);
     const bool overloaded = http_status == 502 || http_status == 503 || http_status == 504;
-    return {Error{Code::unavailable, "the endpoint is not an etcd v3 gateway: it returned HTTP " +
-                                         std::to_string(http_status)},
+    return {Error{Code::unavailable,
+                  fmt::format("the endpoint is not an etcd v3 gateway: it returned HTTP {}",
+                              http_status)},
             overloaded};
   }
   if (error->is_object()) return parse_status(*error);

@@ -41,9 +41,9 @@ Result<Frame> parse_frame(std::string_view bytes) {
   const auto version = static_cast<unsigned char>(bytes[4]);
   const auto type = static_cast<unsigned char>(bytes[5]);
   if (version != kVersion) {
-    return bad_request("frame of version " + std::to_string(version) +
-                       ", but this server supports version " + std::to_string(kVersion) +
-                       "; see skiff upgrade status");
+    return bad_request(fmt::format(
+        "frame of version {}, but this server supports version {}; see skiff upgrade status",
+        version, kVersion));
   }
   if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixedHeaderBytes), type)) {
     return bad_request("a frame is corrupt");

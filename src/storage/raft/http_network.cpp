@@ -275,7 +275,7 @@ class Impl final : public HttpNetwork, public http::Handler {
     std::string response_text = response->body.substr(0, 200);
     while (!response_text.empty() && response_text.back() == '\n') response_text.pop_back();
     co_return Error{Code::unavailable,
-                    "the peer returned " + std::to_string(response->status) + ": " + response_text};
+                    fmt::format("the peer returned {}: {}", response->status, response_text)};
   }
 
   Result<void> receive_post(const http::Request& request) {

@@ -63,8 +63,7 @@ Task<bool> RaftLogImpl::apply_one() {
   if (outcome) {
     apply_error_.clear();
   } else if (apply_error_.empty()) {
-    apply_error_ =
-        "entry " + std::to_string(index) + " of the Raft log: " + outcome.error().message;
+    apply_error_ = fmt::format("entry {} of the Raft log: {}", index, outcome.error().message);
     log::error("raft", "failed to apply Raft entry; retrying", {{"error", apply_error_}});
     status_signal_.notify_all();
   }

@@ -156,7 +156,7 @@ void RaftLogImpl::apply_comparison_result(Integrity verdict, Index index) {
     set_integrity(verdict,
                   "this server's data differs from another server's" + std::string(kDisputeAdvice));
   } else if (verdict == Integrity::damaged) {
-    mark_damaged("its contents differ from the majority's at Raft index " + std::to_string(index));
+    mark_damaged(fmt::format("its contents differ from the majority's at Raft index {}", index));
   }
 }
 

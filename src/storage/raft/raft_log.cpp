@@ -29,10 +29,11 @@ Result<void> check_database_age(store::Revision revision, store::Revision expect
   // Revisions have gaps, so the first retained record alone does not show that any are missing.
   const bool contiguous = !tail.empty() && tail.front().item->modified <= revision + 1;
   if (revision < expected && !contiguous) {
-    return make_error(Code::invalid, store::kDamagedDatabase,
-                      "the database is older than the Raft log: it ends at revision " +
-                          std::to_string(revision) + ", but had reached " +
-                          std::to_string(expected));
+    return make_error(
+        Code::invalid, store::kDamagedDatabase,
+        fmt::format(
+            "the database is older than the Raft log: it ends at revision {}, but had reached {}",
+            revision, expected));
   }
   return {};
 }
@@ -131,9 +132,9 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
   if (!load_result) co_return load_result.error();
   Entries::Loaded loaded = std::move(*load_result);
   if (loaded.state.self != 0 && loaded.state.self != options_.id) {
-    co_return Error{Code::conflict, "these entries belong to server " +
-                                        std::to_string(loaded.state.self) + ", this is server " +
-                                        std::to_string(options_.id)};
+    co_return Error{Code::conflict,
+                    fmt::format("these entries belong to server {}, this is server {}",
+                                loaded.state.self, options_.id)};
   }
   if (!is_empty_state(loaded)) co_return loaded;
   if (options_.inner_open_error) co_return *options_.inner_open_error;

@@ -21,7 +21,7 @@ Server* find_in(Servers& servers, Id id) {
   return it == servers.end() ? nullptr : &*it;
 }
 
-std::string server_name(Id id) { return "server " + std::to_string(id); }
+std::string server_name(Id id) { return fmt::format("server {}", id); }
 
 }  // namespace
 

@@ -309,7 +309,7 @@ void RaftLogImpl::on_written(const DiskQueue::Write& write) {
 // --- Incoming frames.
 
 bool RaftLogImpl::accept_frame(const FrameHeader& header) {
-  const std::string sender = "server " + std::to_string(header.from) + " at " + header.address;
+  const std::string sender = fmt::format("server {} at {}", header.from, header.address);
   const std::uint64_t cluster = disk_.state().cluster;
   if (cluster != 0 && header.cluster != 0 && header.cluster != cluster) {
     foreign_server_ = header.address;

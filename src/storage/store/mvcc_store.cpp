@@ -111,14 +111,13 @@ void MvccStore::load_record(Record record) {
 }
 
 Error MvccStore::too_old_error(Revision at, Revision oldest) const {
-  return {Code::expired, "revision " + std::to_string(at) +
-                             " is too old: the oldest retained revision is " +
-                             std::to_string(oldest)};
+  return {Code::expired,
+          fmt::format("revision {} is too old: the oldest retained revision is {}", at, oldest)};
 }
 
 Error MvccStore::future_revision_error(Revision at) const {
-  return {Code::bad_request, "revision " + std::to_string(at) +
-                                 " is in the future: the newest is " + std::to_string(revision_)};
+  return {Code::bad_request,
+          fmt::format("revision {} is in the future: the newest is {}", at, revision_)};
 }
 
 Result<void> MvccStore::check_readable(Revision at) const {
@@ -447,9 +446,9 @@ Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
   bool wait = false;
   if (options.after != 0 && options.after < oldest) {
     if (!can_backfill(options.after)) {
-      return Error{Code::expired, "revision " + std::to_string(options.after) +
-                                      " is too old to watch from: the oldest is " +
-                                      std::to_string(oldest)};
+      return Error{Code::expired,
+                   fmt::format("revision {} is too old to watch from: the oldest is {}",
+                               options.after, oldest)};
     }
     wait = true;
     backfill_to_ = std::min(backfill_to_ == 0 ? options.after : backfill_to_, options.after);

@@ -59,8 +59,8 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
   abandon_pending();
   if (at.revision < revision_) {
     log::warn("store", "replacing the store's state with an older revision",
-              {{"revision", std::to_string(at.revision)},
-               {"previous_revision", std::to_string(revision_)}});
+              {{"revision", fmt::to_string(at.revision)},
+               {"previous_revision", fmt::to_string(revision_)}});
   }
   dispatcher_->end_all(
       Error{Code::expired,
@@ -153,9 +153,11 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
   Range single_key = Range::key(key);
   const auto records = co_await log_->history(std::move(single_key), revision - 1, revision, 1);
   if (records && !records->empty()) co_return records->front().item;
-  co_return Error{Code::unavailable,
-                  "written at revision " + std::to_string(revision) +
-                      ", which this server has already compacted; read the object again"};
+  co_return Error{
+      Code::unavailable,
+      fmt::format(
+          "written at revision {}, which this server has already compacted; read the object again",
+          revision)};
 }
 
 Task<Result<Revision>> MvccStore::barrier() {

@@ -40,12 +40,12 @@ class Reader {
     return {Code::invalid, "the snapshot " + info_.path + " " + std::string(what)};
   }
   Error corrupt_error(std::string_view what) const {
-    return snapshot_error("was altered or is corrupt (" + std::string(what) + " near byte " +
-                          std::to_string(info_.bytes) + "): use another one");
+    return snapshot_error(fmt::format(
+        "was altered or is corrupt ({} near byte {}): use another one", what, info_.bytes));
   }
   Error truncated_error() const {
-    return snapshot_error("is truncated after " + std::to_string(info_.bytes) +
-                          " bytes: copy it again, or use another one");
+    return snapshot_error(
+        fmt::format("is truncated after {} bytes: copy it again, or use another one", info_.bytes));
   }
 
   bool read(std::string& to, std::size_t size) {
@@ -68,9 +68,9 @@ class Reader {
     const std::uint64_t format = get_little_endian(begin.substr(kSnapshotMagic.size()));
     info_.format = static_cast<int>(format);
     if (format > kSnapshotFormat) {
-      return snapshot_error("was written by a newer skiff (format " + std::to_string(format) +
-                            "; this one reads up to " + std::to_string(kSnapshotFormat) +
-                            "): use that version");
+      return snapshot_error(fmt::format(
+          "was written by a newer skiff (format {}; this one reads up to {}): use that version",
+          format, kSnapshotFormat));
     }
     if (format == 0) return corrupt_error("format 0");
     if (format < kSnapshotFormat) return obsolete_format(info_.path);

@@ -113,8 +113,9 @@ void WatchDispatcher::history_loaded(Revision start) {
     if (watcher->cursor < start) {
       ++expired_;
       fail(*watcher,
-           {Code::expired, "revision " + std::to_string(watcher->cursor) +
-                               " is too old to watch from: list again and watch from there"});
+           {Code::expired,
+            fmt::format("revision {} is too old to watch from: list again and watch from there",
+                        watcher->cursor)});
     }
     watcher->wake.notify_all();
   }
@@ -198,8 +199,9 @@ void WatchDispatcher::offer(Watcher& watcher, const Change& change) {
   if (watcher.pending.size() >= watcher.options.max_pending) {
     ++expired_;
     fail(watcher,
-         {Code::expired, "the watch fell more than " + std::to_string(watcher.options.max_pending) +
-                             " events behind: list again and watch from there"});
+         {Code::expired,
+          fmt::format("the watch fell more than {} events behind: list again and watch from there",
+                      watcher.options.max_pending)});
     return;
   }
   ++events_;

@@ -2,6 +2,8 @@
 // (docs/decisions/0067-node-networks.md).
 #pragma once
 
+#include <fmt/format.h>
+
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -22,7 +24,7 @@ inline std::string reserved_ports_annotation(std::string_view owner) {
 
 // "TCP/80".
 inline std::string port_name(std::string_view protocol, std::int64_t number) {
-  return std::string(protocol.empty() ? "TCP" : protocol) + "/" + std::to_string(number);
+  return fmt::format("{}/{}", protocol.empty() ? "TCP" : protocol, number);
 }
 
 struct ReservedPort {

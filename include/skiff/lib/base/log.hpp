@@ -2,6 +2,8 @@
 // key=value ...`. Thread-safe.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <functional>
 #include <initializer_list>
 #include <string>
@@ -23,7 +25,7 @@ struct Field {
   Field(std::string_view k, const Error& e) : key(k), value(e.message) {}
   template <class T>
   requires std::is_arithmetic_v<T> Field(std::string_view k, T v)
-      : key(k), value(std::to_string(v)) {}
+      : key(k), value(fmt::to_string(v)) {}
 };
 using Fields = std::initializer_list<Field>;
 

@@ -5,6 +5,8 @@
 // optional structured details. Exceptions are reserved for cancellation and broken invariants.
 #pragma once
 
+#include <fmt/format.h>  // IWYU pragma: export
+
 #include <cstdint>
 #include <memory>
 #include <string>

@@ -3,6 +3,8 @@
 // value.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <initializer_list>
 #include <string>
 #include <string_view>
@@ -43,7 +45,7 @@ inline std::string flag_text(const std::string& text) { return text; }
 inline std::string flag_text(Duration duration) { return duration_text(duration); }
 std::string flag_text(std::integral auto number) {
   if constexpr (std::same_as<decltype(number), bool>) return number ? "true" : "false";
-  return std::to_string(number);
+  return fmt::to_string(number);
 }
 template <class T>
 auto flag_text(const T& value) -> decltype(std::string(value.to_string())) {

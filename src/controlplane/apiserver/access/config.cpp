@@ -124,7 +124,7 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
           *state, entries[i],
           {"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"});
       if (added) continue;
-      co_return annotate(added.error(), settings.config_file + ": jwt[" + std::to_string(i) + "]");
+      co_return annotate(added.error(), fmt::format("{}: jwt[{}]", settings.config_file, i));
     }
   }
   if (settings.webhook_config.empty()) co_return Result<void>();

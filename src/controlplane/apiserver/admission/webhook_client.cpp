@@ -21,7 +21,7 @@ constexpr std::int64_t kDefaultWebhookPort = 443;
 Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig config,
                                                          Duration timeout) const {
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(timeout).count();
-  const std::string query = "?timeout=" + std::to_string(seconds) + "s";
+  const std::string query = fmt::format("?timeout={}s", seconds);
   if (const std::string& url = config.url(); !url.empty()) {
     const WebhookUrl parts = WebhookUrl::split(url);
     return Address{parts.origin, parts.origin, parts.path + query, ""};
@@ -29,8 +29,8 @@ Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig con
   const auto service = config.service();
   const std::string host = service.name() + "." + service.namespace_() + ".svc";
   Address out;
-  out.origin = "https://" + host + ":" +
-               std::to_string(service.has_port() ? service.port() : kDefaultWebhookPort);
+  out.origin =
+      fmt::format("https://{}:{}", host, service.has_port() ? service.port() : kDefaultWebhookPort);
   out.target = webhook_path(service.path()) + query;
   out.server_name = host;
   const auto endpoint = endpoint_of(registry_, service);
@@ -87,8 +87,9 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
                                                             : response.error().message);
   }
   if (response->status < 200 || response->status > 206) {
-    co_return Error{Code::internal, "failed to call webhook: the server returned status " +
-                                        std::to_string(response->status)};
+    co_return Error{
+        Code::internal,
+        fmt::format("failed to call webhook: the server returned status {}", response->status)};
   }
   auto parsed = api::parse_json(response->body, {.max_bytes = kMaxResponse});
   if (!parsed) co_return failed("the response is not valid JSON: " + parsed.error().message);

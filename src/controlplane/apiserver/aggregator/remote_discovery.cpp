@@ -99,7 +99,7 @@ Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
   auto response = co_await aggregator_.send_request(service, path, "application/json");
   if (!response) co_return response.error();
   if (response->status != 200) {
-    co_return Error{Code::unavailable, "status " + std::to_string(response->status)};
+    co_return Error{Code::unavailable, fmt::format("status {}", response->status)};
   }
   SKIFF_CO_TRY(const Value list, api::parse_json(response->body));
   const Value resources = to_aggregated(api::metav1::APIResourceList(list).resources().json(),

@@ -60,7 +60,7 @@ Task<bool> AuditWebhookBackend::deliver(std::string body) {
     const auto response = co_await client_.request(std::move(request));
     if (response && response->status / 100 == 2) co_return true;
     const std::string reason =
-        response ? std::to_string(response->status) : response.error().message;
+        response ? fmt::to_string(response->status) : response.error().message;
     log::warn("apiserver", "failed to send audit events to the webhook",
               {{"to", url_}, {"error", reason}});
     if (attempt == kAttempts) co_return false;

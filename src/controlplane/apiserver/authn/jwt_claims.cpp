@@ -84,7 +84,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
   std::vector<Rule> out;
   for (std::size_t i = 0; i < rules.size(); ++i) {
     const api::configv1::ClaimValidationRule item(rules[i]);
-    const std::string path = field + "[" + std::to_string(i) + "]";
+    const std::string path = fmt::format("{}[{}]", field, i);
     Rule rule;
     rule.claim = item.claim();
     rule.value = item.required_value();

@@ -180,7 +180,7 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
   const auto response = co_await client_->request(std::move(request));
   if (!response) co_return annotate(response.error(), url);
   if (response->status != 200) {
-    co_return Error{Code::unavailable, url + " returned " + std::to_string(response->status)};
+    co_return Error{Code::unavailable, fmt::format("{} returned {}", url, response->status)};
   }
   auto document = api::parse_json(response->body, {.max_bytes = kMaxIssuerDocument});
   if (!document) co_return annotate(document.error(), url);

@@ -283,8 +283,9 @@ Result<void> NodeBindings::check_serving_names(const std::string& node,
                                                std::span<const std::string> addresses) const {
   constexpr std::size_t kMaxNames = 32;
   if (dns_names.size() + addresses.size() > kMaxNames) {
-    return Error{Code::forbidden, "a node's serving certificate may have at most " +
-                                      std::to_string(kMaxNames) + " names and addresses"};
+    return Error{Code::forbidden,
+                 fmt::format("a node's serving certificate may have at most {} names and addresses",
+                             kMaxNames)};
   }
   const auto refusal = [&](const std::string& host, const std::string& owner) {
     return Error{Code::forbidden, "the serving certificate of node " + node + " may not include " +

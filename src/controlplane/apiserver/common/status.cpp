@@ -129,7 +129,7 @@ http::Response status_response(const Error& error) {
   http::Response response =
       http::Response::make(http_status(error.code), "application/json", std::move(body));
   if (error.details && error.details->retry_after_seconds > 0) {
-    response.headers.add("Retry-After", std::to_string(error.details->retry_after_seconds));
+    response.headers.add("Retry-After", fmt::to_string(error.details->retry_after_seconds));
   }
   if (error.code == Code::unauthorized) {
     response.headers.add("WWW-Authenticate", "Bearer realm=\"kubernetes\"");

@@ -32,10 +32,10 @@ UsageSample parse_sample(Stats stats, WallTime at) {
 // As Go prints a duration of whole milliseconds: "15.022s", "1m0.5s".
 std::string window_text(Duration window) {
   const auto millis = std::chrono::duration_cast<std::chrono::milliseconds>(window).count();
-  std::string out = millis >= 60'000 ? std::to_string(millis / 60'000) + "m" : "";
-  out += std::to_string(millis % 60'000 / 1000);
+  std::string out = millis >= 60'000 ? fmt::format("{}m", millis / 60'000) : "";
+  out += fmt::to_string(millis % 60'000 / 1000);
   if (const auto rest = millis % 1000; rest != 0) {
-    std::string digits = std::to_string(1000 + rest).substr(1);
+    std::string digits = fmt::to_string(1000 + rest).substr(1);
     while (digits.back() == '0') digits.pop_back();
     out += "." + digits;
   }
@@ -101,8 +101,8 @@ std::optional<Value> usage_between(const UsageSample& before, const UsageSample&
   const double cores = static_cast<double>(used) / static_cast<double>(window.count());
   const auto nanocores = static_cast<std::int64_t>(cores * 1e9);
   constexpr std::int64_t kKibi = 1024;
-  return Value::object({{"cpu", std::to_string(nanocores) + (nanocores == 0 ? "" : "n")},
-                        {"memory", std::to_string(after.memory_bytes / kKibi) + "Ki"}});
+  return Value::object({{"cpu", fmt::format("{}{}", nanocores, nanocores == 0 ? "" : "n")},
+                        {"memory", fmt::format("{}Ki", after.memory_bytes / kKibi)}});
 }
 
 bool UsageCollector::is_fresh(const Node& node) const {
@@ -119,7 +119,7 @@ Task<void> UsageCollector::read(std::string name) {
   const auto response = co_await kubelet->client->request(std::move(request));
   if (!response || response->status != 200) {
     const std::string reason =
-        response ? std::to_string(response->status) : response.error().message;
+        response ? fmt::to_string(response->status) : response.error().message;
     log::debug("apiserver", "failed to fetch node resource usage",
                {{"node", name}, {"error", reason}});
     co_return;

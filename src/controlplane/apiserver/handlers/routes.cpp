@@ -56,7 +56,7 @@ Task<Result<void>> serve_store_status(registry::Registry* registry, std::string 
   doc.set("leader", leader_name(s.leader_role()));
   if (const auto error = s.append_error()) doc.set("failing", error->message);
   doc.set("serviceCIDR", o.service_cidr);
-  doc.set("nodePorts", std::to_string(o.node_port_min) + "-" + std::to_string(o.node_port_max));
+  doc.set("nodePorts", fmt::format("{}-{}", o.node_port_min, o.node_port_max));
   doc.set("version", version);
   call->respond(json_text_response(api::to_json(doc)));
   co_return Result<void>();

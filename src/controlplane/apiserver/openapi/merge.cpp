@@ -1,5 +1,7 @@
 #include "openapi/merge.hpp"
 
+#include <fmt/format.h>
+
 #include <map>
 #include <set>
 
@@ -40,7 +42,7 @@ std::string name_in(const Value& reference) {
 
 std::string unique_name(const Value& ours, const Value& theirs, const std::string& name) {
   for (int i = 2;; ++i) {
-    std::string other = name + "_v" + std::to_string(i);
+    std::string other = fmt::format("{}_v{}", name, i);
     if (!ours.has(other) && !theirs.has(other)) return other;
   }
 }

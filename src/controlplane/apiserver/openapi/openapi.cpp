@@ -101,7 +101,7 @@ const std::string& OpenApi::digest() {
     input += type->description;
     for (const api::Field& f : type->fields) {
       input += f.name;
-      input += std::to_string(static_cast<int>(f.kind)) + std::to_string(int(f.required));
+      input += fmt::format("{}{}", static_cast<int>(f.kind), int(f.required));
       input += f.default_json;
       input += f.merge_key;
       input += f.description;
@@ -109,7 +109,7 @@ const std::string& OpenApi::digest() {
   }
   for (const api::ResourcePtr& r : catalog_.all()) {
     input += r->plural;
-    input += std::to_string(r->verbs);
+    input += fmt::to_string(r->verbs);
     for (const api::Subresource& s : r->subresources) input += s.name;
     if (r->custom) input += r->custom->spec_version;
   }

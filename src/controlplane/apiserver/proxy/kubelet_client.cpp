@@ -61,7 +61,7 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
                                         " is virtual: its pods have no processes, and so no "
                                         "logs, ports or shells"};
   }
-  const std::string port = std::to_string(kubelet_port(*node));
+  const std::string port = fmt::to_string(kubelet_port(*node));
   if (node_name == own_node_ && !own_node_address_.empty()) {
     return "https://" + bracket_host(own_node_address_) + ":" + port;
   }

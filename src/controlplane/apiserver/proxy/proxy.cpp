@@ -94,7 +94,7 @@ Result<std::string> ProxyHandler::pod_url(const Context& c) const {
     return bad_request("the pod has ended, and another pod may have its address");
   const auto serving = pod->spec().containers().find_if([](auto c) { return !c.ports().empty(); });
   if (to.port.empty() && serving.is_set())
-    to.port = std::to_string(serving.ports()[0].container_port());
+    to.port = fmt::to_string(serving.ports()[0].container_port());
   const std::string& address = pod->status().pod_ip();
   SKIFF_CHECK(check_address(address));
   SKIFF_CHECK(check_port(to.port));
@@ -139,7 +139,7 @@ Result<std::string> ProxyHandler::service_url(const Context& c) const {
         const auto address = addresses[(first + i) % addresses.size()];
         if (!is_pod_address(c.info.ns, address)) continue;
         SKIFF_CHECK(check_address(address.ip()));
-        to.port = std::to_string(port.port());
+        to.port = fmt::to_string(port.port());
         return url_of(kubelets_, to, address.ip(), address.node_name());
       }
     }
@@ -152,7 +152,7 @@ Result<std::string> ProxyHandler::node_url(const Context& c,
   SKIFF_TRY(const ProxyTarget to, ProxyTarget::parse(c.info.name, "node"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, "", to.name, ""}));
   const api::Ptr<corev1::Node> node(registry::object_of(item));
-  if (to.port.empty() || to.port == std::to_string(kubelet_port(*node))) {
+  if (to.port.empty() || to.port == fmt::to_string(kubelet_port(*node))) {
     SKIFF_TRY(const KubeletClient::Endpoint endpoint, kubelets_.for_node(to.name));
     *kubelet = endpoint.client;
     return endpoint.url;

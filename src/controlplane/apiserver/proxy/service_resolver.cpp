@@ -21,7 +21,7 @@ Result<std::string> endpoint_of(registry::Registry& registry,
   const auto wanted = client::port_name(*object, port);
   if (!wanted) {
     return Error{Code::unavailable,
-                 "no service port " + std::to_string(port) + " found for service \"" + name + "\""};
+                 fmt::format("no service port {} found for service \"{}\"", port, name)};
   }
   registry::ListOptions of_service;
   of_service.label_selector = "kubernetes.io/service-name=" + name;

@@ -1,5 +1,7 @@
 #include "request/metrics.hpp"
 
+#include <fmt/format.h>
+
 namespace skiff::apiserver {
 namespace {
 
@@ -20,7 +22,7 @@ std::string verb_label(const std::string& verb) {
 metrics::Counter& requests(metrics::Registry& registry, metrics::LabelValues values, int status) {
   std::vector<std::string> names = kRequestLabels;
   names.emplace_back("code");
-  values.push_back(std::to_string(status));
+  values.push_back(fmt::to_string(status));
   return registry.counter("apiserver_request_total", "Number of requests.", std::move(names),
                           std::move(values));
 }
@@ -28,7 +30,7 @@ metrics::Counter& requests(metrics::Registry& registry, metrics::LabelValues val
 metrics::Counter& terminations(metrics::Registry& registry, int status) {
   return registry.counter("apiserver_request_terminations_total",
                           "Number of requests that flow control or the aggregator refused.",
-                          {"code"}, {std::to_string(status)});
+                          {"code"}, {fmt::to_string(status)});
 }
 
 }  // namespace

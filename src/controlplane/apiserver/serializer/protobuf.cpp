@@ -60,7 +60,7 @@ Result<Value> text_value(std::string_view text) {
 Result<Value> duration(std::string_view message) {
   SKIFF_TRY(const Token t, member(message, 1));
   const auto nanos = static_cast<std::int64_t>(t.integer);
-  return Value(std::to_string(nanos) + "ns");
+  return Value(fmt::format("{}ns", nanos));
 }
 
 Result<Value> int_or_string(std::string_view message) {

@@ -21,7 +21,7 @@ void charge_output(std::size_t bytes) { StepLimit::charge(2 * bytes); }
 std::string list_metadata(const registry::Listing& listing) {
   api::Document<api::metav1::ListMeta> metadata;
   metadata.edit()
-      .set_resource_version(std::to_string(listing.revision))
+      .set_resource_version(fmt::to_string(listing.revision))
       .set_continue(api::omit_empty(listing.continue_token))
       .set_remaining_item_count(listing.remaining);
   return api::to_json(metadata.json());

@@ -186,9 +186,9 @@ Task<Result<void>> ApiServiceAvailability::probe(Ptr<APIService> api_service,
     const std::string url = request.url;
     const auto response = co_await client.request(std::move(request));
     if (response && response->status >= 200 && response->status < 300) co_return Result<void>();
-    const std::string reason =
-        response ? "bad status from " + url + ": " + std::to_string(response->status)
-                 : "Get \"" + url + "\": " + response.error().message;
+    const std::string reason = response
+                                   ? fmt::format("bad status from {}: {}", url, response->status)
+                                   : "Get \"" + url + "\": " + response.error().message;
     last = Error{Code::unavailable, "failing or missing response from " + url + ": " + reason};
   }
   co_return last;

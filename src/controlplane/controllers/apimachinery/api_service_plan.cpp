@@ -45,7 +45,7 @@ Availability plan_availability(APIService api_service, corev1::Service service,
   }
   const auto port_name = client::port_name(service, port);
   if (!port_name) {
-    return {false, "ServicePortError", which + " is not listening on port " + std::to_string(port)};
+    return {false, "ServicePortError", fmt::format("{} is not listening on port {}", which, port)};
   }
   if (slices.empty()) {
     return {false, "EndpointsNotFound", "cannot find endpointslices for " + which};

@@ -150,7 +150,7 @@ Document<TypeChecking> check_types(ValidatingAdmissionPolicy policy, const FindT
   Document<TypeChecking> out;
   std::size_t index = 0;
   for (const auto validation : policy.spec().validations()) {
-    const std::string path = "spec.validations[" + std::to_string(index++) + "].";
+    const std::string path = fmt::format("spec.validations[{}].", index++);
     const auto check = [&](const char* field, const std::string& text) {
       std::string warning;
       for (const auto& [subject, variables] : subjects) {

@@ -1,6 +1,8 @@
 // The Deployment controller: rolls out changes by scaling ReplicaSets.
 #include "apps/deployment_plan.hpp"
 
+#include <fmt/format.h>
+
 #include "controller_ref_manager.hpp"
 #include "writes.hpp"
 
@@ -255,11 +257,11 @@ Task<Result<void>> DeploymentController::create_replica_set(SyncContext* sync,
   const std::int64_t size = (*created)->spec().replicas();
   if (size > 0) {
     event(*sync->object, "Normal", "ScalingReplicaSet",
-          "Scaled up replica set " + set_name + " from 0 to " + std::to_string(size));
+          fmt::format("Scaled up replica set {} from 0 to {}", set_name, size));
   }
   r.new_set = r.sets.size();
   r.sets.emplace_back(*created);
-  SKIFF_CO_CHECK(co_await set_revision(sync, std::to_string(revision)));
+  SKIFF_CO_CHECK(co_await set_revision(sync, fmt::to_string(revision)));
   if (r.has_deadline()) {
     const std::string message = "Created new replica set \"" + set_name + "\"";
     set_deployment_condition(r.deployment.edit().status(),
@@ -290,8 +292,8 @@ Task<Result<void>> DeploymentController::handle_collision(SyncContext* sync,
 
 Task<Result<void>> DeploymentController::scale(SyncContext* sync, std::vector<Scale> plan) {
   Rollout& r = sync->rollout;
-  const std::string desired = std::to_string(r.desired_replicas());
-  const std::string limit = std::to_string(r.desired_replicas() + r.max_surge());
+  const std::string desired = fmt::to_string(r.desired_replicas());
+  const std::string limit = fmt::to_string(r.desired_replicas() + r.max_surge());
   std::vector<Write> writes;
   std::vector<Scale> written;
   for (const Scale& change : plan) {
@@ -321,10 +323,10 @@ Task<Result<void>> DeploymentController::scale(SyncContext* sync, std::vector<Sc
     set.object = ReplicaSetPtr(*results[i]);
     sync->outcome.wrote(sets_.resource().untyped(), **results[i]);
     if (before == set.replicas) continue;
-    event(*sync->object, "Normal", "ScalingReplicaSet",
-          std::string("Scaled ") + (before < set.replicas ? "up" : "down") + " replica set " +
-              set.object->name() + " from " + std::to_string(before) + " to " +
-              std::to_string(set.replicas));
+    event(
+        *sync->object, "Normal", "ScalingReplicaSet",
+        fmt::format("Scaled {} replica set {} from {} to {}", before < set.replicas ? "up" : "down",
+                    set.object->name(), before, set.replicas));
   }
   if (failure) co_return *failure;
   co_return Result<void>{};

@@ -269,14 +269,14 @@ Document<api::MapView<std::string>> new_set_annotations(const Rollout& r,
   }
   const std::string old = api::MapView<std::string>(out)[kRevision];
   if (parse_integer(old).value_or(0) < revision) {
-    out.set(kRevision, std::to_string(revision));
+    out.set(kRevision, fmt::to_string(revision));
     if (!old.empty()) {
       out.set(kRevisionHistory, extend_history(current[kRevisionHistory], old));
     }
   }
   if (!exists) {
-    out.set(kDesiredReplicas, std::to_string(r.desired_replicas()));
-    out.set(kMaxReplicas, std::to_string(r.desired_replicas() + r.max_surge()));
+    out.set(kDesiredReplicas, fmt::to_string(r.desired_replicas()));
+    out.set(kMaxReplicas, fmt::to_string(r.desired_replicas() + r.max_surge()));
   }
   return Document<api::MapView<std::string>>(std::move(out));
 }

@@ -22,7 +22,7 @@ bool deletes_claims(appsv1::PersistentVolumeClaimRetentionPolicyType policy) {
 
 void set_identity_labels(Editor<metav1::ObjectMeta> metadata, std::int64_t ordinal) {
   metadata.labels().set(kPodNameLabel, metadata.view().name());
-  metadata.labels().set(kPodIndexLabel, std::to_string(ordinal));
+  metadata.labels().set(kPodIndexLabel, fmt::to_string(ordinal));
 }
 
 }  // namespace
@@ -32,7 +32,7 @@ std::optional<std::int64_t> ordinal_of(std::string_view set, std::string_view po
   if (!pod.starts_with(set) || !pod.substr(set.size()).starts_with('-')) return std::nullopt;
   const std::string_view digits = pod.substr(set.size() + 1);
   const std::optional<std::int64_t> ordinal = parse_integer(digits);
-  const bool canonical = ordinal && *ordinal >= 0 && std::to_string(*ordinal) == digits;
+  const bool canonical = ordinal && *ordinal >= 0 && fmt::to_string(*ordinal) == digits;
   return canonical && digits.size() <= kMaxDigits ? ordinal : std::nullopt;
 }
 
@@ -46,7 +46,7 @@ ReplicaRules::ReplicaRules(appsv1::StatefulSet set, const FindClaim& find_claim)
           deletes_claims(set.spec().persistent_volume_claim_retention_policy().when_deleted())) {}
 
 std::string ReplicaRules::pod_name(std::int64_t ordinal) const {
-  return set_.name() + "-" + std::to_string(ordinal);
+  return fmt::format("{}-{}", set_.name(), ordinal);
 }
 
 std::string ReplicaRules::claim_name(corev1::PersistentVolumeClaim claim_template,

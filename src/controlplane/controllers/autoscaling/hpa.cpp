@@ -178,8 +178,8 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
     }
   }
   if (failures > 0 && (!highest || *highest < state->target.replicas)) {
-    error_message = "invalid metrics (" + std::to_string(failures) + " invalid out of " +
-                    std::to_string(metrics.size()) + "), first error is: " + error_message;
+    error_message = fmt::format("invalid metrics ({} invalid out of {}), first error is: {}",
+                                failures, metrics.size(), error_message);
     event(*state->autoscaler, "Warning", "FailedComputeMetricsReplicas", error_message);
     report(*state, "ScalingActive", false, first_reason,
            "the HPA was unable to compute the replica count: " + first_cause);
@@ -255,8 +255,7 @@ Task<bool> HpaController::rescale(SyncState* state, const Decision* decision) {
     if (!fresh) break;
     if (attempt + 1 < kWriteAttempts) written = std::move(fresh);
   }
-  const std::string summary =
-      "New size: " + std::to_string(replicas) + "; reason: " + decision->reason;
+  const std::string summary = fmt::format("New size: {}; reason: {}", replicas, decision->reason);
   if (!written) {
     const std::string& message = written.error().message;
     event(*state->autoscaler, "Warning", "FailedRescale", summary + "; error: " + message);
@@ -266,7 +265,7 @@ Task<bool> HpaController::rescale(SyncState* state, const Decision* decision) {
   }
   event(*state->autoscaler, "Normal", "SuccessfulRescale", summary);
   report(*state, "AbleToScale", true, "SucceededRescale",
-         "the HPA controller was able to update the target scale to " + std::to_string(replicas));
+         fmt::format("the HPA controller was able to update the target scale to {}", replicas));
   report_scaled_to_zero(*state, replicas);
   state->status.edit().set_last_scale_time(format_time(now()));
   ScaleHistory& history = histories_[state->autoscaler->key()];

@@ -125,9 +125,10 @@ Task<Result<std::int64_t>> MetricsClient::of_object(std::string ns, std::string 
   const auto items = MetricValueList(*list).items();
   const auto value = parse_milli(items[0].value());
   if (items.size() == 1 && value) co_return *value;
-  co_return Error{Code::unavailable, "the custom metrics API server returned " +
-                                         std::to_string(items.size()) +
-                                         " results when we asked for exactly one"};
+  co_return Error{
+      Code::unavailable,
+      fmt::format("the custom metrics API server returned {} results when we asked for exactly one",
+                  items.size())};
 }
 
 Task<Result<std::int64_t>> MetricsClient::external(std::string ns,

@@ -1,6 +1,8 @@
 // Plans the Jobs that a CronJob creates and deletes.
 #include "batch/cron_job.hpp"
 
+#include <fmt/format.h>
+
 namespace skiff::controllers {
 namespace {
 
@@ -33,7 +35,7 @@ std::string local_time(WallTime t, const TimeZone& zone) {
   std::string text = format_time(t + offset);
   if (offset == seconds(0)) return text;
   const auto minutes = std::chrono::abs(std::chrono::duration_cast<std::chrono::minutes>(offset));
-  const auto two_digits = [](std::int64_t n) { return (n < 10 ? "0" : "") + std::to_string(n); };
+  const auto two_digits = [](std::int64_t n) { return fmt::format("{}{}", n < 10 ? "0" : "", n); };
   text.back() = offset < seconds(0) ? '-' : '+';
   return text + two_digits(minutes.count() / 60) + ":" + two_digits(minutes.count() % 60);
 }
@@ -60,7 +62,7 @@ Document<batchv1::Job> new_job(batchv1::CronJob cron, WallTime run, const TimeZo
   const auto metadata = job.edit().metadata();
   // The name is deterministic, so a run cannot be started twice.
   const auto minutes = std::chrono::floor<std::chrono::minutes>(run.time_since_epoch()).count();
-  metadata.set_name(cron.name() + "-" + std::to_string(minutes)).set_namespace(cron.ns());
+  metadata.set_name(fmt::format("{}-{}", cron.name(), minutes)).set_namespace(cron.ns());
   if (!source.labels().empty()) metadata.set_labels(source.labels());
   if (!source.annotations().empty()) metadata.set_annotations(source.annotations());
   metadata.annotations().set(kScheduledAt, local_time(run, zone));

@@ -1,4 +1,6 @@
 // Plans a Job's pod changes and status.
+#include <fmt/format.h>
+
 #include <set>
 
 #include "batch/job_tally.hpp"
@@ -340,7 +342,7 @@ Document<corev1::Pod> JobPlanner::new_pod() const {
 
 Document<corev1::Pod> JobPlanner::new_indexed_pod(std::int64_t index) const {
   Document<corev1::Pod> pod = new_pod();
-  const std::string number = std::to_string(index);
+  const std::string number = fmt::to_string(index);
   const std::string tail = "-" + number + "-";
   const auto spec = pod.edit().spec();
   spec.set_hostname(job_.name() + "-" + number);
@@ -365,8 +367,8 @@ Document<corev1::Pod> JobPlanner::new_indexed_pod(std::int64_t index) const {
     ignored = last->second->earlier_ignored;
     ++(is_ignored(*last->second) ? ignored : failures);
   }
-  annotations.set(kFailureCount, std::to_string(failures));
-  if (ignored > 0) annotations.set(kIgnoredCount, std::to_string(ignored));
+  annotations.set(kFailureCount, fmt::to_string(failures));
+  if (ignored > 0) annotations.set(kIgnoredCount, fmt::to_string(ignored));
   return pod;
 }
 

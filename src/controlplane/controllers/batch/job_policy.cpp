@@ -18,8 +18,8 @@ std::optional<std::string> match_rule(batchv1::PodFailurePolicyRule rule, corev1
         const std::int64_t code = container.state().terminated().exit_code();
         if (code == 0 || codes.values().contains(code) != in) continue;
         if (!codes.container_name().empty() && codes.container_name() != container.name()) continue;
-        return "Container " + container.name() + " for pod " + name + " failed with exit code " +
-               std::to_string(code);
+        return fmt::format("Container {} for pod {} failed with exit code {}", container.name(),
+                           name, code);
       }
     }
     return std::nullopt;
@@ -56,7 +56,7 @@ FailurePolicyMatch match_failure_policy(batchv1::PodFailurePolicy policy, corev1
     if (rule.action() == Action::kIgnore) return {ignore, ""};
     if (rule.action() == Action::kFailIndex) return {fail_index, ""};
     if (rule.action() != Action::kFailJob) return {};
-    return {fail_job, *reason + " matching FailJob rule at index " + std::to_string(at)};
+    return {fail_job, fmt::format("{} matching FailJob rule at index {}", *reason, at)};
   }
   return {};
 }
@@ -67,7 +67,7 @@ std::optional<std::string> match_success_policy(batchv1::SuccessPolicy policy,
   if (succeeded.empty()) return std::nullopt;
   std::size_t index = 0;
   for (const auto rule : policy.rules()) {
-    const std::string message = "Matched rules at index " + std::to_string(index++);
+    const std::string message = fmt::format("Matched rules at index {}", index++);
     if (!rule.has_succeeded_indexes()) {
       if (rule.has_succeeded_count() && succeeded.size() >= rule.succeeded_count()) return message;
       continue;

@@ -202,11 +202,11 @@ Task<Result<Outcome>> DeviceTaintEviction::report_progress(NamespacedName key) {
   if (evicts) {
     const bool has_started = is_current && before.reason() != "NotStarted";
     reason = pods > 0 ? "PodsPendingEviction" : has_started ? "Completed" : "NotStarted";
-    message = "Pods that are still to be evicted: " + std::to_string(pods) + ".";
+    message = fmt::format("Pods that are still to be evicted: {}.", pods);
   } else if (effect == DeviceTaintEffect::kNone) {
     reason = "NoEffect";
-    message = "Pods that the effect NoExecute would have evicted when this rule last changed: " +
-              std::to_string(pods) + ".";
+    message = fmt::format(
+        "Pods that the effect NoExecute would have evicted when this rule last changed: {}.", pods);
   }
   Document status(rule->status());
   set_condition(status.edit(), {kType, evicts && pods > 0 ? "True" : "False", reason, message},

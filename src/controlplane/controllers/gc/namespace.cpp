@@ -217,7 +217,7 @@ std::string join_counts(const std::map<std::string, std::int64_t>& counts, std::
     if (!out.empty()) out += ", ";
     out += name;
     out += between;
-    out += std::to_string(count);
+    out += fmt::to_string(count);
     out += after;
   }
   return out;
@@ -259,9 +259,9 @@ Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
           (failures.empty() ? "" : ", ") + version + ": stale GroupVersion discovery: " + version;
     }
     add_condition("NamespaceDeletionDiscoveryFailure", true, "DiscoveryFailed",
-                  "Discovery failed for some groups, " +
-                      std::to_string(remaining.undiscovered.size()) +
-                      " failing: unable to retrieve the complete list of server APIs: " + failures);
+                  fmt::format("Discovery failed for some groups, {} failing: unable to retrieve "
+                              "the complete list of server APIs: {}",
+                              remaining.undiscovered.size(), failures));
   }
   add_condition("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
                 "All legacy kube types successfully parsed");

@@ -76,7 +76,7 @@ class NodeIpamController final : public LoopController {
   using Assignments = std::vector<std::pair<Ptr<corev1::Node>, Ranges>>;
 
   static std::string key_of(std::size_t family, std::uint32_t number) {
-    return std::to_string(family) + "/" + std::to_string(number);
+    return fmt::format("{}/{}", family, number);
   }
   // Empty for pods without their own IP addresses.
   static std::vector<std::string> addresses_of(corev1::Pod pod) {

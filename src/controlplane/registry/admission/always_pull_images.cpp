@@ -56,15 +56,14 @@ Result<void> check_pull_policies(const Call& call, const Value& pod, const Value
     for (std::size_t i = 0; i < containers.size(); ++i) {
       const auto policy = containers[i].image_pull_policy();
       if (policy == corev1::PullPolicy::kAlways) continue;
-      return reject("spec." + std::string(list) + '[' + std::to_string(i) + "].imagePullPolicy",
-                    policy);
+      return reject(fmt::format("spec.{}[{}].imagePullPolicy", list, i), policy);
     }
   }
   const auto volumes = spec.volumes();
   for (std::size_t i = 0; i < volumes.size(); ++i) {
     const auto image = volumes[i].image();
     if (!image.is_set() || image.pull_policy() == corev1::PullPolicy::kAlways) continue;
-    return reject("spec.volumes[" + std::to_string(i) + "].image.pullPolicy", image.pull_policy());
+    return reject(fmt::format("spec.volumes[{}].image.pullPolicy", i), image.pull_policy());
   }
   return {};
 }

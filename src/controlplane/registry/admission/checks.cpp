@@ -90,7 +90,7 @@ Result<void> check_resize_fits_node(const Call& call, const Value& pod, const Va
     const Quantity available = amount(allocatable, resource);
     if (!(requested > available)) return;
     const auto number = [&](const Quantity& q) {
-      return std::to_string(milli ? q.milli_value() : q.value());
+      return fmt::to_string(milli ? q.milli_value() : q.value());
     };
     missing += (missing.empty() ? "" : "; ") + std::string(resource) +
                ", requested: " + number(requested) + ", allocatable: " + number(available);

@@ -122,7 +122,7 @@ class LimitChecker {
       const double actual =
           static_cast<double>(limit->milli_value()) / static_cast<double>(request->milli_value());
       if (actual * 1000.0 > static_cast<double>(bound.milli_value())) {
-        rejections_.push_back(text + ", but provided ratio is " + std::to_string(actual));
+        rejections_.push_back(fmt::format("{}, but provided ratio is {}", text, actual));
       }
     }
   }

@@ -57,9 +57,10 @@ class SecretChecker {
     const auto all = spec.image_pull_secrets();
     for (std::size_t i = 0; i < all.size() && problem_.empty(); ++i) {
       if (pull_secrets_.contains(all[i].name())) continue;
-      problem_ = "imagePullSecrets[" + std::to_string(i) + "].name=\"" + all[i].name() +
-                 "\" is not allowed because service account " + name_ +
-                 " does not reference that imagePullSecret";
+      problem_ = fmt::format(
+          "imagePullSecrets[{}].name=\"{}\" is not allowed because service account {} does not "
+          "reference that imagePullSecret",
+          i, all[i].name(), name_);
     }
   }
   const std::string& problem() const { return problem_; }

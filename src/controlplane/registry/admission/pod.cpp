@@ -141,9 +141,9 @@ Result<void> resolve_priority(Call& call, Value& pod) {
   if (view.has_priority() && view.priority() != chosen.value()) {
     return errors::forbidden(
         call.resource, pod_name(pod),
-        "the integer value of priority (" + std::to_string(view.priority()) +
-            ") must not be provided in pod spec; priority admission controller computed " +
-            std::to_string(chosen.value()) + " from the given PriorityClass name");
+        fmt::format("the integer value of priority ({}) must not be provided in pod spec; priority "
+                    "admission controller computed {} from the given PriorityClass name",
+                    view.priority(), chosen.value()));
   }
   const std::string& policy = view.preemption_policy().str();
   if (!policy.empty() && policy != preemption.str()) {

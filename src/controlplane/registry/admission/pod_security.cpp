@@ -100,7 +100,7 @@ void warn_about_pods(const Call& call, const std::string& ns, const Policy& poli
   for (const auto& [what, pods] : names) {
     std::string subject = pods.front();
     if (pods.size() == 2) subject += " (and 1 other pod)";
-    if (pods.size() > 2) subject += " (and " + std::to_string(pods.size() - 1) + " other pods)";
+    if (pods.size() > 2) subject += fmt::format(" (and {} other pods)", pods.size() - 1);
     warnings.push_back(subject + ": " + what);
   }
   std::sort(warnings.begin(), warnings.end());

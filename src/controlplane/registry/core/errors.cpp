@@ -1,5 +1,7 @@
 #include "core/errors.hpp"
 
+#include <fmt/format.h>
+
 namespace skiff::registry::errors {
 namespace {
 
@@ -82,8 +84,7 @@ Error future_revision(std::int64_t requested, std::int64_t newest) {
   d->retry_after_seconds = 1;
   d->causes.push_back({"ResourceVersionTooLarge", "Too large resource version", ""});
   return {Code::timeout,
-          "Too large resource version: " + std::to_string(requested) +
-              ", current: " + std::to_string(newest),
+          fmt::format("Too large resource version: {}, current: {}", requested, newest),
           std::move(d)};
 }
 

@@ -24,8 +24,8 @@ std::optional<std::string> decode_hex(std::string_view text) {
 
 std::string ContinueToken::encode() const {
   std::string out(kVersion);
-  out += '.' + std::to_string(revision) + '.' + std::to_string(remaining) + '.';
-  return out + std::to_string(started_at) + '.' + to_hex(after);
+  out += fmt::format(".{}.{}.", revision, remaining);
+  return fmt::format("{}{}.{}", out, started_at, to_hex(after));
 }
 
 Result<ContinueToken> ContinueToken::decode(std::string_view text) {

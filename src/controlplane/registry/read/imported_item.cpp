@@ -19,7 +19,7 @@ store::ItemPtr imported_item(const api::Resource& served, api::Value object,
   const api::ObjectView view(object);
   auto item = std::make_shared<store::Item>();
   item->key = keys::of(served, view.ns(), view.name());
-  item->value = std::move(encoded.json.insert(encoded.slot, std::to_string(revision)));
+  item->value = std::move(encoded.json.insert(encoded.slot, fmt::to_string(revision)));
   item->created = item->modified = revision;
   item->attributes = attributes_of(keys::stored(served), object);
   return item;

@@ -141,7 +141,7 @@ class SelectingWatcher final : public Watcher {
     object.set_kind(served.kind)
         .set_api_version(
             api::GroupVersion{std::string(served.group), std::string(served.version)}.to_string());
-    const auto metadata = object.metadata().set_resource_version(std::to_string(sent_revision_));
+    const auto metadata = object.metadata().set_resource_version(fmt::to_string(sent_revision_));
     if (initial_end) metadata.annotations().set(kInitialEventsEnd, "true");
     if (!served.custom) add_required_fields(*served.type, doc);
     return make_item("", api::to_json(doc), 0, sent_revision_);
@@ -191,8 +191,7 @@ Revision watch_revision(const ListOptions& options) {
 }
 
 Error watch_expired(Revision requested, Revision oldest) {
-  return errors::expired("too old resource version: " + std::to_string(requested) + " (" +
-                         std::to_string(oldest) + ")");
+  return errors::expired(fmt::format("too old resource version: {} ({})", requested, oldest));
 }
 
 Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,

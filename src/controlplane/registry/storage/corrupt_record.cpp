@@ -82,7 +82,7 @@ store::ItemPtr salvage_record(const api::Resource& resource, const store::Item& 
       "skiff.io/corrupt-record",
       "failed to decode the stored object: fields may be missing; replace or delete it");
   Encoded encoded = encode(doc);
-  encoded.json.insert(encoded.slot, std::to_string(item.modified));
+  encoded.json.insert(encoded.slot, fmt::to_string(item.modified));
   return make_item(item.key, std::move(encoded.json), item.created, item.modified);
 }
 

@@ -110,7 +110,7 @@ std::string with_revision(std::string_view json, store::Revision revision) {
   if (at == 0) return std::string(json);
   out.reserve(json.size() + 8);
   out += json.substr(0, at);
-  out += std::to_string(revision);
+  out += fmt::to_string(revision);
   out += json.substr(at + length);
   return out;
 }
@@ -118,7 +118,7 @@ std::string with_revision(std::string_view json, store::Revision revision) {
 std::string fill_slot(Encoded encoded, store::Revision revision) {
   std::string& json = encoded.json;
   if (encoded.slot == store::kNoSlot) return std::move(json);
-  if (revision != 0) return std::move(json.insert(encoded.slot, std::to_string(revision)));
+  if (revision != 0) return std::move(json.insert(encoded.slot, fmt::to_string(revision)));
   constexpr std::string_view kBeforeSlot = R"("resourceVersion":")";
   std::size_t begin = encoded.slot - kBeforeSlot.size(), end = encoded.slot + 1;
   if (json[end] == ',') {

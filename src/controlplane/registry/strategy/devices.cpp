@@ -35,7 +35,7 @@ void check_requests(Call& call, const Value& doc, resourcev1::ResourceClaimSpec 
   const auto requests = spec.devices().requests();
   for (std::size_t i = 0; i < requests.size(); ++i) {
     if (!requests[i].exactly().admin_access()) continue;
-    const std::string here = path + ".devices.requests[" + std::to_string(i) + "].adminAccess";
+    const std::string here = fmt::format("{}.devices.requests[{}].adminAccess", path, i);
     return check_admin_access(call, doc, here, errors);
   }
 }
@@ -48,8 +48,7 @@ void check_claim(Call& call, const Value& doc, const Value* old, api::FieldError
   const auto results = ResourceClaim(doc).status().allocation().devices().results();
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (!results[i].admin_access()) continue;
-    const std::string here =
-        "status.allocation.devices.results[" + std::to_string(i) + "].adminAccess";
+    const std::string here = fmt::format("status.allocation.devices.results[{}].adminAccess", i);
     return check_admin_access(call, doc, here, errors);
   }
 }

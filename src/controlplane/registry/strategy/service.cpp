@@ -127,7 +127,7 @@ Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& service, Spec
   std::vector<IpFamily> families;
   for (const std::string& f : spec.ip_families()) {
     if (f != "IPv4" && f != "IPv6") {
-      return service.reject("spec.ipFamilies[" + std::to_string(families.size()) + "]", f,
+      return service.reject(fmt::format("spec.ipFamilies[{}]", families.size()), f,
                             R"(supported values: "IPv4", "IPv6")");
     }
     families.push_back(f == "IPv6" ? IpFamily::v6 : IpFamily::v4);
@@ -136,7 +136,7 @@ Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& service, Spec
     const auto family = family_of(ips[i]);
     if (!family) continue;  // "None", or what validation refuses
     if (!is_available(*family)) {
-      return service.reject("spec.clusterIPs[" + std::to_string(i) + "]", ips.json(),
+      return service.reject(fmt::format("spec.clusterIPs[{}]", i), ips.json(),
                             std::string(name_of(*family)) + " is not configured on this cluster");
     }
     families.push_back(*family);
@@ -147,7 +147,7 @@ Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& service, Spec
   }
   for (std::size_t i = 0; i < families.size(); ++i) {
     if (is_available(families[i]) || selectorless) continue;
-    return service.reject("spec.ipFamilies[" + std::to_string(i) + "]", name_of(families[i]),
+    return service.reject(fmt::format("spec.ipFamilies[{}]", i), name_of(families[i]),
                           "not configured on this cluster");
   }
   if (families.empty()) families.push_back(available.front());
@@ -228,8 +228,8 @@ Result<void> allocate_node_ports(const ServiceWrite& service, Spec old) {
     if (requested == 0 && !needs_node_ports(service.spec)) continue;
     if (requested == 0 && by_port.contains(number)) requested = by_port[number];
     if (requested == 0 || !held.contains(requested)) {
-      SKIFF_TRY(requested, allocate_port(service, "spec.ports[" + std::to_string(i) + "].nodePort",
-                                         requested, held));
+      SKIFF_TRY(requested,
+                allocate_port(service, fmt::format("spec.ports[{}].nodePort", i), requested, held));
       held.insert(requested);
     }
     by_port.emplace(number, requested);

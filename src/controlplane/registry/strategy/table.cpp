@@ -26,7 +26,7 @@ constexpr std::string_view kBudgetStatus =
 constexpr const char* kTemplateGeneration = "deprecated.daemonset.template.generation";
 
 void set_template_generation(Value& doc, std::int64_t generation) {
-  edit_metadata(doc).annotations().set(kTemplateGeneration, std::to_string(generation));
+  edit_metadata(doc).annotations().set(kTemplateGeneration, fmt::to_string(generation));
 }
 
 Result<void> daemon_set_create(Call&, Value& doc) {

@@ -83,8 +83,7 @@ std::string refusal_cause(PodDisruptionBudget budget) {
   const std::int64_t desired = budget.status().desired_healthy();
   const std::int64_t current = budget.status().current_healthy();
   if (current <= desired) {
-    return subject + " needs " + std::to_string(desired) + " healthy pods and has " +
-           std::to_string(current) + " currently";
+    return fmt::format("{} needs {} healthy pods and has {} currently", subject, desired, current);
   }
   const std::string plain = subject + " does not allow evicting pods currently";
   return refused ? plain + " (" + allowed.reason() + "): " + allowed.message() : plain;

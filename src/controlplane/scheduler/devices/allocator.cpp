@@ -308,13 +308,13 @@ Result<ClaimRequests> read_requests(const Ptr<resourcev1::ResourceClaim>& claim,
           std::clamp<std::int64_t>(spec.count(), 1, static_cast<std::int64_t>(kMaxDevices) + 1));
       std::size_t index = 0;
       for (const auto s : request.device_class->spec().selectors()) {
-        request.selectors.emplace_back(
-            s.cel().expression(), "class " + class_name + ": selector #" + std::to_string(index++));
+        request.selectors.emplace_back(s.cel().expression(),
+                                       fmt::format("class {}: selector #{}", class_name, index++));
       }
       index = 0;
       for (const auto s : spec.selectors()) {
         request.selectors.emplace_back(s.cel().expression(),
-                                       where + ": selector #" + std::to_string(index++));
+                                       fmt::format("{}: selector #{}", where, index++));
       }
       alternatives.push_back(std::move(request));
       return {};
@@ -332,15 +332,15 @@ Result<ClaimRequests> read_requests(const Ptr<resourcev1::ResourceClaim>& claim,
     out.requests.push_back(std::move(alternatives));
   }
   if (minimum > kMaxDevices) {
-    return bad_request(where + ": more devices are requested than the " +
-                       std::to_string(kMaxDevices) + " that a claim can have");
+    return bad_request(fmt::format(
+        "{}: more devices are requested than the {} that a claim can have", where, kMaxDevices));
   }
   return out;
 }
 
 Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
   if (claims_.size() > kMaxClaims) {
-    return bad_request("more than " + std::to_string(kMaxClaims) + " claims wait for devices");
+    return bad_request(fmt::format("more than {} claims wait for devices", kMaxClaims));
   }
   const std::size_t tries = std::min(kMaxTries, tries_left_);
   DeviceSearch search(inventory_, allocated_, claims_, node, tries);
@@ -385,10 +385,10 @@ std::string Allocator::advice(const NodeInfo& node) const {
       const std::size_t wanted =
           request.all ? std::max<std::size_t>(matching.size(), 1) : request.count;
       if (static_cast<std::size_t>(free) >= wanted) continue;
-      return "request " + request.name + " of claim " + claim.claim->name() + " needs " +
-             std::to_string(wanted) + " of class " + request.device_class->name() + ": " +
-             std::to_string(matching.size()) + " of " + std::to_string(search.candidates.size()) +
-             " devices match, " + std::to_string(free) + " of them free";
+      return fmt::format(
+          "request {} of claim {} needs {} of class {}: {} of {} devices match, {} of them free",
+          request.name, claim.claim->name(), wanted, request.device_class->name(), matching.size(),
+          search.candidates.size(), free);
     }
   }
   return "";

@@ -69,8 +69,7 @@ class RequestBuilder {
       names.emplace_back(name);
     std::ranges::sort(names);
     const auto place = std::ranges::find(names, resource_) - names.begin();
-    return {"container-" + std::to_string(i) + "-request-" + std::to_string(place),
-            wanted(i) - have};
+    return {fmt::format("container-{}-request-{}", i, place), wanted(i) - have};
   }
 
   // Reuses devices of later containers and returns their number.

@@ -1,6 +1,8 @@
 // Scheduler plugins that evaluate a node's own properties.
 #include "plugins/plugins.hpp"
 
+#include <fmt/format.h>
+
 namespace skiff::scheduler::plugins {
 namespace {
 
@@ -139,12 +141,12 @@ std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeI
   for (const PodInfoPtr& other : node.pods) {
     for (const HostPort& used : other->host_ports) {
       if (!wants_port(pod.host_ports, used)) continue;
-      return other->key.to_string() + " uses host port " + std::to_string(used.port);
+      return fmt::format("{} uses host port {}", other->key.to_string(), used.port);
     }
   }
   for (const HostPort& used : node.reserved_ports) {
     if (!wants_port(pod.host_ports, used)) continue;
-    return "skiff or a LoadBalancer Service uses host port " + std::to_string(used.port);
+    return fmt::format("skiff or a LoadBalancer Service uses host port {}", used.port);
   }
   return "";
 }

@@ -1,5 +1,7 @@
 // PodTopologySpread: KEP-895, KEP-3022 (minDomains), KEP-3094 (inclusion policies), KEP-1258
 // (defaults).
+#include <fmt/format.h>
+
 #include <cmath>
 
 #include "plugins/domain_counts.hpp"
@@ -206,9 +208,9 @@ std::string PodTopologySpread::advice(const CycleState& state, const PodInfo&,
     if (domain == nullptr) return "the node has no label " + c.topology_key;
     const std::int64_t here = counts.pods.at(node);
     if (here + (counts.self_match ? 1 : 0) - counts.minimum() <= c.max_skew) continue;
-    return c.topology_key + "=" + *domain + " has " + std::to_string(here) +
-           " matching pods, the minimum across domains is " + std::to_string(counts.minimum()) +
-           ", maxSkew is " + std::to_string(c.max_skew);
+    return fmt::format(
+        "{}={} has {} matching pods, the minimum across domains is {}, maxSkew is {}",
+        c.topology_key, *domain, here, counts.minimum(), c.max_skew);
   }
   return "";
 }

@@ -253,7 +253,7 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
     Call call;
     call.method = http::Method::put;
     call.key = key;
-    call.query.add("partNumber", std::to_string(number));
+    call.query.add("partNumber", fmt::to_string(number));
     call.query.add("uploadId", upload_id);
     call.body = std::move(part.bytes);
     call.body_hash = std::move(part.hash);
@@ -263,8 +263,8 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
       co_return Error{Code::invalid,
                       ObjectUrl{name_, key}.to_string() + ": a response lacks its ETag"};
     }
-    list += "<Part><PartNumber>" + std::to_string(number) + "</PartNumber><ETag>" +
-            xml_escape(tag) + "</ETag></Part>";
+    list += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", number,
+                        xml_escape(tag));
   }
   co_return list + "</CompleteMultipartUpload>";
 }
@@ -291,7 +291,7 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
 Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* received) {
   Call call;
   call.key = key;
-  if (*received > 0) call.headers.add("Range", "bytes=" + std::to_string(*received) + "-");
+  if (*received > 0) call.headers.add("Range", fmt::format("bytes={}-", *received));
   SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(call)));
   const auto stream = co_await client_.stream(std::move(request));
   if (!stream) {
@@ -307,7 +307,7 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
     if (is_transient(response)) co_return false;
     co_return error_from_response(status, body ? *body : "", ObjectUrl{name_, key}.to_string());
   }
-  const std::string desired_range = "bytes " + std::to_string(*received) + "-";
+  const std::string desired_range = fmt::format("bytes {}-", *received);
   if (status == 200) *received = 0;  // the server ignored the Range header
   if (status == 206 && !(*stream)->headers().get("Content-Range").starts_with(desired_range)) {
     co_return Error{Code::invalid, "the server returned a different byte range than requested"};

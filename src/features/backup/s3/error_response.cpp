@@ -1,5 +1,7 @@
 #include "s3/error_response.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "s3/xml.hpp"
@@ -61,8 +63,7 @@ Error error_from_response(int status, const std::string& body, const std::string
   const bool is_parsed = read_xml(body, each).has_value() && !code.empty();
   std::string out = what + ": ";
   if (!is_parsed) {
-    out += "the server returned " + std::to_string(status) + " " +
-           std::string(http::reason_of(status));
+    out += fmt::format("the server returned {} {}", status, http::reason_of(status));
     if (status / 100 == 3)
       out += ": the bucket is at another endpoint; check --s3-region and --s3-endpoint";
     return {code_of(status), out};

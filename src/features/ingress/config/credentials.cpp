@@ -22,7 +22,7 @@ Result<void> load_users(corev1::Secret secret, bool key_per_user, Credentials& o
     const std::string_view hash = next_token(line, ':');  // a comment may follow
     ++count;
     if (const auto valid = pki::check_password_hash(hash); !valid) {
-      return annotate(valid.error(), "entry " + std::to_string(count));
+      return annotate(valid.error(), fmt::format("entry {}", count));
     }
     users.append(user).append(":").append(hash).append("\n");
   }

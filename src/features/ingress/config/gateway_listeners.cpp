@@ -58,7 +58,7 @@ Condition select_client_cas(PlannedListener& l, const GatewayReferences& referen
   l.settings.client_certificates = allows_insecure_fallback(validation)
                                        ? GatewayListener::ClientCertificates::requested
                                        : GatewayListener::ClientCertificates::required;
-  l.settings.client_ca = "gateway/" + gateway.key().to_string() + ":" + std::to_string(l.port());
+  l.settings.client_ca = fmt::format("gateway/{}:{}", gateway.key().to_string(), l.port());
   return references.check_ca_bundles({"Gateway", gateway.ns()}, validation.ca_certificate_refs(),
                                      "InvalidCACertificateKind", l.client_ca_bundles);
 }

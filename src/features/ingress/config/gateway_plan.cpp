@@ -283,8 +283,7 @@ class Planner {
         attached.rejection = "The regular expressions of the namespace's routes are too expensive";
       }
       if (valid) continue;
-      invalid.push_back("spec.rules[" + std::to_string(match.rule) + "].matches[" +
-                        std::to_string(match.match) + "]");
+      invalid.push_back(fmt::format("spec.rules[{}].matches[{}]", match.rule, match.match));
     }
     report_invalid_matches(invalid, attached);
     const bool is_whole = invalid.empty() && attached.rejection.empty();
@@ -405,7 +404,7 @@ class Planner {
                                 gatewayv1::BackendObjectReference backend) {
     if (!references_.check_backend({route.kind(), route.ns()}, backend).status) return {};
     const NamespacedName service = target_of(backend, route.ns());
-    BackendTarget out{PoolSource{service, std::to_string(backend.port())}.name(), ""};
+    BackendTarget out{PoolSource{service, fmt::to_string(backend.port())}.name(), ""};
     if (l.settings.mode == GatewayListener::Mode::pass_through) return out;
     const gatewayv1::Gateway gateway = l.gateway->object;
     const auto* policy = references_.use_backend(gateway.key(), service, backend.port());

@@ -97,8 +97,8 @@ Condition GatewayReferences::check_backend(const Referrer& from,
                                              " does not exist or has the type ExternalName");
   }
   if (!tcp_port_of(*service, backend.port()).is_set()) {
-    return unresolved("BackendNotFound", "The Service " + key.to_string() + " has no TCP port " +
-                                             std::to_string(backend.port()));
+    return unresolved("BackendNotFound", fmt::format("The Service {} has no TCP port {}",
+                                                     key.to_string(), backend.port()));
   }
   return resolved_refs();
 }

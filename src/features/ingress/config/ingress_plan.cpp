@@ -40,7 +40,7 @@ std::string pool_of(networkingv1::IngressBackend backend, const std::string& ns)
   if (!service.is_set()) return "";
   const auto port = service.port();
   return PoolSource{{ns, service.name()},
-                    port.number() > 0 ? std::to_string(port.number()) : port.name()}
+                    port.number() > 0 ? fmt::to_string(port.number()) : port.name()}
       .name();
 }
 
@@ -367,7 +367,7 @@ class IngressPlanner {
       const std::string& host = auth->host.empty() ? route.host : auth->host;
       route.auth_pool =
           PoolSource{
-              {ingress.object->ns(), host}, std::to_string(auth->port), PoolSource::Kind::host}
+              {ingress.object->ns(), host}, fmt::to_string(auth->port), PoolSource::Kind::host}
               .name();
       if (!nginx.basic_auth && nginx.allowed_sources.empty() && nginx.denied_sources.empty() &&
           route.client_auth_policy.empty()) {

@@ -56,7 +56,7 @@ std::vector<std::string> endpoints_of(
       const bool tcp = port.protocol().empty() || port.protocol() == corev1::Protocol::kTCP;
       if (port.name() != *name || !tcp) continue;
       const std::string scheme(scheme_of(service, port));
-      const std::string number = std::to_string(port.port());
+      const std::string number = fmt::to_string(port.port());
       for (const auto endpoint : slice->endpoints()) {
         const auto conditions = endpoint.conditions();
         const bool is_ready = !conditions.has_ready() || conditions.ready();

@@ -41,7 +41,7 @@ void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& 
       if (!settings.is_regex(path.path()) || path.path_type() == networkingv1::PathType::kExact)
         continue;
       if (++regex_paths > kMaxRegexPaths) {
-        in.reject(regex_cause, "allows at most " + std::to_string(kMaxRegexPaths) + " paths");
+        in.reject(regex_cause, fmt::format("allows at most {} paths", kMaxRegexPaths));
       } else if (cost > api::kMaxRegexCost ||
                  (cost += pattern_cost(path.path())) > api::kMaxRegexCost) {
         in.reject(regex_cause, "has paths that are too expensive to compile");

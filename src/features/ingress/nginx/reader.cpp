@@ -54,7 +54,7 @@ void Reader::reject(std::string_view name, std::string reason) {
 std::string Reader::text(std::string_view name, std::string_view fallback) {
   const std::string_view value = read(name);
   if (value.size() > kMaxTextBytes || std::ranges::any_of(value, is_control)) {
-    reject(name, "must be one line of at most " + std::to_string(kMaxTextBytes) + " bytes");
+    reject(name, fmt::format("must be one line of at most {} bytes", kMaxTextBytes));
     return std::string(fallback);
   }
   return std::string(value.empty() ? fallback : value);
@@ -93,7 +93,7 @@ std::uint32_t Reader::number(std::string_view name, std::uint32_t fallback, std:
   if (value.empty()) return fallback;
   const auto parsed = parse_integer<std::uint32_t>(value);
   if (parsed && *parsed >= min && *parsed <= max) return *parsed;
-  reject(name, "must be an integer from " + std::to_string(min) + " to " + std::to_string(max));
+  reject(name, fmt::format("must be an integer from {} to {}", min, max));
   return fallback;
 }
 
@@ -123,7 +123,7 @@ std::vector<std::string> Reader::list(std::string_view name, std::string_view fa
   const std::string_view value = read(name);
   auto items = split_nonempty<std::string>(value.empty() ? fallback : value, ", \t\r\n");
   if (items.size() <= kMaxListItems && (value.empty() || !items.empty())) return items;
-  reject(name, "must have 1 to " + std::to_string(kMaxListItems) + " items");
+  reject(name, fmt::format("must have 1 to {} items", kMaxListItems));
   return {};
 }
 
@@ -139,7 +139,7 @@ Cidrs Reader::cidrs(std::string_view name) {
       reject(name, "must be a list of IP addresses and CIDRs");
       return {};
     }
-    item = address + "/" + std::to_string(*length);
+    item = fmt::format("{}/{}", address, *length);
   }
   return items;
 }

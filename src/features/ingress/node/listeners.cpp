@@ -1,6 +1,7 @@
 #include "node/listeners.hpp"
 
 #include <arpa/inet.h>
+#include <fmt/format.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -71,11 +72,13 @@ Result<int> Listeners::open(std::uint16_t port) {
   const int fd = listen_on(address_, port);
   if (fd >= 0) return sockets_.emplace(port, fd).first->second;
   if (fd == -EADDRINUSE) {
-    return Error{Code::unavailable,
-                 "port " + std::to_string(port) +
-                     " is in use by another program; stop it, or set --ingress-ports HTTP,HTTPS"};
+    return Error{
+        Code::unavailable,
+        fmt::format(
+            "port {} is in use by another program; stop it, or set --ingress-ports HTTP,HTTPS",
+            port)};
   }
-  return errno_error(-fd, "failed to listen on port " + std::to_string(port));
+  return errno_error(-fd, fmt::format("failed to listen on port {}", port));
 }
 
 void Listeners::close(std::uint16_t port) {

@@ -37,7 +37,7 @@ Result<void> rotate_log(const std::string& path) {
     }
   }
   for (int number = 1; number <= kMaxNumber; ++number) {
-    const std::string backup = path + "." + std::to_string(number);
+    const std::string backup = fmt::format("{}.{}", path, number);
     if (!backup_record(backup).empty()) continue;
     if (::rename(path.c_str(), backup.c_str()) != 0) {
       return errno_error(errno, "failed to rename " + path);

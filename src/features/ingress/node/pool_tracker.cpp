@@ -20,9 +20,9 @@ NamespacedName service_of(api::discoveryv1::EndpointSlice slice) {
 // An ExternalName Service need not list its ports. If it does, the target port applies.
 std::string external_port(corev1::ServiceSpec service, const std::string& wanted) {
   for (const auto port : service.ports()) {
-    if (port.name() != wanted && std::to_string(port.port()) != wanted) continue;
+    if (port.name() != wanted && fmt::to_string(port.port()) != wanted) continue;
     const std::int64_t target = port.target_port().as_int();
-    return std::to_string(target > 0 ? target : port.port());
+    return fmt::to_string(target > 0 ? target : port.port());
   }
   return wanted;
 }

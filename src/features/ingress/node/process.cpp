@@ -63,8 +63,8 @@ Task<void> Process::wait(std::shared_ptr<Child> child) {
   int status = 0;
   ::waitpid(child->pid, &status, WNOHANG);
   if (!child->on_exit) co_return;
-  child->on_exit(WIFSIGNALED(status) ? "signal " + std::to_string(WTERMSIG(status))
-                                     : "exit code " + std::to_string(WEXITSTATUS(status)));
+  child->on_exit(WIFSIGNALED(status) ? fmt::format("signal {}", WTERMSIG(status))
+                                     : fmt::format("exit code {}", WEXITSTATUS(status)));
 }
 
 }  // namespace skiff::ingress

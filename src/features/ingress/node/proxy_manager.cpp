@@ -141,7 +141,7 @@ struct ProxyManager::State {
     const bool is_new = publisher && !listeners.is_open(port);
     const std::string user = is_new ? publisher->user_of(port) : "";
     if (user.empty()) return listeners.open(port);
-    return Error{Code::unavailable, "port " + std::to_string(port) + " is in use by " + user};
+    return Error{Code::unavailable, fmt::format("port {} is in use by {}", port, user)};
   }
 
   // Ports are opened last, so that the first client finds the complete configuration.

@@ -64,7 +64,7 @@ Verdict apply_cors(const CorsFilter& cors, const http::Request& request, HeaderC
       const std::string_view headers = request.headers.get("Access-Control-Request-Headers");
       set("Access-Control-Allow-Methods", cors.methods == "*" ? method : cors.methods);
       set("Access-Control-Allow-Headers", cors.headers == "*" ? headers : cors.headers);
-      set("Access-Control-Max-Age", std::to_string(cors.max_age));
+      set("Access-Control-Max-Age", fmt::to_string(cors.max_age));
     }
   }
   if (!preflight) return {};
@@ -89,7 +89,7 @@ Verdict apply_cors(const nginx::Cors& cors, const http::Request& request, Header
   if (!cors.expose_headers.empty()) {
     headers.emplace_back("Access-Control-Expose-Headers", cors.expose_headers);
   }
-  headers.emplace_back("Access-Control-Max-Age", std::to_string(cors.max_age));
+  headers.emplace_back("Access-Control-Max-Age", fmt::to_string(cors.max_age));
   if (request.method != http::Method::options) return {};
   return DirectResponse{204, ""};
 }

@@ -1,5 +1,7 @@
 #include "policy/external_auth.hpp"
 
+#include <fmt/format.h>
+
 #include "config/plan.hpp"
 #include "policy/variables.hpp"
 #include "routing/headers.hpp"
@@ -21,7 +23,7 @@ http::Headers subrequest_headers(const Admission& admission, const nginx::Extern
   http::Headers headers = request_headers(request, to_service, {});
   apply_changes(admission.to_backend, headers);
   headers.erase("Upgrade");
-  const std::string port = std::to_string(auth.port);
+  const std::string port = fmt::to_string(auth.port);
   std::string host = authority_of(auth.host.empty() ? route.host : auth.host, port);
   if (auth.port == (auth.tls ? 443 : 80)) host.resize(host.rfind(':'));
   headers.set("Host", std::move(host));

@@ -9,7 +9,7 @@ void GatewayTls::update(const Updates<TlsSettings>& settings) {
   for (const auto& [name, entry] : settings) {
     settings_.erase(name);
     if (!entry || entry->ca_pem.empty()) continue;
-    NamedTls tls{"gateway-" + std::to_string(++last_id_), *entry};
+    NamedTls tls{fmt::format("gateway-{}", ++last_id_), *entry};
     settings_.emplace(name, std::make_shared<const NamedTls>(std::move(tls)));
   }
 }

@@ -1,5 +1,6 @@
 #include "policy/policy.hpp"
 
+#include <fmt/format.h>
 #include <re2/re2.h>
 
 #include <algorithm>
@@ -42,7 +43,7 @@ void Policies::update(const Updates<PolicySource>& policies) {
   for (const auto& [name, entry] : policies) {
     policies_.erase(name);
     if (!entry) continue;
-    auto policy = std::make_shared<Policy>(env_, std::to_string(++last_id_), *entry);
+    auto policy = std::make_shared<Policy>(env_, fmt::to_string(++last_id_), *entry);
     // The routes that refuse an invalid Ingress arrive after its policy.
     if (policy->settings.invalid.empty()) policies_.emplace(name, std::move(policy));
   }

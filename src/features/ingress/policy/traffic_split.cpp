@@ -74,7 +74,7 @@ std::string affinity_cookie(const Admission& admission, const Endpoint& endpoint
     path = admission.route->pattern ? "/" : http::percent_encode(admission.route->path, "/");
   }
   std::string cookie = affinity->cookie + "=" + endpoint.id + "; Path=" + path + "; HttpOnly";
-  if (affinity->max_age != 0) cookie += "; Max-Age=" + std::to_string(affinity->max_age);
+  if (affinity->max_age != 0) cookie += fmt::format("; Max-Age={}", affinity->max_age);
   if (!affinity->domain.empty()) cookie += "; Domain=" + affinity->domain;
   if (!affinity->same_site.empty()) cookie += "; SameSite=" + affinity->same_site;
   if (affinity->secure || over_tls(*admission.request)) cookie += "; Secure";

@@ -124,7 +124,7 @@ void Forwarder::reject(RequestState* state, int status, std::string reason) {
 void Forwarder::respond(RequestState* state, DirectResponse direct) {
   std::string text;
   if (!direct.reason.empty()) {
-    text = std::to_string(direct.status) + " " + std::string(http::reason_of(direct.status));
+    text = fmt::format("{} {}", direct.status, http::reason_of(direct.status));
     text += "\n" + direct.reason + "\n";
   }
   state->log_entry.status = direct.status;

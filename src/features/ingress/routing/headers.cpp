@@ -165,7 +165,7 @@ http::Headers request_headers(const http::Request& request, const Route& route,
   const std::string host(request.headers.get("Host"));
   out.add("X-Forwarded-For", from.peer_address);
   out.add("X-Forwarded-Host", host);
-  out.add("X-Forwarded-Port", std::to_string(port_for_client(request, route)));
+  out.add("X-Forwarded-Port", fmt::to_string(port_for_client(request, route)));
   out.add("X-Forwarded-Proto", over_tls(request) ? "https" : "http");
   out.add("X-Real-IP", from.peer_address);
   if (!route.new_host.empty()) out.set("Host", route.new_host);
@@ -206,7 +206,7 @@ std::string redirect_url(const http::Request& request, const Route& route) {
   std::string url = scheme + "://";
   url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;
   const std::uint16_t default_port = scheme == "https" ? 443 : 80;
-  if (port != 0 && port != default_port) url += ":" + std::to_string(port);
+  if (port != 0 && port != default_port) url += fmt::format(":{}", port);
   const std::string path = matched_path(request, route);
   url += to.path ? apply_path_change(path, route, *to.path) : path;
   url += query_of(request.target);

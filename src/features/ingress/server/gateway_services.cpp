@@ -25,7 +25,7 @@ std::string service_name_of(gatewayv1::Gateway gateway) {
   return "skiff-gateway-" + pki::sha256_hex(gateway.name()).substr(0, 16);
 }
 
-std::string service_port_name(std::uint16_t port) { return "port-" + std::to_string(port); }
+std::string service_port_name(std::uint16_t port) { return fmt::format("port-{}", port); }
 
 // Blocking the owner's deletion would need permission to update its finalizers.
 Document<api::metav1::OwnerReference> owner_reference_to(const api::Object& owner) {
@@ -49,7 +49,7 @@ Document<corev1::Service> desired_service(const Ptr<gatewayv1::Gateway>& gateway
   if (gateway->name().size() <= kMaxLabelLength) {
     metadata.labels().set(kGatewayNameLabel, gateway->name());
   }
-  metadata.annotations().set(kGenerationAnnotation, std::to_string(gateway->generation()));
+  metadata.annotations().set(kGenerationAnnotation, fmt::to_string(gateway->generation()));
   const auto spec = out.edit().spec();
   spec.set_cluster_ip(api::omit_empty(result.requested_address));
   for (const auto& [port, own] : result.own_ports) {
@@ -83,8 +83,7 @@ Document<GatewaySlice> desired_slice(const Ptr<corev1::Service>& service, std::u
   Document<GatewaySlice> out;
   const auto metadata = out.edit().metadata();
   // With the UID, the slices of a replaced Service are not in the way.
-  metadata.set_name(service->name() + "-" + std::to_string(port) + "-" +
-                    service->uid().substr(0, 8));
+  metadata.set_name(fmt::format("{}-{}-{}", service->name(), port, service->uid().substr(0, 8)));
   metadata.set_namespace(service->ns());
   metadata.owner_references().add(owner_reference_to(*service.object()));
   metadata.labels().set("kubernetes.io/service-name", service->name());

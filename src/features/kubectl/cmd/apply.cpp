@@ -5,6 +5,7 @@
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -116,13 +117,12 @@ Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::R
   }
   if (!deleted) co_return deleted.error();
   if (s->request.output == "name") {
-    std::printf("%s\n", display_name(*r, ref.name).c_str());
+    print_out("{}\n", display_name(*r, ref.name));
   } else {
-    std::printf("%s \"%s\" %s%s%s\n",
-                display_name(*r, "").substr(0, display_name(*r, "").size() - 1).c_str(),
-                ref.name.c_str(), s->request.force ? "force deleted" : "deleted",
-                r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
-                dry_run_suffix(s->request));
+    print_out("{} \"{}\" {}{}{}\n", display_name(*r, "").substr(0, display_name(*r, "").size() - 1),
+              ref.name, s->request.force ? "force deleted" : "deleted",
+              r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
+              dry_run_suffix(s->request));
   }
   std::fflush(stdout);
   co_return deleted;
@@ -157,7 +157,7 @@ Task<Result<int>> run_apply(Session* s) {
     if (result) {
       print_result(*s, r, result->object, result->operation);
     } else {
-      std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
+      print_err("{}\n", error_line(result.error()));
       exit_code = 1;
     }
   }
@@ -199,7 +199,7 @@ Task<Result<int>> run_delete(Session* s) {
     }
   }
   if (s->request.force && !targets.empty()) {
-    std::fputs("Warning: Immediate deletion does not wait for the containers to stop.\n", stderr);
+    print_err("Warning: Immediate deletion does not wait for the containers to stop.\n");
   }
   int exit_code = 0;
   // Delete everything before waiting: one object's finalizer may wait for another's deletion.
@@ -209,7 +209,7 @@ Task<Result<int>> run_delete(Session* s) {
     const Result<ObjectPtr> result = co_await delete_one(s, resource, ref);
     if (result && waits) pending.emplace_back(ref, (*result)->uid());
     if (result || (s->request.ignore_not_found && result.error().code == Code::not_found)) continue;
-    std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
+    print_err("{}\n", error_line(result.error()));
     exit_code = 1;
   }
   const TimePoint deadline =
@@ -218,7 +218,7 @@ Task<Result<int>> run_delete(Session* s) {
     const Result<void> gone = co_await wait_for_deletion(s, ref, uid, deadline);
     if (!gone) s->report_error(gone.error());
   }
-  if (targets.empty()) std::printf("No resources found\n");
+  if (targets.empty()) print_out("No resources found\n");
   co_return exit_code;
 }
 

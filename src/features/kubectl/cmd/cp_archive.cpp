@@ -10,6 +10,8 @@
 #include <cerrno>
 #include <cstdio>
 
+#include "skiff/lib/base/print.hpp"
+
 namespace skiff::kubectl {
 namespace {
 
@@ -89,7 +91,7 @@ Result<void> extract_entry(archive* a, archive_entry* entry, const std::vector<s
   const bool is_directory = archive_entry_filetype(entry) == AE_IFDIR;
   if (archive_entry_hardlink(entry) != nullptr ||
       (!is_directory && archive_entry_filetype(entry) != AE_IFREG)) {
-    std::fprintf(stderr, "warning: skipping symlink, hard link or special file: \"%s\"\n", name);
+    print_err("warning: skipping symlink, hard link or special file: \"{}\"\n", name);
     return {};
   }
   fs::path relative = target.filename();
@@ -176,7 +178,7 @@ Result<void> ArchivePacker::write_header() {
     if (!file_) return errno_error(errno, context);
     remaining_ = st.st_size;
   } else {
-    std::fprintf(stderr, "warning: skipping special file: \"%s\"\n", path.c_str());
+    print_err("warning: skipping special file: \"{}\"\n", path);
     return {};
   }
   if (ec) return errno_error(ec.value(), context);

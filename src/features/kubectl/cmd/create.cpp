@@ -1,5 +1,4 @@
 // kubectl create, run, expose and autoscale.
-#include <cstdio>
 
 #include "errors.hpp"
 #include "generate.hpp"
@@ -8,6 +7,7 @@
 #include "skiff/api/editors/autoscaling_v2.hpp"
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
@@ -33,7 +33,7 @@ Task<Result<int>> create_token(Session* s, std::string account) {
   }
   const client::Ref ref = client::resources::kServiceAccounts.at(s->ns, account).sub("token");
   SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(request)));
-  std::printf("%s\n", TokenRequest(created->root()).status().token().c_str());
+  print_out("{}\n", TokenRequest(created->root()).status().token());
   co_return 0;
 }
 
@@ -115,7 +115,7 @@ Task<Result<int>> attach_to_pod(Session* s, std::string name) {
     client::DeleteOptions options;
     options.grace_period_seconds = 0;
     SKIFF_CO_CHECK(co_await s->client.remove(ref, options));
-    std::printf("pod \"%s\" deleted from %s namespace\n", name.c_str(), s->ns.c_str());
+    print_out("pod \"{}\" deleted from {} namespace\n", name, s->ns);
   }
   co_return result;
 }
@@ -162,7 +162,7 @@ Result<Value> service_for(const Value& object, const Request& r) {
   const auto spec = service.edit().spec().set_cluster_ip(omit_empty(o.cluster_ip));
   for (const auto& [number, protocol] : ports) {
     const auto port = spec.ports().add();
-    if (ports.size() > 1) port.set_name("port-" + std::to_string(spec.view().ports().size()));
+    if (ports.size() > 1) port.set_name(fmt::format("port-{}", spec.view().ports().size()));
     const std::string& given = o.protocol;
     port.set_port(number).set_protocol(
         corev1::Protocol::Constant{given.empty() ? protocol : given});
@@ -234,7 +234,7 @@ Task<Result<int>> run_create(Session* s) {
     const auto result = co_await create_and_print(s, std::move(object), "created");
     if (result) continue;
     if (objects.size() == 1) co_return create_error(result.error(), arguments);
-    std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
+    print_err("{}\n", error_line(result.error()));
     exit_code = 1;
   }
   co_return exit_code;
@@ -295,8 +295,8 @@ Task<Result<int>> run_expose(Session* s) {
 Task<Result<int>> run_autoscale(Session* s) {
   const Options& o = s->request.options;
   if (o.max < 1) {
-    co_return bad_request("--max=MAXPODS is required and must be at least 1, max: " +
-                          std::to_string(o.max));
+    co_return bad_request(
+        fmt::format("--max=MAXPODS is required and must be at least 1, max: {}", o.max));
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (const Target& t : targets) {
@@ -304,7 +304,7 @@ Task<Result<int>> run_autoscale(Session* s) {
     const std::string& name = o.name;
     autoscaler.edit().metadata().set_name(name.empty() ? t.ref.name : name);
     const auto spec = autoscaler.edit().spec().set_max_replicas(o.max);
-    const std::string cpu = o.cpu_percent > 0 ? std::to_string(o.cpu_percent) + "%" : o.cpu;
+    const std::string cpu = o.cpu_percent > 0 ? fmt::format("{}%", o.cpu_percent) : o.cpu;
     if (!cpu.empty()) set_resource_metric(spec.metrics().add(), "cpu", cpu);
     if (!o.memory.empty()) set_resource_metric(spec.metrics().add(), "memory", o.memory);
     if (o.min > 0) spec.set_min_replicas(o.min);

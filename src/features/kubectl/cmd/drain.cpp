@@ -4,6 +4,7 @@
 #include "skiff/api/editors/policy.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -56,7 +57,7 @@ PodSelection select_pods(const std::vector<ObjectPtr>& pods, const Options& opti
 Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
   constexpr Duration kEvictionRetryDelay = 5s;
   const client::Ref ref = client::resources::kPods.at(pod->ns(), pod->name());
-  std::printf("evicting pod %s/%s\n", pod->ns().c_str(), pod->name().c_str());
+  print_out("evicting pod {}/{}\n", pod->ns(), pod->name());
   std::fflush(stdout);
   for (;;) {
     Value eviction;
@@ -69,8 +70,8 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
     const auto result = co_await s->client.create(ref.sub("eviction"), std::move(eviction));
     if (result || result.error().code == Code::not_found) break;
     if (result.error().code != Code::too_many_requests) co_return result.error();
-    std::fprintf(stderr, "error when evicting pods/\"%s\" -n \"%s\" (will retry after 5s): %s\n",
-                 pod->name().c_str(), pod->ns().c_str(), result.error().message.c_str());
+    print_err("error when evicting pods/\"{}\" -n \"{}\" (will retry after 5s): {}\n", pod->name(),
+              pod->ns(), result.error().message);
     if (s->env.clock->now() + kEvictionRetryDelay > deadline)
       co_return bad_request("drain did not complete within the timeout");
     co_await s->env.clock->sleep_for(kEvictionRetryDelay);
@@ -83,7 +84,7 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
       co_return bad_request("drain did not complete within the timeout");
     co_await s->env.clock->sleep_for(100ms);
   }
-  std::printf("pod/%s evicted\n", pod->name().c_str());
+  print_out("pod/{} evicted\n", pod->name());
   std::fflush(stdout);
   co_return Result<void>();
 }
@@ -102,13 +103,12 @@ Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) 
     co_return bad_request("unable to drain node \"" + node + "\" due to error: " + cause);
   }
   if (!selection.ignored.empty()) {
-    std::fprintf(stderr, "Warning: ignoring DaemonSet-managed Pods: %s\n",
-                 selection.ignored.c_str());
+    print_err("Warning: ignoring DaemonSet-managed Pods: {}\n", selection.ignored);
   }
   if (s->request.dry_run != DryRun::none) {
     for (const ObjectPtr& pod : selection.to_evict) {
-      std::printf("evicting pod %s/%s (%s)\n", pod->ns().c_str(), pod->name().c_str(),
-                  s->request.dry_run == DryRun::server ? "server dry run" : "dry run");
+      print_out("evicting pod {}/{} ({})\n", pod->ns(), pod->name(),
+                s->request.dry_run == DryRun::server ? "server dry run" : "dry run");
     }
     co_return Result<void>();
   }

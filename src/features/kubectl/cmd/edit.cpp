@@ -11,6 +11,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -79,7 +80,7 @@ Task<Result<void>> edit_one(Session* s, Target target) {
   SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
   SKIFF_CO_TRY(const Value edited, api::parse_yaml(text));
   if (edited.is_null() || edited == old) {
-    std::printf("Edit cancelled, no changes made.\n");
+    print_out("Edit cancelled, no changes made.\n");
     co_return Result<void>();
   }
   Value patch = api::create_merge_patch(old, edited);

@@ -7,6 +7,7 @@
 #include "output.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/metrics.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -49,8 +50,8 @@ bool matches_types(Event event, const std::vector<std::string>& types) {
 
 // --- top
 
-std::string millicores(const Quantity& q) { return std::to_string(q.milli_value()) + "m"; }
-std::string mebibytes(const Quantity& q) { return std::to_string(q.value() >> 20) + "Mi"; }
+std::string millicores(const Quantity& q) { return fmt::format("{}m", q.milli_value()); }
+std::string mebibytes(const Quantity& q) { return fmt::format("{}Mi", q.value() >> 20); }
 
 Quantity usage_quantity(api::MapView<Value> map, const char* name) {
   const auto q = Quantity::parse(map[name].as_string());
@@ -116,13 +117,13 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
     }
     const auto percent = [](const Quantity& part, const Quantity& whole) {
       const double share = whole.zero() ? 0 : part.as_double() / whole.as_double() * 100;
-      return std::to_string(static_cast<std::int64_t>(share)) + "%";
+      return fmt::format("{}%", static_cast<std::int64_t>(share));
     };
     rows.push_back({u.names[0], millicores(u.cpu),
                     percent(u.cpu, usage_quantity(allocatable, "cpu")), mebibytes(u.memory),
                     percent(u.memory, usage_quantity(allocatable, "memory")), ""});
   }
-  std::fputs(format_table(rows).c_str(), stdout);
+  print_out("{}", format_table(rows));
   co_return 0;
 }
 
@@ -149,8 +150,8 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
     if (!containers) usages.push_back(std::move(pod));
   }
   if (usages.empty()) {
-    std::fprintf(stderr, "No resources found%s\n",
-                 s->request.all_namespaces ? "" : (" in " + s->ns + " namespace.").c_str());
+    print_err("No resources found{}\n",
+              s->request.all_namespaces ? "" : (" in " + s->ns + " namespace.").c_str());
     co_return 0;
   }
   sort_usages(usages, s->request.options.sort_usage_by);
@@ -169,7 +170,7 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
     row.emplace_back();  // kubectl's lines end with the column's gap
     rows.push_back(std::move(row));
   }
-  std::fputs(format_table(rows).c_str(), stdout);
+  print_out("{}", format_table(rows));
   co_return 0;
 }
 
@@ -193,10 +194,8 @@ Task<Result<int>> run_events(Session* s) {
     return last_seen(Event(a->root())) < last_seen(Event(b->root()));
   });
   if (events.empty() && !s->request.watch) {
-    std::fprintf(
-        stderr,
-        s->request.all_namespaces ? "No events found.\n" : "No events found in %s namespace.\n",
-        s->ns.c_str());
+    print_err("No events found{}.\n",
+              s->request.all_namespaces ? "" : fmt::format(" in {} namespace", s->ns));
     co_return 0;
   }
   std::vector<Row> rows;
@@ -208,7 +207,7 @@ Task<Result<int>> run_events(Session* s) {
   }
   for (const ObjectPtr& e : events) rows.push_back(event_row(*s, Event(e->root())));
   std::vector<std::size_t> widths;
-  std::fputs(format_table(rows, &widths).c_str(), stdout);
+  print_out("{}", format_table(rows, &widths));
   std::fflush(stdout);
   if (!s->request.watch) co_return 0;
   options.resource_version = list.resource_version;
@@ -222,7 +221,7 @@ Task<Result<int>> run_events(Session* s) {
         continue;
       }
       std::vector<Row> row(1, event_row(*s, Event(event.object->root())));
-      std::fputs(format_table(row, &widths).c_str(), stdout);
+      print_out("{}", format_table(row, &widths));
     }
     std::fflush(stdout);
   }

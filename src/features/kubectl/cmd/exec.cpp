@@ -8,10 +8,10 @@
 #include <boost/asio/signal_set.hpp>
 #include <cerrno>
 #include <csignal>
-#include <cstdio>
 
 #include "channel_client.hpp"
 #include "skiff/api/views/meta.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "streams.hpp"
 
@@ -77,7 +77,7 @@ Result<int> exit_code_of(const std::string& text, bool quiet) {
   for (const auto cause : status.details().causes()) {
     if (cause.reason() != "ExitCode") continue;
     const std::string& code = cause.message();
-    if (!quiet) std::fprintf(stderr, "command terminated with exit code %s\n", code.c_str());
+    if (!quiet) print_err("command terminated with exit code {}\n", code);
     return std::atoi(code.c_str());
   }
   return Error{Code::internal, status.message()};
@@ -143,8 +143,7 @@ Streams requested_streams(const Session& s) {
   out.input = s.request.options.interactive;
   out.terminal = s.request.options.tty;
   if (out.terminal && ::isatty(STDIN_FILENO) != 1) {
-    std::fprintf(stderr,
-                 "Unable to use a TTY - input is not a terminal or the right kind of file\n");
+    print_err("Unable to use a TTY - input is not a terminal or the right kind of file\n");
     out.terminal = false;
   }
   return out;

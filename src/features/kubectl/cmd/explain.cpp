@@ -3,6 +3,7 @@
 #include <sstream>
 
 #include "kinds.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -151,7 +152,7 @@ Task<Result<int>> run_explain(Session* s) {
   if (path.empty()) path.emplace_back();
   const auto names = co_await find_name(s, path[0]);
   if (!names) {  // kubectl prints this one without "error: "
-    std::fprintf(stderr, "%s\n", names.error().message.c_str());
+    print_err("{}\n", names.error().message);
     co_return 1;
   }
   const api::Resource& r = *names->front().resource;
@@ -181,7 +182,7 @@ Task<Result<int>> run_explain(Session* s) {
   std::vector<const Value*> seen;
   const std::string fields = explainer.fields(*schema, 1, s->request.options.recursive, seen);
   if (!fields.empty()) out += "FIELDS:\n" + fields;
-  std::printf("%s\n", out.c_str());
+  print_out("{}\n", out);
   co_return 0;
 }
 

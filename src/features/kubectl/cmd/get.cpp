@@ -5,6 +5,7 @@
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
@@ -142,7 +143,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       const bool missing = document.error().code == Code::not_found;
       if (missing && s->request.ignore_not_found) continue;
       if (names.size() == 1) co_return document.error();
-      std::fprintf(stderr, "%s\n", error_line(document.error()).c_str());
+      print_err("{}\n", error_line(document.error()));
       exit_code = 1;
       continue;
     }
@@ -205,7 +206,7 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
     const auto text =
         render(r.output, print_event_itself ? event : object, show_managed_fields, header);
     if (!text) return s->report_error(text.error());
-    if (r.output == "yaml" && !first) std::puts("---");
+    if (r.output == "yaml" && !first) print_out("---\n");
     write_data(*text);
   } else {
     api::edit<Table>(object).set_column_definitions(
@@ -214,7 +215,7 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
     for (std::size_t i = 0; events && i < rows.size(); ++i) {
       rows[i].insert(rows[i].begin(), header && i == 0 ? "EVENT" : type);
     }
-    std::fputs(format_table(rows, &out->widths).c_str(), stdout);
+    print_out("{}", format_table(rows, &out->widths));
   }
   std::fflush(stdout);
 }
@@ -280,14 +281,14 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
   std::vector<Row> rows;  // of the kind `last`
   const auto flush = [&] {
     out.widths.clear();
-    std::fputs(format_table(std::exchange(rows, {}), &out.widths).c_str(), stdout);
+    print_out("{}", format_table(std::exchange(rows, {}), &out.widths));
   };
   for (const NamedResource& n : names) {
     Result<Value> table = co_await fetch(s, n, kAcceptTable);
     if (!table) {
       if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
       if (n.name.empty() || names.size() == 1) co_return table.error();
-      std::fprintf(stderr, "%s\n", error_line(table.error()).c_str());
+      print_err("{}\n", error_line(table.error()));
       out.exit_code = 1;
       continue;
     }
@@ -300,7 +301,7 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     const bool header = !s->request.no_headers && n.resource != last;
     if (last != nullptr && n.resource != last) {
       flush();
-      if (!s->request.no_headers) std::printf("\n");
+      if (!s->request.no_headers) print_out("\n");
     }
     const std::string prefix = show_kind ? display_name(*n.resource, "") : "";
     std::ranges::move(rows_of(Table(*table), s->request, *n.resource, prefix, header),
@@ -355,9 +356,7 @@ Task<Result<int>> run_get(Session* s) {
   const bool quiet = printed.exit_code != 0 || s->request.ignore_not_found;
   if (printed.tables == 0 && !quiet) {
     const bool namespaced = names.front().resource->namespaced && !s->request.all_namespaces;
-    std::fprintf(stderr,
-                 namespaced ? "No resources found in %s namespace.\n" : "No resources found\n",
-                 s->ns.c_str());
+    print_err("No resources found{}\n", namespaced ? fmt::format(" in {} namespace.", s->ns) : "");
   }
   co_return printed.exit_code;
 }

@@ -1,6 +1,5 @@
 // kubectl logs.
 #include <algorithm>
-#include <cstdio>
 #include <tuple>
 
 #include "generate.hpp"
@@ -9,6 +8,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "streams.hpp"
@@ -24,13 +24,13 @@ std::string log_query(const Request& r) {
   if (r.follow) query.add("follow", "true");
   if (r.previous) query.add("previous", "true");
   if (r.timestamps) query.add("timestamps", "true");
-  if (r.tail >= 0) query.add("tailLines", std::to_string(r.tail));
+  if (r.tail >= 0) query.add("tailLines", fmt::to_string(r.tail));
   if (const std::string& time = r.options.since_time; !time.empty()) query.add("sinceTime", time);
   if (const auto bytes = r.options.limit_bytes; bytes != 0)
-    query.add("limitBytes", std::to_string(bytes));
+    query.add("limitBytes", fmt::to_string(bytes));
   if (r.since) {
     query.add("sinceSeconds",
-              std::to_string(std::chrono::duration_cast<std::chrono::seconds>(*r.since).count()));
+              fmt::to_string(std::chrono::duration_cast<std::chrono::seconds>(*r.since).count()));
   }
   return query.empty() ? std::string() : "?" + query.to_string();
 }
@@ -70,8 +70,7 @@ Task<Result<std::string>> find_pod(Session* s, std::string argument) {
   }
   const ObjectPtr chosen = most_active_pod(pods.items);
   if (pods.items.size() > 1) {
-    std::fprintf(stderr, "Found %zu pods, using pod/%s\n", pods.items.size(),
-                 chosen->name().c_str());
+    print_err("Found {} pods, using pod/{}\n", pods.items.size(), chosen->name());
   }
   co_return chosen->name();
 }
@@ -94,8 +93,7 @@ Task<Result<void>> choose_container(Session* s, std::string pod) {
   const std::string& annotated = object.annotations()["kubectl.kubernetes.io/default-container"];
   s->request.container = annotated.empty() ? containers[0].name() : annotated;
   if (!annotated.empty()) co_return Result<void>();
-  std::fprintf(stderr, "Defaulted container \"%s\" out of: %s\n", s->request.container.c_str(),
-               join(names, ", ").c_str());
+  print_err("Defaulted container \"{}\" out of: {}\n", s->request.container, join(names, ", "));
   co_return Result<void>();
 }
 
@@ -195,7 +193,7 @@ Task<Result<int>> run_logs(Session* s) {
   for (const LogSource& source : sources) {
     auto follow = [](Session* session, LogSource from, bool prefix) -> Task<void> {
       const auto result = co_await copy_log(session, from, prefix);
-      if (!result) std::fprintf(stderr, "error: %s\n", result.error().message.c_str());
+      if (!result) print_err("error: {}\n", result.error().message);
     };
     group.spawn("log", follow(s, source, prefixed));
   }

@@ -1,7 +1,7 @@
 // kubectl label, annotate, taint, cordon and uncordon.
-#include <cstdio>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -47,7 +47,7 @@ Task<Result<int>> change_metadata(Session* s, std::string field, std::string nou
     const Value& current = t.object->metadata()[field];
     if (list) {
       for (const auto& [key, value] : current.members()) {
-        std::printf("%s=%s\n", std::string(key).c_str(), value.as_string().c_str());
+        print_out("{}={}\n", key, value.as_string());
       }
       continue;
     }
@@ -69,8 +69,7 @@ Task<Result<int>> change_metadata(Session* s, std::string field, std::string nou
     }
     bool removes = false;
     for (const std::string& key : changes.removed) {
-      if (!current.has(key) && field == "labels")
-        std::printf("label \"%s\" not found.\n", key.c_str());
+      if (!current.has(key) && field == "labels") print_out("label \"{}\" not found.\n", key);
       removes |= current.has(key);
       map.set(key, Value());
     }
@@ -139,7 +138,7 @@ Task<Result<int>> set_schedulable(Session* s, bool schedulable) {
   const std::string operation = schedulable ? "uncordoned" : "cordoned";
   for (const Target& node : nodes) {
     if (api::corev1::Node(node.object->root()).spec().unschedulable() != schedulable) {
-      std::printf("node/%s already %s\n", node.ref.name.c_str(), operation.c_str());
+      print_out("node/{} already {}\n", node.ref.name, operation);
       continue;
     }
     Value next = node.object->root();

@@ -8,6 +8,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/features/kubectl/port_forward.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -29,10 +30,10 @@ struct PortMapping {
 Result<std::uint16_t> find_port(const std::string& text, corev1::Pod pod, corev1::Service service) {
   std::string target_port = text;
   for (const auto port : service.spec().ports()) {
-    if (std::to_string(port.port()) != text && port.name() != text) continue;
+    if (fmt::to_string(port.port()) != text && port.name() != text) continue;
     const Value& target = port.target_port();
     target_port =
-        target.is_string() ? target.as_string() : std::to_string(target.as_int(port.port()));
+        target.is_string() ? target.as_string() : fmt::to_string(target.as_int(port.port()));
   }
   if (target_port.find_first_not_of("0123456789") == std::string::npos && !target_port.empty()) {
     const int number = std::atoi(target_port.c_str());
@@ -82,7 +83,7 @@ Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
     bytes.erase(0, skipped);
     if (bytes.empty()) continue;
     if ((*chunk)->channel == kErrors) {
-      std::fprintf(stderr, "error forwarding: %s\n", bytes.c_str());
+      print_err("error forwarding: {}\n", bytes);
       break;
     }
     boost::system::error_code ec;
@@ -95,7 +96,7 @@ Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
 Task<void> forward(Session* s, std::string path, tcp::socket socket) {
   auto opened = co_await ChannelClient::open(s, std::move(path), "v4.channel.k8s.io");
   if (!opened) {
-    std::fprintf(stderr, "error: %s\n", opened.error().message.c_str());
+    print_err("error: {}\n", opened.error().message);
     co_return;
   }
   ChannelClient& channels = **opened;
@@ -113,7 +114,7 @@ Task<void> accept(Session* s, tcp::acceptor* acceptor, PortMapping mapping, std:
                   TaskGroup* connections) {
   for (;;) {
     tcp::socket socket = co_await acceptor->async_accept(asio::use_awaitable);
-    std::printf("Handling connection for %u\n", static_cast<unsigned>(mapping.local));
+    print_out("Handling connection for {}\n", static_cast<unsigned>(mapping.local));
     std::fflush(stdout);
     connections->spawn("connection", forward(s, path, std::move(socket)));
   }
@@ -143,10 +144,10 @@ Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, Forwa
     SKIFF_CO_TRY(pod, co_await ready_pod_of(s, pod));
   }
   SKIFF_CO_TRY(const std::uint16_t port,
-               find_port(std::to_string(target.port), corev1::Pod(pod->root()), *service));
+               find_port(fmt::to_string(target.port), corev1::Pod(pod->root()), *service));
   const client::Ref stream = client::resources::kPods.at(pod->key()).sub("portforward");
   co_return co_await ChannelClient::open(
-      s, client::path_of(stream) + "?ports=" + std::to_string(port), "v4.channel.k8s.io");
+      s, fmt::format("{}?ports={}", client::path_of(stream), port), "v4.channel.k8s.io");
 }
 
 }  // namespace
@@ -204,16 +205,15 @@ Task<Result<int>> run_port_forward(Session* s) {
     if (!ec) acceptor->bind(endpoint, ec);
     if (!ec) acceptor->listen(tcp::acceptor::max_listen_connections, ec);
     if (ec) {
-      result =
-          errno_error(ec.value(), "unable to listen on port " + std::to_string(mapping->local));
+      result = errno_error(ec.value(), fmt::format("unable to listen on port {}", mapping->local));
       break;
     }
     mapping->local = acceptor->local_endpoint().port();
-    std::printf("Forwarding from %s:%u -> %u\n", address.c_str(),
-                static_cast<unsigned>(mapping->local), static_cast<unsigned>(mapping->remote));
+    print_out("Forwarding from {}:{} -> {}\n", address, static_cast<unsigned>(mapping->local),
+              static_cast<unsigned>(mapping->remote));
     std::fflush(stdout);
     const client::Ref ref = client::resources::kPods.at(s->ns, pod).sub("portforward");
-    const std::string path = client::path_of(ref) + "?ports=" + std::to_string(mapping->remote);
+    const std::string path = fmt::format("{}?ports={}", client::path_of(ref), mapping->remote);
     tasks.spawn("port", accept(s, acceptor.get(), *mapping, path, &connections));
     acceptors.push_back(std::move(acceptor));
   }

@@ -7,6 +7,7 @@
 #include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -38,19 +39,19 @@ Result<Progress> progress_of_deployment(appsv1::Deployment d) {
   const std::int64_t total = status.replicas();
   const std::int64_t available = status.available_replicas();
   if (updated < desired) {
-    return Progress{waiting + std::to_string(updated) + " out of " + std::to_string(desired) +
-                        " new replicas have been updated...",
-                    false};
+    return Progress{
+        fmt::format("{}{} out of {} new replicas have been updated...", waiting, updated, desired),
+        false};
   }
   if (total > updated) {
     return Progress{
-        waiting + std::to_string(total - updated) + " old replicas are pending termination...",
+        fmt::format("{}{} old replicas are pending termination...", waiting, total - updated),
         false};
   }
   if (available < updated) {
-    return Progress{waiting + std::to_string(available) + " of " + std::to_string(updated) +
-                        " updated replicas are available...",
-                    false};
+    return Progress{
+        fmt::format("{}{} of {} updated replicas are available...", waiting, available, updated),
+        false};
   }
   return Progress{"deployment \"" + name + "\" successfully rolled out", true};
 }
@@ -62,13 +63,11 @@ Progress progress_of_daemon_set(appsv1::DaemonSet d) {
   const std::int64_t updated = status.updated_number_scheduled();
   const std::int64_t available = status.number_available();
   if (updated < desired) {
-    return {waiting + std::to_string(updated) + " out of " + std::to_string(desired) +
-                " new pods have been updated...",
+    return {fmt::format("{}{} out of {} new pods have been updated...", waiting, updated, desired),
             false};
   }
   if (available < desired) {
-    return {waiting + std::to_string(available) + " of " + std::to_string(desired) +
-                " updated pods are available...",
+    return {fmt::format("{}{} of {} updated pods are available...", waiting, available, desired),
             false};
   }
   return {"daemon set \"" + d.name() + "\" successfully rolled out", true};
@@ -81,27 +80,27 @@ Progress progress_of_stateful_set(appsv1::StatefulSet d) {
   const std::int64_t updated = status.updated_replicas();
   const std::string& revision = status.update_revision();
   if (ready < desired) {
-    return {"Waiting for " + std::to_string(desired - ready) + " pods to be ready...", false};
+    return {fmt::format("Waiting for {} pods to be ready...", desired - ready), false};
   }
   if (const auto rolling = d.spec().update_strategy().rolling_update(); rolling.has_partition()) {
     const std::int64_t partition = rolling.partition();
     if (updated < desired - partition) {
-      return {"Waiting for partitioned roll out to finish: " + std::to_string(updated) +
-                  " out of " + std::to_string(desired - partition) +
-                  " new pods have been updated...",
+      return {fmt::format("Waiting for partitioned roll out to finish: {} out of {} new pods have "
+                          "been updated...",
+                          updated, desired - partition),
               false};
     }
-    return {"partitioned roll out complete: " + std::to_string(updated) +
-                " new pods have been updated...",
+    return {fmt::format("partitioned roll out complete: {} new pods have been updated...", updated),
             true};
   }
   if (revision != status.current_revision()) {
-    return {"waiting for statefulset rolling update to complete " + std::to_string(updated) +
-                " pods at revision " + revision + "...",
-            false};
+    return {
+        fmt::format("waiting for statefulset rolling update to complete {} pods at revision {}...",
+                    updated, revision),
+        false};
   }
-  return {"statefulset rolling update complete " + std::to_string(status.current_replicas()) +
-              " pods at revision " + revision + "...",
+  return {fmt::format("statefulset rolling update complete {} pods at revision {}...",
+                      status.current_replicas(), revision),
           true};
 }
 
@@ -134,7 +133,7 @@ Task<Result<int>> rollout_status(Session* s, NamedResource named) {
   for (;;) {
     SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(ref));
     SKIFF_CO_TRY(const Progress progress, progress_of(*object));
-    if (progress.text != last_message) std::printf("%s\n", progress.text.c_str());
+    if (progress.text != last_message) print_out("{}\n", progress.text);
     last_message = progress.text;
     std::fflush(stdout);
     if (progress.done) co_return 0;
@@ -194,12 +193,11 @@ Task<Result<int>> rollout_history(Session* s, NamedResource named) {
                out.take());
     co_return 0;
   }
-  std::printf("%s \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name).c_str());
+  print_out("{} \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name));
   for (const auto& [number, revision] : revisions) {
-    std::printf("%-9s %s\n", std::to_string(number).c_str(),
-                std::string(revision->annotations()[kChangeCause].as_string_or("<none>")).c_str());
+    print_out("{:<9} {}\n", number, revision->annotations()[kChangeCause].as_string_or("<none>"));
   }
-  std::printf("\n");
+  print_out("\n");
   co_return 0;
 }
 
@@ -215,7 +213,7 @@ Task<Result<int>> rollout_undo(Session* s, NamedResource named) {
         to_revision == 0
             ? "no rollout history found for " + std::string(named.resource->singular) + " \"" +
                   named.name + "\""
-            : "unable to find specified revision " + std::to_string(to_revision) + " in history");
+            : fmt::format("unable to find specified revision {} in history", to_revision));
   }
   Value operation = Value::object();
   operation.set("op", "replace");
@@ -252,7 +250,7 @@ Task<Result<int>> patch_rollout(Session* s, NamedResource named, std::string sub
   const char* operation = subcommand == "restart" ? "restarted"
                           : subcommand == "pause" ? "paused"
                                                   : "resumed";
-  std::printf("%s %s\n", display_name(*named.resource, named.name).c_str(), operation);
+  print_out("{} {}\n", display_name(*named.resource, named.name), operation);
   co_return 0;
 }
 
@@ -279,7 +277,7 @@ Task<Result<int>> run_rollout(Session* s) {
     co_return bad_request("required resource not specified");
   s->request.all = true;  // a type without a name
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(arguments)));
-  if (targets.empty()) std::fprintf(stderr, "No resources found in %s namespace.\n", s->ns.c_str());
+  if (targets.empty()) print_err("No resources found in {} namespace.\n", s->ns);
   for (const Target& t : targets) {
     const api::Resource& r = *t.resource;
     const bool pauses = subcommand == "pause" || subcommand == "resume";
@@ -306,8 +304,7 @@ Task<Result<int>> run_scale(Session* s) {
     // The built-in kinds that can be scaled have this field where a Scale has it.
     const std::int64_t actual = api::autoscalingv1::Scale(t.object->root()).spec().replicas();
     if (expected >= 0 && expected != actual) {
-      co_return bad_request("Expected replicas to be " + std::to_string(expected) + ", was " +
-                            std::to_string(actual));
+      co_return bad_request(fmt::format("Expected replicas to be {}, was {}", expected, actual));
     }
     Value patch = Value::object();
     api::edit<api::autoscalingv1::Scale>(patch).spec().set_replicas(s->request.replicas);

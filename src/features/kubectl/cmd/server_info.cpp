@@ -1,10 +1,10 @@
 // kubectl api-resources, api-versions, version, cluster-info and auth.
-#include <cstdio>
 
 #include "kinds.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/authorization.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
@@ -80,8 +80,8 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
                    std::move(review)));
   const bool allowed = SelfSubjectAccessReview(response).status().allowed();
   const std::string& reason = SelfSubjectAccessReview(response).status().reason();
-  std::printf("%s%s\n", allowed ? "yes" : "no",
-              !allowed && !reason.empty() ? (" - " + reason).c_str() : "");
+  print_out("{}{}\n", allowed ? "yes" : "no",
+            !allowed && !reason.empty() ? (" - " + reason).c_str() : "");
   co_return allowed ? 0 : 1;
 }
 
@@ -94,7 +94,7 @@ Task<Result<int>> who_am_i(Session* s) {
                              std::move(review)));
   if (!s->request.output.empty()) {
     SKIFF_CO_TRY(const std::string text, render(s->request.output, response));
-    std::fputs(text.c_str(), stdout);
+    print_out("{}", text);
     co_return 0;
   }
   const auto user = SelfSubjectReview(response).status().user_info();
@@ -107,7 +107,7 @@ Task<Result<int>> who_am_i(Session* s) {
   for (const auto [key, value] : user.extra()) {
     rows.push_back({"Extra: " + std::string(key), "[" + comma_separated(value) + "]"});
   }
-  std::fputs(format_table(rows).c_str(), stdout);
+  print_out("{}", format_table(rows));
   co_return 0;
 }
 
@@ -115,7 +115,7 @@ Task<Result<int>> who_am_i(Session* s) {
 
 Task<Result<int>> run_api_versions(Session* s) {
   SKIFF_CO_TRY(const auto all, co_await group_versions(s));
-  for (const std::string& version : all) std::printf("%s\n", version.c_str());
+  for (const std::string& version : all) print_out("{}\n", version);
   co_return 0;
 }
 
@@ -163,7 +163,7 @@ Task<Result<int>> run_api_resources(Session* s) {
     if (wide) rows[0].insert(rows[0].end(), {"VERBS", "CATEGORIES"});
   }
   for (auto& [key, row] : found) rows.push_back(std::move(row));
-  std::fputs(format_table(rows).c_str(), stdout);
+  print_out("{}", format_table(rows));
   co_return 0;
 }
 
@@ -173,15 +173,15 @@ Task<Result<int>> run_version(Session* s) {
   if (!s->request.output.empty()) {
     const Value output = Value::object({{"serverVersion", server}});
     SKIFF_CO_TRY(const std::string text, render(s->request.output, output));
-    std::fputs(text.c_str(), stdout);
+    print_out("{}", text);
   } else {
-    std::printf("Client Version: skiff\nServer Version: %s\n", version.c_str());
+    print_out("Client Version: skiff\nServer Version: {}\n", version);
   }
   co_return 0;
 }
 
 Task<Result<int>> run_cluster_info(Session* s) {
-  std::printf("Kubernetes control plane is running at %s\n", s->client.access().server.c_str());
+  print_out("Kubernetes control plane is running at {}\n", s->client.access().server);
   co_return 0;
 }
 

@@ -1,10 +1,10 @@
 // kubectl set image, env, resources and serviceaccount: fields of a pod template.
-#include <cstdio>
 
 #include "generate.hpp"
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/print.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -117,10 +117,9 @@ Result<PodSpecPatch> change_resources(corev1::PodSpec pod, const Request& r) {
 
 void list_environment(const Target& t) {
   for (const auto container : pod_spec_of(*t.object).containers()) {
-    std::printf("# %s %s, container %s\n", std::string(t.resource->kind).c_str(),
-                t.ref.name.c_str(), container.name().c_str());
+    print_out("# {} {}, container {}\n", t.resource->kind, t.ref.name, container.name());
     for (const auto variable : container.env()) {
-      std::printf("%s=%s\n", variable.name().c_str(), variable.value().c_str());
+      print_out("{}={}\n", variable.name(), variable.value());
     }
   }
 }

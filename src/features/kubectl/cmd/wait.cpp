@@ -3,6 +3,7 @@
 
 #include "output.hpp"
 #include "skiff/api/views/common.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
@@ -92,7 +93,7 @@ Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref 
     }
     co_await s->env.clock->sleep_for(50ms);
   }
-  std::printf("%s condition met\n", display_name(*r, ref.name).c_str());
+  print_out("{} condition met\n", display_name(*r, ref.name));
   std::fflush(stdout);
   co_return Result<void>();
 }
@@ -121,8 +122,8 @@ Task<Result<int>> run_wait(Session* s) {
     const auto result = co_await wait_for_one(s, resource, ref, condition, deadline);
     if (result) continue;
     const bool from_server = result.error().code == Code::not_found;
-    std::fprintf(stderr, "%s: %s\n", from_server ? "Error from server (NotFound)" : "error",
-                 result.error().message.c_str());
+    print_err("{}: {}\n", from_server ? "Error from server (NotFound)" : "error",
+              result.error().message);
     exit_code = 1;
   }
   co_return exit_code;

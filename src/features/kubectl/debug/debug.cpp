@@ -4,6 +4,7 @@
 #include "generate.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
@@ -55,7 +56,7 @@ Result<void> check_debug_flags(const Request& r) {
 
 void print_notice(const Session& s, const std::string& line) {
   if (s.request.options.quiet) return;
-  std::puts(line.c_str());
+  print_out("{}\n", line);
   std::fflush(stdout);
 }
 
@@ -192,7 +193,7 @@ Task<Result<bool>> wait_for_container(Session* s, client::Ref ref, std::string n
         if (state.has_running() || state.has_terminated()) co_return state.has_running();
         const std::string& message = state.waiting().message();
         if (message.empty() || message == std::exchange(reported, message)) continue;
-        std::fprintf(stderr, "Warning: container %s: %s\n", name.c_str(), message.c_str());
+        print_err("Warning: container {}: {}\n", name, message);
       }
     }
     if (api::is_terminal_phase(status.phase())) {
@@ -209,12 +210,12 @@ Task<Result<int>> attach_to_debugger(Session* s, client::Ref ref, std::string co
   s->request.container = container;
   if (running) {
     if (s->request.options.interactive && !s->request.options.quiet) {
-      std::fputs("If you don't see a command prompt, try pressing enter.\n", stderr);
+      print_err("If you don't see a command prompt, try pressing enter.\n");
     }
     const auto attached = co_await run_attach(s);
     if (attached) co_return attached;
-    std::fprintf(stderr, "warning: failed to attach to pod/%s, printing its log: %s\n",
-                 ref.name.c_str(), attached.error().message.c_str());
+    print_err("warning: failed to attach to pod/{}, printing its log: {}\n", ref.name,
+              attached.error().message);
   }
   co_return co_await run_logs(s);
 }

@@ -5,6 +5,8 @@
 #include <cstdio>
 
 #include "skiff/api/regex.hpp"
+#include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/reverse_proxy.hpp"
 #include "verbs.hpp"
@@ -145,7 +147,7 @@ Task<Result<int>> run_proxy(Session* s) {
   ApiProxy proxy(s);
   SKIFF_CO_CHECK(proxy.configure(o));
   if (o.disable_filter) {
-    std::fputs("Warning: the request filter is disabled; web pages can use this proxy\n", stderr);
+    print_err("Warning: the request filter is disabled; web pages can use this proxy\n");
   }
   const std::string& given = o.address;
   const std::string address = given.empty() || given == "localhost" ? "127.0.0.1" : given;
@@ -157,9 +159,7 @@ Task<Result<int>> run_proxy(Session* s) {
   if (const auto listening = server.listen(); !listening) {
     co_return bad_request(listening.error().message);
   }
-  const bool ipv6 = address.find(':') != std::string::npos;
-  std::printf(ipv6 ? "Starting to serve on [%s]:%d\n" : "Starting to serve on %s:%d\n",
-              address.c_str(), int{server.port()});
+  print_out("Starting to serve on {}\n", join_host_port(address, server.port()));
   std::fflush(stdout);
   for (;;) co_await s->env.clock->sleep_for(24h);  // until a signal ends the process
 }

@@ -2,12 +2,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cstdio>
 
 #include "describe/description.hpp"
 #include "output.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -217,7 +217,7 @@ Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
   const bool events = s->request.options.show_events && kind != "Secret" && kind != "Namespace" &&
                       kind != "ResourceQuota" && !object->api_version().starts_with("rbac.");
   if (events) SKIFF_CO_CHECK(co_await add_events(s, object, &out));
-  std::fputs(out.take().c_str(), stdout);
+  print_out("{}", out.take());
   co_return Result<void>();
 }
 
@@ -261,13 +261,13 @@ Task<Result<int>> run_describe(Session* s) {
     }
     for (const ObjectPtr& object : objects) {
       const bool by_prefix = !n.name.empty() && n.name != object->name();
-      if (!first && !by_prefix) std::printf("\n\n");
+      if (!first && !by_prefix) print_out("\n\n");
       first = false;
       SKIFF_CO_CHECK(co_await describe_one(s, object));
-      if (by_prefix) std::printf("\n");
+      if (by_prefix) print_out("\n");
     }
   }
-  if (first) std::fprintf(stderr, "No resources found in %s namespace.\n", s->ns.c_str());
+  if (first) print_err("No resources found in {} namespace.\n", s->ns);
   co_return 0;
 }
 

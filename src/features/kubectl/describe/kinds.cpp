@@ -90,7 +90,7 @@ std::string backend_text(api::networkingv1::IngressBackend backend,
   const auto backend_port = backend.service().port();
   const std::string text =
       name + ":" +
-      (backend_port.name().empty() ? std::to_string(backend_port.number()) : backend_port.name());
+      (backend_port.name().empty() ? fmt::to_string(backend_port.number()) : backend_port.name());
   const auto service =
       std::ranges::find_if(services, [&](const auto& s) { return s->name() == name; });
   if (service == services.end()) return text + " (<error: services \"" + name + "\" not found>)";
@@ -158,7 +158,7 @@ void describe_deployment(Description& out, appsv1::Deployment deployment,
                   spec.has_replicas() ? spec.replicas() : 1, status.updated_replicas(),
                   status.replicas(), status.available_replicas(), status.unavailable_replicas()));
   out.field(0, "StrategyType", spec.strategy().type().str());
-  out.field(0, "MinReadySeconds", std::to_string(spec.min_ready_seconds()));
+  out.field(0, "MinReadySeconds", fmt::to_string(spec.min_ready_seconds()));
   if (const auto rolling = spec.strategy().rolling_update(); rolling.is_set()) {
     out.field(0, "RollingUpdateStrategy",
               fmt::format("{} max unavailable, {} max surge", text_of(rolling.max_unavailable()),
@@ -211,7 +211,7 @@ void describe_service(Description& out, corev1::Service service, const EndpointS
     out.field(0, "Internal Traffic Policy", spec.internal_traffic_policy().str());
   }
   if (spec.health_check_node_port() != 0) {
-    out.field(0, "HealthCheck NodePort", std::to_string(spec.health_check_node_port()));
+    out.field(0, "HealthCheck NodePort", fmt::to_string(spec.health_check_node_port()));
   }
   if (!spec.load_balancer_source_ranges().empty()) {
     out.field(0, "LoadBalancer Source Ranges", joined(spec.load_balancer_source_ranges()));

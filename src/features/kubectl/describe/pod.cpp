@@ -35,8 +35,8 @@ void describe_ports(Description& out, corev1::Container container) {
   for (const auto port : container.ports()) {
     std::string suffix = "/" + or_default(port.protocol().str(), "TCP");
     if (!port.name().empty()) suffix += " (" + port.name() + ")";
-    container_ports.push_back(std::to_string(port.container_port()) + suffix);
-    host_ports.push_back(std::to_string(port.host_port()) + suffix);
+    container_ports.push_back(fmt::format("{}{}", port.container_port(), suffix));
+    host_ports.push_back(fmt::format("{}{}", port.host_port(), suffix));
   }
   const bool several = container.ports().size() > 1;
   out.field(2, several ? "Ports" : "Port", or_default(join(container_ports, ", "), "<none>"));
@@ -66,8 +66,8 @@ void describe_state(Description& out, const char* label, corev1::ContainerState 
   out.field(2, label, "Terminated");
   field_if_set(out, 3, "Reason", terminated.reason());
   field_if_set(out, 3, "Message", terminated.message());
-  out.field(3, "Exit Code", std::to_string(terminated.exit_code()));
-  if (terminated.signal() > 0) out.field(3, "Signal", std::to_string(terminated.signal()));
+  out.field(3, "Exit Code", fmt::to_string(terminated.exit_code()));
+  if (terminated.signal() > 0) out.field(3, "Signal", fmt::to_string(terminated.signal()));
   out.field(3, "Started", long_time(terminated.started_at()));
   out.field(3, "Finished", long_time(terminated.finished_at()));
 }
@@ -191,7 +191,7 @@ void describe_container(Description& out, corev1::Container container,
     if (status.last_state().has_terminated())
       describe_state(out, "Last State", status.last_state());
     out.field(2, "Ready", status.ready() ? "True" : "False");
-    out.field(2, "Restart Count", std::to_string(status.restart_count()));
+    out.field(2, "Restart Count", fmt::to_string(status.restart_count()));
   }
   describe_quantities(out, "Limits", container.resources().limits());
   describe_quantities(out, "Requests", container.resources().requests());
@@ -233,7 +233,7 @@ void describe_projection(Description& out, corev1::VolumeProjection source) {
     out.field(2, "Optional", bool_text(source.config_map().optional()));
   } else if (const auto token = source.service_account_token(); token.is_set()) {
     out.field(2, "TokenExpirationSeconds",
-              token.has_expiration_seconds() ? std::to_string(token.expiration_seconds()) : "null");
+              token.has_expiration_seconds() ? fmt::to_string(token.expiration_seconds()) : "null");
   }
 }
 
@@ -315,7 +315,7 @@ void describe_phase(Description& out, corev1::Pod pod, WallTime now) {
     out.field(0, "Status",
               "Terminating (lasts " + api::age_of(metadata.deletion_timestamp(), now) + ")");
     out.field(0, "Termination Grace Period",
-              std::to_string(metadata.deletion_grace_period_seconds()) + "s");
+              fmt::format("{}s", metadata.deletion_grace_period_seconds()));
   } else {
     out.field(0, "Status", pod.status().phase());
   }
@@ -344,7 +344,7 @@ void describe_pod(Description& out, corev1::Pod pod, WallTime now) {
   const auto spec = pod.spec();
   const auto status = pod.status();
   describe_name(out, pod);
-  if (spec.has_priority()) out.field(0, "Priority", std::to_string(spec.priority()));
+  if (spec.has_priority()) out.field(0, "Priority", fmt::to_string(spec.priority()));
   field_if_set(out, 0, "Priority Class Name", spec.priority_class_name());
   field_if_set(out, 0, "Runtime Class Name", spec.runtime_class_name());
   field_if_set(out, 0, "Service Account", spec.service_account_name());

@@ -8,7 +8,7 @@ namespace skiff::kubectl {
 namespace {
 
 std::string number_or_unset(bool is_set, std::int64_t number, const char* unit = "") {
-  return is_set ? std::to_string(number) + unit : "<unset>";
+  return is_set ? fmt::format("{}{}", number, unit) : "<unset>";
 }
 
 void describe_job_status(Description& out, api::batchv1::Job job) {
@@ -40,13 +40,13 @@ void describe_job(Description& out, api::batchv1::Job job) {
   out.field(0, "Selector", selector_text(spec.selector()));
   describe_labels_and_annotations(out, job);
   describe_controller(out, job);
-  out.field(0, "Parallelism", std::to_string(spec.parallelism()));
+  out.field(0, "Parallelism", fmt::to_string(spec.parallelism()));
   out.field(0, "Completions", number_or_unset(spec.has_completions(), spec.completions()));
   out.field(0, "Completion Mode", spec.completion_mode().str());
   out.field(0, "Suspend", spec.suspend() ? "true" : "false");
-  out.field(0, "Backoff Limit", std::to_string(spec.backoff_limit()));
+  out.field(0, "Backoff Limit", fmt::to_string(spec.backoff_limit()));
   if (spec.has_ttl_seconds_after_finished()) {
-    out.field(0, "TTL Seconds After Finished", std::to_string(spec.ttl_seconds_after_finished()));
+    out.field(0, "TTL Seconds After Finished", fmt::to_string(spec.ttl_seconds_after_finished()));
   }
   describe_job_status(out, job);
   describe_template(out, spec.template_());
@@ -61,8 +61,8 @@ void describe_cron_job(Description& out, api::batchv1::CronJob cron) {
   out.field(0, "Suspend", spec.suspend() ? "True" : "False");
   out.field(0, "Time Zone", spec.has_time_zone() ? spec.time_zone() : "<unset>");
   out.field(0, "Successful Job History Limit",
-            std::to_string(spec.successful_jobs_history_limit()));
-  out.field(0, "Failed Job History Limit", std::to_string(spec.failed_jobs_history_limit()));
+            fmt::to_string(spec.successful_jobs_history_limit()));
+  out.field(0, "Failed Job History Limit", fmt::to_string(spec.failed_jobs_history_limit()));
   out.field(
       0, "Starting Deadline Seconds",
       number_or_unset(spec.has_starting_deadline_seconds(), spec.starting_deadline_seconds(), "s"));
@@ -107,7 +107,7 @@ void describe_stateful_set(Description& out, api::appsv1::StatefulSet set, const
             fmt::format("{} desired | {} total", spec.replicas(), set.status().replicas()));
   out.field(0, "Update Strategy", spec.update_strategy().type());
   if (const auto rolling = spec.update_strategy().rolling_update(); rolling.has_partition()) {
-    out.field(1, "Partition", std::to_string(rolling.partition()));
+    out.field(1, "Partition", fmt::to_string(rolling.partition()));
     if (rolling.has_max_unavailable()) {
       out.field(1, "MaxUnavailable", text_of(rolling.max_unavailable()));
     }

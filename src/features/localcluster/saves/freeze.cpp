@@ -21,7 +21,7 @@ namespace {
 
 // Whether no thread of the process can still change a file.
 bool is_suspended(pid_t pid) {
-  const std::string tasks = "/proc/" + std::to_string(pid) + "/task/";
+  const std::string tasks = fmt::format("/proc/{}/task/", pid);
   std::vector<std::string> threads;
   sys::real_system().list_directory(tasks.c_str(), threads);
   return std::ranges::all_of(threads, [&](const std::string& thread) {
@@ -34,7 +34,7 @@ bool is_suspended(pid_t pid) {
 
 // A process cannot stop while it waits for this server, which changes only the host's files.
 bool serves_squash_mount(pid_t pid) {
-  const Result<std::string> name = files::read("/proc/" + std::to_string(pid) + "/comm");
+  const Result<std::string> name = files::read(fmt::format("/proc/{}/comm", pid));
   return name && *name == kSquashProcessName + std::string("\n");
 }
 
@@ -134,8 +134,9 @@ Result<void> while_frozen(const cmdutil::LocalCluster& cluster,
     return unavailable("failed to suspend the cluster; run skiff resume " + cluster.name());
   }
   if (running == 0) return work();
-  return Error{Code::timeout, "failed to suspend process " + std::to_string(running) +
-                                  "; run skiff stop " + cluster.name() + " and try again"};
+  return Error{Code::timeout,
+               fmt::format("failed to suspend process {}; run skiff stop {} and try again", running,
+                           cluster.name())};
 }
 
 }  // namespace skiff::localcluster

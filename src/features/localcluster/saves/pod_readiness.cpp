@@ -1,11 +1,11 @@
 #include "saves/pod_readiness.hpp"
 
-#include <cstdio>
 #include <set>
 
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/discovery.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 
@@ -59,12 +59,11 @@ Task<Result<void>> wait_for_pods(Env env, cmdutil::LocalCluster cluster, PodName
     const Result<PodProgress> progress = co_await read_progress(client.get(), &pods);
     const Duration waited = env.clock->now() - start;
     if (progress && progress->waiting.empty()) {
-      std::printf("%zu pod%s ready, after another %.2f s.\n", progress->ready,
-                  progress->ready == 1 ? " is" : "s are",
-                  std::chrono::duration<double>(waited).count());
+      print_out("{} pod{} ready, after another {:.2f} s.\n", progress->ready,
+                progress->ready == 1 ? " is" : "s are",
+                std::chrono::duration<double>(waited).count());
       if (progress->failed.empty()) co_return Result<void>();
-      std::printf("These pods do not restart, and have failed: %s\n",
-                  join(progress->failed, ", ").c_str());
+      print_out("These pods do not restart, and have failed: {}\n", join(progress->failed, ", "));
       co_return Result<void>();
     }
     // Requests fail for a moment if another command resets the cluster.

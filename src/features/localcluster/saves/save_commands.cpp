@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <cstdio>
 
 #include "commands.hpp"
 #include "node_config.hpp"
@@ -17,6 +16,7 @@
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -66,8 +66,7 @@ Result<cmdutil::LocalCluster> existing_cluster(const std::string& name) {
 
 void report_omitted(const CopiedSettings& copy) {
   if (copy.omitted.empty()) return;
-  std::printf("The copy does not have these flags of the original: %s.\n",
-              join(copy.omitted, ", ").c_str());
+  print_out("The copy does not have these flags of the original: {}.\n", join(copy.omitted, ", "));
 }
 
 // Puts the state that a copy of `cluster` starts from into kStagedSave.
@@ -76,12 +75,11 @@ Result<SavedCluster> stage_copy_of(const cmdutil::LocalCluster& cluster, const S
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   if (a.current || !has_save(cluster)) {
-    std::printf("Copying \"%s\" as it is now.\n", cluster.name().c_str());
+    print_out("Copying \"{}\" as it is now.\n", cluster.name());
     return SavedCluster::capture(cluster, staging, staging.file(kStagedSave));
   }
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
-  std::printf("Copying \"%s\" as it was saved at %s.\n", cluster.name().c_str(),
-              format_time(saved.time).c_str());
+  print_out("Copying \"{}\" as it was saved at {}.\n", cluster.name(), format_time(saved.time));
   SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
   return saved;
 }
@@ -97,11 +95,11 @@ Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
     if (!a.allow_host_paths && is_node_system_file(entry.path)) return false;
     const bool is_whiteout = S_ISCHR(entry.mode) && entry.device == makedev(0, 0);
     if ((S_ISCHR(entry.mode) || S_ISBLK(entry.mode)) && !is_whiteout) {
-      std::fprintf(stderr, "warning: skipping the device %s\n", entry.path.c_str());
+      print_err("warning: skipping the device {}\n", entry.path);
       return false;
     }
     if (!adapt_xattrs(entry, rootless)) {
-      std::fprintf(stderr, "warning: skipping privileged attributes of %s\n", entry.path.c_str());
+      print_err("warning: skipping privileged attributes of {}\n", entry.path);
     }
     return true;
   };
@@ -156,9 +154,9 @@ Result<int> save_cluster(const SaveArguments& a) {
   SKIFF_CHECK(saved.write());
   SKIFF_CHECK(staging.install(kSaveDirectory, cluster.file(kSaveDirectory)));
   const char* name = cluster.name().c_str();
-  std::printf(
-      "Cluster \"%s\" is saved%s, after %.2f s.\nReturn to it: skiff reset %s    Copy it: skiff "
-      "clone %s NAME\n",
+  print_out(
+      "Cluster \"{}\" is saved{}, after {:.2f} s.\n"
+      "Return to it: skiff reset {}    Copy it: skiff clone {} NAME\n",
       name, replaces ? " in place of its earlier save" : "",
       std::chrono::duration<double>(clock.now() - start).count(), name, name);
   return 0;
@@ -185,7 +183,7 @@ Result<void> remove_outdated_context(const cmdutil::AddedContext& added, std::in
   config.users().erase_if(is_other);
   config.clear_contexts();
   const auto cluster = config.view().clusters()[0].cluster();
-  if (!cluster.server().ends_with(":" + std::to_string(port))) return {};
+  if (!cluster.server().ends_with(fmt::format(":{}", port))) return {};
   return cmdutil::unmerge_kubeconfig(added, outdated);
 }
 
@@ -211,7 +209,7 @@ Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
     if (old.has_keys) return installed;
     for (const cmdutil::AddedContext& added : current.contexts) {
       const Result<void> removed = remove_outdated_context(added, current.port);
-      if (!removed) std::fprintf(stderr, "warning: %s\n", removed.error().message.c_str());
+      if (!removed) print_err("warning: {}\n", removed.error().message);
     }
     return installed;
   };
@@ -221,8 +219,7 @@ Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
                                             "; the cluster is stopped, and skiff " + "start " +
                                             cluster.name() + " starts it with its data"};
   }
-  std::printf("Discarded all changes to \"%s\" since %s.\n", cluster.name().c_str(),
-              format_time(saved.time).c_str());
+  print_out("Discarded all changes to \"{}\" since {}.\n", cluster.name(), format_time(saved.time));
   return replaced;
 }
 
@@ -287,7 +284,7 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cmdutil::LocalCluster& ta
                    "these pods exceed the baseline Pod Security level, and could reach the host: " +
                        join(pods, ", ") + "; pass --allow-host-paths if you trust the file"};
     }
-    std::printf(
+    print_out(
         "Its nodes do not share the host's files, get new root file systems, and run only baseline "
         "pods; --allow-host-paths changes that.\n");
   }
@@ -356,9 +353,10 @@ Result<int> export_cluster(const SaveArguments& a) {
   SKIFF_CHECK(file.commit());
   report_omitted(copy);
   const bool looks_like_name = path.find_first_of("./") == std::string::npos;
-  std::printf(
-      "Wrote %s, with the cluster's Secrets in the clear.\nStart it: skiff clone %s%s NAME\n",
-      path.c_str(), looks_like_name ? "./" : "", path.c_str());
+  print_out(
+      "Wrote {}, with the cluster's Secrets in the clear.\n"
+      "Start it: skiff clone {}{} NAME\n",
+      path, looks_like_name ? "./" : "", path);
   return 0;
 }
 

@@ -3,8 +3,6 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include <cstdio>
-
 #include "host_ports.hpp"
 #include "saves/cluster_root.hpp"
 #include "saves/freeze.hpp"
@@ -13,6 +11,7 @@
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/keys.hpp"
@@ -110,7 +109,7 @@ Result<SavedCluster> SavedCluster::capture(const cmdutil::LocalCluster& cluster,
   SKIFF_TRY(out.settings, cluster.settings());
   SKIFF_CHECK(check_can_be_saved(cluster, out.settings));
   std::vector<std::string>& ports = out.settings.original_registry_ports;
-  const std::string port = std::to_string(out.settings.registry_port);
+  const std::string port = fmt::to_string(out.settings.registry_port);
   if (std::ranges::count(ports, port) == 0) ports.push_back(port);
   const std::string database = staging.file("database");
   SKIFF_CHECK(while_frozen(cluster, [&] {
@@ -182,8 +181,7 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
 Result<CarriedOver> carry_over(const cmdutil::LocalCluster& cluster, const std::string& staged) {
   const std::string server_dir = cluster.file("node-1");
   const bool keeps_keys = has_usable_keys(server_dir + "/pki");
-  if (!keeps_keys)
-    std::fputs("warning: the cluster's keys are damaged; creating new ones\n", stderr);
+  if (!keeps_keys) print_err("warning: the cluster's keys are damaged; creating new ones\n");
   const auto kept = [&](const sys::TreeEntry& entry) {
     const bool is_key =
         entry.path == "kubeconfig" || entry.path == "pki" || entry.path.starts_with("pki/");

@@ -52,7 +52,7 @@ Task<Result<void>> open_tunnel(Stream* stream, Url url, std::string authorizatio
   const bool is_http = next_token(line, ' ').starts_with("HTTP/1.");
   const int status = is_http ? parse_integer<int>(line.substr(0, 3)).value_or(0) : 0;
   if (status / 100 == 2) co_return Result<void>();
-  std::string message = "CONNECT failed with status " + std::to_string(status);
+  std::string message = fmt::format("CONNECT failed with status {}", status);
   if (status == 407) message += "; check the user and password in HTTPS_PROXY";
   co_return Error{Code::unavailable, std::move(message)};
 }
@@ -142,7 +142,7 @@ void Pool::release_connection(const std::string& origin, std::unique_ptr<Stream>
 Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
   if (is_numeric(url.host)) co_return resolve(url.host, url.port);
   co_return co_await lookups.run(
-      url.host + ":" + std::to_string(url.port), IsolatedCalls::kNoLimit,
+      fmt::format("{}:{}", url.host, url.port), IsolatedCalls::kNoLimit,
       [host = url.host, port = url.port] { return resolve(host, port); });
 }
 
@@ -348,7 +348,7 @@ Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest reque
 
 Task<Result<std::unique_ptr<RequestStream>>> begin_request(Client* client, ClientRequest request,
                                                            std::optional<std::size_t> length) {
-  request.headers.set(kBodyFollows, length ? std::to_string(*length) : "");
+  request.headers.set(kBodyFollows, length ? fmt::to_string(*length) : "");
   auto begun = co_await client->stream(std::move(request));
   if (!begun) co_return begun.error();
   co_return std::unique_ptr<RequestStream>(static_cast<RequestStream*>(begun->release()));

@@ -385,7 +385,7 @@ OutgoingFields request_fields(const Url& url, const ClientRequest& request,
   for (const Headers::Field& f : request.headers) {
     if (!iequals(f.name, "Host")) out.add(f.name, f.value);
   }
-  if (length > 0U) out.add("content-length", std::to_string(*length));
+  if (length > 0U) out.add("content-length", fmt::to_string(*length));
   return out;
 }
 

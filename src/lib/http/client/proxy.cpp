@@ -33,7 +33,7 @@ bool matches_entry(std::string_view entry, std::string_view host, std::uint16_t 
   if (const auto entry_address = unmapped_address(entry)) return entry_address == address;
   const std::size_t colon = entry.rfind(':');
   if (colon != std::string_view::npos && !entry.ends_with(']')) {
-    if (entry.substr(colon + 1) != std::to_string(port)) return false;
+    if (entry.substr(colon + 1) != fmt::to_string(port)) return false;
     entry = entry.substr(0, colon);
   }
   if (address) return unmapped_address(trim(entry, "[]")) == address;

@@ -152,8 +152,7 @@ Task<Result<std::string>> ResponseReader::read_all(std::size_t limit) {
     SKIFF_CO_CHECK(parse(read));
   }
   if (parser_->body().size() > limit) {
-    co_return Error{Code::too_large,
-                    "the response is longer than " + std::to_string(limit) + " bytes"};
+    co_return Error{Code::too_large, fmt::format("the response is longer than {} bytes", limit)};
   }
   co_return std::exchange(parser_->body(), std::string());
 }

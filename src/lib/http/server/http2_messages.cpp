@@ -96,12 +96,12 @@ const std::vector<nghttp2_nv>& OutgoingFields::list() {
 OutgoingFields response_fields(int status, const Headers& headers,
                                std::optional<std::size_t> length, std::string_view date) {
   OutgoingFields fields;
-  fields.add(":status", std::to_string(status));
+  fields.add(":status", fmt::to_string(status));
   fields.add("date", date);
   for (const Headers::Field& f : headers) {
     if (!omitted(f.name)) fields.add(f.name, f.value);
   }
-  if (length) fields.add("content-length", std::to_string(*length));
+  if (length) fields.add("content-length", fmt::to_string(*length));
   return fields;
 }
 

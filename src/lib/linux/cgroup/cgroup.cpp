@@ -151,7 +151,7 @@ Result<void> CgroupsImpl::move_to_leaf(const std::string& group) {
   if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + leaf);
   SKIFF_TRY(std::string list, read(group + "/cgroup.procs"));
   for (pid_t pid : parse_pids(list)) {
-    r = system_.write_file((leaf + "/cgroup.procs").c_str(), std::to_string(pid));
+    r = system_.write_file((leaf + "/cgroup.procs").c_str(), fmt::to_string(pid));
     if (r < 0 && r != -ESRCH) return errno_error(-r, "failed to move a process to " + leaf);
   }
   return {};
@@ -267,9 +267,11 @@ Result<void> CgroupsImpl::kill(const std::string& group) {
   }
   SKIFF_TRY(auto pids, processes(group));
   if (pids.empty()) return {};
-  return Error{Code::unavailable,
-               "process " + std::to_string(pids.front()) +
-                   " did not exit after SIGKILL: it is blocked in the kernel; see /proc/PID/stack"};
+  return Error{
+      Code::unavailable,
+      fmt::format(
+          "process {} did not exit after SIGKILL: it is blocked in the kernel; see /proc/PID/stack",
+          pids.front())};
 }
 
 Result<void> CgroupsImpl::remove_tree(const std::string& directory) {

@@ -30,7 +30,7 @@ std::uint64_t cpu_weight(const CgroupLimits& limits) {
   return static_cast<std::uint64_t>(std::ceil(std::pow(10.0, (bits - 1) * (bits + 126) / 612)));
 }
 
-std::string number_or_max(std::int64_t n) { return n < 0 ? "max" : std::to_string(n); }
+std::string number_or_max(std::int64_t n) { return n < 0 ? "max" : fmt::to_string(n); }
 
 std::uint64_t to_u64(std::string_view text) {
   std::uint64_t value = 0;
@@ -83,10 +83,10 @@ std::uint64_t keyed_value(std::string_view text, std::string_view key) {
 
 Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
                                   const CgroupLimits& limits) {
-  std::string period = std::to_string(limits.cpu_period_us ? limits.cpu_period_us : 100'000);
+  std::string period = fmt::to_string(limits.cpu_period_us ? limits.cpu_period_us : 100'000);
   if (unified) {
     if (limits.cpu_shares) {
-      SKIFF_CHECK(write(dir + "/cpu.weight", std::to_string(cpu_weight(limits))));
+      SKIFF_CHECK(write(dir + "/cpu.weight", fmt::to_string(cpu_weight(limits))));
     }
     if (limits.cpu_quota_us) {
       SKIFF_CHECK(write(dir + "/cpu.max", number_or_max(limits.cpu_quota_us) + " " + period));
@@ -94,12 +94,12 @@ Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
     return {};
   }
   if (limits.cpu_shares) {
-    SKIFF_CHECK(write(dir + "/cpu.shares", std::to_string(limits.cpu_shares)));
+    SKIFF_CHECK(write(dir + "/cpu.shares", fmt::to_string(limits.cpu_shares)));
   }
   if (limits.cpu_quota_us) {
     // Skip writing the default period of 100 ms, because the write is expensive.
     if (period != "100000") SKIFF_CHECK(write(dir + "/cpu.cfs_period_us", period));
-    SKIFF_CHECK(write(dir + "/cpu.cfs_quota_us", std::to_string(limits.cpu_quota_us)));
+    SKIFF_CHECK(write(dir + "/cpu.cfs_quota_us", fmt::to_string(limits.cpu_quota_us)));
   }
   return {};
 }
@@ -107,7 +107,7 @@ Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
 // Memory and swap together have a limit too, where swap is accounted; it is never below the memory
 // limit, so the order depends on the direction.
 Result<void> CgroupsImpl::set_memory_v1(const std::string& dir, std::int64_t bytes) {
-  std::string value = std::to_string(bytes);
+  std::string value = fmt::to_string(bytes);
   std::string memory = dir + "/memory.limit_in_bytes";
   std::string memsw = dir + "/memory.memsw.limit_in_bytes";
   int r = system_.write_file(memory.c_str(), value);
@@ -169,11 +169,11 @@ Result<void> CgroupsImpl::set_huge_pages(const std::string& group, const CgroupL
   for (const auto& [page, total_bytes] : sizes) {
     const unsigned shift = page >= 1 << 30 ? 30 : page >= 1 << 20 ? 20 : 10;
     const std::string file =
-        *dir + "/hugetlb." + std::to_string(page >> shift) + "KMG"[shift / 10 - 1] + "B";
+        fmt::format("{}/hugetlb.{}{}B", *dir, page >> shift, "KMG"[shift / 10 - 1]);
     const char* limit = layout_.unified() ? ".max" : ".limit_in_bytes";
     const auto page_limit = limits.huge_pages.find(page);
     const std::string bytes =
-        std::to_string(page_limit != limits.huge_pages.end() ? page_limit->second : 0);
+        fmt::to_string(page_limit != limits.huge_pages.end() ? page_limit->second : 0);
     SKIFF_CHECK(write(file + limit, bytes));
     // So that mmap fails, and not the first touch with SIGBUS. Since Linux 5.7.
     system_.write_file((file + ".rsvd" + limit).c_str(), bytes);
@@ -210,7 +210,7 @@ Result<void> CgroupsImpl::set_devices(const std::string& group,
   }
   SKIFF_CHECK(write(*dir + "/devices.deny", "a"));
   for (const auto& rule : rules) {
-    auto number = [](std::int64_t n) { return n < 0 ? "*" : std::to_string(n); };
+    auto number = [](std::int64_t n) { return n < 0 ? "*" : fmt::to_string(n); };
     std::string line(1, rule.type);
     if (rule.type != 'a') {
       line += " " + number(rule.major) + ":" + number(rule.minor) + " " + rule.access;

@@ -76,7 +76,7 @@ NodeUsage read_node_usage() {
 // "  eth0: 8 numbers for receiving, then 8 for transmitting" (proc_net(5))
 std::vector<InterfaceUsage> read_network_usage(int pid) {
   std::vector<InterfaceUsage> out;
-  const std::string text = read_or_empty("/proc/" + std::to_string(pid) + "/net/dev");
+  const std::string text = read_or_empty(fmt::format("/proc/{}/net/dev", pid));
   for (std::string_view line : split_nonempty(text, "\n")) {
     const std::string_view name = trim(next_token(line, ':'));
     const std::vector<std::string_view> columns = split_nonempty(line, " ");

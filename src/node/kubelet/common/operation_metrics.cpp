@@ -1,5 +1,7 @@
 #include "common/operation_metrics.hpp"
 
+#include <fmt/format.h>
+
 #include "common/api_types.hpp"
 #include "common/pod.hpp"
 
@@ -102,7 +104,7 @@ void count_terminated_container(const Env& env, corev1::Pod pod,
   add_to_counter(
       env, "kubelet_terminated_containers_total", "Number of containers that terminated.",
       {"container_type", "exit_code", "reason"},
-      {container_type(pod, status.config.name), std::to_string(status.exit_code), status.reason});
+      {container_type(pod, status.config.name), fmt::to_string(status.exit_code), status.reason});
 }
 
 void count_eviction(const Env& env, const std::string& signal) {

@@ -27,8 +27,7 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
     const std::string path = entry.path();
     const bool hidden = entry.path().filename().string().starts_with('.');
     if (hidden || ::lstat(path.c_str(), &info) != 0 || !S_ISSOCK(info.st_mode)) continue;
-    out[path] = std::to_string(info.st_ino) + "/" + std::to_string(info.st_ctim.tv_sec) + "." +
-                std::to_string(info.st_ctim.tv_nsec);
+    out[path] = fmt::format("{}/{}.{}", info.st_ino, info.st_ctim.tv_sec, info.st_ctim.tv_nsec);
   }
   return out;
 }

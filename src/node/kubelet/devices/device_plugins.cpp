@@ -237,9 +237,9 @@ std::optional<Rejection> DeviceManager::check_admission(corev1::Pod pod) const {
     const auto available = static_cast<std::int64_t>(available_devices(name, uid).size());
     if (!known || available >= count) continue;
     return Rejection{"UnexpectedAdmissionError",
-                     "Allocate failed due to requested number of devices unavailable for " + name +
-                         ". Requested: " + std::to_string(count) +
-                         ", Available: " + std::to_string(available) + ", which is unexpected"};
+                     fmt::format("Allocate failed due to requested number of devices unavailable "
+                                 "for {}. Requested: {}, Available: {}, which is unexpected",
+                                 name, count, available)};
   }
   return std::nullopt;
 }

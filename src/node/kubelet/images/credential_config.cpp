@@ -146,7 +146,7 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
     }
     std::size_t index = 0;
     for (const auto value : config.providers()) {
-      const std::string field = "providers[" + std::to_string(index++) + "]";
+      const std::string field = fmt::format("providers[{}]", index++);
       auto provider = read_provider(field, value, bin_dir);
       if (!provider) return annotate(provider.error(), file);
       const auto same = [&](const CredentialProvider& p) { return p.name == provider->name; };

@@ -38,7 +38,7 @@ std::string scope_of(CredentialProviderResponse response, const std::string& ima
 Result<Value> read_response(const CredentialProvider& provider, const sys::ProgramResult& result) {
   if (result.status != 0) {
     return Error{Code::unavailable,
-                 "exited with status " + std::to_string(result.status) + ": " + result.errors};
+                 fmt::format("exited with status {}: {}", result.status, result.errors)};
   }
   // Unparsable output may contain credentials, so keep it out of the error.
   auto response = api::parse_json(result.output);

@@ -98,8 +98,8 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::request_lay
   const std::vector<std::string> urls = self ? self->candidates(image) : std::vector<std::string>();
   for (const std::string& url : urls) {
     http::ClientRequest request;
-    request.url = url + "/images/layers/" + layer.diff_id + "/" + layer.digest +
-                  "?from=" + std::to_string(offset) + "&image=" + http::percent_encode(image);
+    request.url = fmt::format("{}/images/layers/{}/{}?from={}&image={}", url, layer.diff_id,
+                              layer.digest, offset, http::percent_encode(image));
     request.timeout = kResponseTimeout;
     auto response = co_await self->http_.stream(std::move(request));
     if (!response) {

@@ -56,7 +56,7 @@ std::string go_architecture(const std::string& machine) {
   return machine;
 }
 
-std::string in_kibibytes(std::int64_t bytes) { return std::to_string(bytes / 1024) + "Ki"; }
+std::string in_kibibytes(std::int64_t bytes) { return fmt::format("{}Ki", bytes / 1024); }
 
 // Returns `capacity` minus reservations and the eviction threshold.
 std::string allocatable_of(const std::string& capacity, const Options& options,
@@ -68,7 +68,7 @@ std::string allocatable_of(const std::string& capacity, const Options& options,
   const auto thresholds = parse_thresholds(options.eviction_hard);
   for (const Threshold& t : thresholds ? *thresholds : std::vector<Threshold>()) {
     if (resource != "memory" || t.signal != "memory.available" || t.fraction > 0) continue;
-    remaining = remaining - *Quantity::parse(std::to_string(t.quantity));
+    remaining = remaining - *Quantity::parse(fmt::to_string(t.quantity));
   }
   if (remaining.negative()) return "0";
   return resource == "memory" ? in_kibibytes(remaining.value()) : remaining.to_string();
@@ -147,16 +147,16 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
       images_(images),
       options_(options),
       machine_(read_machine(options.root_dir)) {
-  capacity_ = {{"cpu", std::to_string(machine_.cpus)},
+  capacity_ = {{"cpu", fmt::to_string(machine_.cpus)},
                {"memory", in_kibibytes(machine_.memory_bytes)},
                {"ephemeral-storage", in_kibibytes(machine_.disk_bytes)},
-               {"pods", std::to_string(options.max_pods)}};
+               {"pods", fmt::to_string(options.max_pods)}};
   for (const auto& [name, amount] : options.capacity) capacity_[name] = amount;
   // Reserve 10% of the disk, as upstream.
-  const std::string disk = std::to_string(machine_.disk_bytes / 10 * 9);
+  const std::string disk = fmt::to_string(machine_.disk_bytes / 10 * 9);
   allocatable_ = {{"cpu", allocatable_of(capacity_["cpu"], options, "cpu")},
                   {"ephemeral-storage", allocatable_of(disk, options, "ephemeral-storage")},
-                  {"pods", std::to_string(options.max_pods)}};
+                  {"pods", fmt::to_string(options.max_pods)}};
   std::int64_t without_huge_pages = Quantity::parse(capacity_["memory"])->value();
   for (const auto& [page, bytes] : sys::huge_pages(sys::real_system())) {
     const std::string name = "hugepages-" + api::Quantity::parse(in_kibibytes(page))->to_string();
@@ -217,8 +217,8 @@ void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
     status.allocatable().set(name, Value("0"));
   }
   for (const auto& [name, count] : extras.devices) {
-    status.capacity().set(name, Value(std::to_string(count.capacity)));
-    status.allocatable().set(name, Value(std::to_string(count.healthy)));
+    status.capacity().set(name, Value(fmt::to_string(count.capacity)));
+    status.allocatable().set(name, Value(fmt::to_string(count.healthy)));
   }
   if (extras.volumes_in_use.empty() && before.volumes_in_use().empty()) return;
   status.set_volumes_in_use(extras.volumes_in_use);

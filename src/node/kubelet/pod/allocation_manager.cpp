@@ -12,9 +12,8 @@ namespace {
 
 std::string shortage_message(const char* resource, std::int64_t requested, std::int64_t used,
                              std::int64_t capacity) {
-  return std::string("Node didn't have enough resource: ") + resource +
-         ", requested: " + std::to_string(requested) + ", used: " + std::to_string(used) +
-         ", capacity: " + std::to_string(capacity);
+  return fmt::format("Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}",
+                     resource, requested, used, capacity);
 }
 
 }  // namespace

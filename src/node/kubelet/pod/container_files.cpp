@@ -1,5 +1,7 @@
 #include "pod/container_files.hpp"
 
+#include <fmt/format.h>
+
 #include <filesystem>
 
 #include "common/pod_files.hpp"
@@ -13,7 +15,7 @@ namespace fs = std::filesystem;
 
 std::string message_file(const std::string& pod_directory, const std::string& container,
                          std::int64_t attempt) {
-  return pod_directory + "/containers/" + container + "/" + std::to_string(attempt);
+  return fmt::format("{}/containers/{}/{}", pod_directory, container, attempt);
 }
 
 // Writes in place, because other containers may have the file mounted.

@@ -23,8 +23,7 @@ constexpr const char* kCreateError = "CreateContainerError";
 // "40s", "1m20s".
 std::string format_seconds(Duration d) {
   const auto s = std::chrono::duration_cast<std::chrono::seconds>(d).count();
-  return s >= 60 ? std::to_string(s / 60) + "m" + std::to_string(s % 60) + "s"
-                 : std::to_string(s) + "s";
+  return s >= 60 ? fmt::format("{}m{}s", s / 60, s % 60) : fmt::format("{}s", s);
 }
 
 std::size_t env_and_args_bytes(const runtime::ContainerConfig& config) {

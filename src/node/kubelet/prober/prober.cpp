@@ -207,8 +207,8 @@ Task<Result<void>> Prober::probe_exec(const ProbeTarget* target, api::corev1::Ex
   if (!result) {
     if (result.error().code == Code::timeout) {
       co_return unavailable(
-          "command timed out after " +
-          std::to_string(std::chrono::duration_cast<std::chrono::seconds>(timeout).count()) + "s");
+          fmt::format("command timed out after {}s",
+                      std::chrono::duration_cast<std::chrono::seconds>(timeout).count()));
     }
     co_return inconclusive(result.error().message);
   }

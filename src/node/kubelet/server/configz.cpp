@@ -43,7 +43,7 @@ Value configz(const Options& o) {
       .set_cluster_domain(o.cluster_domain)
       .set_max_pods(o.max_pods)
       .set_pod_pids_limit(o.pod_pids_limit)
-      .set_container_log_max_size(std::to_string(o.log_max_bytes))
+      .set_container_log_max_size(fmt::to_string(o.log_max_bytes))
       .set_container_log_max_files(o.log_max_files)
       .set_image_gc_high_threshold_percent(o.image_gc_high)
       .set_image_gc_low_threshold_percent(o.image_gc_low);

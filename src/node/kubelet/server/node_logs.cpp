@@ -37,7 +37,7 @@ struct NodeLog {
 std::string directory_listing(int directory) {
   std::set<std::string> names;
   std::error_code ec;
-  const std::string path = "/proc/self/fd/" + std::to_string(directory);
+  const std::string path = fmt::format("/proc/self/fd/{}", directory);
   for (const auto& entry : std::filesystem::directory_iterator(path, ec)) {
     const bool is_subdirectory = std::filesystem::is_directory(entry.symlink_status(ec));
     names.insert(http::percent_encode(entry.path().filename().string()) +
@@ -50,7 +50,7 @@ std::string directory_listing(int directory) {
 
 // Shorter than `count` at the end of the file.
 Result<std::string> read_log_chunk(const NodeLog& log, std::size_t offset, std::size_t count) {
-  const std::string path = "/proc/self/fd/" + std::to_string(log.file.get());
+  const std::string path = fmt::format("/proc/self/fd/{}", log.file.get());
   const UniqueFd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to open the log");
   return files::read_at(file.get(), offset, count, "the log");
@@ -94,15 +94,15 @@ Result<std::vector<std::string>> journal_filters(const http::Query& query) {
       const Result<WallTime> time = parse_time(value);
       if (!time) return invalid(name + ": expected an RFC 3339 time");
       const auto seconds = std::chrono::floor<std::chrono::seconds>(time->time_since_epoch());
-      out.push_back("--" + name.substr(0, 5) + "=@" + std::to_string(seconds.count()));
+      out.push_back(fmt::format("--{}=@{}", name.substr(0, 5), seconds.count()));
     } else if (name == "tailLines") {
       if (!number || *number < 0 || *number > kMaxJournalLines) {
         return invalid("tailLines: expected a number from 0 to 100000");
       }
-      out.push_back("--lines=" + std::to_string(*number));
+      out.push_back(fmt::format("--lines={}", *number));
     } else if (name == "boot") {
       if (!number || *number > 0) return invalid("boot: expected 0 or a negative number");
-      out.push_back("--boot=" + std::to_string(*number));
+      out.push_back(fmt::format("--boot={}", *number));
     } else if (name == "pattern") {
       out.push_back("--grep=" + value);
     } else if (name != "timeout") {  // which kubectl adds to every request

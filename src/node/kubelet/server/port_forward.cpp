@@ -39,7 +39,7 @@ Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query) {
       const std::size_t comma = std::min(list.find(','), list.size());
       SKIFF_TRY(const std::uint16_t port, parse_port(list.substr(0, comma)));
       if (ports.size() == kMaxPorts) {
-        return bad_request("at most " + std::to_string(kMaxPorts) + " ports can be forwarded");
+        return bad_request(fmt::format("at most {} ports can be forwarded", kMaxPorts));
       }
       ports.push_back(port);
       list.remove_prefix(std::min(comma + 1, list.size()));
@@ -120,7 +120,7 @@ Task<void> PortForward::open(const Channels::Event* event) {
   std::string request(headers.get("requestID"));
   // Old clients send no request ID and open the error stream first.
   if (request.empty()) {
-    request = "#" + std::to_string(type == "error" ? event->channel : event->channel - 2);
+    request = fmt::format("#{}", type == "error" ? event->channel : event->channel - 2);
   }
   if (request.size() > kMaxRequestIdBytes) {
     co_return co_await refuse(event->channel, "the request ID is too long");
@@ -169,9 +169,8 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
     co_await race(std::move(responding), std::move(requesting));
   } else {
     // A broken link ends serve(), and leaves no client to tell.
-    (void)co_await link_->write(errors, "error forwarding port " +
-                                            std::to_string(connection->port) +
-                                            " to pod: " + dialed.error().message);
+    (void)co_await link_->write(errors, fmt::format("error forwarding port {} to pod: {}",
+                                                    connection->port, dialed.error().message));
   }
   connection->from_client.close();
   connected_.erase(data);

@@ -25,7 +25,7 @@ CommandStatus status_of(std::string_view result) {
 
 CommandStatus exit_status(int code) {
   if (code == 0) return status_of("Success");
-  const std::string number = std::to_string(code);
+  const std::string number = fmt::to_string(code);
   CommandStatus status = status_of("Failure");
   status.edit()
       .set_message("command terminated with non-zero exit code: exit status " + number)

@@ -100,7 +100,7 @@ std::string log_directory_name(corev1::Pod pod) {
 }
 
 std::string container_log_name(const std::string& container, int attempt) {
-  return container + "/" + std::to_string(attempt) + ".log";
+  return fmt::format("{}/{}.log", container, attempt);
 }
 
 Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& options,
@@ -122,10 +122,10 @@ Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& op
     const HostName name = host_name_of(pod, options.cluster_domain);
     c.hostname = spec.set_hostname_as_fqdn() ? name.full() : name.host;
     if (c.hostname.size() > kMaxHostname) {
-      return invalid("failed to construct FQDN from pod hostname and cluster domain, FQDN " +
-                     c.hostname + " is too long (" + std::to_string(kMaxHostname) +
-                     " characters is the max, " + std::to_string(c.hostname.size()) +
-                     " characters requested)");
+      return invalid(
+          fmt::format("failed to construct FQDN from pod hostname and cluster domain, FQDN {} is "
+                      "too long ({} characters is the max, {} characters requested)",
+                      c.hostname, kMaxHostname, c.hostname.size()));
     }
   }
   for (const auto list : {spec.init_containers(), spec.containers()}) {

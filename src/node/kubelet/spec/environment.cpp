@@ -27,16 +27,16 @@ void add_service(Environment& env, corev1::Service service) {
   const auto ports = service.spec().ports();
   env.put(prefix + "_SERVICE_HOST", ip);
   if (ports.empty()) return;
-  env.put(prefix + "_SERVICE_PORT", std::to_string(ports[0].port()));
+  env.put(prefix + "_SERVICE_PORT", fmt::to_string(ports[0].port()));
   for (const auto p : ports) {
     if (p.name().empty()) continue;
-    env.put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), std::to_string(p.port()));
+    env.put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), fmt::to_string(p.port()));
   }
   const std::string host = bracket_host(ip);
   for (std::size_t i = 0; i < ports.size(); ++i) {
     const std::string protocol = ports[i].protocol().empty() ? "TCP" : ports[i].protocol().str();
     const std::string scheme = lower(protocol);
-    const std::string number = std::to_string(ports[i].port());
+    const std::string number = fmt::to_string(ports[i].port());
     const std::string url = scheme + "://" + host + ":" + number;
     const std::string port_prefix = prefix + "_PORT_" + number + "_" + protocol;
     if (i == 0) env.put(prefix + "_PORT", url);
@@ -257,10 +257,10 @@ Result<std::string> downward_resource(corev1::Pod pod, const std::string& contai
   SKIFF_TRY(const auto divisor, api::Quantity::parse(given.empty() || given == "0" ? "1" : given));
   const std::int64_t milli_divisor = std::max<std::int64_t>(1, divisor.milli_value());
   if (resource_name == "cpu") {
-    return std::to_string((quantity.milli_value() + milli_divisor - 1) / milli_divisor);
+    return fmt::to_string((quantity.milli_value() + milli_divisor - 1) / milli_divisor);
   }
   const std::int64_t unit = std::max<std::int64_t>(1, divisor.value());
-  return std::to_string((quantity.value() + unit - 1) / unit);
+  return fmt::to_string((quantity.value() + unit - 1) / unit);
 }
 
 namespace {

@@ -71,7 +71,7 @@ Result<void> chown_tree(int parent, const std::string& name, const std::string& 
   if (!fd && errno == ENOENT) return {};
   struct stat status {};
   if (!fd || ::fstat(fd.get(), &status) != 0) return errno_error(errno, "stat " + path);
-  const std::string opened = "/proc/self/fd/" + std::to_string(fd.get());
+  const std::string opened = fmt::format("/proc/self/fd/{}", fd.get());
   const bool directory = S_ISDIR(status.st_mode);
   std::vector<std::string> names;
   if (const int r = directory ? sys::real_system().list_directory(opened.c_str(), names) : 0;

@@ -324,7 +324,7 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   const PodPtr pod = mount->pod;
   const std::int64_t group = fs_group_of(*pod);
   const bool by_driver = group >= 0 && driver->has_capability(CsiCapability::mount_group);
-  if (by_driver) mount->volume.capability.mount_group = std::to_string(group);
+  if (by_driver) mount->volume.capability.mount_group = fmt::to_string(group);
   if (mount->csi_driver->spec().pod_info_on_mount()) {
     Strings& context = mount->volume.volume_context;
     context["csi.storage.k8s.io/pod.name"] = pod->name();

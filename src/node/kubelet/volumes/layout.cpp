@@ -25,7 +25,7 @@ std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source) 
   std::int64_t size = pod_resources(pod).memory_limit_bytes;
   const auto limit = api::Quantity::parse(source.size_limit().as_string_or("0"));
   if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
-  return size > 0 ? "size=" + std::to_string(size) : "";
+  return size > 0 ? fmt::format("size={}", size) : "";
 }
 
 // `medium` is "HugePages-2Mi", or "HugePages" for a pod that asks for pages of one size.
@@ -38,8 +38,8 @@ Result<std::string> hugetlbfs_options(corev1::Pod pod, std::string_view medium) 
     const std::string size = name.substr(kResource.size());
     const auto page = api::Quantity::parse(size);
     if (!page || (!medium.empty() && medium != size)) continue;
-    candidates.push_back("mode=0777,pagesize=" + std::to_string(page->value()) +
-                         ",size=" + std::to_string(amount.value()));
+    candidates.push_back(
+        fmt::format("mode=0777,pagesize={},size={}", page->value(), amount.value()));
   }
   if (candidates.size() == 1) return candidates.front();
   return invalid(

@@ -89,7 +89,7 @@ Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point) {
   if (result->status == 0) return {};
   return Error{Code::unavailable,
                "mount " + source + ": " +
-                   (result->errors.empty() ? "exit status " + std::to_string(result->status)
+                   (result->errors.empty() ? fmt::format("exit status {}", result->status)
                                            : result->errors)};
 }
 

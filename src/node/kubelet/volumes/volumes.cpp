@@ -422,7 +422,7 @@ Task<Result<void>> VolumeManager::add_token(PodPtr pod,
   const std::string& audience = source.audience();
   const std::string& path = source.path();
   const std::int64_t seconds = source.has_expiration_seconds() ? source.expiration_seconds() : 3600;
-  const std::string key = std::to_string(seconds) + "/" + audience + "//" + path;
+  const std::string key = fmt::format("{}/{}//{}", seconds, audience, path);
   Token token = tokens_[pod->uid()][key];
   if (token.token.empty() || token.renew_at <= env_.clock->now() ||
       offset_changed(*env_.clock, token.clock_offset)) {

@@ -56,8 +56,9 @@ Result<std::vector<Mount>> make_anonymous_volumes(const ContainerContext& s,
                                                   const std::vector<Mount>& mounts) {
   constexpr std::size_t max_volumes = 256;
   if (s.config.image_config.volumes.size() > max_volumes) {
-    return Error{Code::invalid, "failed to use the image: it has more than " +
-                                    std::to_string(max_volumes) + " VOLUME paths"};
+    return Error{
+        Code::invalid,
+        fmt::format("failed to use the image: it has more than {} VOLUME paths", max_volumes)};
   }
   std::map<std::string, std::vector<std::string>> volumes;  // sorted, so parents come first
   for (const auto& path : s.config.image_config.volumes) {
@@ -76,7 +77,7 @@ Result<std::vector<Mount>> make_anonymous_volumes(const ContainerContext& s,
     provided.push_back(volume.first);
     Mount& m = out.emplace_back();
     m.container_path = volume.first;
-    m.host_path = s.layout.layer(s.id) + "/volumes/" + std::to_string(out.size());
+    m.host_path = fmt::format("{}/volumes/{}", s.layout.layer(s.id), out.size());
     SKIFF_CHECK(copy_layers(volume.second, m.host_path));
   }
   return out;
@@ -163,7 +164,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   in.netns_path = s.layout.netns(s.sandbox_id);
   // Other programs remove pins, as k3s' uninstall script does. The shim is in the same namespace.
   if (!sys::is_namespace(in.netns_path)) {
-    in.netns_path = "/proc/" + std::to_string(s.shim_pid) + "/ns/net";
+    in.netns_path = fmt::format("/proc/{}/ns/net", s.shim_pid);
   }
   if (s.sandbox.user_namespace) in.userns_path = s.layout.userns_path(s.sandbox_id);
   in.shim_pid = s.shim_pid;

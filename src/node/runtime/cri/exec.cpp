@@ -158,7 +158,7 @@ Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
   started.shim = sandbox->shim;
   if (!started.shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
   auto request = started.shim->next_request();
-  started.exec_id = std::to_string(request);
+  started.exec_id = fmt::to_string(request);
   started.exit_status = started.shim->expect_exec(started.exec_id);
   ScopeExit kill_if_cancelled(
       [&] { kill_exec(*started.shim, started.exec_id, *started.exit_status); });
@@ -335,8 +335,8 @@ Task<Result<int>> RuntimeImpl::dial(std::string sandbox_id, std::uint16_t port) 
     last_error = errno_error(error, "connect");
   }
   last_error.code = Code::unavailable;
-  last_error.message = "failed to connect to localhost:" + std::to_string(port) +
-                       " inside the pod: " + last_error.message;
+  last_error.message =
+      fmt::format("failed to connect to localhost:{} inside the pod: {}", port, last_error.message);
   co_return last_error;
 }
 

@@ -59,7 +59,7 @@ Result<std::string> resolve_sub_path(const Mount& m) {
   UniqueFd fd(opened);
   std::string canonical;
   int r = sys::real_system().read_link(
-      AT_FDCWD, ("/proc/self/fd/" + std::to_string(fd.get())).c_str(), canonical);
+      AT_FDCWD, (fmt::format("/proc/self/fd/{}", fd.get())).c_str(), canonical);
   if (r < 0) return failed(r);
   return canonical;
 }

@@ -342,7 +342,7 @@ Task<Result<void>> RuntimeImpl::recover() {
       const int shim_pid = sandbox->status.shim_pid;
       if (shim_pid > 0 && !sandbox->status.netns_path.empty() &&
           !sys::is_namespace(sandbox->status.netns_path)) {
-        sandbox->status.netns_path = "/proc/" + std::to_string(shim_pid) + "/ns/net";
+        sandbox->status.netns_path = fmt::format("/proc/{}/ns/net", shim_pid);
       }
     }
     for (const auto& id : f.incomplete) {

@@ -71,7 +71,7 @@ void add_pod_network_sysctls(StepWriter& steps, const SandboxConfig& config) {
   if (config.user_namespace) return;  // as in containerd
   steps.begin(Step::write)
       .text("/proc/sys/net/ipv4/ping_group_range")
-      .text("0 " + std::to_string(last_gid));
+      .text(fmt::format("0 {}", last_gid));
 }
 
 Result<std::string> shim_plan(const SandboxContext& s) {
@@ -143,7 +143,7 @@ Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
   if (error_message.empty()) {
     error_message = WIFSIGNALED(status)
                         ? "the shim was killed by " + sys::signal_name(WTERMSIG(status))
-                        : "the shim exited with code " + std::to_string(WEXITSTATUS(status));
+                        : fmt::format("the shim exited with code {}", WEXITSTATUS(status));
   }
   const bool forbidden = WIFEXITED(status) && WEXITSTATUS(status) == kShimExitForbidden;
   return Error{forbidden ? Code::forbidden : Code::internal,
@@ -153,7 +153,7 @@ Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
 Result<void> mount_shm(const SandboxContext& s, const std::string& dir) {
   std::string shm = dir + "/shm";
   SKIFF_CHECK(make_directories(shm, 01777));
-  std::string options = "mode=1777,size=" + std::to_string(s.config.shm_size_bytes);
+  std::string options = fmt::format("mode=1777,size={}", s.config.shm_size_bytes);
   int r = sys::real_system().mount("shm", shm.c_str(), "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC,
                                    options.c_str());
   if (r < 0) return errno_error(-r, "failed to mount the pod's /dev/shm");

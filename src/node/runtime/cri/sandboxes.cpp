@@ -59,9 +59,7 @@ Result<void> validate_sandbox_config(const SandboxConfig& config) {
 
 std::string cgroup_name(std::string_view state_dir) {
   if (state_dir == "/run/skiff") return "skiff";
-  char name[16];
-  std::snprintf(name, sizeof name, "skiff-%08x", fnv1a_32(state_dir));
-  return name;
+  return fmt::format("skiff-{:08x}", fnv1a_32(state_dir));
 }
 
 Result<std::unique_ptr<Runtime>> make_runtime(Env env, RuntimeOptions options) {

@@ -31,7 +31,7 @@ Result<void> ShimClient::connect(const std::string& directory) {
   if (!dir) return errno_error(errno, "failed to open " + directory);
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
-  std::string path = "/proc/self/fd/" + std::to_string(dir.get()) + "/shim.sock";
+  std::string path = fmt::format("/proc/self/fd/{}/shim.sock", dir.get());
   std::memcpy(address.sun_path, path.data(), path.size());
   UniqueFd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (!fd || ::connect(fd.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) {
@@ -112,8 +112,9 @@ Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, st
   if (!connected_) co_return Error{Code::unavailable, "the pod's shim has exited"};
   // The shim would close the connection, which stops the whole pod.
   if (frame.size() > protocol::max_frame) {
-    co_return Error{Code::too_large, "the command, environment and mounts together exceed " +
-                                         std::to_string(protocol::max_frame >> 20U) + " MiB"};
+    co_return Error{Code::too_large,
+                    fmt::format("the command, environment and mounts together exceed {} MiB",
+                                protocol::max_frame >> 20U)};
   }
   const ScopeExit forget([&] { pending_.erase(request); });
   pending_[request] = pending;

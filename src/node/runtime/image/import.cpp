@@ -166,7 +166,7 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
   const std::string prefix = path + " #";
   SKIFF_CO_CHECK(co_await state->imports.drain(prefix, kOpenTimeout));
   SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file,
-               co_await state->imports.run(prefix + std::to_string(++state->import_count),
+               co_await state->imports.run(fmt::format("{}{}", prefix, ++state->import_count),
                                            kOpenTimeout, std::move(open)));
   auto images = co_await state->import_fd(file->get(), std::move(name));
   if (!images) co_return annotate(images.error(), path);

@@ -125,7 +125,7 @@ Result<UnpackedLayer> parse_report(std::string_view report, int status) {
   return Error{Code::internal,
                "failed to unpack the layer: the process ended with " +
                    (WIFSIGNALED(status) ? sys::signal_name(WTERMSIG(status))
-                                        : "exit code " + std::to_string(WEXITSTATUS(status)))};
+                                        : fmt::format("exit code {}", WEXITSTATUS(status)))};
 }
 
 }  // namespace
@@ -166,7 +166,7 @@ Result<UnpackedLayer> unpack_layer_confined(const ByteSource& source, const std:
   UniqueFd output(ends[0]), child_output(ends[1]);
   std::vector<std::string> argv = {"skiff", "unpack-layer", jail};
   for (const auto n : {limits.layer_bytes, limits.layer_entries, limits.ratio, limits.path_bytes}) {
-    argv.push_back(std::to_string(n));
+    argv.push_back(fmt::to_string(n));
   }
   // Not /dev/null, whose owner and mode the child could change.
   const int stdio[3] = {child_input.get(), child_output.get(), child_input.get()};

@@ -1,6 +1,7 @@
 #include "remote/host_files.hpp"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <linux/openat2.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -25,7 +26,7 @@ Result<void> bind_by_descriptor(const std::string& source, const std::string& ta
     return errno_error(fd ? errno : -opened, "failed to open the subPath " + source);
   const int created = S_ISDIR(st.st_mode) ? ::mkdir(target.c_str(), 0700)
                                           : ::mknod(target.c_str(), S_IFREG | 0600, 0);
-  const std::string descriptor = "/proc/self/fd/" + std::to_string(fd.get());
+  const std::string descriptor = fmt::format("/proc/self/fd/{}", fd.get());
   if (created != 0 || ::mount(descriptor.c_str(), target.c_str(), nullptr, MS_BIND, nullptr) != 0)
     return errno_error(errno, "failed to mount the subPath " + source);
   return {};
@@ -40,7 +41,7 @@ Result<std::vector<Mount>> bind_sub_paths(const std::vector<Mount>& mounts,
   SKIFF_TRY(std::vector<Mount> out, resolve_mounts(mounts, canonical));
   for (std::size_t i = 0; i < out.size(); ++i) {
     if (out[i].sub_path.empty()) continue;
-    const std::string target = directory + "/" + std::to_string(i) + ".mount";
+    const std::string target = fmt::format("{}/{}.mount", directory, i);
     SKIFF_CHECK(make_directories(directory, 0700));
     SKIFF_CHECK(bind_by_descriptor(out[i].host_path, target));
     out[i].host_path = target;

@@ -78,8 +78,8 @@ v1::ContainerSecurity container_security(const ContainerConfig& config, const Sa
 
 // "2MB", as the kernel names its hugetlb files.
 std::string page_size_name(std::int64_t bytes) {
-  if (bytes >= 1 << 30) return std::to_string(bytes >> 30) + "GB";
-  return bytes >= 1 << 20 ? std::to_string(bytes >> 20) + "MB" : std::to_string(bytes >> 10) + "KB";
+  if (bytes >= 1 << 30) return fmt::format("{}GB", bytes >> 30);
+  return bytes >= 1 << 20 ? fmt::format("{}MB", bytes >> 20) : fmt::format("{}KB", bytes >> 10);
 }
 
 // One unreadable object must not keep the others from being listed.

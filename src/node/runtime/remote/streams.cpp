@@ -62,8 +62,8 @@ Task<Result<void>> Session::connect(Env env, std::string url, const char* protoc
   request.headers.add("X-Stream-Protocol-Version", protocol);
   SKIFF_CO_TRY(const auto response, co_await client.stream(std::move(request)));
   if (response->status() != 101) {
-    co_return unavailable("the container runtime's streaming server answered with status " +
-                          std::to_string(response->status()));
+    co_return unavailable(fmt::format(
+        "the container runtime's streaming server answered with status {}", response->status()));
   }
   bytes = response->upgraded();
   link = http::spdy_client(env, bytes.get());
@@ -224,7 +224,7 @@ Task<Result<std::unique_ptr<Stream>>> open_command_stream(Env env, TaskGroup* ta
 
 Task<Result<int>> open_port_stream(Env env, TaskGroup* tasks, std::string url, std::uint16_t port) {
   const auto session = std::make_shared<Session>(env.executor);
-  session->headers.add("port", std::to_string(port));
+  session->headers.add("port", fmt::to_string(port));
   session->headers.add("requestid", "0");
   SKIFF_CO_CHECK(co_await session->connect(env, url, "portforward.k8s.io"));
   SKIFF_CO_TRY(UniqueFd socket, co_await session->open_socket("data"));

@@ -53,7 +53,7 @@ Result<void> systemctl(std::vector<std::string> arguments) {
 }
 
 std::string limit_text(std::int64_t limit) {
-  return limit < 0 ? "infinity" : std::to_string(limit);
+  return limit < 0 ? "infinity" : fmt::to_string(limit);
 }
 
 // Whole percents, rounded up as runc does for containers, because cgroup v1 refuses a container
@@ -161,7 +161,7 @@ class SystemdSlices final : public sys::Cgroups {
   }
 
   Result<std::string> cpu_weight(const std::string& group, std::uint64_t shares) const {
-    if (!layout().unified()) return "CPUShares=" + std::to_string(shares);
+    if (!layout().unified()) return fmt::format("CPUShares={}", shares);
     SKIFF_TRY(const std::string weight,
               files::read(entry(group).unified_directory + "/cpu.weight"));
     return "CPUWeight=" + std::string(trim(weight));

@@ -71,7 +71,7 @@ bool oom_killed(const std::string& file) {
 // The descendant of the v2 cgroup `directory` that the process is in, or else `directory`.
 std::string current_cgroup(pid_t pid, const std::string& directory) {
   std::string text;
-  sys::real_system().read_file(("/proc/" + std::to_string(pid) + "/cgroup").c_str(), text);
+  sys::real_system().read_file((fmt::format("/proc/{}/cgroup", pid)).c_str(), text);
   const std::string name = directory.substr(directory.rfind('/') + 1);
   const auto found = text.find(name + "/", ("\n" + text).find("\n0::"));
   if (name.empty() || found == std::string::npos) return directory;
@@ -215,7 +215,7 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
   Launch launch;
   launch.clone_flags = m.number(Tag::clone_flags);
   launch.cgroup_directory = m.text(Tag::cgroup_directory);
-  launch.pid_namespace = "/proc/" + std::to_string(c->pid) + "/ns/pid";
+  launch.pid_namespace = fmt::format("/proc/{}/ns/pid", c->pid);
   UniqueFd container_pidfd(sys::real_system().pidfd_open(c->pid));
   launch.container_pidfd = container_pidfd.get();
   launch.steps = m.text(Tag::steps);
@@ -346,13 +346,13 @@ void Shim::broadcast_exit(const Container& c) {
 
 // key=value lines; the message comes last and may have several.
 bool Shim::write_record(const Container& c, const char* name, bool ended) const {
-  std::string text = "pid=" + std::to_string(c.pid);
-  text += "\nstarted_at=" + std::to_string(c.started_at);
+  std::string text = fmt::format("pid={}", c.pid);
+  text += fmt::format("\nstarted_at={}", c.started_at);
   if (ended) {
-    text += "\nfinished_at=" + std::to_string(c.finished_at);
-    text += "\nexit_code=" + std::to_string(c.exit_code);
-    text += "\nsignal=" + std::to_string(c.signal);
-    text += "\noom=" + std::to_string(c.oom ? 1 : 0);
+    text += fmt::format("\nfinished_at={}", c.finished_at);
+    text += fmt::format("\nexit_code={}", c.exit_code);
+    text += fmt::format("\nsignal={}", c.signal);
+    text += fmt::format("\noom={}", c.oom ? 1 : 0);
     text += "\nmessage=" + c.message;
   }
   text += "\n";

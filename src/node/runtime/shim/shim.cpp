@@ -28,7 +28,7 @@ constexpr std::size_t max_clients = 16;
 
 void append_children(pid_t pid, std::vector<pid_t>& out) {
   sys::System& system = sys::real_system();
-  const std::string tasks = "/proc/" + std::to_string(pid) + "/task/";
+  const std::string tasks = fmt::format("/proc/{}/task/", pid);
   std::vector<std::string> threads;
   system.list_directory(tasks.c_str(), threads);  // empty if it has exited
   for (const std::string& thread : threads) {

@@ -179,8 +179,10 @@ int StepRunner::root_layers(StepFields& f) {
   if (!f.ok()) return -EBADMSG;
   int r = system_.mount_overlay(lower, upper, work, label, target);
   if (r == -E2BIG) {
-    error_ = "failed to mount the root file system: the image has too many layers (" +
-             std::to_string(lower.size()) + ") for this kernel; use Linux 6.8 or later";
+    error_ = fmt::format(
+        "failed to mount the root file system: the image has too many layers ({}) for this kernel; "
+        "use Linux 6.8 or later",
+        lower.size());
   }
   return r;
 }
@@ -306,7 +308,7 @@ bool StepRunner::protect_null_streams() {
     if (!null) {
       UniqueFd tree(system_.open_tree(AT_FDCWD, "/dev/null", OPEN_TREE_CLONE));
       if (tree && sys::set_detached_attributes(system_, tree, attributes(bind_read_only)) >= 0) {
-        const std::string path = "/proc/self/fd/" + std::to_string(tree.get());
+        const std::string path = fmt::format("/proc/self/fd/{}", tree.get());
         null = UniqueFd(system_.open_at(AT_FDCWD, path.c_str(), O_RDWR, 0, 0));
       }
     }

@@ -1,6 +1,7 @@
 #include "shim/step_runner.hpp"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <linux/filter.h>
 #include <linux/openat2.h>
 #include <sched.h>
@@ -37,7 +38,7 @@ bool StepRunner::run(std::string_view plan) {
       reread.number();
       error_.append(" ").append(reread.view());
     } else if (r == -ENOSYS) {
-      error_ += " " + std::to_string(static_cast<int>(step));
+      error_ += fmt::format(" {}", static_cast<int>(step));
     } else {
       StepFields reread(payload);
       auto subject = reread.view();
@@ -121,7 +122,7 @@ int StepRunner::apply_process_setting(Step step, StepFields& f) {
       return r == -EPERM ? 0 : r;  // raising needs CAP_SYS_RESOURCE: keep the current limit
     }
     case Step::oom_score_adj: {
-      std::string value = std::to_string(static_cast<std::int64_t>(f.number()));
+      std::string value = fmt::to_string(static_cast<std::int64_t>(f.number()));
       int r = system_.write_file("/proc/self/oom_score_adj", value);
       return r == -EACCES || r == -EPERM ? 0 : r;  // as above, for lowering
     }

@@ -1,5 +1,6 @@
 // User namespace steps (user_namespaces(7)): maps a pod's IDs to a range of host IDs.
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <linux/mount.h>
 #include <linux/securebits.h>
 #include <sched.h>
@@ -36,8 +37,8 @@ int StepRunner::create_userns(StepFields& f) {
   const pid_t holder = system_.fork_into(CLONE_NEWUSER | other_namespaces, -1, nullptr);
   if (holder == 0) wait_to_be_killed();
   if (holder < 0) return holder;
-  const std::string process = "/proc/" + std::to_string(holder);
-  const std::string map = "0 " + std::to_string(base) + " " + std::to_string(size);
+  const std::string process = fmt::format("/proc/{}", holder);
+  const std::string map = fmt::format("0 {} {}", base, size);
   int r = system_.write_file((process + "/uid_map").c_str(), map);
   if (r >= 0) r = system_.write_file((process + "/gid_map").c_str(), map);
   if (r >= 0) {

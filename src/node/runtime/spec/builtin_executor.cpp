@@ -367,7 +367,7 @@ class PlanCompiler {
     if (at == std::string::npos) return;
     if (context_.single_uid) options.replace(at, given.size(), "gid=0");
     if (userns_path_.empty()) return;
-    options.replace(at, given.size(), "gid=" + std::to_string(host_id_base_ + 5));
+    options.replace(at, given.size(), fmt::format("gid={}", host_id_base_ + 5));
   }
 
   Result<void> rlimit(const oci::Rlimit& limit) {

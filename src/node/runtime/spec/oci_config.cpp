@@ -155,7 +155,7 @@ std::vector<oci::Namespace> namespaces(const OciInputs& in) {
     out.push_back({type, std::move(path)});
   };
   auto namespace_path = [](int pid, const char* name) {
-    return "/proc/" + std::to_string(pid) + "/ns/" + name;
+    return fmt::format("/proc/{}/ns/{}", pid, name);
   };
   if (!in.userns_path.empty()) add("user", in.userns_path);
   add("mount");

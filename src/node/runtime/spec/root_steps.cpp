@@ -38,7 +38,7 @@ RootSource add_idmapped_root(StepWriter& steps, const RootSource& root,
   };
   steps.begin(Step::make_directory).text(scratch).number(owner_only);
   for (std::size_t i = 0; i < root.lower_dirs.size(); ++i) {
-    out.lower_dirs[i] = scratch + "/" + std::to_string(i);
+    out.lower_dirs[i] = fmt::format("{}/{}", scratch, i);
     map(root.lower_dirs[i], out.lower_dirs[i]);
   }
   const std::string writable = scratch + "/top";

@@ -115,9 +115,7 @@ Result<std::unique_ptr<Segments>> Segments::open(EntriesOptions options, Meter m
 }
 
 std::string Segments::path(std::uint64_t seq) const {
-  char name[17];
-  std::snprintf(name, sizeof name, "%016llx", static_cast<unsigned long long>(seq));
-  return options_.directory + "/" + std::string(kPrefix) + name;
+  return fmt::format("{}/{}{:016x}", options_.directory, kPrefix, seq);
 }
 
 Result<void> Segments::list() {

@@ -240,7 +240,7 @@ constexpr sqlite3_io_methods kMethods = {
 
 MeteredVfs::MeteredVfs(std::shared_ptr<DiskState> disk)
     : disk_(std::move(disk)),
-      name_("skiff-" + std::to_string(reinterpret_cast<std::uintptr_t>(this))),
+      name_(fmt::format("skiff-{}", reinterpret_cast<std::uintptr_t>(this))),
       real_(sqlite3_vfs_find(disk_->base_vfs.empty() ? nullptr : disk_->base_vfs.c_str())) {
   SKIFF_ASSERT(real_ != nullptr, "SQLite has no such VFS");
   vfs_ = *real_;

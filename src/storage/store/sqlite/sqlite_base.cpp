@@ -139,8 +139,7 @@ Result<Record> Connection::decode(const RawRecord& raw) {
   record.time = WallTime{std::chrono::microseconds(raw.time)};
   if (!decoded || checksum_of(raw) != raw.checksum) {
     const char* hint = (raw.flags & kXxh3) == 0 ? ", or has an unsupported pre-release format" : "";
-    return damaged("record " + std::to_string(item->modified) + " does not match its checksum" +
-                   hint);
+    return damaged(fmt::format("record {} does not match its checksum{}", item->modified, hint));
   }
   record.author = author_of(raw.author);
   if ((raw.flags & kEncrypted) != 0) {

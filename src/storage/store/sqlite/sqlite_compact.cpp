@@ -156,8 +156,7 @@ int SqliteFile::vacuum(RemainingWork& remaining) {
   vacuum_pages_ = std::clamp(vacuum_pages_, kMinVacuumPages, kMaxVacuumPages);
   vacuumed_pages_ += vacuum_pages_;
   const std::int64_t before = page_lookups();
-  const int code =
-      exec(("PRAGMA incremental_vacuum(" + std::to_string(vacuum_pages_) + ")").c_str());
+  const int code = exec((fmt::format("PRAGMA incremental_vacuum({})", vacuum_pages_)).c_str());
   const std::int64_t lookups = page_lookups() - before;
   if (lookups < kFewLookups) vacuum_pages_ *= 2;
   if (lookups > kManyLookups) vacuum_pages_ /= 2;

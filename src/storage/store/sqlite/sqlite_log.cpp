@@ -212,9 +212,8 @@ class SqliteLog final : public Log {
   }
 
   Error expired_error(Revision revision) const {
-    return {Code::expired, "revision " + std::to_string(revision) +
-                               " is too old: the oldest retained revision is " +
-                               std::to_string(compacted_.load())};
+    return {Code::expired, fmt::format("revision {} is too old: the oldest retained revision is {}",
+                                       revision, compacted_.load())};
   }
 
   using SearchPtr = std::shared_ptr<SqliteReader::Search>;

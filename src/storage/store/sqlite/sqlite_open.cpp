@@ -148,10 +148,10 @@ Result<void> SqliteFile::check_format(std::int64_t& format) {
   }
   if (format < kFormat) return obsolete_format(path());
   if (format > kFormat) {
-    return Error{Code::invalid, path() + " was written by a newer skiff (format " +
-                                    std::to_string(format) + "; this one reads up to " +
-                                    std::to_string(kFormat) +
-                                    "): use that version, or restore a snapshot made by this one"};
+    return Error{Code::invalid,
+                 fmt::format("{} was written by a newer skiff (format {}; this one reads up to "
+                             "{}): use that version, or restore a snapshot made by this one",
+                             path(), format, kFormat)};
   }
   return {};
 }
@@ -167,17 +167,15 @@ Result<void> SqliteFile::run_script(const std::string& sql, std::string_view ope
 Result<void> SqliteFile::create() {
   durable_revision_.remove();  // left by a previous database
   SKIFF_CHECK(run_script(
-      std::string("CREATE TABLE records(revision INTEGER PRIMARY KEY, previous INTEGER NOT NULL,"
-                  " created INTEGER NOT NULL, flags INTEGER NOT NULL, checksum INTEGER NOT NULL,"
-                  " key TEXT NOT NULL, attributes BLOB NOT NULL, value BLOB NOT NULL,"
-                  " time INTEGER NOT NULL, author TEXT NOT NULL);") +
-          kHistoryTable +
-          "CREATE TABLE mark(id INTEGER PRIMARY KEY CHECK(id=1), compacted INTEGER NOT NULL,"
-          " ceiling INTEGER NOT NULL, clean INTEGER NOT NULL, moved INTEGER NOT NULL,"
-          " history_bytes INTEGER NOT NULL, open INTEGER NOT NULL);"
-          "INSERT INTO mark VALUES(1, 0, 0, 1, 0, 0, 0);"
-          "PRAGMA application_id=" +
-          std::to_string(kApplicationId) + ";PRAGMA user_version=" + std::to_string(kFormat) + ";",
+      fmt::format(
+          "CREATE TABLE records(revision INTEGER PRIMARY KEY, previous INTEGER NOT NULL, created "
+          "INTEGER NOT NULL, flags INTEGER NOT NULL, checksum INTEGER NOT NULL, key TEXT NOT NULL, "
+          "attributes BLOB NOT NULL, value BLOB NOT NULL, time INTEGER NOT NULL, author TEXT NOT "
+          "NULL);{}CREATE TABLE mark(id INTEGER PRIMARY KEY CHECK(id=1), compacted INTEGER NOT "
+          "NULL, ceiling INTEGER NOT NULL, clean INTEGER NOT NULL, moved INTEGER NOT NULL, "
+          "history_bytes INTEGER NOT NULL, open INTEGER NOT NULL);INSERT INTO mark VALUES(1, 0, 0, "
+          "1, 0, 0, 0);PRAGMA application_id={};PRAGMA user_version={};",
+          kHistoryTable, kApplicationId, kFormat),
       "create"));
   sync_directory(path());
   return {};
@@ -237,7 +235,7 @@ Result<void> SqliteFile::load_metadata() {
   last_revision_ = std::max(newest, metadata_.reserved_revision);
   recovered_ = {last_revision_, metadata_.compacted, metadata_.clean ? 0 : last_revision_};
   const std::string tail =
-      "SELECT count(*) FROM records WHERE revision>" + std::to_string(metadata_.archived_revision);
+      fmt::format("SELECT count(*) FROM records WHERE revision>{}", metadata_.archived_revision);
   tail_rows_ = static_cast<std::size_t>(query_int(tail.c_str(), code));
   const std::int64_t oldest = query_int("SELECT until FROM history ORDER BY ended LIMIT 1", code);
   if (code != SQLITE_OK) return error(code, "read");
@@ -251,11 +249,10 @@ Result<void> SqliteFile::check_durable_revision(Revision newest) {
     durable_revision_.remove();  // relaxed durability may lose acknowledged writes
   if (!durable || *durable <= newest) return {};
   return make_error(Code::internal, kDamagedDatabase,
-                    path() + " ends at revision " + std::to_string(newest) + ", but " +
-                        std::to_string(*durable) + " was already on disk: " + path() +
-                        "-wal is corrupt, missing or mismatched; restore both files, or "
-                        "restore a snapshot (to continue without those writes: rm " +
-                        durable_revision_path(path()) + ")");
+                    fmt::format("{} ends at revision {}, but {} was already on disk: {}-wal is "
+                                "corrupt, missing or mismatched; restore both files, or restore a "
+                                "snapshot (to continue without those writes: rm {})",
+                                path(), newest, *durable, path(), durable_revision_path(path())));
 }
 
 }  // namespace skiff::store

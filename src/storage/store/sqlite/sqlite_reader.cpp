@@ -79,8 +79,7 @@ Result<std::vector<Record>> SqliteReader::read() {
   if (!records.empty()) return records;
   superseded_ = {};
   if (found_.rows != expected_.rows) {
-    return damaged("it has " + std::to_string(found_.rows) + " records instead of " +
-                   std::to_string(expected_.rows));
+    return damaged(fmt::format("it has {} records instead of {}", found_.rows, expected_.rows));
   }
   if (found_.hash != expected_.hash) return damaged("its records do not match their hash");
   return records;
