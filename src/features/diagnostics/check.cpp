@@ -112,18 +112,18 @@ int report_requirements(const api::Value& checks, api::Value document) {
   }
   for (const api::Value& c : checks.items()) {
     const std::string& result = c["result"].as_string();
-    fmt::print("{:<5} {}: {}\n",
-               result == "pass"   ? "ok"
-               : result == "fail" ? "MISS"
-                                  : "note",
-               c["name"].as_string(), c["detail"].as_string());
-    if (c.has("advice")) fmt::print("      {}\n", c["advice"].as_string());
+    print_out("{:<5} {}: {}\n",
+              result == "pass"   ? "ok"
+              : result == "fail" ? "MISS"
+                                 : "note",
+              c["name"].as_string(), c["detail"].as_string());
+    if (c.has("advice")) print_out("      {}\n", c["advice"].as_string());
   }
   if (missing == 0) {
-    fmt::print("\nThis machine meets all requirements.\n");
+    print_out("\nThis machine meets all requirements.\n");
   } else {
-    fmt::print("\n{} of {} requirements are not met; the impact of each is shown above.\n", missing,
-               checks.size());
+    print_out("\n{} of {} requirements are not met; the impact of each is shown above.\n", missing,
+              checks.size());
   }
   std::fflush(stdout);
   return missing == 0 ? 0 : 1;

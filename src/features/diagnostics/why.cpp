@@ -13,6 +13,7 @@
 #include "skiff/api/views/networking.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -106,7 +107,7 @@ void print_node_table(const Explanation& e, bool all_nodes, const std::string& f
     rejected.resize(std::min(rejected.size(), kMaxNodeRows));
   }
   const auto row = [&](std::string_view node, std::string_view score, const std::string& text) {
-    fmt::print("{:<{}}  {:<5}  {}\n", node, width, score, cmdutil::one_line(text));
+    print_out("{:<{}}  {:<5}  {}\n", node, width, score, cmdutil::one_line(text));
   };
   row("NODE", "SCORE", "WHY");
   std::size_t omitted = e.nodes.size() - feasible.size();
@@ -121,24 +122,24 @@ void print_node_table(const Explanation& e, bool all_nodes, const std::string& f
     if (others > 0) row("", "", fmt::format("(and {} more for the same reasons)", others));
     omitted -= 1 + others;
   }
-  if (omitted > 0) fmt::print("({} more; --all-nodes lists them)\n", omitted);
+  if (omitted > 0) print_out("({} more; --all-nodes lists them)\n", omitted);
 }
 
 void print_report(const WhyReport& report, const WhyArguments& arguments) {
-  fmt::print("{} {}\n", cmdutil::one_line(report.subject),
-             report.warnings.empty() ? "shows no problem." : "needs attention:");
+  print_out("{} {}\n", cmdutil::one_line(report.subject),
+            report.warnings.empty() ? "shows no problem." : "needs attention:");
   const std::size_t shown = std::min(report.warnings.size(), kMaxWarnings);
   for (const Health::Warning& w : std::span(report.warnings).first(shown)) {
-    fmt::print("! {}\n    {}\n", w.what, w.advice);
+    print_out("! {}\n    {}\n", w.what, w.advice);
   }
   if (shown < report.warnings.size()) {
-    fmt::print("(and {} more; -o json lists them)\n", report.warnings.size() - shown);
+    print_out("(and {} more; -o json lists them)\n", report.warnings.size() - shown);
   }
   if (!report.last_event.empty())
-    fmt::print("Last event: {}\n", cmdutil::one_line(report.last_event));
+    print_out("Last event: {}\n", cmdutil::one_line(report.last_event));
   if (!report.scheduling) return;
-  fmt::print("\n{} ({}).\n", cmdutil::one_line(summary_of(*report.scheduling, report.pod)),
-             cmdutil::one_line(report.scheduling->scheduler));
+  print_out("\n{} ({}).\n", cmdutil::one_line(summary_of(*report.scheduling, report.pod)),
+            cmdutil::one_line(report.scheduling->scheduler));
   if (!report.scheduling->gated_reason.empty() && !arguments.all_nodes) return;
   print_node_table(*report.scheduling, arguments.all_nodes, advice_flags(arguments.cluster));
 }
@@ -254,8 +255,8 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   if (scheduling) {
     report.scheduling = std::move(*scheduling);
   } else if (scheduling.error().code == Code::forbidden && !arguments->all_nodes) {
-    fmt::print(stderr, "Warning: failed to find out where the pod fits: {}\n",
-               cmdutil::one_line(scheduling.error().message));
+    print_err("Warning: failed to find out where the pod fits: {}\n",
+              cmdutil::one_line(scheduling.error().message));
   } else if (scheduling.error().code != Code::not_found) {
     co_return scheduling.error();
   } else if (!report.warnings.empty()) {

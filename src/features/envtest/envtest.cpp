@@ -162,7 +162,7 @@ Result<void> complete_api_options(const ApiFlags& a, server::ServerOptions& o) {
   std::erase_if(o.release.gates, [&](const auto& gate) {
     const auto valid =
         api::check_gate(release.value_or(api::kDefaultRelease), gate.first, gate.second);
-    if (!valid) fmt::print(stderr, "warning: {}\n", valid.error().message);
+    if (!valid) print_err("warning: {}\n", valid.error().message);
     return !valid;
   });
   return {};

@@ -152,10 +152,8 @@ Value change_document(const Change& c) {
 void print_documents(std::vector<Value> newest_first, const HistoryOptions& options) {
   Value list = Value::array();
   for (auto d = newest_first.rbegin(); d != newest_first.rend(); ++d) list.push_back(std::move(*d));
-  print_out(
-      "{}{}",
-      options.output == Output::json ? api::to_json(list, 4).c_str() : api::to_yaml(list).c_str(),
-      options.output == Output::json ? "\n" : "");
+  print_out("{}{}", options.output == Output::json ? api::to_json(list, 4) : api::to_yaml(list),
+            options.output == Output::json ? "\n" : "");
 }
 
 Error nothing_found(const Session& s, const NamedResource& named, std::int64_t compacted) {

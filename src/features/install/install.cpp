@@ -435,7 +435,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
     print_out("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
   } else if (!options.disabled("kubelet")) {
     co_await wait_for_node(env, options.data_dir);
-    fmt::print("\nA host firewall can block pods; skiff status on a server tests that.\n");
+    print_out("\nA host firewall can block pods; skiff status on a server tests that.\n");
   }
   if (const sys::Finding finding = agent::check_cgroup_controllers(); !finding.ok) {
     print_out("\nWarning: {}\n  {}\n", finding.detail, finding.advice);

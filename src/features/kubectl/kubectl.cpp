@@ -202,7 +202,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   const std::string script =
       completion_script(request.arguments.empty() ? "" : request.arguments[0]);
   print_to(script.empty() ? stderr : stdout, "{}",
-           script.empty() ? "expected completion bash|zsh|fish\n" : script.c_str());
+           script.empty() ? "expected completion bash|zsh|fish\n" : script);
   return script.empty() ? 1 : 0;
 }
 

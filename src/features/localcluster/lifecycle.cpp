@@ -59,17 +59,17 @@ Value describe_clusters() {
 
 void print_clusters(const Value& clusters) {
   static constexpr const char* kRow = "{:<16} {:<8} {:<5} {:<24} {:<15} {:<20} {}\n";
-  fmt::print(kRow, "NAME", "STATUS", "NODES", "SERVER", "REGISTRY", "CONTEXT", "PORTS");
+  print_out(kRow, "NAME", "STATUS", "NODES", "SERVER", "REGISTRY", "CONTEXT", "PORTS");
   for (const Value& c : clusters.items()) {
     std::string ports = c.has("directory") ? "" : "(belongs to root; see sudo skiff ls)";
     for (const Value& port : c["ports"].items()) {
       ports += (ports.empty() ? "" : ", ") + port["address"].as_string() + "=" +
                port["name"].as_string();
     }
-    fmt::print(kRow, c["name"].as_string(), c["status"].as_string(),
-               c.has("nodes") ? fmt::to_string(c["nodes"].as_int()) : "-",
-               c["server"].as_string_or("-"), c["registry"].as_string_or("-"),
-               c["context"].as_string_or("-"), ports.empty() ? "-" : ports);
+    print_out(kRow, c["name"].as_string(), c["status"].as_string(),
+              c.has("nodes") ? fmt::to_string(c["nodes"].as_int()) : "-",
+              c["server"].as_string_or("-"), c["registry"].as_string_or("-"),
+              c["context"].as_string_or("-"), ports.empty() ? "-" : ports);
   }
 }
 

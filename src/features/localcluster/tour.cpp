@@ -71,7 +71,7 @@ class Tour {
   void run_step(const std::function<Task<Result<void>>(Env)>& step) {
     const Result<int> done = cmdutil::run_task(step);
     failed_ = !done;
-    if (failed_) fmt::print(stderr, "skiff tour: {}\n", done.error().message);
+    if (failed_) print_err("skiff tour: {}\n", done.error().message);
   }
 
   void narrate(const std::string& text) {

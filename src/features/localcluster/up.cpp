@@ -317,9 +317,8 @@ void print_next_steps(const cmdutil::LocalCluster& cluster,
     if (port.name != "ingress:http") continue;
     const std::string number = port.address.substr(port.address.find(':'));
     const bool on_localhost = settings.address == "127.0.0.1" || settings.address == "0.0.0.0";
-    print_out("Ingress: http://{}{}    ",
-              on_localhost ? "NAME.localhost" : settings.address.c_str(),
-              number == ":80" ? "" : number.c_str());
+    print_out("Ingress: http://{}{}    ", on_localhost ? "NAME.localhost" : settings.address,
+              number == ":80" ? "" : number);
   }
   print_out("Registry: localhost:{}\n", settings.registry_port);
   for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {

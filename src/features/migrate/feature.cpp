@@ -29,9 +29,9 @@ constexpr const char* kUsage =
 
 void print_sections(const std::vector<Plan::Section>& sections) {
   for (const Plan::Section& section : sections) {
-    fmt::print("{}:\n", section.heading);
-    for (const std::string& line : section.lines) fmt::print("  {}\n", line);
-    fmt::print("{}\n", section.lines.empty() ? "  none\n" : "");
+    print_out("{}:\n", section.heading);
+    for (const std::string& line : section.lines) print_out("  {}\n", line);
+    print_out("{}\n", section.lines.empty() ? "  none\n" : "");
   }
   std::fflush(stdout);
 }
@@ -40,8 +40,7 @@ void print_report(const Plan& plan) {
   if (plan.has_cluster()) print_out("Objects to import: {}\n", plan.objects.size());
   if (plan.has_cluster()) {
     print_out("Kubernetes version: {} in k3s, {} in skiff\n",
-              plan.k3s_release ? plan.k3s_release->text().c_str() : "unknown",
-              api::release().text());
+              plan.k3s_release ? plan.k3s_release->text() : "unknown", api::release().text());
   }
   if (!plan.node_name.empty()) print_out("This node: {}\n", plan.node_name);
   print_out("\n");
@@ -77,8 +76,8 @@ Result<void> finish_dry_run(const Request& request, const K3sDirectory& k3s, con
     if (!writes) return annotate(writes.error(), "failed to run the controllers on a copy");
     print_sections(*writes);
   }
-  fmt::print("The import needs {} of disk space. This was a dry run. Nothing was changed.\n",
-             format_mebibytes(needed));
+  print_out("The import needs {} of disk space. This was a dry run. Nothing was changed.\n",
+            format_mebibytes(needed));
   return {};
 }
 

@@ -75,15 +75,15 @@ std::string describe_root_key(const api::Value& key, const api::Value& status) {
 }
 
 void print_encryption(const api::Value& status) {
-  fmt::print("{} encrypted with data key {}\n", status["kinds"].as_string(),
-             status["encrypting"].as_string());
-  if (status["reencrypting"].as_bool()) fmt::print("  re-encrypting\n");
-  fmt::print("root keys: {} ({})\n", status["source"].as_string(), status["from"].as_string());
+  print_out("{} encrypted with data key {}\n", status["kinds"].as_string(),
+            status["encrypting"].as_string());
+  if (status["reencrypting"].as_bool()) print_out("  re-encrypting\n");
+  print_out("root keys: {} ({})\n", status["source"].as_string(), status["from"].as_string());
   for (const api::Value& key : status["rootKeys"].items()) {
-    fmt::print("  {}: {}\n", key["id"].as_string(), describe_root_key(key, status));
+    print_out("  {}: {}\n", key["id"].as_string(), describe_root_key(key, status));
   }
   for (const api::Value& server : status["waitingFor"].items()) {
-    fmt::print("waiting for server {} to get the new root key\n", server.as_string());
+    print_out("waiting for server {} to get the new root key\n", server.as_string());
   }
 }
 

@@ -219,7 +219,7 @@ Task<Result<void>> list_users(Env env, UserArguments arguments) {
   for (const Value& item : items.items()) {
     const std::string& ns = item["namespace"].as_string();
     print_out("{:<24} {:<20} {}\n", item["user"].as_string(), item["role"].as_string(),
-              ns.empty() ? "(all)" : ns.c_str());
+              ns.empty() ? "(all)" : ns);
   }
   co_return Result<void>();
 }

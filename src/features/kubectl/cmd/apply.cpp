@@ -121,8 +121,7 @@ Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::R
   } else {
     print_out("{} \"{}\" {}{}{}\n", display_name(*r, "").substr(0, display_name(*r, "").size() - 1),
               ref.name, s->request.force ? "force deleted" : "deleted",
-              r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
-              dry_run_suffix(s->request));
+              r->namespaced ? " from " + ref.ns + " namespace" : "", dry_run_suffix(s->request));
   }
   std::fflush(stdout);
   co_return deleted;

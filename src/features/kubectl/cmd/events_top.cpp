@@ -151,7 +151,7 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
   }
   if (usages.empty()) {
     print_err("No resources found{}\n",
-              s->request.all_namespaces ? "" : (" in " + s->ns + " namespace.").c_str());
+              s->request.all_namespaces ? "" : " in " + s->ns + " namespace.");
     co_return 0;
   }
   sort_usages(usages, s->request.options.sort_usage_by);

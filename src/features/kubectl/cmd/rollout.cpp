@@ -189,8 +189,8 @@ Task<Result<int>> rollout_history(Session* s, NamedResource named) {
       co_return bad_request("unable to find the specified revision");
     Description out;
     describe_template(out, template_of(*revisions.at(requested)));
-    fmt::print("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), requested,
-               out.take());
+    print_out("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), requested,
+              out.take());
     co_return 0;
   }
   print_out("{} \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name));

@@ -80,8 +80,7 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
                    std::move(review)));
   const bool allowed = SelfSubjectAccessReview(response).status().allowed();
   const std::string& reason = SelfSubjectAccessReview(response).status().reason();
-  print_out("{}{}\n", allowed ? "yes" : "no",
-            !allowed && !reason.empty() ? (" - " + reason).c_str() : "");
+  print_out("{}{}\n", allowed ? "yes" : "no", !allowed && !reason.empty() ? " - " + reason : "");
   co_return allowed ? 0 : 1;
 }
 

@@ -58,8 +58,8 @@ Result<std::string> resolve_sub_path(const Mount& m) {
   if (opened < 0) return failed(opened);
   UniqueFd fd(opened);
   std::string canonical;
-  int r = sys::real_system().read_link(
-      AT_FDCWD, (fmt::format("/proc/self/fd/{}", fd.get())).c_str(), canonical);
+  int r = sys::real_system().read_link(AT_FDCWD, fmt::format("/proc/self/fd/{}", fd.get()).c_str(),
+                                       canonical);
   if (r < 0) return failed(r);
   return canonical;
 }

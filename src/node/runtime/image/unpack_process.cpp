@@ -23,6 +23,7 @@
 #include "image/extract.hpp"
 #include "image/layer.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/security.hpp"
@@ -140,7 +141,7 @@ int unpack_main(int argc, char** argv) {
     valid = *numbers[i - 2] != 0;
   }
   if (!valid) {
-    fmt::print(stderr, "skiff unpack-layer is started by skiff itself; use skiff image import\n");
+    print_err("skiff unpack-layer is started by skiff itself; use skiff image import\n");
     return 1;
   }
   const auto run = [&]() -> Result<UnpackedLayer> {

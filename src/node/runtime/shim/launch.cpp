@@ -71,7 +71,7 @@ bool oom_killed(const std::string& file) {
 // The descendant of the v2 cgroup `directory` that the process is in, or else `directory`.
 std::string current_cgroup(pid_t pid, const std::string& directory) {
   std::string text;
-  sys::real_system().read_file((fmt::format("/proc/{}/cgroup", pid)).c_str(), text);
+  sys::real_system().read_file(fmt::format("/proc/{}/cgroup", pid).c_str(), text);
   const std::string name = directory.substr(directory.rfind('/') + 1);
   const auto found = text.find(name + "/", ("\n" + text).find("\n0::"));
   if (name.empty() || found == std::string::npos) return directory;
