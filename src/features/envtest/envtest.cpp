@@ -28,11 +28,6 @@ constexpr const char* kDirectoryPath = "/skiff/data-dir";
 // Beside the links: the default of --emulated-version.
 constexpr const char* kReleaseFile = "emulated-version";
 
-int fail_program(const char* program, const std::string& message) {
-  print_err("{}: {}\n", program, message);
-  return 1;
-}
-
 // --- etcd
 
 class FakeEtcd final : public http::Handler {
@@ -79,7 +74,6 @@ struct ApiFlags {
   std::string key;
   std::string verification_key;  // --service-account-key-file: the public half of the signing key
   std::string ignored;
-  bool help = false;
 };
 
 // Flags that test suites pass, and that have no observable effect here.
@@ -137,7 +131,6 @@ void add_api_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
   o.access.add_flags(f);
   for (const char* name : kIgnored)
     f.add(name, &a.ignored, "VALUE", "accepted for compatibility and ignored");
-  f.add("help", &a.help, "", "show this help", 'h');
 }
 
 // The release that `skiff envtest` has chosen for the directory of `program`, or "".
@@ -272,22 +265,13 @@ Result<int> etcd_main(cmdutil::CommandLine& line) {
       [&](Env env) { return serve_etcd(env, url, fs::absolute(data_dir).string()); });
 }
 
-int kube_apiserver_main(std::vector<std::string> args) {
+Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
   ApiFlags a;
   server::ServerOptions o;
-  cmdutil::Flags flags;
-  add_api_flags(flags, a, o);
-  const auto rest = flags.parse(args);
-  if (!rest) return fail_program("kube-apiserver", rest.error().message);
-  if (!rest->empty())
-    return fail_program("kube-apiserver", "unexpected argument \"" + rest->front() + "\"");
-  if (a.help) {
-    print_out("skiff envtest's kube-apiserver\n\n{}", flags.help());
-    return 0;
-  }
-  Result<void> valid = complete_api_options(a, o);
-  if (valid) valid = choose_store(a, o);
-  if (!valid) return fail_program("kube-apiserver", valid.error().message);
+  add_api_flags(line, a, o);
+  SKIFF_CHECK(line.parse("skiff envtest's kube-apiserver\n"));
+  SKIFF_CHECK(complete_api_options(a, o));
+  SKIFF_CHECK(choose_store(a, o));
   o.certificates.provided.certificate =
       a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
   o.certificates.provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;

@@ -8,8 +8,6 @@
 // Source: controller-runtime, pkg/internal/testing/controlplane; the flags are kube-apiserver's.
 #pragma once
 
-#include <string>
-#include <vector>
 #include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::envtest {
@@ -17,6 +15,6 @@ namespace skiff::envtest {
 // `skiff envtest`: makes the links and prints their directory, for KUBEBUILDER_ASSETS.
 Result<int> envtest_main(cmdutil::CommandLine& line);
 Result<int> etcd_main(cmdutil::CommandLine& line);
-int kube_apiserver_main(std::vector<std::string> args);
+Result<int> kube_apiserver_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::envtest

@@ -15,7 +15,7 @@ class EnvtestFeature final : public Feature {
              "replace etcd and kube-apiserver in controller-runtime tests"},
             {.name = "etcd", .run = etcd_main, .invocation = Command::Invocation::executable_name},
             {.name = "kube-apiserver",
-             .run = cmdutil::with_raw_arguments<kube_apiserver_main>,
+             .run = kube_apiserver_main,
              .invocation = Command::Invocation::executable_name}};
   }
 };
