@@ -8,7 +8,7 @@ import tty
 import pytest
 
 import tools
-from common import SKIFF, wait_for
+from common import SKIFF, run, wait_for
 from manifests import RBAC, busybox_pod, manifest
 
 COMMON = "canary\x1b[2Jx\ry"  # what kubectl escapes too
@@ -132,3 +132,8 @@ def test_data_is_escaped_only_on_a_terminal(line):
 def test_the_output_of_containers_is_unchanged(line):
     assert HOSTILE in piped("kubectl " + line)
     assert HOSTILE in on_a_terminal("kubectl " + line)
+
+
+def test_output_that_cannot_be_written_is_an_error():
+    done = run("sh", "-c", '"$0" kubectl version --client >/dev/full', SKIFF, ok=False)
+    assert done.returncode == 1 and "failed to write to the standard output" in done.stderr
