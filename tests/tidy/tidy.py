@@ -11,6 +11,7 @@ import definitions
 import deletions
 import fields
 import folders
+import line_budgets
 import modules
 import terms
 
@@ -93,6 +94,7 @@ def main():
     schema = fields.Schema(ROOT / "src/api/schema")
     breaches = definitions.twice_defined(ROOT) + list(missing_descriptions()) + list(deletions.problems(ROOT))
     breaches += folders.problems(ROOT)
+    breaches += line_budgets.problems()
     count = 0
     for path in sources():
         count += 1
