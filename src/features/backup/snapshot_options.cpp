@@ -45,6 +45,9 @@ void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
 }
 
 Result<void> check_snapshot_flags(const SnapshotSettings& settings) {
+  if (settings.interval > 0s && settings.interval < 1s) {
+    return bad_request("--snapshot-schedule: expected 0, or at least 1s");
+  }
   const SnapshotTargets& p = settings.targets;
   if (p.s3_url.empty()) return {};
   const auto location = s3::ObjectUrl::parse(p.s3_url);

@@ -171,6 +171,7 @@ Result<void> Options::complete(const daemon::NodeOptions& node) {
   SKIFF_CHECK(daemon::read_token_file("--agent-token-file", join.agent_token_file, joined,
                                       join.agent_token));
   if (!history) history = uses_etcd() ? etcd.history : sqlite.history;
+  if (*history > 0s && *history < 1s) return bad_request("--history: expected 0, or at least 1s");
   sqlite.history = etcd.history = *history;
   sqlite.path = node.data_dir + "/state.db";
   etcd.endpoints = datastore.endpoints;

@@ -52,6 +52,8 @@ def test_every_flag_checks_its_value(role, flags):
         "--feature-gates=Bogus=true",
         "--audit-log-maxage=-1",
         "--encrypt=",
+        "--history=24ms",
+        "--snapshot-schedule=6ms",
     ],
 )
 def test_a_plausible_but_wrong_value_is_refused(flag):
