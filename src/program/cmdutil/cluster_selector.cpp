@@ -198,7 +198,14 @@ Result<ClusterTarget> ClusterSelector::select_data_dir() const {
 }
 
 Result<ClusterTarget> ClusterSelector::select_for_kubectl() const {
-  if (!(cluster + context + kubeconfig + data_dir).empty()) return select();
+  if (!(cluster + kubeconfig + data_dir).empty()) return select();
+  if (!context.empty()) {
+    Result<ClusterTarget> users = select();
+    if (users || users.error().code != Code::not_found || has_kubeconfig_variable()) return users;
+    // On a server, these are the contexts that `config get-contexts` lists.
+    Result<ClusterTarget> nodes = target_of_context(target_of_own_node().kubeconfig, context);
+    return nodes ? nodes : users;
+  }
   Result<ClusterTarget> current = target_of_context(user_kubeconfig_files(), "");
   if (has_kubeconfig_variable()) return current;
   const bool is_local = current && (current->local || current->root_cluster);

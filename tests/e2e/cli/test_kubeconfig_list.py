@@ -80,3 +80,11 @@ def test_a_malformed_file_is_an_error(files, real):
 
 def test_impersonation_is_not_ignored():
     assert 'relies on "as"' in kubectl(False, "get namespaces --context y", ok=False).stderr
+
+
+def test_a_context_may_be_that_of_this_machines_server(tmp_path, monkeypatch):
+    (tmp_path / "kubeconfig").write_text("contexts: [{name: own, context: {cluster: c}}]")
+    monkeypatch.delenv("KUBECONFIG")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("SKIFF_DATA_DIR", str(tmp_path))
+    assert "own" in kubectl(False, "config get-contexts --context own").stdout
