@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <set>
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
@@ -50,6 +51,14 @@ Result<void> renew_data_keys(std::vector<Record>& records, const store::Encrypto
 Task<Result<void>> build_database(Env env, store::SqliteOptions options,
                                   std::vector<Record> records, store::Revision min_revision) {
   for (const Record& r : records) min_revision = std::max(min_revision, r.item->modified);
+  // SQLite identifies a record by its revision, but the keys of an etcd transaction share one.
+  std::set<store::Revision> used;
+  for (Record& r : records) {
+    if (used.insert(r.item->modified).second) continue;
+    auto item = std::make_shared<store::Item>(*r.item);
+    item->modified = ++min_revision;
+    r.item = std::move(item);
+  }
   SKIFF_CO_CHECK(renew_data_keys(records, options.encryptor.get(), min_revision + 1));
   SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(options)));
   const Result<void> filled = co_await fill(log.get(), std::move(records), min_revision + 1);

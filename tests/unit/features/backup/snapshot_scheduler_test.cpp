@@ -238,6 +238,17 @@ TEST_CASE("a restored database continues above all known revisions") {
   CHECK(b.put("/new") > 1000);
 }
 
+TEST_CASE("a database is built from keys that share a revision, as in a fork from etcd") {
+  Fixture b;
+  store::SqliteOptions sqlite;
+  sqlite.path = b.directory.string() + "/state.db";
+  std::vector<store::Record> records;
+  for (const char* key : {"/budget", "/pod"})
+    records.push_back({std::make_shared<store::Item>(store::Item{key, "{}", 5, 7})});
+  REQUIRE(b.run(build_database(b.env, sqlite, records, 7)).has_value());
+  CHECK(b.run(read_database(b.env, sqlite)).value().records.size() == 2);
+}
+
 TEST_CASE("each restore of a snapshot skips the revisions of the earlier ones") {
   Fixture b;
   store::SqliteOptions sqlite;
