@@ -364,7 +364,7 @@ Task<Result<UndoOptions>> resolve_time(Session* s, UndoOptions options, NamedRes
   SKIFF_CO_TRY(const RevisionAtTime found, co_await revision_at_time(s, named, *options.to_time));
   options.to_revision = found.revision;
   if (found.may_be_later) {
-    report_warning("no change up to " + format_time(time.last) +
+    report_warning("no change up to " + format_time(*options.to_time) +
                        " is retained; using the oldest retained state, which may be newer\n",
                    report);
   }
