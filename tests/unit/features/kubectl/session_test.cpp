@@ -76,7 +76,7 @@ TEST_CASE("durations") {
       {"5d", -1},     {"5s5", -1}};
   for (const Row& row : rows) {
     INFO(row.text);
-    const auto parsed = parse_duration(row.text);
+    const auto parsed = api::parse_go_duration(row.text);
     CHECK((parsed ? std::chrono::duration_cast<std::chrono::milliseconds>(*parsed).count() : -1) ==
           row.milliseconds);
   }
