@@ -86,6 +86,7 @@ std::vector<UdpFrontends> Table::take_udp_changes() {
 void Table::remove_port(const std::string& id) {
   const auto it = ports_.find(id);
   if (it == ports_.end()) return;
+  endpoints_ -= it->second.cluster.targets.size() + it->second.local.targets.size();
   it->second.cluster.targets.clear();
   it->second.local.targets.clear();
   record_udp(it->second);
@@ -99,11 +100,13 @@ void Table::update_port(Port& port, const SlicePorts& slices) {
   if (port.spec.is_apiserver()) node_.apply_aliases(endpoints);
   const Backends backends = categorize_endpoints(endpoints, topology);
   port.has_endpoints = backends.has_endpoints;
+  endpoints_ -= port.cluster.targets.size() + port.local.targets.size();
   const std::vector<Target> none;
   port.cluster.targets =
       reorder_targets(port.cluster.targets, port.spec.uses_cluster() ? backends.cluster : none);
   port.local.targets =
       reorder_targets(port.local.targets, port.spec.uses_local() ? backends.local : none);
+  endpoints_ += port.cluster.targets.size() + port.local.targets.size();
   record_udp(port);
   if (port.spec.is_apiserver() && !port.cluster.targets.empty()) {
     apiserver_ = ApiServerPort{{port.spec.cluster_ip, port.spec.port}, targets(port)};

@@ -54,6 +54,7 @@ class Table {
 
   const HealthMap& health() const noexcept { return health_; }
   std::size_t service_ports() const noexcept { return ports_.size(); }
+  std::size_t endpoints() const noexcept { return endpoints_; }
   bool v6() const noexcept { return v6_; }
 
  private:
@@ -89,6 +90,7 @@ class Table {
   bool all_udp_changed_ = false;
   std::optional<ApiServerPort> apiserver_;
   std::uint32_t next_pool_ = 1;
+  std::size_t endpoints_ = 0;
 };
 
 }  // namespace skiff::proxy

@@ -129,7 +129,8 @@ TEST_CASE("the cost of a change does not depend on the number of services") {
       const auto s = service(i);
       table.update({"d", "s" + std::to_string(i)}, *s, {*three});
     }
-    CHECK(table.take_changes().added["endpoints"].size() == static_cast<std::size_t>(services) * 3);
+    CHECK(table.endpoints() == static_cast<std::size_t>(services) * 3);
+    table.take_changes();
     const auto s = service(0), other = service(1);
     table.update({"d", "s0"}, *s, {*four});
     // The first pool of a size adds its picker and the verdict that jumps to it.
@@ -178,6 +179,7 @@ TEST_CASE("the life cycle of a Service") {
   changes = table.take_changes();
   CHECK(changes.dropped_chains.size() == 2);
   CHECK(table.service_ports() == 0);
+  CHECK(table.endpoints() == 0);
   CHECK(table.take_everything().empty());
 }
 
