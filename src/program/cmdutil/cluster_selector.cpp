@@ -116,7 +116,7 @@ bool is_readable(const KubeconfigFiles& files) {
   return ::access(files.paths.front().c_str(), R_OK) == 0;
 }
 
-// What takes the place of `users`, the target of a kubeconfig that has no current context.
+// What takes the place of `users`, the target of the user's kubeconfig, if that does not decide.
 Result<ClusterTarget> fallback_target(ClusterTarget users) {
   if (has_kubeconfig_variable()) return users;
   // Under sudo, root may have a kubeconfig too.
@@ -211,7 +211,9 @@ Result<ClusterTarget> ClusterSelector::select_for_kubectl() const {
   const bool is_local = current && (current->local || current->root_cluster);
   if (is_local && !is_node_in_service(node_data_dir())) return current;
   if (ClusterTarget node = target_of_own_node(); is_readable(node.kubeconfig)) return node;
-  return current && current->context.empty() ? fallback_target(*current) : current;
+  if (!current || is_local) return current;
+  // Under sudo, the real kubectl would use root's remote cluster, and not the invoking user's.
+  return current->context.empty() || sudo_user() ? fallback_target(*current) : current;
 }
 
 Result<LocalCluster> ClusterSelector::select_local() const {
