@@ -178,7 +178,7 @@ Result<void> ArchivePacker::write_header() {
     if (!file_) return errno_error(errno, context);
     remaining_ = st.st_size;
   } else {
-    print_err("warning: skipping special file: \"{}\"\n", path);
+    print_err("warning: skipping special file: \"{}\"\n", path.string());
     return {};
   }
   if (ec) return errno_error(ec.value(), context);
