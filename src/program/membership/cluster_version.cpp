@@ -82,7 +82,7 @@ Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
 
 Task<Error> follow_cluster_version(Clock* clock, store::Store* store,
                                    ClusterMembership* membership) {
-  for (store::KeyWatch watch(*clock, *store, store::kClusterVersionKey);;) {
+  for (store::KeyWatch watch(*clock, *store, std::string(store::kClusterVersionKey));;) {
     const Result<void> used = use_stored_version(*store, *membership);
     if (!used) co_return used.error();
     co_await watch.changed();

@@ -94,7 +94,7 @@ void KeyRotation::start(TaskGroup& group) {
 Task<void> KeyRotation::repeat(Step step) {
   Backoff backoff(200ms, 10s);
   std::string logged;
-  for (store::KeyWatch watch(*env_.clock, store_, store::kDataKeysKey);;) {
+  for (store::KeyWatch watch(*env_.clock, store_, std::string(store::kDataKeysKey));;) {
     const Result<Progress> progress = co_await (this->*step)();
     if (progress) {
       logged.clear();
