@@ -8,7 +8,6 @@
 #include "skiff/program/joining/tunnel_client.hpp"
 
 using namespace skiff;
-using namespace skiff::membership;
 
 namespace {
 
