@@ -67,7 +67,11 @@ ClusterTarget target_of_data_dir(const std::string& data_dir) {
 ClusterTarget target_of_own_node() {
   ClusterTarget target = target_of_data_dir(node_data_dir());
   // The node of a hardened installation is an agent, whose kubeconfig is not an administrator's.
-  if (target.data_dir == installed_data_dir() && ::access(kHardenedKubeconfig, R_OK) == 0) {
+  // Users other than root may be allowed to read the administrator's, and have no node of their
+  // own.
+  const bool is_other_node =
+      target.data_dir != installed_data_dir() && is_node_data_dir(target.data_dir);
+  if (!is_other_node && ::access(kHardenedKubeconfig, R_OK) == 0) {
     target.kubeconfig = KubeconfigFiles::named(kHardenedKubeconfig);
   }
   return target;
