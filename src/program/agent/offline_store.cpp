@@ -50,7 +50,8 @@ std::string OfflineStore::path_of(const std::string& key) const {
 }
 
 std::string OfflineStore::encode(const CachedResponse& response) const {
-  api::Value out = api::encode_record(ResponseFile{response, autonomous_});
+  api::Value out =
+      api::encode_record(ResponseFile{{response.key, response.verb, response.ref}, autonomous_});
   api::Value& objects = out.member("objects");
   for (const auto& [name, object] : response.objects) {
     api::Value& copy = objects.push_back(object->root());

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <cctype>
 
-#include "skiff/api/client/endpoints.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -200,11 +200,11 @@ std::string NodeOptions::local_address() const {
 }
 
 std::string NodeOptions::local_url() const {
-  return "https://" + client::host_and_port(local_address(), https_port);
+  return "https://" + join_host_port(local_address(), https_port);
 }
 
 std::string NodeOptions::own_url() const {
-  return "https://" + client::host_and_port(node_ip(), https_port);
+  return "https://" + join_host_port(node_ip(), https_port);
 }
 
 std::optional<IpAddress> NodeOptions::advertised_ip() const {
@@ -214,7 +214,7 @@ std::optional<IpAddress> NodeOptions::advertised_ip() const {
 
 std::string NodeOptions::advertised_url() const {
   const auto chosen = chosen_api_endpoint(*this);
-  return chosen ? "https://" + client::host_and_port(chosen->to_string(), https_port) : "";
+  return chosen ? "https://" + join_host_port(chosen->to_string(), https_port) : "";
 }
 
 // An address of --cluster-dns that is no cluster IP belongs to a cache or a replacement, such as

@@ -1,7 +1,7 @@
 #include "skiff/program/joining/readiness.hpp"
 
-#include "skiff/api/client/endpoints.hpp"
 #include "skiff/api/views/discovery.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 
@@ -58,7 +58,7 @@ std::vector<std::string> endpoint_urls(const api::Object& slice) {
   for (const auto port : view.ports()) {
     for (const auto endpoint : view.endpoints()) {
       for (const std::string& a : endpoint.addresses()) {
-        out.push_back("https://" + client::host_and_port(a, port.port()));
+        out.push_back("https://" + join_host_port(a, port.port()));
       }
     }
   }

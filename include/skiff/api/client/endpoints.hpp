@@ -19,7 +19,4 @@ std::optional<std::string> port_name(api::corev1::Service service, std::int64_t 
 void append_ready(api::discoveryv1::EndpointSlice slice, const std::string& name,
                   std::vector<std::string>& out);
 
-// "10.42.0.7:8443", "[fd00::7]:8443".
-std::string host_and_port(const std::string& address, std::int64_t port);
-
 }  // namespace skiff::client

@@ -2,6 +2,7 @@
 
 #include "skiff/api/client/endpoints.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::apiserver {
 
@@ -16,7 +17,7 @@ Result<std::string> endpoint_of(registry::Registry& registry,
   if (!service) return Error{Code::unavailable, "service \"" + name + "\" not found"};
   const api::Ptr<api::corev1::Service> object(registry::object_of(*service));
   if (object->spec().type() == api::corev1::ServiceType::kExternalName) {
-    return client::host_and_port(object->spec().external_name(), port);
+    return join_host_port(object->spec().external_name(), port);
   }
   const auto wanted = client::port_name(*object, port);
   if (!wanted) {

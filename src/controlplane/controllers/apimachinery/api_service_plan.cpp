@@ -2,6 +2,7 @@
 
 #include "skiff/api/client/endpoints.hpp"
 #include "skiff/api/group_priority.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -40,7 +41,7 @@ Availability plan_availability(APIService api_service, corev1::Service service,
   if (!service.is_set()) return {false, "ServiceNotFound", which + " is not present"};
   Availability out{true, "Passed", "all checks passed"};
   if (service.spec().type() == corev1::ServiceType::kExternalName) {
-    out.endpoints.push_back(client::host_and_port(service.spec().external_name(), port));
+    out.endpoints.push_back(join_host_port(service.spec().external_name(), port));
     return out;
   }
   const auto port_name = client::port_name(service, port);

@@ -4,8 +4,8 @@
 #include <fmt/format.h>
 
 #include "auth/bootstrap_tokens.hpp"
-#include "skiff/api/client/endpoints.hpp"
 #include "skiff/api/views/discovery.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/pki/kdf.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
@@ -64,7 +64,7 @@ class BootstrapSigner final : public LoopController {
     const auto addresses = slice->endpoints()[0].addresses();
     if (slice->ports().empty() || addresses.empty()) return "";
     return fmt::format(kKubeconfigFormat, base64_encode(ca_pem_),
-                       client::host_and_port(addresses[0], slice->ports()[0].port()));
+                       join_host_port(addresses[0], slice->ports()[0].port()));
   }
 
   // Returns the ConfigMap as it should be, or nullopt if there is nothing to publish yet.
