@@ -48,8 +48,10 @@ Result<void> apply_kubelet_config(const std::string& path, kubelet::Options& o) 
   const auto text = files::read(path);
   if (!text) return annotate(text.error(), "--kubelet-config");
   const bool seccomp_flag = o.seccomp_default;
+  const std::vector<std::string> taint_flags = std::exchange(o.node_taints, {});
   const auto ignored = kubelet::read_configuration(*text, o);
   if (!ignored) return annotate(ignored.error(), path);
+  o.node_taints.insert(o.node_taints.end(), taint_flags.begin(), taint_flags.end());
   if (seccomp_flag) o.seccomp_default = true;
   if (ignored->empty()) return {};
   log::warn("agent", "ignoring unsupported KubeletConfiguration fields",

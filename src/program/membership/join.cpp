@@ -71,6 +71,10 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
     const std::string flag{std::string_view(m.name)};
     const std::string& here = mine[flag].as_string();
     if (here == m.value.as_string()) continue;
+    // An IPv6 range has several spellings.
+    const auto ranges = netlink::Ranges::parse(here);
+    const auto theirs = netlink::Ranges::parse(m.value.as_string());
+    if (ranges && theirs && *ranges == *theirs) continue;
     return Error{Code::conflict, "this cluster was started with --" + flag + " " +
                                      m.value.as_string() + ", and this server has " + here +
                                      "; use the cluster's value"};

@@ -75,10 +75,4 @@ Result<HostChoices> prepare_start(ServerOptions& options) {
   return host;
 }
 
-Task<Result<void>> check_access_files(Env env, apiserver::AccessSettings settings) {
-  if (!settings.audit.log_path.empty()) settings.audit.log_path = "-";
-  SKIFF_CO_CHECK(co_await apiserver::Access::make(env, std::move(settings)));
-  co_return Result<void>();
-}
-
 }  // namespace skiff::server

@@ -16,7 +16,4 @@ struct HostChoices {
 // neither change nor move afterwards. Blocks.
 Result<HostChoices> prepare_start(ServerOptions& options);
 
-// Fails as apiserver::Access::make() would, but does not open the audit log.
-Task<Result<void>> check_access_files(Env env, apiserver::AccessSettings settings);
-
 }  // namespace skiff::server

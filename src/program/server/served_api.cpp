@@ -116,8 +116,8 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
         &registry, &tasks, options.node.node_name, &datastore.identity));
   }
 
-  SKIFF_CO_TRY(auto made, co_await apiserver::Access::make(api_env, options.access.settings));
-  auto& access = exits.own(std::move(made));
+  apiserver::Access& access = in.access;
+  SKIFF_CO_CHECK(access.open_audit_log(options.access.settings.audit));
   auto& tunnels = exits.make<TunnelServer>(component_env(env, "tunnel"), registry);
   const Feature::ServerContext context{
       env, options.node, datastore.identity, *datastore.encryption, registry, in.scope};

@@ -20,6 +20,7 @@ struct ServedApi {
 // All that is referred to outlives the unwinding of `exits`.
 struct ApiInputs {
   const ServerOptions& options;
+  apiserver::Access& access;
   Feature::ServerScope scope;
   daemon::Supervision& supervision;
   Datastore& datastore;  // open

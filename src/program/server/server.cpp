@@ -87,7 +87,9 @@ class Server {
     for (const auto& feature : node_.features) feature->narrow_scope(scope);
     daemon::exempt_cluster_from_proxy(node_, options_.membership.join.server);
     SKIFF_CO_CHECK(datastore_.read_own_keys());
-    SKIFF_CO_CHECK(co_await check_access_files(env_, options_.access.settings));
+    const Env api_env = component_env(env_, "apiserver");
+    SKIFF_CO_TRY(auto loaded, co_await apiserver::Access::make(api_env, options_.access.settings));
+    apiserver::Access& access = exits_.own(std::move(loaded));
     SKIFF_CO_CHECK(daemon::claim_data_dir(node_.data_dir));
     SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
     if (host_.ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(node_.data_dir));
@@ -104,8 +106,8 @@ class Server {
     const auto node_warnings = [this](api::Value& warnings) {
       if (worker_) worker_->problems().append_unpublished(warnings);
     };
-    SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, scope, supervision_, datastore_,
-                                                          exits_, node_warnings}));
+    SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, access, scope, supervision_,
+                                                          datastore_, exits_, node_warnings}));
     handle_signals(api);
     api.server.set_ready();
     SKIFF_CO_CHECK(write_startup_files());

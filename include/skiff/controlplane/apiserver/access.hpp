@@ -53,10 +53,12 @@ struct AccessSettings {
 
 class Access {
  public:
-  // Loads and validates the files named in `settings`.
+  // Loads and validates the files named in `settings`. Writes nothing.
   static Task<Result<std::unique_ptr<Access>>> make(Env env, AccessSettings settings);
   ~Access();
 
+  // Call once, before the first request, with the settings that make() had. Blocks.
+  Result<void> open_audit_log(const AuditSettings& settings);
   // Spawns the background tasks. `group` must be joined before this object is destroyed.
   void start(TaskGroup& group);
 

@@ -27,17 +27,13 @@ Task<Result<std::unique_ptr<Audit>>> make_audit(Env env, AuditSettings settings)
     co_return std::unique_ptr<Audit>();
   }
   SKIFF_CO_TRY(AuditPolicy policy, read_policy(settings.policy_file));
-  std::unique_ptr<AuditLogBackend> log;
-  if (!settings.log_path.empty()) {
-    SKIFF_CO_TRY(log, AuditLogBackend::open(env, settings));
-  }
   std::unique_ptr<AuditWebhookBackend> webhook;
   if (!settings.webhook_config.empty()) {
     auto access = co_await client::load_kubeconfig(env, settings.webhook_config);
     if (!access) co_return annotate(access.error(), "--audit-webhook-config-file");
     webhook = std::make_unique<AuditWebhookBackend>(env, std::move(*access));
   }
-  co_return std::make_unique<Audit>(env, std::move(policy), std::move(log), std::move(webhook));
+  co_return std::make_unique<Audit>(env, std::move(policy), nullptr, std::move(webhook));
 }
 
 }  // namespace
@@ -54,6 +50,13 @@ Task<Result<std::unique_ptr<Access>>> Access::make(Env env, AccessSettings setti
   AuthorizationSettings authorization = settings.authorization;
   SKIFF_CO_CHECK(co_await read_authorization(state.get(), std::move(authorization)));
   co_return std::unique_ptr<Access>(new Access(std::move(state)));
+}
+
+Result<void> Access::open_audit_log(const AuditSettings& settings) {
+  if (settings.log_path.empty()) return {};
+  SKIFF_TRY(auto log, AuditLogBackend::open(state_->env, settings));
+  state_->audit->set_log(std::move(log));
+  return {};
 }
 
 void Access::start(TaskGroup& group) {

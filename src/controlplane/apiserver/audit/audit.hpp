@@ -58,6 +58,7 @@ class Audit {
   Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
         std::unique_ptr<AuditWebhookBackend> webhook);
 
+  void set_log(std::unique_ptr<AuditLogBackend> log) { log_ = std::move(log); }
   // Returns null if the request is not audited.
   std::unique_ptr<AuditEntry> begin(const AuditedRequest& audited);
   AuditWebhookBackend* webhook() const noexcept { return webhook_.get(); }

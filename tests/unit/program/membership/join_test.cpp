@@ -18,6 +18,8 @@ TEST_CASE("servers of one cluster must agree on its CIDRs") {
   daemon::NodeOptions local;
   daemon::NodeOptions cluster;
   CHECK(ok(check_settings(local.shared_settings(), cluster.shared_settings())));
+  CHECK(ok(check_settings(api::Value::object({{"cluster-cidr", "FD00:0042::/56"}}),
+                          api::Value::object({{"cluster-cidr", "fd00:42::/56"}}))));
   cluster.cluster.service_cidr = *netlink::Ranges::parse("10.96.0.0/16");
   const auto differs = check_settings(local.shared_settings(), cluster.shared_settings());
   REQUIRE_FALSE(differs.has_value());
