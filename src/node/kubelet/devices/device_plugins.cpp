@@ -5,10 +5,10 @@
 #include <set>
 
 #include "common/pod.hpp"
+#include "devices/checkpoint.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/grpc/message.hpp"
 
@@ -83,31 +83,16 @@ DeviceManager::DeviceManager(Env env, const Options& options)
                      [this](std::string request) { return on_register(std::move(request)); }}}),
       tasks_(env.executor) {}
 
-struct DeviceManager::Checkpoint {
-  std::vector<DeviceAllocation> allocations;
-  void json_fields(api::JsonFields& f) { f("grants", allocations); }
-};
-
 void DeviceManager::read_checkpoint() {
-  auto checkpoint = api::read_record<Checkpoint>(directory_ + "/kubelet_internal_checkpoint");
-  if (checkpoint) {
-    allocations_ = std::move(checkpoint->allocations);
-    for (DeviceAllocation& allocation : allocations_) allocation.complete = true;
-  } else if (checkpoint.error().code != Code::not_found) {
-    log::warn("kubelet", "failed to read device allocation checkpoint",
-              {{"error", checkpoint.error()}});
-  }
+  allocations_ = read_checkpoint_entries<DeviceAllocation>(
+      directory_ + "/kubelet_internal_checkpoint", "grants");
+  for (DeviceAllocation& allocation : allocations_) allocation.complete = true;
 }
 
 void DeviceManager::write_checkpoint() const {
-  Checkpoint checkpoint{allocations_};
-  std::erase_if(checkpoint.allocations, [](const DeviceAllocation& a) { return !a.complete; });
-  const Result<void> written = files::write_private(directory_ + "/kubelet_internal_checkpoint",
-                                                    api::record_json(checkpoint));
-  if (!written) {
-    log::warn("kubelet", "failed to write device allocation checkpoint",
-              {{"error", written.error()}});
-  }
+  std::vector<DeviceAllocation> complete = allocations_;
+  std::erase_if(complete, [](const DeviceAllocation& a) { return !a.complete; });
+  write_checkpoint_entries(directory_ + "/kubelet_internal_checkpoint", "grants", complete);
 }
 
 Result<void> DeviceManager::start() {

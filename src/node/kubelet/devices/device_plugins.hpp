@@ -80,7 +80,6 @@ class DeviceManager {
       f("reusable", reusable);
     }
   };
-  struct Checkpoint;
 
   Task<Result<std::string>> on_register(std::string request);
   Task<void> list_and_watch(std::string name, std::uint64_t registration);

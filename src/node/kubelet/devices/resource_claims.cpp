@@ -4,10 +4,10 @@
 
 #include "common/node_selector.hpp"
 #include "common/pod.hpp"
+#include "devices/checkpoint.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/backoff.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/message.hpp"
@@ -258,29 +258,16 @@ Task<Result<void>> DraManager::call(std::string driver, std::string method,
   co_return Result<void>();
 }
 
-struct DraManager::Checkpoint {
-  std::vector<Claim> claims;
-  void json_fields(api::JsonFields& f) { f("claims", claims); }
-};
-
 void DraManager::read_checkpoint() {
-  const auto checkpoint = api::read_record<Checkpoint>(options_.root_dir + "/dra_manager_state");
-  if (checkpoint) {
-    for (const Claim& claim : checkpoint->claims) claims_.emplace(claim.uid, claim);
-  } else if (checkpoint.error().code != Code::not_found) {
-    log::warn("kubelet", "failed to read ResourceClaim checkpoint",
-              {{"error", checkpoint.error()}});
-  }
+  const auto all =
+      read_checkpoint_entries<Claim>(options_.root_dir + "/dra_manager_state", "claims");
+  for (const Claim& claim : all) claims_.emplace(claim.uid, claim);
 }
 
 void DraManager::write_checkpoint() const {
-  Checkpoint checkpoint;
-  for (const auto& [uid, claim] : claims_) checkpoint.claims.push_back(claim);
-  const Result<void> written =
-      files::write_private(options_.root_dir + "/dra_manager_state", api::record_json(checkpoint));
-  if (!written) {
-    log::warn("kubelet", "failed to write ResourceClaim checkpoint", {{"error", written.error()}});
-  }
+  std::vector<Claim> all;
+  for (const auto& [uid, claim] : claims_) all.push_back(claim);
+  write_checkpoint_entries(options_.root_dir + "/dra_manager_state", "claims", all);
 }
 
 std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>>

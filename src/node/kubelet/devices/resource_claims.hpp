@@ -94,7 +94,6 @@ class DraManager {
       f("drivers", devices);
     }
   };
-  struct Checkpoint;
   struct Endpoint {
     std::string socket;
     std::string service;  // "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"

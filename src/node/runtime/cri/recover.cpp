@@ -41,13 +41,35 @@ struct RecoveredState {
   std::string overlay_error;
 };
 
+// Without its record a running pod would be removed, so a field that this version cannot read
+// only reverts to its default.
 template <class File>
 std::optional<File> load_record(const std::string& path) {
-  Result<File> file = api::read_record<File>(path);
-  if (file) return std::move(*file);
-  if (file.error().code != Code::not_found)
-    log::warn("runtime", "failed to read a record", {{"error", file.error()}});
-  return std::nullopt;
+  using api::Value;
+  const auto failed = [&](const ResultBase& result) {
+    if (!result && result.error().code != Code::not_found)
+      log::warn("runtime", "failed to read a record", {{"path", path}, {"error", result.error()}});
+    return !result;
+  };
+  Result<Value> document = api::read_json_file(path);
+  if (failed(document)) return std::nullopt;
+  Result<File> file = api::decode_record<File>(*document);
+  if (!file && (*document)["config"].is_object()) {
+    std::erase_if(document->member("config").mutable_members(), [&](const api::Member& field) {
+      Value alone;
+      alone.member("config").set(field.name, field.value);
+      return failed(api::decode_record<File>(alone));
+    });
+    std::erase_if(document->mutable_members(), [&](const api::Member& field) {
+      Value alone;
+      alone.set("config", Value::object());
+      alone.set(field.name, field.value);
+      return failed(api::decode_record<File>(alone));
+    });
+    file = api::decode_record<File>(*document);
+  }
+  if (failed(file)) return std::nullopt;
+  return std::move(*file);
 }
 
 bool exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }

@@ -10,7 +10,10 @@
 
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/node/runtime/recorded_images.hpp"
 #include "spec/users.hpp"
+#include "unit/node/runtime/image/fixture.hpp"
 
 namespace files_test {
 
@@ -86,6 +89,16 @@ TEST_CASE("configurations round-trip through files") {
   // Records from another version, and absent records.
   CHECK(api::decode_record<SandboxConfig>(api::Value())->qos_class == "besteffort");
   CHECK(api::parse_record<ContainerConfig>(R"({"name": "x", "future": {"y": [1]}})")->name == "x");
+}
+
+TEST_CASE("a container's record survives fields that cannot be read") {
+  const runtime::Scratch state;
+  const std::string directory = state.path.string();
+  REQUIRE(files::write_private(directory + "/sandboxes/s/containers/c/container.json",
+                               R"({"user":"x","config":{"attempt":-1,"imageID":"i",)"
+                               R"("security":{"seccompType":9}}})")
+              .has_value());
+  CHECK(recorded_images(directory) == std::set<std::string>{"i"});
 }
 
 TEST_CASE("exit records") {
