@@ -243,7 +243,7 @@ Result<int> envtest_main(cmdutil::CommandLine& line) {
   if (const auto before = release_of_directory(directory / "etcd"); !before || *before != version) {
     SKIFF_CHECK(files::write_public((directory / kReleaseFile).string(), version + "\n"));
   }
-  print_out("{}\n", directory);
+  print_out("{}\n", directory.string());
   return 0;
 }
 
