@@ -4,6 +4,7 @@
 #include <string>
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/controlplane/scheduler/scheduler.hpp"
 
 namespace skiff::diagnostics {
 
