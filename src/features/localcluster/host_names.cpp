@@ -149,7 +149,7 @@ std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& set
                     hidden->second + ", so pods cannot reach outside hosts in it" + remedy);
     }
   };
-  check("node", kBridgeNetwork, "");
+  check("node", *netlink::Ranges::parse(kBridgeNetwork), "");
   check("pod", options->node.cluster.cluster_cidr,
         "; create the cluster with -- --cluster-cidr CIDR");
   check("Service", options->node.cluster.service_cidr,
