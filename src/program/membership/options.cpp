@@ -50,7 +50,7 @@ Result<void> check_etcd_flags(const Options& o) {
   if (certificate.empty() != key.empty()) {
     return bad_request("--datastore-certfile and --datastore-keyfile must be set together");
   }
-  return o.uses_etcd() ? etcd::check_options(o.etcd) : Result<void>();
+  return {};
 }
 
 Result<void> check_high_availability(const Options& o) {
@@ -189,7 +189,7 @@ Result<void> Options::load_files() {
   SKIFF_TRY(etcd.tls.identity.key_pem, read_flag_file(etcd_files.key, "--datastore-keyfile"));
   SKIFF_TRY(etcd.password, read_flag_file(etcd_files.password, "--datastore-password-file"));
   etcd.password.erase(etcd.password.find_last_not_of("\r\n") + 1);  // editors append a newline
-  return {};
+  return uses_etcd() ? etcd::check_options(etcd) : Result<void>();
 }
 
 }  // namespace skiff::membership
