@@ -217,6 +217,7 @@ class Run {
   void suspend() {
     if (++long_suspends_ > 3) return;
     cluster_.timeline.clock().jump_wall(24h * (rng_.percent(30) ? 300 : 400));
+    renewed_by_ = cluster_.now() + kRecovery;
   }
 
   // A suspend of up to three days, or a new error of up to 25 minutes in either direction.
@@ -263,6 +264,8 @@ class Run {
       if (act) act();
       run_until(start + i * period + window);
       check_safety();
+      // No timer fires in the gap, so it does not count as time for a renewal.
+      if (cluster_.now() < renewed_by_) renewed_by_ += period - window;
       run_until(start + (i + 1) * period + 2s);
     }
   }
@@ -281,7 +284,7 @@ class Run {
 
   void check_safety() {
     require_none(cluster_.monitor.violations());
-    if (cluster_.now() < disturbed_until_ + kRecovery) return;
+    if (cluster_.now() < std::max(disturbed_until_ + kRecovery, renewed_by_)) return;
     access_.check_credentials();
     // TLS handshakes are expensive, so this is only a sample, and only after something has
     // happened.
@@ -428,6 +431,7 @@ class Run {
   std::vector<Fault> faults_;
   std::int64_t faults_injected_ = 0;
   TimePoint disturbed_until_{};
+  TimePoint renewed_by_{};  // the certificates that expired in the last suspend
   Duration clock_error_{};
   Inventory idle_wake_ups_;
 };
