@@ -344,6 +344,7 @@ class Run {
     Inventory out;
     const store::Page page = cluster_.store->range(store::Range::prefix("/")).value();
     for (const store::ItemPtr& item : page.items) {
+      if (item->key.starts_with("/skiff/counters/")) continue;  // permanent, and bounded in number
       if (item->key.find("/events/") == std::string::npos) ++out["key " + item->key];
     }
     for (Process* p : cluster_.processes()) {
