@@ -1,6 +1,4 @@
 // fmt, compiled once: Debian has no static archive of it.
-#include <locale>  // fmt 10 needs the declarations in any case
-
 // skiff formats nothing by locale. Without this, fmt links std::locale into the shim program.
 #define FMT_STATIC_THOUSANDS_SEPARATOR ','
 #include <fmt/format-inl.h>
