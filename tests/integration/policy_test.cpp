@@ -371,6 +371,7 @@ TEST_CASE("a new pod does not get the rights of a pod whose status shows an addr
   g.apply("red", "own", "podSelector: {}, ingress: [{from: [{podSelector: {}}]}]");
   SECTION("the address is not allocated") {
     g.network.avoid_addresses_of(g.informers.get(client::resources::kPods));
+    g.informers.start(g.group);
     g.add_pod("blue", "e");
     CHECK(g.pod("e").address != next);
   }
