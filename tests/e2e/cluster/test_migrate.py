@@ -216,6 +216,7 @@ def test_files_of_a_hardened_k3s_are_reported_and_not_written(k3s, state):
     """k3s' hardening guide puts them into its data directory."""
     server = "/var/lib/rancher/k3s/server"
     flags = f"audit-log-path={server}/logs/audit.log", f"audit-policy-file={server}/audit.yaml", "--oidc-client-id app"
+    flags += ("oidc-issuer-url=https://issuer.test",)
     k3s_data.insert_node(state, "cis", 2, " --kube-apiserver-arg ".join(["server", *flags]), "v1.34.1+k3s1")
     report = dry_run(k3s.root, "--datastore", state, "--node-name", "cis")
     assert "--audit-log-path" not in report and "--oidc-client-id=app" in report
