@@ -7,8 +7,13 @@
 namespace skiff::cmdutil {
 
 Result<bool> parse_bool(std::string_view text) {
-  if (text != "true" && text != "false") return bad_request("expected true or false");
-  return text == "true";
+  for (const std::string_view word : {"true", "True", "TRUE", "t", "T", "1"}) {
+    if (text == word) return true;
+  }
+  for (const std::string_view word : {"false", "False", "FALSE", "f", "F", "0"}) {
+    if (text == word) return false;
+  }
+  return bad_request("expected true or false");
 }
 
 Result<Duration> parse_duration(std::string_view text) {

@@ -94,17 +94,12 @@ std::vector<Flags::Setting> Flags::values() const {
 }
 
 Error Flags::unknown_flag(std::string_view spelling, std::string_view name) const {
-  std::string message = "unknown flag " + std::string(spelling);
-  const auto closest =
-      std::min_element(flags_.begin(), flags_.end(), [&](const Flag& a, const Flag& b) {
-        return edit_distance(a.name_, name) < edit_distance(b.name_, name);
-      });
-  if (closest != flags_.end() && edit_distance(closest->name_, name) <= 3) {
-    message += "; did you mean --" + closest->name_ + "?";
-  } else {
-    message += "; --help lists the flags";
-  }
-  return bad_request(std::move(message));
+  std::vector<std::string> names;
+  for (const Flag& f : flags_) names.push_back(f.name_);
+  const std::string closest = closest_match(name, names);
+  const std::string hint =
+      closest.empty() ? "--help lists the flags" : fmt::format("did you mean --{}?", closest);
+  return bad_request(fmt::format("unknown flag {}; {}", spelling, hint));
 }
 
 Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view spelling) {

@@ -40,6 +40,11 @@ TEST_CASE("flags take their values in every usual form") {
   CHECK(f.disable == std::vector<std::string>{"a", "b", "c"});
 }
 
+TEST_CASE("a switch takes the spellings that Go accepts") {
+  for (const char* word : {"True", "TRUE", "t", "1"}) CHECK(cmdutil::parse_bool(word).value());
+  for (const char* word : {"False", "FALSE", "f", "0"}) CHECK(!cmdutil::parse_bool(word).value());
+}
+
 TEST_CASE("an invalid flag produces a one-line error") {
   struct Row {
     std::vector<std::string> args;
@@ -48,6 +53,7 @@ TEST_CASE("an invalid flag produces a one-line error") {
   const Row rows[] = {
       {{"--data-dri", "x"}, "unknown flag --data-dri; did you mean --data-dir?"},
       {{"--frobnicate"}, "unknown flag --frobnicate; --help lists the flags"},
+      {{"--uid"}, "unknown flag --uid; --help lists the flags"},
       {{"--data-dir"}, "flag --data-dir needs a value"},
       {{"--https-port", "12x"}, "invalid value \"12x\" for --https-port: expected an integer"},
       {{"--quiet=maybe"}, "invalid value \"maybe\" for --quiet: expected true or false"},
