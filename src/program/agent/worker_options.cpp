@@ -7,6 +7,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/empty_means.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -108,7 +109,8 @@ void WorkerOptions::add_flags(cmdutil::Flags& f) {
                                {"restricted", Level::restricted}});
   f.add("deleted-volume-retention", &kubelet.deleted_volume_retention, "DURATION",
         "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
-        "it at once (default: --history on a server, {} on an agent)");
+        "it at once (default: --history on a server, {} on an agent)",
+        daemon::empty_means(kubelet.deleted_volume_retention, cmdutil::parse_duration));
 
   f.group("Images and registries");
   f.add("default-registry", &images.default_registry, "HOST",
@@ -127,8 +129,9 @@ void WorkerOptions::add_flags(cmdutil::Flags& f) {
   f.group("Networking");
   f.add("proxy-mode", &proxy_mode, "MODE",
         "Service proxy mode: nftables or userspace (default: nftables if available)",
-        cmdutil::Choice<ProxyMode>{{"nftables", ProxyMode::nftables},
-                                   {"userspace", ProxyMode::userspace}});
+        daemon::empty_means(proxy_mode,
+                            cmdutil::Choice<ProxyMode>{{"nftables", ProxyMode::nftables},
+                                                       {"userspace", ProxyMode::userspace}}));
   f.add("nodeport-addresses", &node_port_addresses, "CIDR,...",
         "ranges of this node's addresses that serve NodePorts, or primary for --node-ip (default: "
         "all addresses)");
@@ -161,6 +164,7 @@ Result<void> WorkerOptions::check(const daemon::NodeOptions& node) const {
 Result<void> WorkerOptions::load_files(const daemon::NodeOptions& node) {
   if (node.disabled("kubelet")) return {};
   kubelet.cluster_dns = kubelet.cluster_domain = kFromCluster;
+  if (cni.plugin_dirs.empty()) cni.plugin_dirs = WorkerOptions().cni.plugin_dirs;
   kubelet.static_pods = node.data_dir + "/static-pods";
   if (kubelet.pod_security == api::pod_security::Level::privileged)
     kubelet.node_log_dir = "/var/log";

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/empty_means.hpp"
 
 namespace skiff::daemon {
 namespace {
@@ -53,7 +54,8 @@ void ClusterSettings::add_flags(cmdutil::Flags& f, bool agent) {
           "the node has only IPv6)");
     f.add("service-node-port-range", &node_ports, "MIN-MAX",
           "NodePort range for Services (default {})");
-    f.add("cluster-domain", &domain, "NAME", "cluster DNS domain (default {})", parse_domain);
+    f.add("cluster-domain", &domain, "NAME", "cluster DNS domain (default {})",
+          empty_means(domain, parse_domain));
   }
   f.add("cluster-dns", &nameservers, "ADDR,...",
         "DNS server addresses for pods (default: the tenth address of --service-cidr; agents "
@@ -62,7 +64,7 @@ void ClusterSettings::add_flags(cmdutil::Flags& f, bool agent) {
       "pod-network", &pod_network, "KIND",
       "pod network backend: plain (default), vxlan (always tunneled), wireguard (encrypted between "
       "nodes) or cni (external plugins); agents default to the cluster's setting at join time",
-      pod_networks());
+      empty_means(pod_network, pod_networks()));
   f.add("pod-network-mtu", &mtu, "BYTES",
         "largest packet that the network between nodes carries; tunnel headers are subtracted "
         "(default: the MTU of the node's interface, or the cluster's setting at join time)",
@@ -70,8 +72,8 @@ void ClusterSettings::add_flags(cmdutil::Flags& f, bool agent) {
   f.add("pod-network-addresses", &addresses, "KIND",
         "node addresses that carry pod traffic: internal (default) for --node-ip, or external for "
         "--node-external-ip where set; agents default to the cluster's setting at join time",
-        cmdutil::Choice<AddressType>{{"internal", AddressType::internal},
-                                     {"external", AddressType::external}});
+        empty_means(addresses, cmdutil::Choice<AddressType>{{"internal", AddressType::internal},
+                                                            {"external", AddressType::external}}));
 }
 
 api::Value ClusterSettings::to_json() const {

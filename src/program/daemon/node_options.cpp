@@ -10,6 +10,7 @@
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/empty_means.hpp"
 
 namespace skiff::daemon {
 namespace {
@@ -118,7 +119,7 @@ void NodeOptions::add_flags(cmdutil::Flags& f) {
     f.add("advertise-address", &advertise_address, "ADDR",
           "IP address at which pods and agents reach this server (default: --node-external-ip, or "
           "else --node-ip)",
-          parse_public_address);
+          empty_means(advertise_address, parse_public_address));
     f.add("https-port", &https_port, "PORT", "API server port (default {})", cmdutil::kPortNumber);
   }
   f.group("Node");

@@ -7,6 +7,7 @@
 #include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/empty_means.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -191,7 +192,7 @@ void ReleaseOptions::add_flags(cmdutil::Flags& f) {
                     "by one version (default: the cluster's version, or {} for a new cluster)",
                     api::kOldestRelease.text(), api::kNewestRelease.text(),
                     api::kDefaultRelease.text()),
-        ReleaseParser());
+        daemon::empty_means(release, ReleaseParser()));
   f.add("feature-gates", &gates, "NAME=BOOL,...",
         "Kubernetes features to enable or disable (default: as in the emulated version)",
         GatesParser());

@@ -5,6 +5,7 @@
 
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/program/daemon/empty_means.hpp"
 #include "skiff/program/daemon/settings.hpp"
 #include "skiff/program/daemon/tokens.hpp"
 #include "skiff/storage/raft/raft.hpp"
@@ -127,7 +128,7 @@ void Options::add_flags(cmdutil::Flags& f) {
         fmt::format("in a high-availability cluster, how long a server waits for the leader before "
                     "it starts an election; set the same value on all servers (default {})",
                     duration_text(raft::RaftOptions().election_timeout)),
-        cmdutil::Between<Duration>{100ms, 1min});
+        daemon::empty_means(election_timeout, cmdutil::Between<Duration>{100ms, 1min}));
 
   f.group("Datastore");
   f.add(
@@ -149,7 +150,8 @@ void Options::add_flags(cmdutil::Flags& f) {
   f.add("history", &history, "DURATION",
         fmt::format("how long to retain old object versions for skiff history and skiff undo "
                     "(default {}, or {} with etcd)",
-                    duration_text(sqlite.history), duration_text(etcd.history)));
+                    duration_text(sqlite.history), duration_text(etcd.history)),
+        daemon::empty_means(history, cmdutil::parse_duration));
   f.add("history-bytes", &sqlite.history_bytes, "SIZE",
         "maximum disk space in bytes for old object versions; 0 for no limit (default {})",
         ByteSizeParser());
@@ -175,6 +177,7 @@ Result<void> Options::complete(const daemon::NodeOptions& node) {
   sqlite.history = etcd.history = *history;
   sqlite.path = node.data_dir + "/state.db";
   etcd.endpoints = datastore.endpoints;
+  if (encryption.resources.empty()) encryption.resources = EncryptionOptions().resources;
   encryption.data_dir = node.data_dir;
   encryption.node_name = node.node_name;
   SKIFF_CHECK(check_etcd_flags(*this));

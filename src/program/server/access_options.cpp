@@ -6,6 +6,7 @@
 #include "skiff/api/editors/config.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/program/daemon/empty_means.hpp"
 #include "token_file.hpp"
 
 namespace skiff::server {
@@ -60,9 +61,10 @@ void add_authentication_flags(cmdutil::Flags& f, apiserver::AuthenticationSettin
         "kubeconfig of a webhook that authenticates bearer tokens");
   f.add("authentication-token-webhook-version", &o.webhook_version, "VERSION",
         "TokenReview API version sent to the authentication webhook (default {})",
-        cmdutil::OneOf{"v1", "v1beta1"});
+        daemon::empty_means(o.webhook_version, cmdutil::OneOf{"v1", "v1beta1"}));
   f.add("authentication-token-webhook-cache-ttl", &o.webhook_cache_ttl, "DURATION",
-        "how long to cache responses of the authentication webhook (default {})");
+        "how long to cache responses of the authentication webhook (default {})",
+        daemon::empty_means(o.webhook_cache_ttl, cmdutil::parse_duration));
 }
 
 void add_authorization_flags(cmdutil::Flags& f, apiserver::AuthorizationSettings& o) {
@@ -76,11 +78,13 @@ void add_authorization_flags(cmdutil::Flags& f, apiserver::AuthorizationSettings
         "kubeconfig of the authorization webhook, for --authorization-mode Webhook");
   f.add("authorization-webhook-version", &o.webhook_version, "VERSION",
         "SubjectAccessReview API version sent to the authorization webhook (default {})",
-        cmdutil::OneOf{"v1", "v1beta1"});
+        daemon::empty_means(o.webhook_version, cmdutil::OneOf{"v1", "v1beta1"}));
   f.add("authorization-webhook-cache-authorized-ttl", &o.webhook_authorized_ttl, "DURATION",
-        "how long to cache requests that the authorization webhook allowed (default {})");
+        "how long to cache requests that the authorization webhook allowed (default {})",
+        daemon::empty_means(o.webhook_authorized_ttl, cmdutil::parse_duration));
   f.add("authorization-webhook-cache-unauthorized-ttl", &o.webhook_unauthorized_ttl, "DURATION",
-        "how long to cache requests that the authorization webhook denied (default {})");
+        "how long to cache requests that the authorization webhook denied (default {})",
+        daemon::empty_means(o.webhook_unauthorized_ttl, cmdutil::parse_duration));
 }
 
 // The --oidc-... flags as an entry of an AuthenticationConfiguration.

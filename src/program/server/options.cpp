@@ -47,7 +47,10 @@ Result<ServerOptions> parse_server_options(std::span<const std::string> args,
   SKIFF_CHECK(o.access.complete(o.node.data_dir));
   SKIFF_CHECK(o.release.check());
   SKIFF_CHECK(o.worker.check(o.node));
-  if (!flags.given("deleted-volume-retention") && o.membership.history > Duration::zero()) {
+  const bool has_retention = std::ranges::any_of(flags.settings(), [](const auto& flag) {
+    return flag.name == "deleted-volume-retention" && !flag.value.empty();
+  });
+  if (!has_retention && o.membership.history > Duration::zero()) {
     o.worker.kubelet.deleted_volume_retention = *o.membership.history;
   }
   return o;

@@ -51,7 +51,7 @@ def test_every_flag_checks_its_value(role, flags):
         "--nodeport-addresses=primary,10.0.0.0/8",
         "--feature-gates=Bogus=true",
         "--audit-log-maxage=-1",
-        "--encrypt=",
+        "--bind-address=",
         "--history=24ms",
         "--snapshot-schedule=6ms",
     ],

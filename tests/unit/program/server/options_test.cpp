@@ -60,6 +60,22 @@ TEST_CASE("server flags are parsed") {
   CHECK(joining->membership.etcd.prefix == "/other");
 }
 
+TEST_CASE("an empty value means the default") {
+  const auto defaults = parse({"--history=2h"});
+  for (const std::string name :
+       {"advertise-address", "emulated-version", "deleted-volume-retention", "cluster-domain",
+        "pod-network", "pod-network-addresses", "proxy-mode", "raft-election-timeout", "encrypt",
+        "authentication-token-webhook-version", "authentication-token-webhook-cache-ttl",
+        "authorization-webhook-version", "authorization-webhook-cache-authorized-ttl",
+        "authorization-webhook-cache-unauthorized-ttl"}) {
+    CAPTURE(name);
+    const auto o = parse({"--history=2h", "--" + name + "="});
+    REQUIRE(o.has_value());
+    CHECK(server_flag_value(*o, name) == server_flag_value(defaults.value(), name));
+  }
+  CHECK(server_flag_value(parse({"--history=2h", "--history="}).value(), "history") == "24h");
+}
+
 TEST_CASE("agent flags are parsed") {
   const auto agent = [](const std::vector<std::string>& args) { return parse_agent_options(args); };
   const auto o = agent({"--server", "https://a:6443/", "--token", "t", "--disable", "proxy"});
