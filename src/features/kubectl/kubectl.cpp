@@ -182,8 +182,6 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
   }
-  // As in kubectl, this flag never takes the next word as its value.
-  std::ranges::replace(args, std::string("--cascade"), std::string("--cascade=background"));
   add_flags(line, request);
   SKIFF_TRY(request.arguments, line.parse(usage_text(), {0, cmdutil::CommandLine::kUnlimited}));
   if (entry == nullptr) return line.usage_error();

@@ -147,7 +147,7 @@ patch cm settings --type=json -p [{"op":"add","path":"/data/e","value":"5"}] --d
 create configmap made --from-literal=x=1 --from-literal=y=a,b
 create configmap made --from-literal=x=1
 create secret generic hidden --from-literal=pass=word
-delete cm --cascade made settings
+delete cm made settings
 delete cm nothing
 delete cm nothing --ignore-not-found
 
