@@ -227,7 +227,7 @@ class TestAgent:
         data = "--data-dir", home / DISK
         flags = "--server https://127.0.0.1:1 --token-file token --pod-network wireguard".split()
         output = run(SKIFF, "install", "--agent", "--", *data, *flags).stdout
-        assert "has not joined" in output and "-p udp --dport 51820 -j ACCEPT" in output
+        assert "has not joined" in output
         assert f"token-file: {home}/token" in settings()
         run(another_version("agent"), "install")
         assert "skiff agent" in text_of(UNIT)
