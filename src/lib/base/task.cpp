@@ -213,10 +213,11 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
     });
   };
   // Asio takes references, but moves the arguments into its coroutine.
-  // NOLINTBEGIN(clang-diagnostic-return-stack-address)
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wreturn-local-addr"
   return asio::async_initiate<const asio::use_awaitable_t<>, void()>(
       std::move(start), asio::use_awaitable, std::move(work));
-  // NOLINTEND(clang-diagnostic-return-stack-address)
+#pragma GCC diagnostic pop
 }
 
 void log_contained(const Env& env, std::string_view component, std::string_view subject,
