@@ -49,6 +49,10 @@ sys::SeccompProfile profile() {
   sys::SeccompProfile out;
   out.default_errno_ret = EPERM;
   out.rules.push_back(allow(split_nonempty<std::string>(kAllowed, " ")));
+#if defined(__SANITIZE_ADDRESS__)
+  // UBSan writes to a pipe to find out whether memory is readable.
+  out.rules.push_back(allow({"pipe", "pipe2"}));
+#endif
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET)}));
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET6)}));
   // For abort(). Without a user of its own, the proxy could otherwise signal the node.
