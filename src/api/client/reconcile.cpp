@@ -41,6 +41,7 @@ struct Loop {
   std::map<api::NamespacedName, AwaitingCache> awaiting_cache;
   std::size_t requeued_count = 0;  // of those, the keys with `requeued` set
   std::set<const Informer*> subscribed;
+  std::set<api::NamespacedName> pending;  // Outcome::pending
   KeyLimiter limiter;
   Signal recorded;  // the limiter has its first key
 
@@ -119,6 +120,7 @@ struct Loop {
               const std::shared_ptr<Loop>& self) {
     const bool delay_requeue = record(key, result, activity);
     if (!result) return failed(key, result.error());
+    if (result->pending) pending.insert(key);
     if (result->retry) {
       failed(key, *result->retry);
       // The backoff must not delay a deadline, such as a Job's.
@@ -147,7 +149,10 @@ Task<void> process_key(std::shared_ptr<Loop> loop, const api::NamespacedName* ke
     co_return;
   }
   try {
+    const bool resync = loop->queue.is_resync(*key);
     Result<Outcome> result = co_await loop->reconciler->reconcile(*key);
+    if (resync && result && !result->empty())
+      report_missed_wake_up(loop->env, loop->reconciler->name(), *key);
     loop->finish(*key, std::move(result), activity, loop);
   } catch (...) {
     const Error error = contain_exception(loop->env, loop->reconciler->name(), key->to_string());
@@ -169,6 +174,7 @@ Task<void> worker(std::shared_ptr<Loop> loop) {
     }
     const std::optional<api::NamespacedName> key = co_await loop->queue.get();
     if (!key) co_return;
+    loop->pending.erase(*key);
     const TimePoint began = loop->env.clock->now();
     if (!loop->must_wait(*key)) co_await process_key(loop, &*key);
     loop->queue.done(*key);
@@ -176,12 +182,13 @@ Task<void> worker(std::shared_ptr<Loop> loop) {
   }
 }
 
-// The key of a deleted object may never be reconciled again, so nothing else would remove it.
-Task<void> forget_idle_keys(std::shared_ptr<Loop> loop) {
-  constexpr Duration kPeriod = 10min;
+// Also forgets idle keys, since that of a deleted object may never be reconciled again.
+Task<void> resync_keys(std::shared_ptr<Loop> loop) {
   for (;;) {
-    while (loop->limiter.empty() && loop->awaiting_cache.empty()) co_await loop->recorded.wait();
-    co_await loop->env.clock->sleep_for(kPeriod);
+    while (loop->limiter.empty() && loop->awaiting_cache.empty() && loop->pending.empty())
+      co_await loop->recorded.wait();
+    co_await loop->env.clock->sleep_for(kResyncInterval);
+    for (const api::NamespacedName& key : loop->pending) loop->queue.resync(key);
     const TimePoint now = loop->env.clock->now();
     loop->limiter.evict(now);
     std::erase_if(loop->awaiting_cache, [now](const auto& entry) {
@@ -192,6 +199,13 @@ Task<void> forget_idle_keys(std::shared_ptr<Loop> loop) {
 }
 
 }  // namespace
+
+void report_missed_wake_up(Env env, std::string_view component, const api::NamespacedName& key) {
+  log::warn(component, "a periodic check found work that no change had triggered",
+            {{"key", key.to_string()}});
+  if (env.metrics == nullptr) return;
+  env.metrics->counter(kMissedWakeUpsMetric, "Number of periodic checks that found work.").add();
+}
 
 std::int64_t revision_of(const api::Object& object) {
   return parse_revision(object.resource_version());
@@ -227,7 +241,7 @@ void run_reconciler(Env env, TaskGroup& group, Reconciler& reconciler, InformerF
   for (std::size_t i = 0; i < options.workers; ++i) {
     group.spawn(std::string(reconciler.name()), worker(loop));
   }
-  group.spawn(std::string(reconciler.name()) + " idle keys", forget_idle_keys(loop));
+  group.spawn(std::string(reconciler.name()) + " resync", resync_keys(loop));
 }
 
 }  // namespace skiff::client

@@ -60,11 +60,13 @@ struct WorkQueue::State {
   std::map<Key, TimePoint> delayed;         // earliest ready time per key
   std::set<std::pair<TimePoint, Key>> due;  // the same by time
   std::map<Key, unsigned> failures;
+  std::set<Key> resyncs;
   bool has_timer_waiter = false;  // a task in get() sleeps until the first of `due`
   bool shut_down = false;
   Duration wall_offset{};  // wall time minus monotonic time when the delays were computed
 
   void add(Key key) {
+    resyncs.erase(key);
     if (shut_down || !dirty.insert(key).second) return;
     if (metrics.adds != nullptr) metrics.adds->add();
     if (processing.contains(key)) return;
@@ -76,6 +78,7 @@ struct WorkQueue::State {
     changed.notify();
   }
   void add_at(const Key& key, TimePoint when) {
+    resyncs.erase(key);
     if (shut_down) return;
     if (due.empty()) wall_offset = current_wall_offset();
     const auto it = delayed.find(key);
@@ -178,7 +181,18 @@ void WorkQueue::done(const api::NamespacedName& key) {
     state_->metrics.work->observe(seconds(state_->env.clock->now() - it->second));
   }
   state_->processing.erase(it);
+  state_->resyncs.erase(key);
   if (state_->dirty.contains(key)) state_->push(key);
+}
+
+void WorkQueue::resync(const api::NamespacedName& key) {
+  if (state_->dirty.contains(key)) return;
+  state_->add(key);
+  if (!state_->delayed.contains(key)) state_->resyncs.insert(key);
+}
+
+bool WorkQueue::is_resync(const api::NamespacedName& key) const {
+  return state_->resyncs.contains(key);
 }
 
 void WorkQueue::shut_down() {

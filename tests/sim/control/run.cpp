@@ -7,6 +7,7 @@
 #include "access.hpp"
 #include "invariants.hpp"
 #include "process.hpp"
+#include "skiff/api/client/reconcile.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
@@ -283,6 +284,8 @@ class Run {
   }
 
   void check_safety() {
+    if (cluster_.metrics.counter(client::kMissedWakeUpsMetric, "").value() > 0)
+      abandon_run("missed wake-up: a periodic check found work; the trace names the key");
     require_none(cluster_.monitor.violations());
     if (cluster_.now() < std::max(disturbed_until_ + kRecovery, renewed_by_)) return;
     access_.check_credentials();

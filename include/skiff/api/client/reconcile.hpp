@@ -13,6 +13,12 @@
 
 namespace skiff::client {
 
+// How often controllers and the scheduler look at what is pending, in case they have missed a
+// wake-up. It is a bug if that finds work, so the simulation fails on report_missed_wake_up().
+inline constexpr Duration kResyncInterval = std::chrono::minutes(5);
+inline constexpr const char* kMissedWakeUpsMetric = "skiff_missed_wakeups_total";
+void report_missed_wake_up(Env env, std::string_view component, const api::NamespacedName& key);
+
 // Deduplicating, delayed, rate-limited queue of keys. A key being processed that is added again is
 // handed out again after done(). Bounded by the number of distinct keys. A task waiting in get()
 // also runs the timer for delayed keys, so an idle queue owns one timer at most, and none when
@@ -27,6 +33,10 @@ class WorkQueue {
   void forget(const api::NamespacedName& key);     // resets the back-off
   Task<std::optional<api::NamespacedName>> get();  // empty once shut down
   void done(const api::NamespacedName& key);
+  // Adds a key for which nothing is known to have changed.
+  void resync(const api::NamespacedName& key);
+  // Between get() and done(): whether nothing but resync() has asked for the key, even for later.
+  bool is_resync(const api::NamespacedName& key) const;
   void shut_down();
   std::size_t size() const noexcept;
 
@@ -41,6 +51,8 @@ class WorkQueue {
 class Outcome {
  public:
   std::optional<Duration> requeue_after;
+  // The key waits for other objects to change. It is reconciled again within kResyncInterval.
+  bool pending = false;
   // An error that occurred after some writes succeeded. The key is retried with backoff once those
   // writes are visible. Returning the Error instead of an Outcome would lose that guarantee.
   std::optional<Error> retry;

@@ -41,6 +41,8 @@ class Copier final : public client::Reconciler {
     if (runs <= throws) throw boost::system::system_error(asio::error::broken_pipe);
     Outcome outcome;
     if (runs < 1000) outcome.requeue_after = requeue_after;
+    outcome.pending = blocked;
+    if (blocked) co_return outcome;
     if (fail_first && runs == 1) co_return Error{Code::unavailable, "not yet"};
     if (maps_.get("a", "copy")) co_return outcome;
     const auto written = api_.create_now(kMaps.in("a"), map("copy"));
@@ -58,6 +60,7 @@ class Copier final : public client::Reconciler {
   int throws = 0;
   int conflicts = 0;
   std::optional<Duration> requeue_after;
+  bool blocked = false;
   bool fail_first = false;
   bool error_after = false;
 
@@ -90,6 +93,22 @@ TEST_CASE("a key is not processed before the cache reflects its last write") {
   f.start();
   CHECK(f.copier.conflicts == 0);
   CHECK(f.copier.runs == 2);
+}
+
+TEST_CASE("only a pending key is resynced, and work that this finds is reported") {
+  for (const bool woken : {false, true}) {
+    Fixture f;
+    f.copier.blocked = true;
+    f.start();
+    f.loop.run(2 * client::kResyncInterval);
+    CHECK(f.copier.runs == 3);
+    f.copier.blocked = false;
+    const Value change = Value::object({{"immutable", true}});
+    if (woken) REQUIRE(f.api.patch_now(kMaps.at("a", "source"), change).has_value());
+    f.loop.run(1h);
+    CHECK(f.copier.runs == 5);
+    CHECK(f.loop.env.metrics->counter(client::kMissedWakeUpsMetric, "").value() == (woken ? 0 : 1));
+  }
 }
 
 TEST_CASE("errors are retried") {
