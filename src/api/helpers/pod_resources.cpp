@@ -44,6 +44,20 @@ class ContainerSum {
     return total;
   }
 
+  // Pod-level resources take precedence over the sum of the containers.
+  ResourceList pod_total(corev1::PodSpec spec) const {
+    ResourceList out = total(spec);
+    if (!spec.has_resources()) return out;
+    const ResourceList actual = options_.use_status ? read(status_.resources()) : ResourceList();
+    for (const auto& [name, desired] : read(spec.resources())) {
+      if (name != "cpu" && name != "memory" && !name.starts_with("hugepages-")) continue;
+      const auto held = actual.find(name);
+      const bool keeps = held != actual.end() && (infeasible_ || desired < held->second);
+      out[name] = keeps ? held->second : desired;
+    }
+    return out;
+  }
+
  private:
   ResourceList read(corev1::ResourceRequirements resources) const {
     return amounts_of((list_ == List::requests ? resources.requests() : resources.limits()).json());
@@ -76,13 +90,6 @@ class ContainerSum {
   const ResourceOptions& options_;
   bool infeasible_;
 };
-
-// Pod-level resources take precedence over the sum of the containers.
-void apply_pod_level(ResourceList& total, const Value& pod_level) {
-  for (const auto& [name, quantity] : amounts_of(pod_level)) {
-    if (name == "cpu" || name == "memory" || name.starts_with("hugepages-")) total[name] = quantity;
-  }
-}
 
 }  // namespace
 
@@ -124,8 +131,7 @@ void merge_max(ResourceList& to, const ResourceList& other) {
 ResourceList pod_requests(const Value& pod, const ResourceOptions& options) {
   const corev1::Pod view(pod);
   ResourceList total =
-      ContainerSum(ContainerSum::List::requests, view.status(), options).total(view.spec());
-  apply_pod_level(total, view.spec().resources().requests().json());
+      ContainerSum(ContainerSum::List::requests, view.status(), options).pod_total(view.spec());
   add(total, amounts_of(view.spec().overhead().json()));
   return total;
 }
@@ -133,8 +139,7 @@ ResourceList pod_requests(const Value& pod, const ResourceOptions& options) {
 ResourceList pod_limits(const Value& pod, const ResourceOptions& options) {
   const corev1::Pod view(pod);
   ResourceList total =
-      ContainerSum(ContainerSum::List::limits, view.status(), options).total(view.spec());
-  apply_pod_level(total, view.spec().resources().limits().json());
+      ContainerSum(ContainerSum::List::limits, view.status(), options).pod_total(view.spec());
   // Overhead is added only to resources that have a limit.
   for (const auto& [name, quantity] : amounts_of(view.spec().overhead().json())) {
     const auto at = total.find(name);

@@ -5,6 +5,7 @@
 #include "authz/node_authorizer.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/claims.hpp"
+#include "skiff/api/helpers/pod_references.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/certificates.hpp"
@@ -117,13 +118,6 @@ Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool
   return admit_labels(r, is_server_node);
 }
 
-// Covers what referenced_objects() does not: CSIDrivers, Endpoints, tokens and certificates.
-bool needs_api_objects(corev1::Volume volume) {
-  return volume.has_csi() || volume.has_glusterfs() ||
-         !std::ranges::all_of(volume.projected().sources(),
-                              [](auto source) { return source.has_downward_api(); });
-}
-
 // Nodes may create only mirror pods.
 Result<void> admit_new_pod(const store::Store& store, const std::string& node,
                            const AdmissionRequest& r) {
@@ -144,10 +138,7 @@ Result<void> admit_new_pod(const store::Store& store, const std::string& node,
                      "a mirror pod must have its Node as its controller and only owner, without "
                      "blockOwnerDeletion");
   }
-  // A claim from a template appears in referenced_objects() only once a controller has created it.
-  const auto spec = corev1::Pod(pod).spec();
-  if (!referenced_objects(pod).empty() || !spec.resource_claims().empty() ||
-      std::ranges::any_of(spec.volumes(), needs_api_objects)) {
+  if (api::references_api_objects(corev1::Pod(pod))) {
     return forbidden(r,
                      "a mirror pod may not reference Secrets, ConfigMaps, ServiceAccounts, PVCs, "
                      "CSI drivers or other API objects");
@@ -297,65 +288,7 @@ Result<void> admit_certificate_of_pod(store::Store& store, AccessChecks& checks,
   return forbidden(r, "the pod has no podCertificate volume for the signer " + spec.signer_name());
 }
 
-void add(std::vector<std::string>& out, std::string_view resource, const std::string& ns,
-         const std::string& name) {
-  if (name.empty()) return;
-  out.push_back(std::string(resource) + "/" + ns + "/" + name);
-}
-
-void add_container(std::vector<std::string>& out, const std::string& ns,
-                   corev1::Container container) {
-  for (const auto e : container.env()) {
-    add(out, "secrets", ns, e.value_from().secret_key_ref().name());
-    add(out, "configmaps", ns, e.value_from().config_map_key_ref().name());
-  }
-  for (const auto e : container.env_from()) {
-    add(out, "secrets", ns, e.secret_ref().name());
-    add(out, "configmaps", ns, e.config_map_ref().name());
-  }
-}
-
-void add_volume(std::vector<std::string>& out, const std::string& ns, const Value& pod,
-                corev1::Volume volume) {
-  add(out, "secrets", ns, volume.secret().secret_name());
-  add(out, "configmaps", ns, volume.config_map().name());
-  for (const auto source : volume.projected().sources()) {
-    add(out, "secrets", ns, source.secret().name());
-    add(out, "configmaps", ns, source.config_map().name());
-  }
-  add(out, "persistentvolumeclaims", ns, api::pvc_name(corev1::Pod(pod), volume));
-  add(out, "secrets", ns, volume.csi().node_publish_secret_ref().name());
-  for (const auto secret :
-       {volume.cephfs().secret_ref(), volume.cinder().secret_ref(),
-        volume.flex_volume().secret_ref(), volume.iscsi().secret_ref(), volume.rbd().secret_ref(),
-        volume.scale_io().secret_ref(), volume.storageos().secret_ref()}) {
-    add(out, "secrets", ns, secret.name());
-  }
-  add(out, "secrets", ns, volume.azure_file().secret_name());
-}
-
 }  // namespace
-
-std::vector<std::string> referenced_objects(const Value& pod) {
-  std::vector<std::string> out;
-  const std::string& ns = api::object_meta(pod).namespace_();
-  const auto spec = corev1::Pod(pod).spec();
-  add(out, "serviceaccounts", ns, spec.service_account_name());
-  for (const auto s : spec.image_pull_secrets()) add(out, "secrets", ns, s.name());
-  for (const auto list : api::container_lists(spec)) {
-    for (const auto c : list) add_container(out, ns, c);
-  }
-  for (const auto v : spec.volumes()) add_volume(out, ns, pod, v);
-  for (const auto c : spec.resource_claims()) {
-    add(out, "resourceclaims", ns, c.resource_claim_name());
-  }
-  for (const auto c : corev1::Pod(pod).status().resource_claim_statuses()) {
-    add(out, "resourceclaims", ns, c.resource_claim_name());
-  }
-  const auto extended = corev1::Pod(pod).status().extended_resource_claim_status();
-  add(out, "resourceclaims", ns, extended.resource_claim_name());
-  return out;
-}
 
 Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& checks,
                                          const std::string& node, const AdmissionRequest& r,

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/pod_references.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/resource.hpp"
@@ -64,7 +65,7 @@ void NodeAuthorizer::apply(NodeReferences& uses, const store::Item& pod, bool er
   if (erased) return;
   const auto parsed = api::parse_json(pod.value);
   if (!parsed) return;
-  std::vector<std::string> now = referenced_objects(*parsed);
+  std::vector<std::string> now = api::referenced_objects(*parsed);
   for (const std::string& reference : now) ++uses.count[reference];
   uses.by_pod.emplace(pod.key, std::move(now));
 }

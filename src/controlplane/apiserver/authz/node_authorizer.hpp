@@ -70,7 +70,4 @@ class NodeAuthorizer {
 api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
                             const std::string& claim);
 
-// Everything a pod refers to in its namespace: "secrets/NS/NAME", "serviceaccounts/NS/NAME", ...
-std::vector<std::string> referenced_objects(const api::Value& pod);
-
 }  // namespace skiff::apiserver

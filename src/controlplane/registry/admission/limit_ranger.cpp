@@ -136,7 +136,9 @@ void check_pod(const Value& pod, corev1::LimitRangeItem limit,
                std::vector<std::string>& rejections) {
   LimitChecker checker(limit, rejections);
   const std::string& type = limit.type();
-  if (type == "Pod") checker.check(api::pod_requests(pod), api::pod_limits(pod));
+  if (type == "Pod")
+    checker.check(api::pod_requests(pod, {.use_status = false}),
+                  api::pod_limits(pod, {.use_status = false}));
   if (type != "Container") return;
   const auto spec = corev1::Pod(pod).spec();
   for (const auto list : {spec.containers(), spec.init_containers()}) {
