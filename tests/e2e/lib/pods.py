@@ -65,7 +65,8 @@ def pull_secret(name, registry, password="open sesame"):
 
 def container_status(pod, name=None):
     """By default, that of the first container."""
-    return [status for status in pod["status"]["containerStatuses"] if name in (None, status["name"])][0]
+    name = name or pod["spec"]["containers"][0]["name"]
+    return [status for status in pod["status"]["containerStatuses"] if status["name"] == name][0]
 
 
 def container_id(pod):

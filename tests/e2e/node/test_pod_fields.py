@@ -378,7 +378,7 @@ def test_resize_that_does_not_fit_is_deferred(api):
     start_pods(api, other, pod(container={"resources": LIMIT}))
     resize(api, "pod", None, requests={"cpu": api.get("node", "node")["status"]["allocatable"]["cpu"]})
     status = api.wait("pod", "pod", lambda pod: "Deferred" in str(pod["status"]))["status"]
-    assert status["allocatedResources"] == LIMIT["limits"] and "resources" not in status
+    assert status["allocatedResources"] == status["resources"]["requests"] == LIMIT["limits"]
 
 
 def test_pod_level_resources_are_resized(server, api):

@@ -146,6 +146,10 @@ void ContainerRecords::mark(const std::string& name, Restart restart) {
     it->second.back().restart = std::max(it->second.back().restart, restart);
 }
 
+bool ContainerRecords::is_marked(const std::string& name) const {
+  return instances_.contains(name) && instances_.at(name).back().restart != Restart::by_policy;
+}
+
 Task<void> ContainerRecords::prune(std::string name) {
   std::vector<Instance>& list = instances_.at(name);
   while (list.size() > 2) {
@@ -166,21 +170,17 @@ Task<void> ContainerRecords::prune(std::string name) {
   }
 }
 
-bool ContainerRecords::has_unread_termination_messages() const {
-  return std::ranges::any_of(all_newest(), [this](const auto& entry) {
-    const runtime::ContainerStatus& status = entry.second;
-    return status.state == runtime::ContainerState::exited &&
-           !termination_messages_.contains(status.id);
-  });
-}
-
 Task<void> ContainerRecords::read_termination_messages() {
+  std::vector<std::string> unread;
   for (const auto& [name, list] : instances_) {
-    const auto status = newest(name);
-    if (!status || status->state != runtime::ContainerState::exited ||
-        termination_messages_.contains(status->id)) {
-      continue;
+    for (const Instance& instance : list) {
+      if (!termination_messages_.contains(instance.id)) unread.push_back(instance.id);
     }
+  }
+  for (const std::string& id : unread) {
+    const auto status = status_of(id);
+    if (!status || status->state != runtime::ContainerState::exited) continue;
+    const std::string& name = status->config.name;
     const corev1::Container container = find_container(*pod_, name);
     const bool from_log =
         status->exit_code != 0 && container.termination_message_policy() ==
@@ -190,7 +190,8 @@ Task<void> ContainerRecords::read_termination_messages() {
       if (text.empty() && from_log) text = log_tail(exited.log_path, 80, 2048);
       return text;
     };
-    if (container.is_set()) count_terminated_container(ctx_.env, *pod_, *status);
+    if (container.is_set() && instances_.at(name).back().id == id)
+      count_terminated_container(ctx_.env, *pod_, *status);
     std::string text = co_await ctx_.env.blocking->run(std::move(read));
     // The file is deleted with the pod's directory, so keep the message already reported.
     if (text.empty()) text = reported_message(*pod_, status->id);

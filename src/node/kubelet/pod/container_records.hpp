@@ -49,11 +49,11 @@ class ContainerRecords {
   // Makes the container run again, however its newest instance ends. Call this and save() before
   // stopping it: the next kubelet would take an exit code of 0 for completion.
   void mark(const std::string& name, Restart restart);
+  bool is_marked(const std::string& name) const;
   // Removes all but the two newest instances, with their files.
   Task<void> prune(std::string name);
   // Reads the termination message of each instance that has exited since the last call.
   Task<void> read_termination_messages();
-  bool has_unread_termination_messages() const;
 
   // Returns the pod with the last known statuses of its containers.
   Task<api::Document<corev1::Pod>> restore();

@@ -26,6 +26,10 @@ std::string format_seconds(Duration d) {
   return s >= 60 ? fmt::format("{}m{}s", s / 60, s % 60) : fmt::format("{}s", s);
 }
 
+std::size_t back_off_key(corev1::Container container) {
+  return std::hash<std::string>()(container.image() + api::to_json(container.resources().json()));
+}
+
 std::size_t env_and_args_bytes(const runtime::ContainerConfig& config) {
   std::size_t bytes = 0;
   for (const auto& [name, value] : config.env) bytes += name.size() + value.size();
@@ -35,6 +39,17 @@ std::size_t env_and_args_bytes(const runtime::ContainerConfig& config) {
 }
 
 }  // namespace
+
+void ContainerStarter::reset(const std::string& name) {
+  const auto last = containers_.newest(name);
+  if (!last) return;
+  // Upstream's rate is bounded by its polling of the runtime.
+  const Duration pause = last->config.attempt == 0 ? 0s : 1s;
+  crash_loops_[name] = {0, last->id, ctx_.env.clock->now() + pause,
+                        back_off_key(find_container(*pod_, name))};
+  waiting_[name] = {"RestartingAllContainers",
+                    "The container is removed because RestartAllContainers in place"};
+}
 
 Task<TimePoint> ContainerStarter::start_all(std::vector<std::string> names) {
   TimePoint next = TimePoint::max();
@@ -67,6 +82,12 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
   std::optional<PullError> problem = pulled->problem;
   if (pulled->image) problem = co_await mount_image_volumes(name);
   if (problem) {
+    // The puller reports the reasons of the pulls that it attempts.
+    const std::string& reason = problem->reason;
+    if ((reason == "InvalidImageName" || reason == "ErrImageNeverPull") &&
+        waiting_[name].reason != reason) {
+      pod_.event("Warning", "Failed", "Error: " + reason, name);
+    }
     waiting_[name] = {problem->reason, problem->message};
     co_return problem->retry_at;
   }
@@ -88,20 +109,24 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
   const auto last = containers_.newest(name);
   if (!last || last->state != runtime::ContainerState::exited) return std::nullopt;
   CrashLoop& loop = crash_loops_[name];
-  if (last->config.image != container.image()) loop = {};
+  if (const std::size_t spec = back_off_key(container); loop.spec != spec) loop = {.spec = spec};
   const TimePoint now = ctx_.env.clock->now();
   if (loop.last_id != last->id) {
     const bool ran_long = last->started_at && last->finished_at &&
                           *last->finished_at - *last->started_at >= kBackoffReset;
     if (ran_long) loop.exits = 0;
     const Duration delay = loop.exits == 0 ? Duration(0) : kCrashLoopBackoff.after(loop.exits);
-    // The runtime reports the exit in wall time, which may have been stepped since.
-    const Duration ago =
-        last->finished_at ? Duration(ctx_.env.clock->wall() - *last->finished_at) : Duration(0);
+    const auto remaining = [&](const runtime::ContainerStatus& exited) {
+      // The runtime reports the exit in wall time, which may have been stepped since.
+      const WallTime wall = ctx_.env.clock->wall();
+      return delay - std::clamp<Duration>(wall - exited.finished_at.value_or(wall), 0s, delay);
+    };
+    // Upstream kills and restarts a container in one step, which sees only the exit before.
+    const auto counted = containers_.is_marked(name) ? containers_.previous(name) : last;
     loop.last_id = last->id;
-    loop.until = now + delay - std::clamp<Duration>(ago, Duration(0), delay);
-    ++loop.exits;
-    if (delay > Duration(0)) {
+    loop.until = counted && remaining(*counted) > 0s ? now + remaining(*last) : now;
+    if (counted) ++loop.exits;
+    if (loop.until > now) {
       const std::string label = format_pod(*pod_);
       waiting_[name] = {"CrashLoopBackOff",
                         fmt::format("back-off {} restarting failed container={} pod={}",
@@ -226,6 +251,9 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   const auto ephemeral = find_named(pod->spec().ephemeral_containers(), name);
   if (const auto target = containers_.newest(ephemeral.target_container_name())) {
     config->target_container_id = target->id;
+  } else if (const std::string& absent = ephemeral.target_container_name(); !absent.empty()) {
+    co_return report_failure(name, kConfigError,
+                             invalid("unable to find target container " + absent));
   }
   co_return config;
 }
@@ -294,7 +322,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   co_await containers_.prune(name);
   if (!started) co_return report_failure(name, "RunContainerError", started.error());
   pod_.event("Normal", "Started", "Container started", name);
-  if (container.lifecycle().has_post_start()) co_await run_post_start(container, *id);
+  if (container.lifecycle().has_post_start()) co_return co_await run_post_start(container, *id);
   co_return Result<void>();
 }
 
@@ -308,16 +336,20 @@ Task<void> ContainerStarter::link_log(std::string name) {
     pod_.log_warning("failed to link a container log for log collectors", linked.error());
 }
 
-Task<void> ContainerStarter::run_post_start(corev1::Container container, std::string id) {
+Task<Result<void>> ContainerStarter::run_post_start(corev1::Container container, std::string id) {
   Task<Result<void>> running = run_hook(&pod_, container, container.lifecycle().post_start(), id,
                                         sandbox_.probe_address(), Duration(0));
   // A hook that never ends must not delay the termination of the pod.
   const auto ended = co_await race_for(std::move(running), pod_.wait_ending());
-  if (!ended || *ended) co_return;
+  if (!ended || *ended) co_return Result<void>();
   const std::string& name = container.name();
-  pod_.event("Warning", "FailedPostStartHook", "PostStartHook failed: " + ended->error().message,
-             name);
+  pod_.log_warning("a postStart hook failed", ended->error());
+  pod_.event("Warning", "FailedPostStartHook", "PostStartHook failed", name);
+  pod_.event("Normal", "Killing", "FailedPostStartHook", name);
   co_await stopper_.stop_one(name, id, pod_.grace_period());
+  count_container_error(ctx_.env, *pod_, name, "PostStartHookError");
+  waiting_[name] = {"PostStartHookError", ended->error().message};
+  co_return *ended;
 }
 
 }  // namespace skiff::kubelet

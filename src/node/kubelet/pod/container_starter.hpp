@@ -25,6 +25,8 @@ class ContainerStarter {
   // Starts these containers in order, until the pod is stopping. Requires a ready sandbox. Returns
   // when to retry those that did not start, or TimePoint::max().
   Task<TimePoint> start_all(std::vector<std::string> names);
+  // Makes an exited container start over for a RestartAllContainers rule, without back-off.
+  void reset(const std::string& name);
   // Why containers have not started, by name.
   const std::map<std::string, Waiting>& waiting() const noexcept { return waiting_; }
 
@@ -33,6 +35,7 @@ class ContainerStarter {
     int exits = 0;        // since the back-off was reset
     std::string last_id;  // the instance that was counted last
     TimePoint until{};
+    std::size_t spec = 0;  // identifies the image and the resources, whose change is a reset
   };
 
   // Returns when to retry, or nothing if the container has started.
@@ -55,7 +58,7 @@ class ContainerStarter {
   Task<void> report_blocked(std::string name);
   Task<Result<void>> confirm_images(std::string id);
   Task<void> link_log(std::string name);
-  Task<void> run_post_start(corev1::Container container, std::string id);
+  Task<Result<void>> run_post_start(corev1::Container container, std::string id);
   // Reports the error in the status and as an Event, and returns it.
   Error report_failure(const std::string& name, const char* reason, const Error& error);
 

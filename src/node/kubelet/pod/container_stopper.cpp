@@ -39,26 +39,43 @@ std::optional<Duration> probe_grace_period(corev1::Container container, Kill::Re
 }  // namespace
 
 Task<void> ContainerStopper::wait_for_turn(int turn, Turns turns) {
-  while (*turns->begin() < turn) co_await pod_.wait_changed();
+  while (turns->contains(0) || turns->contains(turn - 1)) co_await pod_.wait_changed();
+}
+
+Task<void> ContainerStopper::wait_for_hook(std::shared_ptr<Hook> state) {
+  while (*state == Hook::running) co_await pod_.wait_changed();
+}
+
+Task<void> ContainerStopper::run_pre_stop(Target target, Duration timeout,
+                                          std::shared_ptr<Hook> state) {
+  const PodPtr pod = pod_.ptr();
+  const corev1::Container container = find_container(*pod, target.name);
+  const Result<void> done = co_await run_hook(&pod_, container, container.lifecycle().pre_stop(),
+                                              target.id, sandbox_.probe_address(), timeout);
+  if (!done) {
+    pod_.log_warning("a preStop hook failed", done.error());
+    pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed", target.name);
+  }
+  *state = !done && done.error().reason == runtime::kRuntimeFailed ? Hook::due : Hook::done;
+  pod_.notify_changed();
 }
 
 // As upstream, each attempt has the whole grace period: the last one may not have sent the signal.
 Task<void> ContainerStopper::stop(Target target, Duration grace, Turns turns) {
   const std::string& name = target.name;
   const std::string& id = target.id;
-  const PodPtr pod = pod_.ptr();
-  const corev1::Container container = find_container(*pod, name);
-  const corev1::LifecycleHandler hook = container.lifecycle().pre_stop();
   Clock& clock = *ctx_.env.clock;
-  bool with_hook = turns && hook.is_set();
+  const bool with_hook =
+      turns && grace > 0s && find_container(*pod_, name).lifecycle().has_pre_stop();
+  const auto hook = std::make_shared<Hook>(with_hook ? Hook::due : Hook::done);
   for (Backoff delays(1s, 10s);;) {
     const TimePoint start = clock.now();
-    if (with_hook) {
-      const Result<void> done =
-          co_await run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
-      if (!done)
-        pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed: " + done.error().message);
-      with_hook = !done && done.error().reason == runtime::kRuntimeFailed;
+    if (*hook == Hook::due) {
+      // A hook that outlasts the grace period goes on until the container is killed.
+      *hook = Hook::running;
+      auto run = [=, this] { return run_pre_stop(target, grace + kMinGracePeriod, hook); };
+      pod_.tasks().spawn("preStop hook of " + name, pod_.retry(std::move(run)));
+      co_await race(wait_for_hook(hook), clock.sleep_until(start + grace));
     }
     if (turns && target.turn > 0) {
       co_await race(wait_for_turn(target.turn, turns), clock.sleep_until(start + grace));
@@ -83,10 +100,13 @@ Task<void> ContainerStopper::kill(std::vector<Kill> kills) {
     const corev1::Container container = find_container(*pod_, k.name);
     const bool restarts = k.replaces() || restarts_after_failed_probe(*pod_, container);
     const Duration grace = probe_grace_period(container, k.reason).value_or(pod_.grace_period());
-    pod_.event("Normal", "Killing",
-               fmt::format("Container {} {}{}", k.name, describe(k.reason),
-                           restarts ? ", will be restarted" : ""),
-               k.name);
+    const bool resized = k.reason == Kill::Reason::resized;
+    const bool init = !resized && is_init_container(*pod_, k.name);
+    pod_.event(
+        "Normal", "Killing",
+        fmt::format("{} {} {}{}", init ? "Init container" : "Container", k.name, describe(k.reason),
+                    restarts && !init && !resized ? ", will be restarted" : ""),
+        k.name);
     if (restarts) containers_.mark(k.name, k.replaces() ? Restart::replaced : Restart::unhealthy);
     co_await containers_.save();
     co_await stop_one(k.name, k.id, grace);
@@ -99,11 +119,6 @@ Task<void> ContainerStopper::take_turn(Target target, Duration grace, Turns turn
   pod_.notify_changed();
 }
 
-std::ptrdiff_t ContainerStopper::count_ready() const {
-  return std::ranges::count_if(
-      containers_.names(), [this](const std::string& name) { return prober_.health(name).ready; });
-}
-
 Task<void> ContainerStopper::stop_one(std::string name, std::string id, Duration grace) {
   return stop_together({Target{std::move(name), std::move(id), 0}}, grace);
 }
@@ -111,14 +126,16 @@ Task<void> ContainerStopper::stop_one(std::string name, std::string id, Duration
 Task<void> ContainerStopper::stop_all() {
   prober_.keep_only_readiness();
   std::map<std::string, int> turns;
-  int turn = static_cast<int>(pod_->spec().init_containers().size());
-  for (const auto c : pod_->spec().init_containers()) {
-    if (is_sidecar(c)) turns[c.name()] = turn--;
+  for (const auto c : pod_->spec().containers()) turns[c.name()] = 0;
+  const auto init = pod_->spec().init_containers();
+  int turn = 0;
+  for (std::size_t i = init.size(); i-- > 0;) {
+    if (is_sidecar(init[i])) turns[init[i].name()] = ++turn;
   }
   std::vector<Target> targets;
   for (const auto& [name, status] : containers_.running()) {
     pod_.event("Normal", "Killing", "Stopping container " + name, name);
-    targets.push_back({name, status.id, turns[name]});
+    targets.push_back({name, status.id, turns.contains(name) ? turns[name] : -1});
   }
   return stop_together(std::move(targets), pod_.grace_period());
 }
@@ -128,14 +145,7 @@ Task<void> ContainerStopper::stop_together(std::vector<Target> targets, Duration
   for (const Target& target : targets) turns->insert(target.turn);
   for (const Target& target : targets)
     pod_.tasks().spawn("stop " + target.name, take_turn(target, grace, turns));
-  auto ready = count_ready();
   while (!turns->empty()) {
-    // Keep reporting readiness while the pod terminates.
-    const auto was_ready = std::exchange(ready, count_ready());
-    if (ready != was_ready && !pod_.lifecycle().failure() && !api::is_pod_terminal(*pod_) &&
-        !containers_.running().empty()) {
-      pod_.publish_status();
-    }
     if (pod_.ending() && pod_.grace_period() < grace) {
       grace = pod_.grace_period();
       for (const Target& target : targets) {

@@ -28,13 +28,15 @@ class ContainerStopper {
   // Stops all containers within the pod's grace period. All hooks start at once. Sidecars get their
   // signals after the other containers have exited, in reverse order (KEP-753).
   Task<void> stop_all();
-  // Stops the instance `id` of a container.
+  // Stops the instance `id` of a container. Without a grace period, its hook does not run.
   Task<void> stop_one(std::string name, std::string id, Duration grace);
 
  private:
   struct Target {
     std::string name, id;
-    int turn = 0;  // its signal waits for the targets with lower turns
+    // 0 for a regular container. A sidecar's counts up from 1, and its signal waits for the turns 0
+    // and `turn - 1`. Nothing waits for a negative one.
+    int turn = 0;
   };
   using Turns = std::shared_ptr<std::multiset<int>>;  // of the targets that have not stopped
 
@@ -45,7 +47,9 @@ class ContainerStopper {
   Task<void> wait_for_turn(int turn, Turns turns);
   // With null `turns`, it skips the hook and sends the signal at once.
   Task<void> stop(Target target, Duration grace, Turns turns);
-  std::ptrdiff_t count_ready() const;
+  enum class Hook : std::uint8_t { due, running, done };
+  Task<void> run_pre_stop(Target target, Duration timeout, std::shared_ptr<Hook> state);
+  Task<void> wait_for_hook(std::shared_ptr<Hook> state);
 
   ManagedPod& pod_;
   const Context& ctx_;

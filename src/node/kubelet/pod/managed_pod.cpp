@@ -33,7 +33,7 @@ Duration ManagedPod::grace_period() const {
     grace = clamped_seconds(pod_->spec().termination_grace_period_seconds());
   }
   grace = std::min({grace, suspend_grace_.value_or(grace), failure_grace_.value_or(grace)});
-  return std::max<Duration>(grace, 1s);
+  return stopping() || failure_grace_ ? std::max<Duration>(grace, 1s) : grace;
 }
 
 void ManagedPod::notify_changed() {

@@ -41,8 +41,8 @@ class ManagedPod {
   // Whether it is stopping or has failed, so that work towards starting containers is given up.
   bool ending() const { return stopping() || !lifecycle_.active(); }
   Task<void> wait_ending();
-  // The time that containers get to exit; at least a second, as upstream. A later request to stop
-  // the pod can shorten it.
+  // The time that containers get to exit; as upstream, at least a second for a deletion or an
+  // eviction. A later request to stop the pod can shorten it.
   Duration grace_period() const;
 
   // Something that the pod depends on changed: requests a sync and a volume refresh, and ends

@@ -12,8 +12,9 @@ bool is_running(const ContainerStatus* s) {
   return s != nullptr && s->state == ContainerState::running;
 }
 
-bool exited_successfully(const ContainerStatus* s) {
-  return s != nullptr && s->state == ContainerState::exited && s->exit_code == 0;
+// An init container has not completed if the kernel killed one of its processes.
+int init_exit_code(const ContainerStatus& s) {
+  return s.exit_code == 0 && s.reason == "OOMKilled" ? kKilledExitCode : s.exit_code;
 }
 
 // If any regular container exists, the init containers have already completed.
@@ -26,14 +27,14 @@ bool any_regular_exists(corev1::Pod pod, const Observed& observed) {
   return false;
 }
 
-// Whether a regular container runs now or is still to run.
+// Whether a regular container runs or is to run, other than one that a probe ends for good.
 bool any_regular_left(corev1::Pod pod, const Observed& observed) {
-  for (const auto c : pod.spec().containers()) {
+  return std::ranges::any_of(pod.spec().containers(), [&](corev1::Container c) {
     const ContainerStatus* s = observed.container(c.name());
-    if (s == nullptr || s->state != ContainerState::exited || should_restart(pod, c, observed))
-      return true;
-  }
-  return false;
+    if (s != nullptr && s->state == ContainerState::exited) return should_restart(pod, c, observed);
+    return !observed.health_of(c.name()).failed_probe || restarts_after_failed_probe(pod, c) ||
+           !c.restart_policy_rules().empty();
+  });
 }
 
 std::string restart_policy_of(corev1::Pod pod, corev1::Container container) {
@@ -46,21 +47,6 @@ bool rule_matches(corev1::ContainerRestartRuleOnExitCodes exit_codes, int code) 
   const bool negated =
       exit_codes.operator_() == corev1::ContainerRestartRuleOnExitCodesOperator::kNotIn;
   return exit_codes.values().contains(code) != negated;
-}
-
-// A container ended in a way that makes the whole pod start over.
-bool should_restart_all(corev1::Pod pod, const Observed& observed) {
-  for (const auto list : {pod.spec().containers(), pod.spec().init_containers()}) {
-    for (const auto c : list) {
-      if (c.restart_policy_rules().empty()) continue;
-      const ContainerStatus* s = observed.container(c.name());
-      if (s != nullptr && s->state == ContainerState::exited &&
-          after_exit(pod, c, s->exit_code) == AfterExit::restart_all) {
-        return true;
-      }
-    }
-  }
-  return false;
 }
 
 // A container that is still running when its sandbox is lost counts as killed.
@@ -93,39 +79,38 @@ bool may_replace_sandbox(corev1::Pod pod, const Observed& observed) {
 void plan_kill(corev1::Container container, const Observed& observed, Actions& actions) {
   const std::string& name = container.name();
   const ContainerStatus* s = observed.container(name);
-  const Health* health = observed.health_of(name);
+  const auto failed_probe = observed.health_of(name).failed_probe;
   if (!is_running(s)) return;
   if (s->config.image != container.image()) {
     actions.kill.push_back({name, s->id, Kill::Reason::image_changed});
-  } else if (health != nullptr && health->failed_probe == ProbeType::startup) {
+  } else if (failed_probe == ProbeType::startup) {
     actions.kill.push_back({name, s->id, Kill::Reason::startup_probe});
-  } else if (health != nullptr && health->failed_probe == ProbeType::liveness) {
+  } else if (failed_probe == ProbeType::liveness) {
     actions.kill.push_back({name, s->id, Kill::Reason::liveness_probe});
   } else if (observed.must_restart.contains(name)) {
     actions.kill.push_back({name, s->id, Kill::Reason::unfinished});
   }
 }
 
-// Works through the init containers in order; true when the regular containers may start.
+// Only the last init container that has been created holds up what follows it. Earlier sidecars
+// restart independently. Returns true when the regular containers may start.
 bool plan_init(corev1::Pod pod, const Observed& observed, Actions& actions) {
+  const auto list = pod.spec().init_containers();
   const bool initialized_before = any_regular_exists(pod, observed);
-  for (const auto c : pod.spec().init_containers()) {
-    const std::string& name = c.name();
-    const ContainerStatus* s = observed.container(name);
-    if (is_sidecar(c)) {
-      plan_kill(c, observed, actions);
-      if (!is_running(s)) {
-        actions.start.push_back(name);
-        if (!initialized_before) return false;
-        continue;
-      }
-      const Health* health = observed.health_of(name);
-      if (!initialized_before && (health == nullptr || !health->started)) return false;
+  std::size_t reached = 0;
+  for (std::size_t i = 0; i < list.size(); ++i) {
+    if (initialized_before || observed.container(list[i].name()) != nullptr) reached = i;
+  }
+  const bool any_regular_runs = std::ranges::any_of(pod.spec().containers(), [&](auto c) {
+    return is_running(observed.container(c.name())) || observed.must_restart.contains(c.name());
+  });
+  for (std::size_t i = 0; i < list.size(); ++i) {
+    const corev1::Container c = list[i];
+    if (is_sidecar(c)) plan_kill(c, observed, actions);
+    if (init_complete(c, observed) || (!is_sidecar(c) && (i < reached || initialized_before)))
       continue;
-    }
-    if (initialized_before || exited_successfully(s)) continue;
-    if (!is_running(s)) actions.start.push_back(name);
-    return false;
+    if (!is_running(observed.container(c.name()))) actions.start.push_back(c.name());
+    if (i >= reached && !(initialized_before && any_regular_runs)) return false;
   }
   return true;
 }
@@ -137,9 +122,9 @@ const ContainerStatus* Observed::container(const std::string& name) const {
   return it != containers.end() ? &it->second : nullptr;
 }
 
-const Health* Observed::health_of(const std::string& name) const {
+Health Observed::health_of(const std::string& name) const {
   const auto it = health.find(name);
-  return it != health.end() ? &it->second : nullptr;
+  return it != health.end() ? it->second : Health();
 }
 
 AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code) {
@@ -173,27 +158,38 @@ bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name, const Contain
   return restarts_after_sandbox_loss(pod, container, status);
 }
 
+bool should_restart_all(corev1::Pod pod, const Observed& observed) {
+  for (const auto list : {pod.spec().containers(), pod.spec().init_containers()}) {
+    for (const auto c : list) {
+      if (c.restart_policy_rules().empty()) continue;
+      const ContainerStatus* s = observed.container(c.name());
+      if (s != nullptr && s->state == ContainerState::exited &&
+          after_exit(pod, c, s->exit_code) == AfterExit::restart_all) {
+        return true;
+      }
+    }
+  }
+  return false;
+}
+
 bool init_failed(corev1::Pod pod, const Observed& observed) {
   return std::ranges::any_of(pod.spec().init_containers(), [&](corev1::Container c) {
     const ContainerStatus* s = observed.container(c.name());
-    return s != nullptr && s->state == ContainerState::exited && s->exit_code != 0 &&
-           !should_restart(pod, c, observed);
+    return s != nullptr && s->state == ContainerState::exited && init_exit_code(*s) != 0 &&
+           after_exit(pod, c, init_exit_code(*s)) == AfterExit::no_restart;
   });
 }
 
+bool init_complete(corev1::Container container, const Observed& observed) {
+  if (is_sidecar(container)) return observed.health_of(container.name()).started;
+  const ContainerStatus* s = observed.container(container.name());
+  return s != nullptr && s->state == ContainerState::exited && init_exit_code(*s) == 0;
+}
+
 bool initialized(corev1::Pod pod, const Observed& observed) {
-  if (any_regular_exists(pod, observed)) return true;
-  for (const auto c : pod.spec().init_containers()) {
-    const std::string& name = c.name();
-    const ContainerStatus* s = observed.container(name);
-    if (is_sidecar(c)) {
-      const Health* health = observed.health_of(name);
-      if (!is_running(s) || health == nullptr || !health->started) return false;
-    } else if (!exited_successfully(s)) {
-      return false;
-    }
-  }
-  return true;
+  return any_regular_exists(pod, observed) ||
+         std::ranges::all_of(pod.spec().init_containers(),
+                             [&](corev1::Container c) { return init_complete(c, observed); });
 }
 
 Actions plan(corev1::Pod pod, const Observed& observed) {

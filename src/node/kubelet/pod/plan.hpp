@@ -25,9 +25,8 @@ struct Observed {
   std::set<std::string> from_old_sandbox;  // containers that completed in an earlier sandbox
   std::set<std::string> must_restart;      // being stopped, or stopped, in order to run again
 
-  // Both return null if there is no entry.
-  const runtime::ContainerStatus* container(const std::string& name) const;
-  const Health* health_of(const std::string& name) const;
+  const runtime::ContainerStatus* container(const std::string& name) const;  // null if absent
+  Health health_of(const std::string& name) const;  // neither started nor ready if absent
 };
 
 // A running container to stop, in a pod that keeps running.
@@ -70,9 +69,13 @@ bool restarts_after_failed_probe(corev1::Pod pod, corev1::Container container);
 // containers never, the others according to their restart policy.
 bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name,
                          const runtime::ContainerStatus& status);
+// A container has ended in a way that makes the whole pod start over (KEP-5532).
+bool should_restart_all(corev1::Pod pod, const Observed& observed);
 // An init container failed and is not restarted, which fails the pod.
 bool init_failed(corev1::Pod pod, const Observed& observed);
-// Returns true if all init containers have completed and all sidecars have started.
+// Whether an init container has succeeded, or a sidecar has started.
+bool init_complete(corev1::Container container, const Observed& observed);
+// Whether that holds for all of them, or has held in this sandbox.
 bool initialized(corev1::Pod pod, const Observed& observed);
 
 }  // namespace skiff::kubelet

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -22,13 +23,23 @@ PodRequirements requirements_in_spec(corev1::PodSpec spec) {
   return out;
 }
 
+PodPtr with_requirements(corev1::Pod pod, const PodRequirements& requirements) {
+  api::Document<corev1::Pod> out(pod);
+  const auto spec = out.edit().spec().set_resources(requirements.pod);
+  for (const auto list : {spec.containers(), spec.init_containers()}) {
+    for (const auto c : list.items()) {
+      const auto entry = requirements.containers.find(c.view().name());
+      if (entry != requirements.containers.end()) c.set_resources(entry->second);
+    }
+  }
+  return PodPtr(api::Object::make(std::move(out).release()));
+}
+
 // Recovers the allocated resources from the pod's status after a kubelet restart.
 PodRequirements reported_requirements(corev1::Pod pod) {
   PodRequirements out = requirements_in_spec(pod.spec());
   const auto status = pod.status();
   if (out.pod && status.has_resources()) out.pod.emplace(status.resources());
-  // A resize that adds pod-level resources may be pending.
-  if (!status.has_resources() && status.allocated_resources().is_set()) out.pod.reset();
   for (const auto list : {status.container_statuses(), status.init_container_statuses()}) {
     for (const auto reported : list) {
       const auto it = out.containers.find(reported.name());
@@ -41,19 +52,12 @@ PodRequirements reported_requirements(corev1::Pod pod) {
       }
     }
   }
-  return out;
-}
-
-PodPtr with_requirements(corev1::Pod pod, const PodRequirements& requirements) {
-  api::Document<corev1::Pod> out(pod);
-  const auto spec = out.edit().spec().set_resources(requirements.pod);
-  for (const auto list : {spec.containers(), spec.init_containers()}) {
-    for (const auto c : list.items()) {
-      const auto entry = requirements.containers.find(c.view().name());
-      if (entry != requirements.containers.end()) c.set_resources(entry->second);
-    }
+  // A resize that adds pod-level resources may be pending.
+  if (out.pod && status.has_resources() && status.resources() != pod.spec().resources()) {
+    const PodPtr without = with_requirements(pod, {std::nullopt, out.containers});
+    if (total_requirements(*without) == *out.pod) out.pod.reset();
   }
-  return PodPtr(api::Object::make(std::move(out).release()));
+  return out;
 }
 
 bool same_cgroup_limits(const runtime::Resources& a, const runtime::Resources& b) {
@@ -97,31 +101,34 @@ Result<void> check_memory_limit(const std::string& subject, const runtime::Resou
                                 const runtime::Usage& usage) {
   if (std::cmp_less(usage.memory_working_set, desired.memory_limit_bytes)) return {};
   return Error{Code::conflict,
-               fmt::format("attempting to set {} memory limit ({}) below current usage ({})",
+               fmt::format("cannot decrease memory limits: attempting to set {} memory limit ({}) "
+                           "below current usage ({})",
                            subject, desired.memory_limit_bytes, usage.memory_working_set)};
 }
 
 }  // namespace
 
-void PodResize::record_event(const char* type, const char* reason, const std::string& what,
-                             const std::string& error) const {
+void PodResize::record_event(corev1::Pod pod, std::int64_t generation, const char* reason,
+                             const std::string& what, const std::string& error) const {
   // Upstream's summary: the containers of a PodSpec, and two more members.
   constexpr const char* kGenerationKey = "generation";
   constexpr const char* kErrorKey = "error";
   Value summary;
   const auto lists = api::edit<corev1::PodSpec>(summary);
-  for (const auto c : desired_->spec().init_containers()) {
+  for (const auto c : pod.spec().init_containers()) {
     lists.init_containers().add().set_name(c.name()).set_resources(c.resources());
   }
-  for (const auto c : desired_->spec().containers()) {
+  for (const auto c : pod.spec().containers()) {
     lists.containers().add().set_name(c.name()).set_resources(c.resources());
   }
-  summary.set(kGenerationKey, desired_->generation());
+  summary.set(kGenerationKey, generation);
   if (!error.empty()) summary.set(kErrorKey, error);
-  pod_.event(type, reason, what + ": " + api::to_json(summary));
+  pod_.event(error.empty() ? "Normal" : "Warning", reason, what + ": " + api::to_json(summary));
 }
 
 void PodResize::update(PodPtr desired) {
+  // A resize that is still pending gets another Event.
+  if (desired->generation() != desired_->generation()) status_.pending_reason.clear();
   desired_ = std::move(desired);
   allocate();
 }
@@ -133,7 +140,11 @@ void PodResize::admit() {
 
 void PodResize::allocate() {
   using Kind = AllocationManager::Fit::Kind;
-  if (!allocated_) allocated_ = reported_requirements(*desired_);
+  if (!allocated_) {
+    allocated_ = reported_requirements(*desired_);
+    const auto unfinished = api::find_condition(desired_->status(), "PodResizeInProgress");
+    if (unfinished.is_set()) status_.in_progress = unfinished.observed_generation();
+  }
   PodRequirements requested = requirements_in_spec(desired_->spec());
   const bool resized = requested != *allocated_;
   const std::string& uid = desired_->uid();
@@ -152,9 +163,9 @@ void PodResize::allocate() {
       if (!actuated_.pod) actuated_.pod = allocated_->pod;
       actuated_.containers.insert(allocated_->containers.begin(), allocated_->containers.end());
       allocated_ = std::move(requested);
-      status_.in_progress = true;
+      status_.in_progress = desired_->generation();
       status_.error.clear();
-      record_event("Normal", "ResizeStarted", "Pod resize started");
+      record_event(*desired_, desired_->generation(), "ResizeStarted", "Pod resize started");
     }
     pod_.replace(desired_);
     if (admitted_ && !pod_.stopping() && !api::is_pod_terminal(*pod_)) {
@@ -171,7 +182,8 @@ void PodResize::allocate() {
                                        api::qos_class(*desired_) == "Guaranteed");
   }
   if (previous_pending_reason != status_.pending_reason) {
-    record_event("Warning", infeasible ? "ResizeInfeasible" : "ResizeDeferred",
+    record_event(*desired_, desired_->generation(),
+                 infeasible ? "ResizeInfeasible" : "ResizeDeferred",
                  "Pod resize " + status_.pending_reason, fit.message);
   }
 }
@@ -259,17 +271,20 @@ Task<Result<void>> PodResize::apply() {
 
 Task<TimePoint> PodResize::actuate() {
   if (!status_.in_progress) co_return TimePoint::max();
+  const std::int64_t generation = *status_.in_progress;
   const Result<void> done = co_await apply();
+  // A resize that was allocated meanwhile has requested another sync.
+  if (status_.in_progress != generation) co_return TimePoint::max();
   if (done) {
-    status_.in_progress = false;
+    status_.in_progress.reset();
     status_.error.clear();
     if (pod_->spec().has_resources()) actuated_.pod.emplace(pod_->spec().resources());
-    record_event("Normal", "ResizeCompleted", "Pod resize completed");
+    record_event(*pod_, generation, "ResizeCompleted", "Pod resize completed");
     co_return TimePoint::max();
   }
   if (status_.error != done.error().message) {
     status_.error = done.error().message;
-    record_event("Warning", "ResizeError", "Pod resize error", status_.error);
+    record_event(*pod_, generation, "ResizeError", "Pod resize error", status_.error);
   }
   co_return ctx_.env.clock->now() + kResizeRetryDelay;
 }

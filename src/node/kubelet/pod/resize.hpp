@@ -41,8 +41,8 @@ class PodResize {
   Task<Result<void>> apply();
   Task<Result<void>> check_memory_in_use(std::vector<std::string> names);
   Task<Result<void>> update_cgroups(runtime::Resources pod_limits, std::vector<std::string> names);
-  void record_event(const char* type, const char* reason, const std::string& what,
-                    const std::string& error = "") const;
+  void record_event(corev1::Pod pod, std::int64_t generation, const char* reason,
+                    const std::string& what, const std::string& error = "") const;
 
   ManagedPod& pod_;
   const Context& ctx_;

@@ -108,7 +108,10 @@ Task<Result<runtime::SandboxConfig>> PodSandbox::make_config() {
 
 Task<Result<void>> PodSandbox::create() {
   const Result<void> created = co_await run();
-  if (!created) {
+  if (!created && !pod_->spec().host_network() && ctx_.network != nullptr &&
+      !ctx_.network->ready()) {
+    pod_.event("Warning", "NetworkNotReady", "network is not ready: " + created.error().message);
+  } else if (!created && !pod_.ending()) {
     count_sandbox_error(ctx_.env, *pod_);
     pod_.event("Warning", "FailedCreatePodSandBox",
                "Failed to create pod sandbox: " + created.error().message);
@@ -178,7 +181,6 @@ Task<Result<void>> PodSandbox::retire(const ContainerRecords* containers) {
     const Result<void> removed = co_await ctx_.runtime.remove_sandbox(oldest);
     if (removed) std::erase(retired_, oldest);
   }
-  pod_.event("Normal", "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.");
   ++attempt_;
   ip_.clear();
   second_ip_.clear();

@@ -4,6 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/pod_references.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/directory_watcher.hpp"
@@ -23,10 +24,16 @@ constexpr Duration kDebounceDelay = 100ms;  // editors write in several steps
 constexpr Duration kStaticPodRetryDelay = 10s;
 constexpr std::size_t kMaxManifest = 1 << 20;
 
-bool is_manifest(const fs::path& path) {
-  const std::string extension = path.extension();
-  return !path.filename().string().starts_with('.') &&
-         (extension == ".yaml" || extension == ".yml" || extension == ".json");
+// `path` is a manifest, or a directory of them.
+std::set<fs::path> manifest_files(const fs::path& path) {
+  std::error_code ec;
+  std::set<fs::path> out;
+  if (fs::is_regular_file(path, ec)) out.insert(path);
+  for (const auto& entry : fs::directory_iterator(path, ec)) {
+    if (!entry.path().filename().string().starts_with('.') && entry.is_regular_file(ec))
+      out.insert(entry.path());
+  }
+  return out;
 }
 
 // The API server's handling of a status patch, for the parts that the kubelet reads back.
@@ -54,7 +61,7 @@ Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::
   const api::Resource& resource = *api::find_resource("", "v1", "pods");
   SKIFF_CHECK(api::decode(*resource.type, value, nullptr));
   const std::string hash =
-      pki::sha256_hex(node + "\n" + std::string(text)).substr(0, kStaticUidLength);
+      pki::sha256_hex(node + "\n" + api::to_json(value)).substr(0, kStaticUidLength);
   const auto pod = api::edit<corev1::Pod>(value);
   const auto metadata = pod.metadata();
   metadata.set_name(manifest.name() + "-" + node);
@@ -79,6 +86,9 @@ Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::
   if (!errors.causes().empty()) {
     return invalid(errors.causes().front().field + ": " + errors.causes().front().message);
   }
+  // The API server would refuse its mirror, so that it would run unseen.
+  if (api::references_api_objects(manifest))
+    return invalid("static pods may not reference Secrets, ConfigMaps or other API objects");
   return api::Document<corev1::Pod>(std::move(value));
 }
 
@@ -116,14 +126,13 @@ StaticPods::StaticPods(Env env, client::Client& client, client::TypedInformer<co
 StaticPods::Manifests StaticPods::read_directory(const std::string& directory,
                                                  const std::string& node) {
   Manifests out;
-  std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(directory, ec)) {
-    if (!is_manifest(entry.path()) || entry.file_size(ec) > kMaxManifest) continue;
-    const Result<std::string> text = files::read(entry.path().string(), kMaxManifest);
+  for (const fs::path& file : manifest_files(directory)) {
+    const Result<std::string> text = files::read(file.string(), kMaxManifest);
     Result<api::Document<corev1::Pod>> pod = text ? static_pod(*text, node) : text.error();
+    if (pod && out.contains((*pod)->key())) pod = invalid("an earlier file defines the same pod");
     if (!pod) {
       log::warn("kubelet", "invalid static pod manifest",
-                {{"file", entry.path().string()}, {"error", pod.error()}});
+                {{"file", file.string()}, {"error", pod.error()}});
       continue;
     }
     const api::NamespacedName key = (*pod)->key();
@@ -191,14 +200,13 @@ Task<void> StaticPods::watch_manifests() {
   std::error_code ec;
   fs::create_directories(options_.static_pods, ec);
   sys::DirectoryWatcher watcher(env_);
-  const bool watched = watcher.watch({options_.static_pods});
-  // Poll if no inotify watch is available.
-  const std::optional<Duration> limit =
-      watched ? std::nullopt : std::optional<Duration>(kStaticPodRetryDelay);
   for (;;) {
+    const bool watched = watcher.watch({options_.static_pods});
     co_await read_manifests();
     pods_changed_.fire();
-    co_await watcher.changed(limit);
+    // inotify does not report changes to the target of a link.
+    const bool polls = !watched || manifests_.size() > options_.builtin_pods.size();
+    co_await watcher.changed(polls ? std::optional<Duration>(20s) : std::nullopt);
     co_await env_.clock->sleep_for(kDebounceDelay);
   }
 }

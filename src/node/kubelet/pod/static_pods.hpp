@@ -15,7 +15,7 @@
 namespace skiff::kubelet {
 
 // Returns the defaulted Pod for a manifest (YAML or JSON) on the node `node`. Fails unless the
-// manifest is a valid Pod.
+// manifest is a valid Pod that references no API objects.
 Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::string& node);
 
 // Returns true if `pod`, which comes from the API, is the mirror of a static pod.

@@ -7,13 +7,15 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
 using runtime::ContainerState;
 using runtime::ContainerStatus;
-using StatusList = api::ListView<corev1::ContainerStatus>;
+
+constexpr const char* kStatusUnknown = "ContainerStatusUnknown";
 
 std::string api_container_id(const ContainerStatus& s) { return s.runtime_name + "://" + s.id; }
 
@@ -24,16 +26,27 @@ void make_empty_fields_null(api::StructEditor patch) {
   }
 }
 
-void set_terminated(api::Editor<corev1::ContainerState> state, const ContainerStatus& s,
-                    const StatusInput& in) {
-  const auto message = in.termination_messages.find(s.id);
-  const bool has_message = message != in.termination_messages.end() && !message->second.empty();
+// The runtime's message and the container's own, within the container's share of 12 KiB.
+std::string termination_message(corev1::Pod pod, const ContainerStatus& s, const StatusInput& in) {
+  const auto own = in.termination_messages.find(s.id);
+  std::string text = own != in.termination_messages.end() ? own->second : "";
+  // After a restart, either can come from an earlier status and so contain the other.
+  if (s.message.ends_with(text)) text = s.message;
+  if (!text.starts_with(s.message)) text = fmt::format("{}: {}", s.message, text);
+  std::size_t containers = 0;
+  for (const auto list : api::container_lists(pod.spec())) containers += list.size();
+  std::size_t end = std::min(text.size(), 12 * 1024 / containers);
+  while (end > 0 && (text[end] & 0xC0) == 0x80) --end;  // not within a UTF-8 sequence
+  return text.substr(0, end);
+}
+
+void set_terminated(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
+                    const ContainerStatus& s, const StatusInput& in) {
   make_empty_fields_null(
       state.terminated()
           .set_exit_code(s.exit_code)
-          .set_signal(api::omit_empty(s.signal))
           .set_reason(s.reason.empty() ? (s.exit_code == 0 ? "Completed" : "Error") : s.reason)
-          .set_message(api::omit_empty(has_message ? message->second : s.message))
+          .set_message(api::omit_empty(termination_message(pod, s, in)))
           .set_started_at(s.started_at ? format_time(*s.started_at) : "")
           .set_finished_at(s.finished_at ? format_time(*s.finished_at) : "")
           .set_container_id(api_container_id(s)));
@@ -53,11 +66,12 @@ void set_state(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
     // no container leave the terminated state unless its exit code calls for a restart.
     const bool pending =
         waiting != in.waiting.end() || in.observed.must_restart.contains(container.name());
-    const bool awaits_restart = !in.ended && pending && !is_ephemeral(pod, container.name()) &&
+    const bool final = pod.deleting() || (in.ended && !in.failure);
+    const bool awaits_restart = !final && pending && !is_ephemeral(pod, container.name()) &&
                                 should_restart(pod, container, in.observed);
-    if (!awaits_restart) return set_terminated(state, *s, in);
+    if (!awaits_restart) return set_terminated(state, pod, *s, in);
   }
-  if (waiting != in.waiting.end()) {
+  if (waiting != in.waiting.end() && !pod.deleting()) {
     state.waiting()
         .set_reason(waiting->second.reason)
         .set_message(api::omit_empty(waiting->second.message));
@@ -102,7 +116,7 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
   const ContainerStatus* previous = in.previous.contains(name) ? &in.previous.at(name) : nullptr;
   // It has completed, and someone has removed it from the runtime.
   if (runs_once && s == nullptr && initialized(pod, in.observed)) std::swap(s, previous);
-  const Health* health = in.observed.health_of(name);
+  const Health health = in.observed.health_of(name);
   const bool running = s != nullptr && s->state == ContainerState::running;
   const bool exited = s != nullptr && s->state == ContainerState::exited;
 
@@ -111,22 +125,25 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
   const bool awaits_restart = exited && out.view().state().waiting().is_set();
   const auto last_state = out.last_state();
   if (awaits_restart) {
-    set_terminated(last_state, *s, in);
+    set_terminated(last_state, pod, *s, in);
   } else if (previous != nullptr) {
-    set_terminated(last_state, *previous, in);
+    set_terminated(last_state, pod, *previous, in);
   }
-  const bool ready =
-      runs_once ? exited && s->exit_code == 0 : running && health != nullptr && health->ready;
+  const bool ready = runs_once ? exited && s->exit_code == 0 : health.ready;
   const bool ephemeral = is_ephemeral(pod, name);  // never probed
   const auto restarts = in.restarts.find(name);
   out.set_ready(!ephemeral && ready)
       .set_restart_count(restarts != in.restarts.end() ? restarts->second : 0)
       .set_image(container.image())
-      .set_image_id(s != nullptr ? s->config.image_id : "");
-  if (s != nullptr && !s->config.image_digest.empty()) out.set_image_id(s->config.image_digest);
-  if (s != nullptr) out.set_container_id(api_container_id(*s));
-  if (!ephemeral) out.set_started(running && (health == nullptr || health->started));
-  if (running && s->user_known) set_user(out, *s);
+      .set_image_id("");
+  if (const ContainerStatus* newest = s != nullptr ? s : previous) {
+    const runtime::ContainerConfig& config = newest->config;
+    out.set_image(config.image)
+        .set_image_id(config.image_digest.empty() ? config.image_id : config.image_digest)
+        .set_container_id(api_container_id(*newest));
+    if (newest->user_known) set_user(out, *newest);
+  }
+  if (!ephemeral) out.set_started(health.started);
   set_resources(out, container, running, in);
   if (const auto devices = in.device_health.find(name);
       devices != in.device_health.end() && api::feature_enabled("ResourceHealthStatus")) {
@@ -135,51 +152,61 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
   set_volume_mounts(out, container);
 }
 
-api::Document<StatusList> container_statuses(corev1::Pod pod,
-                                             api::ListView<corev1::Container> containers,
-                                             const StatusInput& in) {
-  Value out = Value::array();
-  for (const auto container : containers) {
-    set_container_status(api::edit<corev1::ContainerStatus>(out.push_back(Value())), pod, container,
-                         in);
-  }
-  return api::Document<StatusList>(std::move(out));
+std::vector<corev1::Container> sorted_by_name(api::ListView<corev1::Container> containers) {
+  std::vector<corev1::Container> out;
+  for (const auto container : containers) out.push_back(container);
+  std::ranges::sort(out, [](auto a, auto b) { return a.name() < b.name(); });
+  return out;
 }
 
-// For a pod whose regular containers have all exited.
-bool any_will_restart(corev1::Pod pod, const StatusInput& in) {
+bool has_run(corev1::ContainerStatus status) {
+  return !status.state().has_waiting() || status.last_state().has_terminated();
+}
+
+// In a pod that has ended, the containers whose turn had come do not stay waiting.
+void end_waiting_containers(api::Editor<corev1::PodStatus> status, bool init_done) {
+  const auto end = [](api::Editor<corev1::ContainerStatus> container) {
+    if (!container.view().state().has_waiting()) return;
+    container.state().clear_waiting();
+    container.state()
+        .terminated()
+        .set_exit_code(kKilledExitCode)
+        .set_reason(kStatusUnknown)
+        .set_message("The container could not be located when the pod was terminated");
+  };
+  if (init_done || std::ranges::any_of(status.view().container_statuses(), has_run)) {
+    for (const auto container : status.container_statuses().items()) end(container);
+  }
+  auto init = status.init_container_statuses().items();
+  while (init.size() > 1 && !has_run(init.back().view())) init.pop_back();
+  for (const auto container : init) end(container);
+}
+
+// Upstream's rule (pod lifecycle, "pod phase"). `status` has the containers' statuses.
+std::string phase_of(corev1::Pod pod, const StatusInput& in, corev1::PodStatus status) {
+  if (api::is_pod_terminal(pod)) return pod.status().phase();
+  const Observed& observed = in.observed;
+  const bool restarts_all = !in.ended && should_restart_all(pod, observed);
+  if (in.failure || (init_failed(pod, observed) && !restarts_all)) return "Failed";
+  bool succeeded = true, continues = restarts_all;
   for (const auto c : pod.spec().containers()) {
-    const ContainerStatus* s = in.observed.container(c.name());
-    // A container known only from a previous run is about to restart.
-    if (s == nullptr || should_restart(pod, c, in.observed)) return true;
+    const ContainerStatus* s = observed.container(c.name());
+    const bool exited = s != nullptr && s->state == ContainerState::exited;
+    succeeded =
+        succeeded && exited && s->exit_code == 0 && !observed.must_restart.contains(c.name());
+    continues = continues || !exited || should_restart(pod, c, observed);
   }
-  return false;
-}
-
-// Upstream's rule (pod lifecycle, "pod phase").
-std::string phase_of(corev1::Pod pod, const StatusInput& in, StatusList regular, bool init_done) {
-  if (in.failure || init_failed(pod, in.observed)) return "Failed";
-  if (!init_done) return in.ended ? "Failed" : "Pending";
-  std::size_t running = 0, waiting = 0, ended = 0, succeeded = 0;
-  for (const auto status : regular) {
-    const auto terminated = status.state().terminated();
-    if (status.state().running().is_set()) {
-      ++running;
-    } else if (terminated.is_set()) {
-      ++ended;
-      if (terminated.exit_code() == 0 && !in.observed.must_restart.contains(status.name()))
-        ++succeeded;
-    } else if (status.last_state().terminated().is_set()) {
-      ++ended;
-    } else {
-      ++waiting;
-    }
+  if (in.ended) return succeeded ? "Succeeded" : "Failed";
+  if (!std::ranges::all_of(status.container_statuses(), has_run)) return "Pending";
+  const bool init_done = initialized(pod, observed);
+  for (const auto c : pod.spec().init_containers()) {
+    const ContainerStatus* s = observed.container(c.name());
+    if (s == nullptr || s->state != ContainerState::running) continue;
+    if (!init_done && !init_complete(c, observed)) return "Pending";
+    continues = true;
   }
-  if (in.ended) return running + waiting == 0 && ended == succeeded ? "Succeeded" : "Failed";
-  if (waiting > 0) return "Pending";
-  if (running > 0) return "Running";
-  if (any_will_restart(pod, in)) return "Running";
-  return ended == succeeded ? "Succeeded" : "Failed";
+  if (continues) return "Running";
+  return succeeded ? "Succeeded" : "Failed";
 }
 
 // Adds conditions to a status patch.
@@ -189,13 +216,13 @@ class ConditionPatch {
       : list_(patch.conditions()), pod_(pod), now_(format_time(now)) {}
 
   void set(const char* type, bool value, const std::string& reason = "",
-           const std::string& message = "") {
+           const std::string& message = "", std::optional<std::int64_t> generation = {}) {
     const char* status = value ? "True" : "False";
     const Value& before = api::find_condition(pod_.status(), type).json();
     const auto condition = list_.add()
                                .set_type(type)
                                .set_status(status)
-                               .set_observed_generation(pod_.generation())
+                               .set_observed_generation(generation.value_or(pod_.generation()))
                                .set_last_probe_time("")
                                .set_last_transition_time(api::transition_time(before, status, now_))
                                .set_reason(api::omit_empty(reason))
@@ -206,10 +233,7 @@ class ConditionPatch {
       if (!condition.json().has(field)) condition.json().set(field, Value());
     }
   }
-  // For a condition that is absent rather than False.
-  void set_or_remove(const char* type, bool value, const std::string& reason,
-                     const std::string& message) {
-    if (value) return set(type, true, reason, message);
+  void remove(const char* type) {
     if (api::find_condition(pod_.status(), type).is_set()) {
       list_.add().set_type(type).json().set("$patch", "delete");
     }
@@ -221,67 +245,93 @@ class ConditionPatch {
   std::string now_;
 };
 
-std::string bracketed(const std::vector<std::string>& names) {
-  std::string out = "[";
-  for (const std::string& n : names) out += (out.size() > 1 ? " " : "") + n;
-  return out + "]";
-}
-
-std::vector<std::string> unready(StatusList statuses) {
-  std::vector<std::string> names;
-  for (const auto s : statuses) {
-    if (!s.ready()) names.push_back(s.name());
+void set_initialized(ConditionPatch& conditions, corev1::Pod pod, const Observed& observed) {
+  // Since KEP-5532, the condition stays true while init containers run again.
+  if (initialized(pod, observed) ||
+      (api::is_condition_true(pod, "Initialized") &&
+       api::feature_enabled("RestartAllContainersOnContainerExits"))) {
+    return conditions.set("Initialized", true);
   }
-  return names;
+  std::vector<std::string> names;
+  for (const auto c : pod.spec().init_containers()) {
+    if (!init_complete(c, observed)) names.push_back(c.name());
+  }
+  conditions.set("Initialized", false, "ContainersNotInitialized",
+                 fmt::format("containers with incomplete status: [{}]", join(names, " ")));
 }
 
-void set_conditions(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const StatusInput& in,
-                    bool init_done, StatusList init, StatusList regular) {
+// `reason` is that of a pod in a terminal phase, or "".
+void set_readiness(ConditionPatch& conditions, corev1::Pod pod, const Observed& observed,
+                   std::string reason) {
+  std::vector<std::string> unready, gates;
+  for (const auto c : pod.spec().init_containers()) {
+    if (is_sidecar(c) && !observed.health_of(c.name()).ready) unready.push_back(c.name());
+  }
+  for (const auto c : pod.spec().containers()) {
+    if (!observed.health_of(c.name()).ready) unready.push_back(c.name());
+  }
+  std::string message;
+  if (reason.empty() && !unready.empty()) {
+    reason = "ContainersNotReady";
+    message = fmt::format("containers with unready status: [{}]", join(unready, " "));
+  }
+  for (const auto gate : pod.spec().readiness_gates()) {
+    const std::string& type = gate.condition_type();
+    const auto condition = api::find_condition(pod.status(), type);
+    if (!condition.is_set()) {
+      gates.push_back(fmt::format(
+          R"(corresponding condition of pod readiness gate "{}" does not exist.)", type));
+    } else if (condition.status() != "True") {
+      gates.push_back(fmt::format(R"(the status of pod readiness gate "{}" is not "True", but {})",
+                                  type, condition.status()));
+    }
+  }
+  if (reason.empty() && !gates.empty()) {
+    conditions.set("Ready", false, "ReadinessGatesNotReady", join(gates, ", "));
+  } else {
+    conditions.set("Ready", reason.empty(), reason, message);
+  }
+  conditions.set("ContainersReady", reason.empty(), reason, message);
+}
+
+bool has_restart_all_rule(corev1::Container container) {
+  return std::ranges::any_of(container.restart_policy_rules(), [](auto rule) {
+    return rule.action() == corev1::ContainerRestartRuleAction::kRestartAllContainers;
+  });
+}
+
+void set_conditions(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const StatusInput& in) {
   ConditionPatch conditions(status, pod, in.now);
   const bool terminal = api::is_terminal_phase(status.view().phase());
   const bool succeeded = status.view().phase() == "Succeeded";
-  conditions.set("PodReadyToStartContainers", in.observed.sandbox_ready && !terminal);
-  if (init_done || succeeded) {
-    conditions.set("Initialized", true, succeeded ? "PodCompleted" : "");
+  const char* outcome = succeeded ? "PodCompleted" : terminal ? "PodFailed" : "";
+  conditions.set("PodReadyToStartContainers", in.observed.sandbox_ready && !in.ended);
+  if (succeeded) {
+    conditions.set("Initialized", true, outcome);
   } else {
-    conditions.set("Initialized", false, "ContainersNotInitialized",
-                   "containers with incomplete status: " + bracketed(unready(init)));
+    set_initialized(conditions, pod, in.observed);
   }
-  std::vector<std::string> not_ready = unready(regular);
-  for (const auto c : pod.spec().init_containers()) {
-    if (is_sidecar(c) && !find_named(init, c.name()).ready()) not_ready.push_back(c.name());
-  }
-  std::string reason;
-  std::string message;
-  if (terminal) {
-    reason = succeeded ? "PodCompleted" : "PodFailed";
-  } else if (!not_ready.empty()) {
-    reason = "ContainersNotReady";
-    message = "containers with unready status: " + bracketed(not_ready);
-  }
-  const bool containers_ready = reason.empty();
-  std::string gate_message;
-  for (const auto gate : pod.spec().readiness_gates()) {
-    const std::string& type = gate.condition_type();
-    if (containers_ready && !api::is_condition_true(pod, type)) {
-      gate_message = "the status of pod readiness gate \"" + type + "\" is not \"True\", but False";
-    }
-  }
-  if (gate_message.empty()) {
-    conditions.set("Ready", containers_ready, reason, message);
-  } else {
-    conditions.set("Ready", false, "ReadinessGatesNotReady", gate_message);
-  }
-  conditions.set("ContainersReady", containers_ready, reason, message);
+  set_readiness(conditions, pod, in.observed, outcome);
   conditions.set("PodScheduled", true);
-  if (in.failure && in.failure->disrupted) {
+  if (!terminal && should_restart_all(pod, in.observed)) {
+    conditions.set("AllContainersRestarting", true, "RestartAllContainersStarted",
+                   "container exited with restart policy rule");
+  } else if (std::ranges::any_of(pod.spec().containers(), has_restart_all_rule) ||
+             std::ranges::any_of(pod.spec().init_containers(), has_restart_all_rule)) {
+    conditions.set("AllContainersRestarting", false, outcome);
+  }
+  if (in.ended && in.failure && in.failure->disrupted) {
     conditions.set("DisruptionTarget", true, "TerminationByKubelet", in.failure->message);
   }
-  const ResizeStatus& resize = in.resize;
-  conditions.set_or_remove("PodResizePending", !terminal && !resize.pending_reason.empty(),
-                           resize.pending_reason, resize.pending_message);
-  conditions.set_or_remove("PodResizeInProgress", !terminal && resize.in_progress,
-                           resize.error.empty() ? "" : "Error", resize.error);
+  const ResizeStatus resize = terminal ? ResizeStatus() : in.resize;
+  if (resize.pending_reason.empty()) {
+    conditions.remove("PodResizePending");
+  } else {
+    conditions.set("PodResizePending", true, resize.pending_reason, resize.pending_message);
+  }
+  if (!resize.in_progress) return conditions.remove("PodResizeInProgress");
+  conditions.set("PodResizeInProgress", true, resize.error.empty() ? "" : "Error", resize.error,
+                 resize.in_progress);
 }
 
 void set_addresses(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const StatusInput& in) {
@@ -292,11 +342,11 @@ void set_addresses(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const
   if (!in.host_ip.empty()) {
     add(status.set_host_ip(in.host_ip).host_ips(), in.host_ip, in.second_host_ip);
   }
-  const bool uses_host_ip = pod.spec().host_network() && in.observed.sandbox_existed;
+  const bool uses_host_ip = pod.spec().host_network();
   const std::string& ip = uses_host_ip ? in.host_ip : in.pod_ip;
   if (!ip.empty()) {
     add(status.set_pod_ip(ip).pod_ips(), ip, uses_host_ip ? in.second_host_ip : in.second_pod_ip);
-  } else if (!in.ended && !pod.spec().host_network() && !pod.status().pod_ip().empty()) {
+  } else if (!in.ended && !uses_host_ip && !pod.status().pod_ip().empty()) {
     // Its sandbox is gone. The address is not given to another pod while the status shows it.
     status.set_pod_ip("").pod_ips().reset();
   }
@@ -308,7 +358,8 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
   std::vector<ContainerStatus> out;
   std::int64_t attempt = reported.restart_count();
   const auto add = [&](corev1::ContainerStateTerminated state) {
-    if (!state.is_set() || attempt < 0) return;
+    const bool never_created = state.reason() == kStatusUnknown && state.container_id().empty();
+    if (!state.is_set() || never_created || attempt < 0) return;
     const std::string& id =
         state.container_id().empty() ? reported.container_id() : state.container_id();
     ContainerStatus& s = out.emplace_back();
@@ -320,8 +371,12 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
     s.config.image_id = reported.image_id();  // or a digest, which resolves to the same image
     s.state = ContainerState::exited;
     s.exit_code = static_cast<int>(state.exit_code());
-    s.signal = static_cast<int>(state.signal());
-    s.reason = state.reason().empty() ? "ContainerStatusUnknown" : state.reason();
+    const auto user = reported.user().linux();
+    s.user_known = user.is_set();
+    s.user = user.uid();
+    s.group = user.gid();
+    for (const std::int64_t group : user.supplemental_groups()) s.groups.push_back(group);
+    s.reason = state.reason().empty() ? kStatusUnknown : state.reason();
     s.message = state.message();
     if (const auto started = parse_clamped_time(state.started_at())) s.started_at = *started;
     const auto finished = parse_clamped_time(state.finished_at());
@@ -355,33 +410,53 @@ std::optional<StatusPatch> final_status_after_reboot(corev1::Pod pod, WallTime n
   return make_status(pod, in);
 }
 
+Requirements total_requirements(corev1::Pod pod) {
+  Requirements out;
+  const auto requests = api::pod_requests(pod.json(), {.use_status = false});
+  const auto limits = api::pod_limits(pod.json(), {.use_status = false});
+  const runtime::Resources cgroup = pod_resources(pod);
+  for (const auto& [name, limit] :
+       {std::pair("cpu", cgroup.cpu_quota_us), std::pair("memory", cgroup.memory_limit_bytes)}) {
+    if (requests.contains(name))
+      out.edit().requests().set(name, Value(requests.at(name).to_string()));
+    if (limit > 0) out.edit().limits().set(name, Value(limits.at(name).to_string()));
+  }
+  return out;
+}
+
 StatusPatch make_status(corev1::Pod pod, const StatusInput& in) {
   const auto spec = pod.spec();
-  const bool init_done = initialized(pod, in.observed);
-  auto init = container_statuses(pod, spec.init_containers(), in);
-  auto regular = container_statuses(pod, spec.containers(), in);
-  auto ephemeral = container_statuses(pod, api::ephemeral_containers(spec), in);
-
   StatusPatch patch;
   const auto status = patch.edit();
   status.set_observed_generation(pod.generation())
-      .set_phase(phase_of(pod, in, *regular, init_done));
-  set_conditions(status, pod, in, init_done, *init, *regular);
-  if (in.failure) status.set_reason(in.failure->reason).set_message(in.failure->message);
+      .set_start_time(pod.status().has_start_time() ? pod.status().start_time()
+                                                    : format_time(in.admitted_at.value_or(in.now)));
+  if (in.failure && in.ended) {
+    status.set_phase("Failed").set_reason(in.failure->reason).set_message(in.failure->message);
+    if (!in.admitted_at && !in.failure->disrupted && !in.observed.sandbox_existed &&
+        pod.status().container_statuses().empty()) {
+      ConditionPatch(status, pod, in.now).remove("PodScheduled");  // rejected
+      return patch;
+    }
+  }
+  for (const auto c : spec.init_containers())
+    set_container_status(status.init_container_statuses().add(), pod, c, in);
+  for (const auto c : sorted_by_name(spec.containers()))
+    set_container_status(status.container_statuses().add(), pod, c, in);
+  for (const auto c : sorted_by_name(api::ephemeral_containers(spec)))
+    set_container_status(status.ephemeral_container_statuses().add(), pod, c, in);
+  status.set_phase(phase_of(pod, in, status.view()));
+  set_conditions(status, pod, in);
   set_addresses(status, pod, in);
-  status.set_start_time(pod.status().has_start_time() ? pod.status().start_time()
-                                                      : format_time(in.now));
-  // A rejected pod never had containers.
-  if (in.failure && !in.observed.sandbox_existed) return patch;
-  if (!init->empty()) status.set_init_container_statuses(std::move(init));
-  status.set_container_statuses(std::move(regular));
-  if (!ephemeral->empty()) status.set_ephemeral_container_statuses(std::move(ephemeral));
+  if (in.ended) end_waiting_containers(status, initialized(pod, in.observed));
   if (!api::feature_enabled("InPlacePodLevelResourcesVerticalScaling")) return patch;
   for (const auto& [name, amount] : api::pod_requests(pod.json(), {.use_status = false})) {
     status.allocated_resources().set(name, Value(amount.to_string()));
   }
   if (spec.resources().is_set()) {
     status.set_resources(in.actuated.pod ? **in.actuated.pod : spec.resources());
+  } else if (!in.resize.in_progress) {
+    status.set_resources(total_requirements(pod));
   }
   return patch;
 }

@@ -32,8 +32,8 @@ struct PodFailure {
 struct ResizeStatus {
   std::string pending_reason;  // Deferred or Infeasible; "" if the desired resources are allocated
   std::string pending_message;
-  bool in_progress = false;
-  std::string error;  // why the resize is failing
+  std::optional<std::int64_t> in_progress;  // the generation that is being actuated
+  std::string error;                        // why the resize is failing
 };
 
 // The maps are by container name, unless noted.
@@ -49,6 +49,8 @@ struct StatusInput {
   std::string host_ip, second_host_ip;  // the second: of the other family, or ""
   std::string pod_ip, second_pod_ip;
   WallTime now;
+  // When this kubelet admitted the pod; empty if it has not. The pod's own startTime comes first.
+  std::optional<WallTime> admitted_at;
   // The pod is deleted or terminal and all its containers have stopped, so its phase is final.
   bool ended = false;
   std::optional<PodFailure> failure;
@@ -57,6 +59,9 @@ struct StatusInput {
 // `pod` has its allocated resources. Its current status provides the startTime, and the
 // lastTransitionTime of unchanged conditions.
 StatusPatch make_status(corev1::Pod pod, const StatusInput& input);
+
+// The status.resources of a pod without pod-level resources: what its cgroup is set to.
+Requirements total_requirements(corev1::Pod pod);
 
 // The up to two instances that a container's API status describes, newest first. One that was
 // reported as running counts as killed at `now`.

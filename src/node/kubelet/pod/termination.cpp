@@ -38,7 +38,10 @@ Task<TimePoint> PodWorker::sync_terminating() {
   if (!lifecycle.terminal()) {
     lifecycle.begin_termination();
     // Saved first: the exit codes of the containers stopped here must not cause a restart.
-    if (has_running_containers()) co_await save_terminal_state();
+    if (has_running_containers()) {
+      publish_status();
+      co_await save_terminal_state();
+    }
   }
   co_await stopper_.stop_all();
   co_await containers_.read_termination_messages();

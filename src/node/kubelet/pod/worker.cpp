@@ -52,6 +52,10 @@ void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input
   }
 }
 
+PodFailure deadline_exceeded() {
+  return {"DeadlineExceeded", "Pod was active on the node longer than the specified deadline"};
+}
+
 // The pod's status of this instance; not set if it has none.
 corev1::ContainerStatus reported_status(corev1::Pod pod, const std::string& id) {
   for (const auto list :
@@ -68,7 +72,11 @@ corev1::ContainerStatus reported_status(corev1::Pod pod, const std::string& id) 
 PodWorker::PodWorker(const Context& context, PodPtr pod)
     : ctx_(context),
       pod_(context, std::move(pod), [this] { publish_status(); }),
-      prober_(ctx_.env, ctx_.runtime, ctx_.probes, ctx_.events, [this] { request_sync(); }) {}
+      prober_(ctx_.env, ctx_.runtime, ctx_.probes, ctx_.events, [this] {
+        // The sync may be blocked by a pull, a hook or a grace period.
+        if (has_running_containers()) publish_status();
+        request_sync();
+      }) {}
 
 PodWorker::~PodWorker() = default;
 
@@ -198,7 +206,11 @@ Task<TimePoint> PodWorker::sync() {
   // A pod that is terminal in the API must not run again, regardless of the local state.
   if (api::is_pod_terminal(*pod_)) {
     ctx_.allocations.release(pod_->uid());
-    if (!cleaned_up_) co_await stopper_.stop_all();
+    if (has_running_containers()) {
+      co_await stopper_.stop_all();
+      co_await containers_.read_termination_messages();
+      if (!pod_.removed()) ctx_.statuses.set(pod_.ptr(), status(true));
+    }
     co_return co_await sync_clean_up();
   }
   PodLifecycle& lifecycle = pod_.lifecycle();
@@ -208,10 +220,10 @@ Task<TimePoint> PodWorker::sync() {
       co_return ctx_.env.clock->now() + 5s;
     }
   }
+  if (lifecycle.state() == State::running && !admitted_at_) admitted_at_ = ctx_.env.clock->wall();
   if (lifecycle.state() == State::running && active_deadline() <= ctx_.env.clock->now()) {
-    const char* message = "Pod was active on the node longer than the specified deadline";
-    lifecycle.fail({"DeadlineExceeded", message});
-    pod_.event("Normal", "DeadlineExceeded", message);
+    lifecycle.fail(deadline_exceeded());
+    pod_.event("Normal", lifecycle.failure()->reason, lifecycle.failure()->message);
   }
   const bool adopted = co_await sandbox_.restore();
   if (adopted) co_await volumes_.restore();
@@ -259,7 +271,8 @@ Task<Result<void>> PodWorker::admit() {
 }
 
 TimePoint PodWorker::active_deadline() const {
-  const auto started = parse_clamped_time(pod_->status().start_time());
+  std::optional<WallTime> started = admitted_at_;
+  if (const auto reported = parse_clamped_time(pod_->status().start_time())) started = *reported;
   if (!pod_->spec().has_active_deadline_seconds() || !started) return TimePoint::max();
   const std::chrono::seconds limit(pod_->spec().active_deadline_seconds());
   return ctx_.env.clock->now() + (*started + limit - ctx_.env.clock->wall());
@@ -290,8 +303,8 @@ Task<TimePoint> PodWorker::act(Actions actions) {
   } else if (actions.create_sandbox && ctx_.env.clock->now() < sandbox_not_before_) {
     next = std::min(next, sandbox_not_before_);
   } else if (actions.create_sandbox) {
-    const Result<void> created = co_await create_sandbox();
-    if (created) {
+    const auto created = co_await race_for(create_sandbox(), report_slow_start());
+    if (created && *created) {
       sandbox_failures_ = 0;
       pod_.sync_trigger().request();
       co_return TimePoint::min();  // nothing to report until the next sync has started containers
@@ -299,6 +312,7 @@ Task<TimePoint> PodWorker::act(Actions actions) {
     next = std::min(next, ctx_.env.clock->now() + set_up_retry_delay(sandbox_failures_++));
   } else {
     next = std::min(next, co_await resize_.actuate());
+    if (must_report_before(actions.start)) publish_status();
     next = std::min(next, co_await starter_.start_all(actions.start));
   }
   if (!pod_.ending()) {
@@ -308,10 +322,28 @@ Task<TimePoint> PodWorker::act(Actions actions) {
   co_return next;
 }
 
+bool PodWorker::must_report_before(const std::vector<std::string>& names) const {
+  return std::ranges::any_of(names, [this](const std::string& name) {
+    // The hook can take long. And a crash interrupts the pod's readiness, however briefly.
+    const auto last = containers_.newest(name);
+    return find_container(*pod_, name).lifecycle().has_post_start() ||
+           (last && !containers_.is_marked(name) && reported_status(*pod_, last->id).ready());
+  });
+}
+
+// Most pods start sooner, and so need only one write.
+Task<void> PodWorker::report_slow_start() {
+  co_await ctx_.env.clock->sleep_for(2s);
+  if (!pod_.ending() && !pod_->status().has_start_time()) publish_status();
+  for (;;) co_await pod_.wait_changed();
+}
+
 // Creates a sandbox, after the volumes and devices that it needs. One that has died or has no
 // network is retired first.
 Task<Result<void>> PodWorker::create_sandbox() {
   if (sandbox_.exists()) {
+    pod_.event("Normal", "SandboxChanged",
+               "Pod sandbox changed, it will be killed and re-created.");
     // A container that is interrupted here has not completed, even if it exits with 0.
     for (const auto& [name, status] : containers_.running()) {
       if (runs_in_new_sandbox(*pod_, name, status))
@@ -348,10 +380,21 @@ Task<Result<void>> PodWorker::create_sandbox() {
 
 // Restarts all containers for a restart rule (KEP-5532): the pod keeps its sandbox and its volumes.
 Task<void> PodWorker::restart_all() {
-  co_await stopper_.stop_all();
+  publish_status();
+  const PodPtr current = pod();
+  for (const auto list : {current->spec().containers(), current->spec().init_containers()}) {
+    for (const auto container : list) {
+      const auto newest = containers_.newest(container.name());
+      if (!newest || newest->state != runtime::ContainerState::running) continue;
+      pod_.event("Normal", "Killing", "killing", container.name());
+      co_await stopper_.stop_one(container.name(), newest->id, 0s);
+    }
+  }
   co_await containers_.read_termination_messages();
   for (const std::string& name : containers_.names()) {
-    if (!is_ephemeral(*pod_, name)) containers_.mark(name, ContainerRecords::Restart::replaced);
+    if (is_ephemeral(*pod_, name)) continue;
+    containers_.mark(name, ContainerRecords::Restart::replaced);
+    starter_.reset(name);
   }
 }
 
@@ -383,17 +426,23 @@ StatusPatch PodWorker::status(bool ended) const {
   in.pod_ip = sandbox_.ip();
   in.second_pod_ip = sandbox_.second_ip();
   in.now = ctx_.env.clock->wall();
-  in.failure = pod_.lifecycle().failure();
+  in.admitted_at = admitted_at_;
+  // An evicted pod stays ready while it stops. A deadline also applies to a pod that is stopping.
+  if (ended) in.failure = pod_.lifecycle().failure();
+  if (!in.failure && !api::is_pod_terminal(*pod_) && active_deadline() <= ctx_.env.clock->now())
+    in.failure = deadline_exceeded();
   return make_status(*pod_, in);
 }
 
 void PodWorker::publish_status() {
-  if (pod_.removed() || pod_.suspended()) return;
-  StatusPatch current = status(false);
-  // A terminal status is never updated, so it waits for the sync that reads the messages.
-  if (api::is_terminal_phase(current->phase()) && containers_.has_unread_termination_messages()) {
-    pod_.sync_trigger().request();
+  if (pod_.removed() || pod_.suspended() || pod_.lifecycle().final_status() ||
+      api::is_pod_terminal(*pod_))
     return;
+  StatusPatch current = status(false);
+  // A terminal phase frees the pod's resources, so it waits until all containers have stopped.
+  if (api::is_terminal_phase(current->phase())) {
+    if (!has_running_containers()) return pod_.sync_trigger().request();
+    current.edit().clear_phase();
   }
   if (first_seen_ && current->phase() == "Running") {
     record_pod_start(ctx_.env, *std::exchange(first_seen_, std::nullopt));

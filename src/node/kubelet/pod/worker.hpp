@@ -71,7 +71,11 @@ class PodWorker {
   void fail(PodFailure failure, Duration grace);
   void update_probes();
   TimePoint active_deadline() const;
+  // Whether the status must be written before the containers `names` are started.
+  bool must_report_before(const std::vector<std::string>& names) const;
+  Task<void> report_slow_start();  // never returns
   StatusPatch status(bool ended) const;
+  // Reports a pod that has not ended, and so never a terminal phase.
   void publish_status();
 
   // Termination (termination.cpp).
@@ -96,6 +100,7 @@ class PodWorker {
   ContainerStopper stopper_{pod_, sandbox_, containers_, prober_};
   PodResize resize_{pod_, sandbox_, containers_, stopper_};
   ContainerStarter starter_{pod_, sandbox_, containers_, stopper_, resize_};
+  std::optional<WallTime> admitted_at_;
   int sandbox_failures_ = 0;  // consecutive
   TimePoint sandbox_not_before_ = TimePoint::min();
   std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration

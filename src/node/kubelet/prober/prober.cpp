@@ -3,10 +3,12 @@
 #include <fmt/format.h>
 
 #include "prober/actions.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "spec/environment.hpp"
 
 namespace skiff::kubelet {
@@ -58,8 +60,8 @@ void Prober::watch(TaskGroup& group, ProbeTarget target) {
   watched_[container.name()] = w;
   const bool started = !container.startup_probe().is_set() || w->target.reported.started();
   w->health.started = started;
-  w->health.ready =
-      (started && !container.readiness_probe().is_set()) || w->target.reported.ready();
+  w->health.ready = (started && !container.readiness_probe().is_set()) ||
+                    (w->target.reported.ready() && api::is_ready(*w->target.pod));
   const std::string name = "probe " + w->target.pod->key().to_string() + " " + container.name();
   for (const ProbeType type : {ProbeType::startup, ProbeType::liveness, ProbeType::readiness}) {
     if (!probe_of(container, type).is_set()) continue;
@@ -95,28 +97,31 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
   const Duration initial_delay = std::chrono::seconds(probe.initial_delay_seconds());
   const Duration age =
       target.started_at ? Duration(clock.wall() - *target.started_at) : Duration(0);
-  co_await clock.sleep_for(initial_delay - std::min(std::max(age, Duration(0)), initial_delay));
+  const TimePoint origin = clock.now() - std::max(age, Duration(0));
+  co_await clock.sleep_until(origin + initial_delay);
   while (type != ProbeType::startup && !w->health.started && !w->forgotten)
     co_await w->changed.wait();
 
-  // Probe a new container at short, growing intervals to detect readiness early. These early
-  // failures are not counted.
+  // As upstream, failures count from the next multiple of the period. Until then, probes at short,
+  // growing intervals detect a success early.
+  const TimePoint first = origin + ((clock.now() - origin) / period + 1) * period;
+  if (type == ProbeType::liveness) co_await clock.sleep_until(first);
   Backoff early_delays(20ms, period);
   bool early = type != ProbeType::liveness;
   std::int64_t successes = 0, failures = 0;  // consecutive
-  const TimePoint first = clock.now();
   const auto ended = [&] {
-    return w->forgotten || (w->only_readiness && type != ProbeType::readiness);
+    return w->forgotten ||
+           (type != ProbeType::readiness && (w->only_readiness || w->health.failed_probe));
   };
   while (!ended()) {
     constexpr int kAttempts = 3;
     const TimePoint start = clock.now();
-    Result<void> result = co_await probe_once(&target, probe);
+    Result<void> result = co_await probe_once(&target, type);
     for (int i = 1; i < kAttempts && !early && is_inconclusive(result); ++i)
-      result = co_await probe_once(&target, probe);
+      result = co_await probe_once(&target, type);
     if (ended()) break;
-    early = early && !result && start < first + period;
-    const TimePoint next = start + (early ? early_delays.next() : period);
+    early = early && !result && start < first;
+    const TimePoint next = early ? std::min(start + early_delays.next(), first) : start + period;
     if (!early && is_inconclusive(result)) {
       events_.event(*target.pod, "Warning", "Unhealthy",
                     fmt::format("{} probe errored and resulted in unknown state: {}", name_of(type),
@@ -152,13 +157,13 @@ void Prober::update_health(Watched& w, ProbeType type, bool succeeded) {
     w.health.ready = !w.target.container.readiness_probe().is_set();
     w.changed.notify_all();
   }
-  // Report a container that stays unhealthy again, in case the first kill failed.
-  if (w.health != before || (!succeeded && type != ProbeType::readiness)) changed_();
+  if (w.health != before) changed_();
 }
 
-Task<Result<void>> Prober::probe_once(const ProbeTarget* target, api::corev1::Probe probe) {
+Task<Result<void>> Prober::probe_once(const ProbeTarget* target, ProbeType type) {
+  const api::corev1::Probe probe = probe_of(target->container, type);
   const Duration timeout = std::chrono::seconds(positive_or(probe.timeout_seconds(), 1));
-  if (probe.has_http_get()) return probe_http(target, probe.http_get(), timeout);
+  if (probe.has_http_get()) return probe_http(target, type, probe.http_get(), timeout);
   if (probe.has_tcp_socket()) {
     return check_tcp(env_.clock, &lookups_, probe.tcp_socket(), target->container, target->address,
                      timeout);
@@ -167,8 +172,8 @@ Task<Result<void>> Prober::probe_once(const ProbeTarget* target, api::corev1::Pr
   return probe_grpc(target, probe.grpc(), timeout);
 }
 
-Task<Result<void>> Prober::probe_http(const ProbeTarget* target, api::corev1::HTTPGetAction action,
-                                      Duration timeout) {
+Task<Result<void>> Prober::probe_http(const ProbeTarget* target, ProbeType type,
+                                      api::corev1::HTTPGetAction action, Duration timeout) {
   SKIFF_CO_TRY(http::ClientRequest request,
                http_request(action, target->container, target->address, "kube-probe"));
   const TimePoint deadline = env_.clock->now() + timeout;
@@ -184,7 +189,8 @@ Task<Result<void>> Prober::probe_http(const ProbeTarget* target, api::corev1::HT
     co_return unavailable(fmt::format("HTTP probe failed with statuscode: {}", status));
   if (status >= 300) {
     events_.event(*target->pod, "Warning", "ProbeWarning",
-                  "Probe terminated redirects, Response body: " + body->substr(0, 256),
+                  fmt::format("{} probe warning: Probe terminated redirects, Response body: {}",
+                              name_of(type), body->substr(0, 256)),
                   target->field_path);
   }
   co_return Result<void>();
@@ -203,12 +209,11 @@ Task<Result<void>> Prober::probe_exec(const ProbeTarget* target, api::corev1::Ex
                                       Duration timeout) {
   SKIFF_CO_TRY(auto command, probe_command(action, target->container));
   const Result<runtime::ExecResult> result =
-      co_await runtime_.exec_sync(target->id, std::move(command), timeout);
+      co_await runtime_.exec_sync(target->id, command, timeout);
   if (!result) {
     if (result.error().code == Code::timeout) {
-      co_return unavailable(
-          fmt::format("command timed out after {}s",
-                      std::chrono::duration_cast<std::chrono::seconds>(timeout).count()));
+      co_return unavailable(fmt::format(R"(command timed out: "{}" timed out after {}s)",
+                                        join(command, " "), timeout / 1s));
     }
     co_return inconclusive(result.error().message);
   }

@@ -63,9 +63,9 @@ class Prober {
   // Called for each result at or beyond the probe's threshold.
   void update_health(Watched& watched, ProbeType type, bool succeeded);
   // Runs the probe once. Errors use upstream's wording, and may have the reason kInconclusive.
-  Task<Result<void>> probe_once(const ProbeTarget* target, api::corev1::Probe probe);
-  Task<Result<void>> probe_http(const ProbeTarget* target, api::corev1::HTTPGetAction action,
-                                Duration timeout);
+  Task<Result<void>> probe_once(const ProbeTarget* target, ProbeType type);
+  Task<Result<void>> probe_http(const ProbeTarget* target, ProbeType type,
+                                api::corev1::HTTPGetAction action, Duration timeout);
   Task<Result<void>> probe_grpc(const ProbeTarget* target, api::corev1::GRPCAction action,
                                 Duration timeout);
   Task<Result<void>> probe_exec(const ProbeTarget* target, api::corev1::ExecAction action,

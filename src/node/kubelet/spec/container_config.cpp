@@ -27,6 +27,11 @@ Result<void> check_non_root(const runtime::SecurityContext& security, const std:
     return invalid("container has runAsNonRoot and image has non-numeric user (" + user +
                    "), cannot verify user is non-root " + subject);
   }
+  // Some runtimes truncate such an ID, possibly to 0.
+  if (*uid < 0 || *uid > INT32_MAX) {
+    return invalid(fmt::format(
+        "container has runAsNonRoot and image has an invalid user id ({}) {}", *uid, subject));
+  }
   return {};
 }
 

@@ -7,7 +7,7 @@
 namespace skiff::kubelet {
 namespace {
 
-constexpr std::string_view kBlank = " \t";
+constexpr std::string_view kBlank = " \t\r";
 
 std::string_view skip_blank(std::string_view line) {
   return line.substr(std::min(line.find_first_not_of(kBlank), line.size()));

@@ -22,7 +22,6 @@ std::string upper_name(const std::string& service) {
 // {SVC}_SERVICE_HOST and the variables of Docker's old links, as every kubelet still sets them.
 void add_service(Environment& env, corev1::Service service) {
   const std::string& ip = service.spec().cluster_ip();
-  if (ip.empty() || ip == "None") return;
   const std::string prefix = upper_name(service.name());
   const auto ports = service.spec().ports();
   env.put(prefix + "_SERVICE_HOST", ip);
@@ -50,10 +49,15 @@ void add_service(Environment& env, corev1::Service service) {
 void add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& sources) {
   const bool links = !pod.spec().has_enable_service_links() || pod.spec().enable_service_links();
   const std::string& ns = pod.ns();
+  std::map<std::string_view, corev1::Service> by_name;  // the pod's namespace takes precedence
   for (const Ptr<corev1::Service>& service : sources.services) {
-    const bool is_api = service->ns() == "default" && service->name() == "kubernetes";
-    if (is_api || (links && service->ns() == ns)) add_service(env, *service);
+    const std::string& ip = service->spec().cluster_ip();
+    if (ip.empty() || ip == "None") continue;
+    const std::string& name = service->name();
+    if (links && service->ns() == ns) by_name.insert_or_assign(name, *service);
+    if (service->ns() == "default" && name == "kubernetes") by_name.emplace(name, *service);
   }
+  for (const auto& [name, service] : by_name) add_service(env, service);
 }
 
 // The text of a value in the `data` of a ConfigMap or a Secret.
@@ -138,6 +142,7 @@ Task<Result<std::optional<std::string>>> file_value(PodPtr pod, corev1::FileKeyS
     co_return invalid("couldn't read env file " + path + ": " + text.error().message);
   }
   SKIFF_CO_TRY(auto value, env_file_value(*text, ref.key()));
+  if (value && value->empty()) value.reset();
   if (value || ref.optional()) co_return value;
   co_return invalid("environment variable key \"" + ref.key() + "\" not found in file \"" + path +
                     "\"");
@@ -150,13 +155,10 @@ std::string subscript(const std::string& path, std::string_view prefix) {
 }
 
 std::string map_text(api::MapView<std::string> map) {
-  std::vector<std::string> lines;
-  for (const auto& [k, v] : map.members()) {
-    lines.push_back(std::string(k) + "=" + api::to_json(v));
-  }
-  std::sort(lines.begin(), lines.end());
+  std::map<std::string_view, std::string> sorted;
+  for (const auto& [k, v] : map.members()) sorted.emplace(k, api::to_json(v));
   std::string out;
-  for (const std::string& line : lines) out += (out.empty() ? "" : "\n") + line;
+  for (const auto& [k, v] : sorted) out += fmt::format("{}{}={}", out.empty() ? "" : "\n", k, v);
   return out;
 }
 
@@ -246,9 +248,12 @@ Result<std::string> downward_resource(corev1::Pod pod, const std::string& contai
   std::string text =
       (kind == "limits" ? c.resources().limits() : c.resources().requests())[resource_name]
           .as_string();
-  if (text.empty() && kind == "limits")
-    text = pod.spec().resources().limits()[resource_name].as_string();
-  if (text.empty() && kind == "limits") {
+  const auto unlimited = [&] {
+    return kind == "limits" && (text.empty() || text == "0") &&
+           !resource_name.starts_with("hugepages-");
+  };
+  if (unlimited()) text = pod.spec().resources().limits()[resource_name].as_string();
+  if (unlimited()) {
     const auto it = sources.node_allocatable.find(resource_name);
     if (it != sources.node_allocatable.end()) text = it->second;
   }
@@ -309,9 +314,9 @@ Result<std::string> expand_path(std::string_view text, const Environment& enviro
   Budget bytes(PATH_MAX);
   SKIFF_TRY(std::string out, expand_into(text, environment, bytes, missing));
   if (missing.empty()) return out;
-  std::string names;
-  for (const std::string& name : missing) names += (names.empty() ? "" : ", ") + name;
-  return invalid("missing value for " + names);
+  std::ranges::sort(missing);
+  missing.erase(std::unique(missing.begin(), missing.end()), missing.end());
+  return invalid("missing value for " + join(missing, ", "));
 }
 
 Task<Result<Environment>> make_environment(PodPtr pod, std::string container,

@@ -10,14 +10,12 @@ HostName host_name_of(corev1::Pod pod, const std::string& cluster_domain) {
   const auto spec = pod.spec();
   constexpr std::size_t kMaxLabel = 63;
   HostName out;
-  if (!spec.hostname_override().empty()) {
-    out.host = spec.hostname_override();
-    return out;
-  }
+  const bool overridden = !spec.hostname_override().empty();
   out.host = spec.hostname().empty() ? pod.name() : spec.hostname();
+  if (overridden) out.host = spec.hostname_override();
   out.host.resize(std::min(out.host.size(), kMaxLabel));
   while (out.host.ends_with('-') || out.host.ends_with('.')) out.host.pop_back();
-  if (!spec.subdomain().empty()) {
+  if (!overridden && !spec.subdomain().empty()) {
     out.domain = spec.subdomain() + "." + pod.ns() + ".svc." + cluster_domain;
   }
   return out;

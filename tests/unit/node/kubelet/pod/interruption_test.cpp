@@ -1,6 +1,8 @@
 // Containers and pods that are stopped, or lose something, in the middle of another step.
+#include "pod/static_pods.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/emulation.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "unit/node/kubelet/pod/worker_fixture.hpp"
@@ -128,8 +130,131 @@ TEST_CASE("a probe's initial delay counts from the start of the container") {
   node.start();
   node.loop.run(50s);
   node.restart_kubelet();
-  node.loop.run(15s);
+  node.loop.run(25s);
   CHECK(node.runtime.history == History{"run a", "exec a check"});
+}
+
+TEST_CASE("a liveness probe first runs after a period, and not again once it has failed") {
+  Node node("{" + app(", livenessProbe" + kProbe) + "}");
+  node.runtime.exec_exit_code = 1;
+  node.runtime.stop_duration = 1h;
+  node.start();
+  node.loop.run(9s);
+  CHECK(node.runtime.history == History{"run a"});
+  node.loop.run(25s);
+  CHECK(node.runtime.history == History{"run a", "exec a check", "stop a"});
+}
+
+TEST_CASE("a killed container has no back-off while it runs for longer than that") {
+  Node node("{" + app(", livenessProbe: {exec: {command: [check]}}") + "}");
+  node.runtime.exec_exit_code = 1;
+  node.start();
+  node.loop.run(121s);
+  CHECK(node.container()["restartCount"].as_int() == 4);
+  node.loop.run(30s);
+  CHECK(node.waiting() == "CrashLoopBackOff");
+}
+
+TEST_CASE("a probe's kill without a grace period skips the hook") {
+  Node node("{terminationGracePeriodSeconds: 0, " + app(", livenessProbe" + kProbe + kHook) + "}");
+  fail_probe_until_stopping(node);
+  CHECK(std::ranges::count(node.runtime.history, "exec a bye") == 0);
+}
+
+TEST_CASE("a pod that has ended is unready at once, and terminal when its sidecar has stopped") {
+  for (const bool deadline : {false, true}) {
+    Node node("{restartPolicy: Never, activeDeadlineSeconds: 60, " + app() +
+              ", initContainers: [{name: s, restartPolicy: Always, " + kDemo + "}]}");
+    node.runtime.stop_duration = 10s;
+    node.start();
+    node.loop.run(deadline ? 61s : 1s);
+    if (!deadline) node.exit("a", 0);
+    CHECK(node.status()["phase"].as_string() == "Running");
+    CHECK_FALSE(api::has_true_condition(node.status(), "Ready"));
+    node.loop.run(30s);
+    CHECK(node.status()["phase"].as_string() == (deadline ? "Failed" : "Succeeded"));
+  }
+}
+
+TEST_CASE("a sidecar's signal does not wait for an init container") {
+  Node node("{" + app() + ", initContainers: [{name: s, restartPolicy: Always, " + kDemo +
+            "}, {name: i, " + kDemo + "}]}");
+  node.runtime.stop_duration = 10s;
+  node.start();
+  REQUIRE(node.api.remove_now(kPod).has_value());
+  node.loop.run(1s);
+  CHECK(node.runtime.grace_periods.size() == 2);
+}
+
+TEST_CASE("a crash and other containers' readiness are reported during a slow restart") {
+  Node node("{" + app("}, {name: b, " + kDemo + ", readinessProbe" + kProbe) + "}");
+  node.start();
+  node.runtime.create_duration = 14s;
+  node.exit("a", 1);
+  CHECK(node.container(0)["state"].has("terminated"));
+  CHECK(node.container(1)["ready"].as_bool());
+  node.runtime.exec_exit_code = 1;
+  node.loop.run(11s);
+  CHECK_FALSE(node.container(1)["ready"].as_bool());
+}
+
+TEST_CASE("a pod has a status while its postStart hook runs") {
+  Node node("{" + app(", lifecycle: {postStart: {sleep: {seconds: 1000}}}") + "}");
+  node.start();
+  CHECK(node.waiting() == "ContainerCreating");
+  CHECK(node.container().has("resources"));
+  node.exit("a", 1);  // ends the sleep
+  CHECK(node.runtime.history == History{"run a", "run a"});
+}
+
+TEST_CASE("restarting all containers has a condition, and no hooks, grace period or back-off") {
+  Node node("{" +
+            app(kHook + "}, {name: b, " + kDemo +
+                ", restartPolicy: Never, restartPolicyRules: [{action: RestartAllContainers, "
+                "exitCodes: {operator: In, values: [7]}}]") +
+            "}");
+  node.runtime.stop_duration = 1h;
+  node.start();
+  for (int round = 0; round < 3; ++round) {
+    node.runtime.history.clear();
+    node.exit("b", 7);
+    CHECK(api::has_true_condition(node.status(), "AllContainersRestarting"));
+    node.loop.run(4s);
+    CHECK_FALSE(api::has_true_condition(node.status(), "AllContainersRestarting"));
+    CHECK(node.runtime.history == History{"stop a", "run a", "run b"});
+    CHECK(node.container(1)["lastState"]["terminated"]["exitCode"].as_int() == 7);
+  }
+}
+
+TEST_CASE("a new kubelet keeps the termination message of the previous instance") {
+  Node node("{" + app(", terminationMessagePath: said") + "}");
+  node.start();
+  const runtime::Mount mount = node.runtime.newest("a")->config.mounts.back();
+  CHECK(mount.container_path == "/said");
+  std::ofstream(mount.host_path) << "why";
+  node.exit("a", 1);
+  node.restart_kubelet();
+  node.runtime.create_duration = 1s;
+  node.exit("a", 2);
+  CHECK(node.container()["lastState"]["terminated"]["message"].as_string() == "why");
+}
+
+TEST_CASE("a pod that a client has failed reports how its containers ended") {
+  Node node("{" + app() + "}");
+  node.start();
+  Value pod = node.api.find(kPod)->root();
+  pod.member("status").set("phase", "Failed");
+  REQUIRE(node.api.update_now(kPod.sub("status"), pod).has_value());
+  node.loop.run(1s);
+  CHECK(node.container()["state"].has("terminated"));
+  CHECK(node.status()["phase"].as_string() == "Failed");
+}
+
+TEST_CASE("a static pod survives a new comment, and may not reference API objects") {
+  const std::string start = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {" + app();
+  CHECK(static_pod(start + "}}", "n1").value()->uid() ==
+        static_pod(start + "}} # note", "n1").value()->uid());
+  CHECK_FALSE(static_pod(start + ", serviceAccountName: sa}}", "n1").has_value());
 }
 
 TEST_CASE("a deletion starts a sidecar's hook at once, and ends liveness probes") {

@@ -63,6 +63,12 @@ TEST_CASE("the pod plan selects the next action") {
       {"again under OnFailure", spec("OnFailure", true), "i=1", "+i"},
       {"for good under Never", spec("Never", true), "i=1", "finished"},
       {"a sidecar that died while init containers run", spec("Never", true), "i=0 s=1 j=run", "+s"},
+      {"it does not hold up the containers", spec("Never", true), "i=0 s=1 j=0", "+s +a +b"},
+      {"nor does its startup probe", spec("Always", true), "i=0 s=starting j=1", "+j"},
+      {"a probe that ends the last container ends the pod", never, "a=unhealthy b=0", "finished"},
+      {"restarts wait for the last sidecar if nothing runs",
+       "{containers: [{name: a}], initContainers: [{name: s, restartPolicy: Always}]}", "s=1 a=1",
+       "+s"},
       {"a sidecar that died later", spec("Never", true), "i=0 s=0 j=0 a=run b=run", "+s"},
       {"an unhealthy sidecar", spec("Never", true), "i=0 s=unhealthy j=0 a=run b=run", "-s"},
       {"the end, sidecar or not", spec("Never", true), "i=0 s=run j=0 a=0 b=1", "finished"},
@@ -95,6 +101,13 @@ TEST_CASE("the pod plan without a sandbox") {
     CHECK(text_of(plan(*builders::typed_pod(row.spec), builders::observed(row.seen, false))) ==
           row.actions);
   }
+}
+
+TEST_CASE("an init container that ran out of memory has failed, whatever its exit code") {
+  Observed observed = builders::observed("i=0");
+  observed.containers["i"].reason = "OOMKilled";
+  CHECK(text_of(plan(*builders::typed_pod(spec("Always", true)), observed)) == "+i");
+  CHECK(text_of(plan(*builders::typed_pod(spec("Never", true)), observed)) == "finished");
 }
 
 TEST_CASE("ephemeral containers run only once") {

@@ -2,6 +2,7 @@
 
 #include "pod/status.hpp"
 #include "pod/status_writer.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
@@ -110,6 +111,49 @@ TEST_CASE("a deleted pod gets a terminal phase") {
   }
 }
 
+TEST_CASE("the end of a pod terminates the waiting containers whose turn had come") {
+  const Value pod = builders::pod("{" + kInit + "}");
+  for (const std::string seen : {"", "i=0"}) {
+    StatusInput in = input(seen);
+    in.ended = true;
+    const StatusPatch status = make_status(corev1::Pod(pod), in);
+    const auto init = status->init_container_statuses()[0], app = status->container_statuses()[0];
+    CHECK(init.state().terminated().exit_code() == (seen.empty() ? 137 : 0));
+    CHECK(app.state().terminated().reason() == (seen.empty() ? "" : "ContainerStatusUnknown"));
+    CHECK(reported_instances(app, in.now).empty());
+  }
+}
+
+TEST_CASE("container statuses are sorted, and share the space for messages") {
+  const auto pod =
+      builders::typed_pod("{containers: [{name: d}, {name: c}, {name: b}, {name: a}]}");
+  StatusInput in = input("a=1 b=1");
+  in.observed.containers["a"].message = "runtime";
+  in.observed.containers["a"].config.image = "old";
+  in.termination_messages = {{"id-a", "own"}, {"id-b", std::string(4096, 'x')}};
+  const StatusPatch status = make_status(*pod, in);
+  CHECK(status->container_statuses()[0].image() == "old");
+  CHECK(status->container_statuses()[0].state().terminated().message() == "runtime: own");
+  CHECK(status->container_statuses()[1].state().terminated().message().size() == 3072);
+}
+
+TEST_CASE("conditions depend on those that the pod has") {
+  Value pod =
+      builders::pod("{" + kInit + ", readinessGates: [{conditionType: g}, {conditionType: h}]}");
+  pod.set("status",
+          yaml("{conditions: [{type: Initialized, status: 'True'}, {type: h, status: Unknown}]}"));
+  CHECK(condition(status_of(pod, input("i=run")), "Initialized") == "True");
+  const std::string text = api::to_json(status_of(pod, input("i=0 a=run")));
+  CHECK(text.find("does not exist., the status") != std::string::npos);
+  CHECK(text.find("but Unknown") != std::string::npos);
+}
+
+TEST_CASE("a pod holds its pod-level resources until a resize is done") {
+  Value pod = builders::pod("{resources: {requests: {cpu: '1'}}}");
+  pod.set("status", yaml("{resources: {requests: {cpu: '2'}}}"));
+  CHECK(api::pod_requests(pod)["cpu"].value() == 2);
+}
+
 TEST_CASE("container states in the pod status") {
   const auto pod = builders::pod("{containers: [{name: a, image: demo}]}");
   const auto of = [&](const StatusInput& in) {
@@ -168,7 +212,7 @@ TEST_CASE("container states in the pod status") {
     const Value s = of(in);
     CHECK(s["state"].has("running"));
     CHECK(s["lastState"]["terminated"]["reason"].as_string() == "OOMKilled");
-    CHECK(s["lastState"]["terminated"]["signal"].as_int() == 9);
+    CHECK_FALSE(s["lastState"]["terminated"].has("signal"));
     CHECK(s["lastState"]["terminated"]["containerID"].as_string() == "skiff://before");
   }
 }

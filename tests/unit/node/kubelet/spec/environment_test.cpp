@@ -197,6 +197,10 @@ TEST_CASE("security settings") {
        "nobody",
        "container has runAsNonRoot and image has non-numeric user (nobody), cannot verify user is "
        "non-root (pod: \"web_default(u1)\", container: a)"},
+      {"nor does a huge number", "{securityContext: {runAsNonRoot: true}, containers: [{name: a}]}",
+       "2147483648",
+       "container has runAsNonRoot and image has an invalid user id (2147483648) (pod: "
+       "\"web_default(u1)\", container: a)"},
       {"a number does", "{securityContext: {runAsNonRoot: true}, containers: [{name: a}]}", "7:8",
        ""},
       {"the container overrides the pod",
@@ -266,7 +270,7 @@ TEST_CASE("pod host names") {
 
 TEST_CASE("environment files") {
   const std::string text =
-      "# comment\n\n  A='one' # more\nB='two\nlines'\nC= 'none'\nD='a=b # c'\n";
+      "# comment\n\n  A='one' # more\nB='two\nlines'\r\nC= 'none'\nD='a=b # c'\n";
   struct Row {
     const char* name;
     const char* value;  // null: not set
@@ -286,10 +290,20 @@ TEST_CASE("environment files") {
   }
 }
 
+TEST_CASE("the downward API sorts by key, and takes a limit of zero for none") {
+  const auto pod = builders::typed_pod("{containers: [{name: a, resources: {limits: {cpu: '0'}}}]}",
+                                       "{labels: {a.b: x, a: z}}");
+  EnvironmentSources sources;
+  sources.node_allocatable["cpu"] = "4";
+  CHECK(downward_field(*pod, "metadata.labels", sources).value() == "a=\"z\"\na.b=\"x\"");
+  const Value cpu = yaml("{resource: limits.cpu}");
+  CHECK(downward_resource(*pod, "a", corev1::ResourceFieldSelector(cpu), sources).value() == "4");
+}
+
 TEST_CASE("subPathExpr requires all of its variables") {
   const Environment env = {{"POD", "web"}, {"EMPTY", ""}};
   CHECK(expand_path("logs/$(POD)", env).value() == "logs/web");
-  CHECK(expand_path("$(NONE)/$(EMPTY)", env).error().message == "missing value for NONE, EMPTY");
+  CHECK(expand_path("$(NONE)/$(EMPTY)", env).error().message == "missing value for EMPTY, NONE");
 }
 
 TEST_CASE("variable expansion is limited") {
