@@ -41,12 +41,12 @@ std::string pull_failure_cause(const std::string& message) {
   return message.substr(start);
 }
 
-std::string pull_advice(corev1::ContainerStatus c) {
+std::string pull_advice(corev1::ContainerStatus c, const std::string& image) {
   constexpr std::string_view kGuide = "; see docs/guides/images-and-private-registries.md";
   const auto waiting = c.state().waiting();
-  const char* separator = c.image().starts_with('-') ? " -- " : " ";
+  const char* separator = image.starts_with('-') ? " -- " : " ";
   const std::string load =
-      "skiff image load" + (c.image().empty() ? "" : separator + cmdutil::shell_word(c.image()));
+      "skiff image load" + (image.empty() ? "" : separator + cmdutil::shell_word(image));
   if (waiting.reason() == "InvalidImageName") return "correct the image name";
   if (waiting.reason() == "ErrImageNeverPull") {
     return "change imagePullPolicy from Never, or put the image on the node: " + load;
@@ -187,11 +187,15 @@ class Diagnosis {
     }
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
         reason == "InvalidImageName") {
-      const std::string image = c.image().empty() ? "" : " " + c.image();
+      // After a change of the image, the status still names the one that ran.
+      const auto containers = init ? pod.spec().init_containers() : pod.spec().containers();
+      const auto spec = containers.find_if([&](auto one) { return one.name() == c.name(); });
+      const std::string wanted = spec.is_set() ? spec.image() : c.image();
+      const std::string image = wanted.empty() ? "" : " " + wanted;
       return Symptom{
           "ImagePullBackOff",
           "failed to pull its image" + image + ": " + pull_failure_cause(waiting.message()),
-          pull_advice(c)};
+          pull_advice(c, wanted)};
     }
     if (reason.empty() || reason == "ContainerCreating" || reason == "PodInitializing") return {};
     return Symptom{reason, "failed to start: " + reason + ": " + waiting.message()};
@@ -225,8 +229,9 @@ class Diagnosis {
     if (api::is_ready(pod)) return {};
     const bool late = older_than(pod.metadata().creation_timestamp(), kTransitionTime);
     if (status.phase() == "Pending") {
-      const bool blocked = event.is_set() && event.reason().starts_with("Failed") &&
-                           event.reason() != "FailedScheduling";
+      const bool blocked =
+          event.reason() == "NetworkNotReady" ||
+          (event.reason().starts_with("Failed") && event.reason() != "FailedScheduling");
       if (blocked) return Symptom{event.reason(), "cannot start" + cause};
       if (late) return Symptom{"Pending", "has not started yet"};
     } else if (late || event.reason() == "Unhealthy") {

@@ -24,7 +24,6 @@ namespace resources = client::resources;
 namespace {
 
 constexpr Duration kNetworkTimeout = 5s;
-constexpr Duration kOrphanGrace = 2s;
 constexpr Duration kOrphanTimeout = 10s;
 constexpr Duration kApiTimeout = 3s;  // for startup steps that can proceed without the API
 
@@ -248,23 +247,8 @@ class Kubelet::Impl {
     co_return co_await runtime_.remove_sandbox(id);
   }
 
-  // If this fails, the removal of the sandbox kills the container.
-  Task<void> stop_orphan(std::string id) {
-    (void)co_await runtime_.stop_container(id, kOrphanGrace);
-  }
-
   Task<void> remove_orphans(std::vector<std::string> sandboxes) {
-    if (sandboxes.empty()) co_return;
-    const auto runs = [&](const runtime::ContainerStatus& c) {
-      return c.state == runtime::ContainerState::running &&
-             std::ranges::count(sandboxes, c.sandbox_id) > 0;
-    };
-    for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
-      if (runs(c)) worker_tasks_.spawn("stop orphan", stop_orphan(c.id));
-    }
-    const TimePoint deadline = env_.clock->now() + kOrphanGrace;
-    while (env_.clock->now() < deadline && std::ranges::any_of(runtime_.list_containers(), runs))
-      co_await env_.clock->sleep_for(100ms);
+    co_await stop_orphans(&context_, &worker_tasks_, sandboxes);
     for (const std::string& id : sandboxes) {
       log::info("kubelet", "removing orphaned pod sandbox", {{"sandbox", id}});
       const Result<void> removed = co_await remove_sandbox(id);

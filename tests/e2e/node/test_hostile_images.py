@@ -61,11 +61,13 @@ def test_spelling_of_root_is_recognized(server, user):
 
 
 @pytest.mark.parametrize(
-    "user, cause", [("4294967295", "must be in range"), ("4294967296", "must be in range"), ("9" * 20, "non-numeric")]
+    "user, cause", [("4294967295", "invalid user id"), ("4294967296", "invalid user id"), ("9" * 20, "non-numeric")]
 )
 def test_user_id_does_not_overflow(server, user, cause):
     passwd = layer(entry("etc/passwd", b"99999999999999999999:x:0:0::/:\n4294967296:x:0:0::/:\n"))
-    assert cause in server.run_script(server.load(passwd, User=user), securityContext=NON_ROOT)
+    image = server.load(passwd, User=user)
+    assert cause in server.run_script(image, securityContext=NON_ROOT)
+    assert cause == "non-numeric" or "must be in range" in server.run_script(image)
 
 
 def test_number_is_not_taken_for_a_name(server):

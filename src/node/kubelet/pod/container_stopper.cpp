@@ -36,7 +36,26 @@ std::optional<Duration> probe_grace_period(corev1::Container container, Kill::Re
   return clamped_seconds(probe.termination_grace_period_seconds());
 }
 
+Task<void> stop_orphan(runtime::Runtime* runtime, std::string id) {
+  (void)co_await runtime->stop_container(id, kMinGracePeriod);  // else it ends with its sandbox
+}
+
 }  // namespace
+
+Task<void> stop_orphans(const Context* ctx, TaskGroup* tasks, std::vector<std::string> sandboxes) {
+  if (sandboxes.empty()) co_return;
+  const auto runs = [&](const runtime::ContainerStatus& c) {
+    return c.state == runtime::ContainerState::running &&
+           std::ranges::count(sandboxes, c.sandbox_id) > 0;
+  };
+  for (const runtime::ContainerStatus& c : ctx->runtime.list_containers()) {
+    if (runs(c)) tasks->spawn("stop orphan", stop_orphan(&ctx->runtime, c.id));
+  }
+  const TimePoint deadline = ctx->env.clock->now() + kMinGracePeriod;
+  while (ctx->env.clock->now() < deadline &&
+         std::ranges::any_of(ctx->runtime.list_containers(), runs))
+    co_await ctx->env.clock->sleep_for(100ms);
+}
 
 Task<void> ContainerStopper::wait_for_turn(int turn, Turns turns) {
   while (turns->contains(0) || turns->contains(turn - 1)) co_await pod_.wait_changed();

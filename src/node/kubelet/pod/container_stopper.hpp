@@ -13,6 +13,9 @@
 
 namespace skiff::kubelet {
 
+// Signals the containers in sandboxes whose pods are gone, and waits briefly for them to exit.
+Task<void> stop_orphans(const Context* ctx, TaskGroup* tasks, std::vector<std::string> sandboxes);
+
 class ContainerStopper {
  public:
   ContainerStopper(ManagedPod& pod, const PodSandbox& sandbox, ContainerRecords& containers,

@@ -446,6 +446,10 @@ StatusPatch make_status(corev1::Pod pod, const StatusInput& in) {
   for (const auto c : sorted_by_name(api::ephemeral_containers(spec)))
     set_container_status(status.ephemeral_container_statuses().add(), pod, c, in);
   status.set_phase(phase_of(pod, in, status.view()));
+  // Another component's explanation, such as NodeLost, lasts for one phase.
+  if (!in.failure && !pod.status().reason().empty() &&
+      status.view().phase() != pod.status().phase())
+    status.set_reason("").set_message("");
   set_conditions(status, pod, in);
   set_addresses(status, pod, in);
   if (in.ended) end_waiting_containers(status, initialized(pod, in.observed));

@@ -127,7 +127,11 @@ class FakeRuntime : public runtime::Runtime {
     if (it == containers.end()) return Error{Code::not_found, "no such container"};
     return it->second;
   }
-  std::vector<runtime::ContainerStatus> list_containers() const override { return {}; }
+  std::vector<runtime::ContainerStatus> list_containers() const override {
+    std::vector<runtime::ContainerStatus> out;
+    for (const auto& [id, container] : containers) out.push_back(container);
+    return out;
+  }
   Task<Result<void>> update_container_resources(std::string id,
                                                 runtime::Resources resources) override {
     runtime::ContainerStatus& s = containers.at(id);

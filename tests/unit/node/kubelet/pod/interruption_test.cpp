@@ -250,6 +250,15 @@ TEST_CASE("a pod that a client has failed reports how its containers ended") {
   CHECK(node.status()["phase"].as_string() == "Failed");
 }
 
+TEST_CASE("an orphan's containers get the stop signal") {
+  Node node("{" + app() + "}");
+  node.start();
+  const std::vector<std::string> sandboxes(1, node.worker->sandbox());
+  node.tasks.group.spawn("orphans", stop_orphans(&node.context, &node.tasks.group, sandboxes));
+  node.loop.run(1s);
+  CHECK(node.runtime.grace_periods == std::vector<Duration>{2s});
+}
+
 TEST_CASE("a static pod survives a new comment, and may not reference API objects") {
   const std::string start = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {" + app();
   CHECK(static_pod(start + "}}", "n1").value()->uid() ==

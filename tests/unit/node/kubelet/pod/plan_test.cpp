@@ -94,6 +94,9 @@ TEST_CASE("the pod plan without a sandbox") {
       {"its containers died with it", spec("Always"), "a=137 b=137", "sandbox"},
       {"some are to run again", spec("OnFailure"), "a=0 b=137", "sandbox"},
       {"none is to run again", spec("Never"), "a=137 b=137", "finished"},
+      {"only a sidecar has run", spec("Never", true), "s=137", "sandbox"},
+      {"a container's own policy counts", "{containers: [{name: a, restartPolicy: Never}]}", "a=1",
+       "finished"},
       {"the pod had ended before", spec("OnFailure"), "a=0 b=0", "finished"},
   };
   for (const Row& row : rows) {
