@@ -97,6 +97,8 @@ void check_metric(FieldErrors& errors, const Path& path, autoscalingv2::MetricSp
 
 void check_scaling_rules(FieldErrors& errors, const Path& path,
                          autoscalingv2::HPAScalingRules rules) {
+  if (rules.has_policies() && rules.policies().empty())
+    errors.required(child(path, "policies"), "must specify at least one Policy");
   if (rules.has_tolerance())
     validate_quantity_not_negative(errors, child(path, "tolerance"), rules.tolerance());
 }

@@ -351,7 +351,9 @@ void check_job_status(const Subject& s) {
 
 void check_cron_job(const Subject& s) {
   const batchv1::CronJobSpec spec = batchv1::CronJob(s.doc).spec();
-  check_schedule(s.errors, "spec.schedule", spec.schedule());
+  // A migrated CronJob may have a time zone in its schedule.
+  if (spec.schedule() != batchv1::CronJob(s.before()).spec().schedule())
+    check_schedule(s.errors, "spec.schedule", spec.schedule());
   const batchv1::JobSpec job = spec.job_template().spec();
   const Path path = "spec.jobTemplate.spec";
   check_job_spec(s.errors, path, job);

@@ -49,6 +49,12 @@ CREATES = [
     (201, CORE + "configmaps", "metadata: {name: a}, data: {!!merge <<: {a: b}}"),
     (201, AUTOSCALERS, AUTOSCALER % ("apiVersion: v1, kind: ReplicationController", UTILIZATION)),
     (422, AUTOSCALERS, AUTOSCALER % ("kind: Deployment", UTILIZATION)),
+    (
+        422,
+        AUTOSCALERS,
+        AUTOSCALER[:-1] % ("apiVersion: apps/v1, kind: Deployment", UTILIZATION)
+        + ", behavior: {scaleDown: {policies: []}}}",
+    ),
     (422, AUTOSCALERS, AUTOSCALER % ("apiVersion: apps/v1, kind: Deployment", UTILIZATION + ", averageValue: 1")),
     (422, CORE + "services", "metadata: {name: a}, spec: {ipFamilies: [IPv5], ports: [{port: 80}]}"),
     (422, CORE + "services", "metadata: {name: a}, spec: {clusterIPs: [10.43.0.9], ports: [{port: 80}]}"),
@@ -341,6 +347,10 @@ def test_current_metrics_survive_autoscaling_v1(admin, send):
     admin.expect(200, "PUT", url, old)
     stored = admin.expect(200, "GET", AUTOSCALERS + "/a")
     assert stored["status"]["currentMetrics"] == metrics and "annotations" not in stored["metadata"]
+    del metrics[3]["external"]["current"]["value"]
+    admin.expect(200, "PATCH", AUTOSCALERS + "/a/status", {"status": {"currentMetrics": metrics}})
+    annotations = admin.expect(200, "GET", url)["metadata"]["annotations"]
+    assert '"currentValue":"0"' in annotations["autoscaling.alpha.kubernetes.io/current-metrics"]
 
 
 def test_a_negative_limit_and_the_log_of_an_unbound_pod_are_not_errors(admin, send):

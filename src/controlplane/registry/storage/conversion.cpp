@@ -82,6 +82,8 @@ Value metric_to_v1(const Value& metric, const std::string& member_name) {
     if (amounts.has("averageUtilization")) {
       v.set(member_name + "AverageUtilization", amounts["averageUtilization"]);
     }
+    const char* required = form.has_value ? "currentValue" : "currentAverageValue";
+    if (member_name == "current" && !v.has(required)) v.set(required, "0");
     out.set(form.source, std::move(v));
   }
   return out;
