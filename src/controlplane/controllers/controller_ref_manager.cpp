@@ -26,11 +26,9 @@ bool is_controller_of(api::ObjectView owner, api::ObjectView object) {
          object.ns() == owner.ns();
 }
 
-ClaimAction claim_action(api::ObjectView owner, const api::LabelSelector& selector,
-                         api::ObjectView object) {
+ClaimAction claim_action(api::ObjectView owner, api::ObjectView object, bool matches) {
   const bool controlled = api::controller_of(object).is_set();
   if (controlled && !is_controller_of(owner, object)) return ClaimAction::ignore;
-  const bool matches = selector.matches(object.labels().json());
   if (controlled && matches) return ClaimAction::keep;
   if (owner.deleting()) return ClaimAction::ignore;
   if (controlled) return ClaimAction::release;
@@ -96,16 +94,28 @@ std::vector<ObjectPtr> BaseControllerRefManager::candidates(api::ObjectView owne
   return out;
 }
 
-Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::claim(
-    ObjectPtr owner, api::LabelSelector selector, std::vector<ObjectPtr> candidates,
-    Outcome* outcome) {
-  std::vector<ObjectPtr> claimed, to_adopt, to_release;
-  for (const ObjectPtr& object : candidates) {
+Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::claim(ObjectPtr owner,
+                                                                     Outcome* outcome) {
+  const api::ObjectView view(owner->root());
+  SKIFF_CO_TRY(const api::LabelSelector selector, selector_of_(view));
+  std::vector<ObjectPtr> kept, changed;
+  for (const ObjectPtr& object : candidates(view)) {
     const ClaimAction action =
-        claim_action(api::ObjectView(owner->root()), selector, api::ObjectView(object->root()));
-    if (action == ClaimAction::keep) claimed.push_back(object);
-    if (action == ClaimAction::adopt) to_adopt.push_back(object);
-    if (action == ClaimAction::release) to_release.push_back(object);
+        claim_action(view, api::ObjectView(object->root()), selector.matches(object->labels()));
+    if (action != ClaimAction::ignore)
+      (action == ClaimAction::keep ? kept : changed).push_back(object);
+  }
+  SKIFF_CO_TRY(const auto adopted, co_await adopt_or_release(owner, std::move(changed), outcome));
+  kept.insert(kept.end(), adopted.begin(), adopted.end());
+  co_return kept;
+}
+
+Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::adopt_or_release(
+    ObjectPtr owner, std::vector<ObjectPtr> objects, Outcome* outcome) {
+  std::vector<ObjectPtr> claimed, to_adopt, to_release;
+  for (const ObjectPtr& object : objects) {
+    const bool controlled = api::controller_of(api::ObjectView(object->root())).is_set();
+    (controlled ? to_release : to_adopt).push_back(object);
   }
   if (!to_release.empty()) SKIFF_CO_CHECK(co_await release(owner, std::move(to_release), outcome));
   if (!to_adopt.empty()) {
@@ -119,16 +129,14 @@ Task<Result<void>> BaseControllerRefManager::adopt(ObjectPtr owner, std::vector<
                                                    std::vector<ObjectPtr>* adopted) {
   Ref at = owners_->ref().at(owner->key());
   SKIFF_CO_TRY(const ObjectPtr fresh, co_await loop_.context().client->get(at));
-  if (fresh->uid() != owner->uid()) {
-    co_return Error{Code::conflict,
-                    kind_ + " " + owner->key().to_string() +
-                        " was replaced by an object of the same name and cannot adopt dependents"};
-  }
-  if (fresh->deleting()) {
-    co_return Error{Code::conflict, kind_ + " " + owner->key().to_string() +
-                                        " is being deleted and cannot adopt dependents"};
+  if (fresh->uid() != owner->uid() || fresh->deleting()) {
+    co_return Error{Code::conflict, fmt::format("{} {} was deleted and cannot adopt dependents",
+                                                kind_, owner->key().to_string())};
   }
   Change change = [&](api::Editor<metav1::ObjectMeta> metadata) {
+    // The orphan may name this owner already, though not as its controller.
+    metadata.owner_references().erase_if(
+        [&](auto reference) { return reference.uid() == owner->uid(); });
     metadata.owner_references().add(controller_reference(api::ObjectView(owner->root())));
     if (!finalizer_.empty() && !metadata.view().finalizers().contains(finalizer_)) {
       metadata.finalizers().add(finalizer_);

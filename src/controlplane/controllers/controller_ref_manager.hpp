@@ -20,10 +20,9 @@ void index_by_controller(Informer& informer);
 bool is_controller_of(api::ObjectView owner, api::ObjectView object);
 
 // An owner that is being deleted neither adopts nor releases; objects being deleted are not
-// adopted.
+// adopted. `matches`: whether the object should belong to the owner.
 enum class ClaimAction : std::uint8_t { ignore, keep, adopt, release };
-ClaimAction claim_action(api::ObjectView owner, const api::LabelSelector& selector,
-                         api::ObjectView object);
+ClaimAction claim_action(api::ObjectView owner, api::ObjectView object, bool matches);
 
 // The part of ControllerRefManager that does not depend on the kinds.
 class BaseControllerRefManager {
@@ -49,8 +48,10 @@ class BaseControllerRefManager {
 
   std::vector<ObjectPtr> children_of(api::ObjectView owner) const;
   std::vector<ObjectPtr> candidates(api::ObjectView owner) const;
-  Task<Result<std::vector<ObjectPtr>>> claim(ObjectPtr owner, api::LabelSelector selector,
-                                             std::vector<ObjectPtr> candidates, Outcome* outcome);
+  Task<Result<std::vector<ObjectPtr>>> claim(ObjectPtr owner, Outcome* outcome);
+  Task<Result<std::vector<ObjectPtr>>> adopt_or_release(ObjectPtr owner,
+                                                        std::vector<ObjectPtr> objects,
+                                                        Outcome* outcome);
 
  private:
   using Change = std::function<void(api::Editor<metav1::ObjectMeta>)>;
@@ -101,12 +102,18 @@ class ControllerRefManager : public BaseControllerRefManager {
   }
 
   // Carries out claim_action() for each candidate, and returns those that `owner` then controls.
-  // Rereads `owner` before adopting, so that a deleted and recreated owner does not adopt.
+  // Fails if its selector is invalid.
   template <class Owner>
-  Task<Result<Children>> claim(const Ptr<Owner>& owner, const api::LabelSelector& selector,
-                               const Children& candidates, Outcome* outcome) {
+  Task<Result<Children>> claim(const Ptr<Owner>& owner, Outcome* outcome) {
+    return typed(BaseControllerRefManager::claim(owner.object(), outcome));
+  }
+  // Adopts and returns the orphans among `objects`, and releases the others. Rereads `owner` before
+  // adopting, so that a deleted and recreated owner does not adopt.
+  template <class Owner>
+  Task<Result<Children>> adopt_or_release(const Ptr<Owner>& owner, const Children& objects,
+                                          Outcome* outcome) {
     return typed(
-        BaseControllerRefManager::claim(owner.object(), selector, as_untyped(candidates), outcome));
+        BaseControllerRefManager::adopt_or_release(owner.object(), as_untyped(objects), outcome));
   }
 
  private:

@@ -1,5 +1,7 @@
 #include "objects.hpp"
 
+#include <set>
+
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/seconds.hpp"
@@ -26,6 +28,18 @@ std::optional<WallTime> pod_ready_since(corev1::Pod pod) {
   const corev1::PodCondition ready = api::find_condition(pod.status(), "Ready");
   if (ready.status() != "True") return std::nullopt;
   return time_of(ready.last_transition_time());
+}
+
+std::vector<corev1::ContainerStatus> sidecar_statuses(corev1::Pod pod) {
+  std::set<std::string> names;
+  for (const auto container : pod.spec().init_containers()) {
+    if (api::is_sidecar(container)) names.insert(container.name());
+  }
+  std::vector<corev1::ContainerStatus> statuses;
+  for (const auto status : pod.status().init_container_statuses()) {
+    if (names.contains(status.name())) statuses.push_back(status);
+  }
+  return statuses;
 }
 
 bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,

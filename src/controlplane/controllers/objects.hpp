@@ -26,6 +26,13 @@ using api::Value;
 
 using PodPtr = Ptr<corev1::Pod>;
 
+// An Event that a plan wants recorded about its workload.
+struct WorkloadEvent {
+  const char* type;
+  const char* reason;
+  std::string message;
+};
+
 // Convert the results and arguments of functions that work on any kind.
 template <class T>
 std::vector<Ptr<T>> as_typed(std::vector<ObjectPtr> objects) {
@@ -47,6 +54,7 @@ WallTime created_at(api::ObjectView object);  // the epoch if it is unknown
 bool pod_active(corev1::Pod pod);       // neither finished nor being deleted
 bool pod_terminating(corev1::Pod pod);  // being deleted, not finished
 std::optional<WallTime> pod_ready_since(corev1::Pod pod);
+std::vector<corev1::ContainerStatus> sidecar_statuses(corev1::Pod pod);  // views of `pod`
 // Whether the pod has been ready for at least `min_ready`. If it has been ready for less, lowers
 // `wait` to the remaining time.
 bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,

@@ -36,8 +36,10 @@ class OwnerTally : public PodTally {
 
  protected:
   // Must be called by each set(). Returns true if the pod counts, and updates to_claim().
-  bool classify(const std::string& name, const PodPtr& pod) {
-    const ClaimAction action = pod ? claim_action(*owner_, selector_, *pod) : ClaimAction::ignore;
+  // A pod that is not `eligible` is treated as if its labels did not match.
+  bool classify(const std::string& name, const PodPtr& pod, bool eligible = true) {
+    const bool matches = pod && eligible && selector_.matches(pod->labels().json());
+    const ClaimAction action = pod ? claim_action(*owner_, *pod, matches) : ClaimAction::ignore;
     if (action == ClaimAction::adopt || action == ClaimAction::release) {
       to_claim_.insert_or_assign(name, pod);
     } else {
@@ -98,7 +100,7 @@ class OwnerTallies {
     if (candidates.empty()) co_return tally;
     const auto copy = std::make_shared<Tally>(*tally);
     SKIFF_CO_TRY(const std::vector<PodPtr> adopted,
-                 co_await pods_.claim(owner, tally->selector(), candidates, outcome));
+                 co_await pods_.adopt_or_release(owner, candidates, outcome));
     for (const PodPtr& pod : adopted) {
       copy->set(pod->name(), pod);
       if (scan_counter_.examine()) co_await yield();

@@ -7,30 +7,33 @@ namespace skiff::controllers {
 Task<Result<void>> PodControl::create(api::ObjectView owner,
                                       std::vector<Document<corev1::Pod>> pods,
                                       Outcome* outcome) const {
-  if (pods.empty()) co_return Result<void>{};
-  std::vector<Write> writes;
-  writes.reserve(pods.size());
-  for (auto& pod : pods) writes.push_back(create_write(resources::kPods, std::move(pod)));
-  const auto results = co_await write_in_batches(context_.client, std::move(writes));
-  std::optional<Error> first_error;
-  for (const auto& result : results) {
-    if (result) {
-      outcome->wrote(*pods_, **result);
-      context_.events->event(owner, "Normal", "SuccessfulCreate",
-                             "Created pod: " + (*result)->name());
-    } else if (!first_error && !namespace_terminating(result.error())) {
-      first_error = result.error();
-      context_.events->event(owner, "Warning", "FailedCreate",
-                             "Error creating: " + first_error->message);
+  for (auto at = pods.begin(); at != pods.end();) {
+    if ((*at)->labels().empty()) co_return Error{Code::invalid, "unable to create pods, no labels"};
+    std::vector<Write> writes;
+    for (; at != pods.end() && std::ssize(writes) < kWritesPerBatch; ++at) {
+      writes.push_back(create_write(resources::kPods, std::move(*at)));
     }
+    const auto results = co_await context_.client->batch(std::move(writes));
+    std::optional<Error> error;
+    for (const auto& result : results) {
+      if (result) {
+        outcome->wrote(*pods_, **result);
+        context_.events->event(owner, "Normal", "SuccessfulCreate",
+                               "Created pod: " + (*result)->name());
+      } else if (!error) {
+        error = result.error();
+      }
+    }
+    if (!error) continue;
+    if (namespace_terminating(*error)) break;
+    context_.events->event(owner, "Warning", "FailedCreate", "Error creating: " + error->message);
+    co_return *error;
   }
-  if (first_error) co_return *first_error;
   co_return Result<void>{};
 }
 
 Task<Result<void>> PodControl::remove(api::ObjectView owner, std::vector<PodPtr> pods,
                                       Outcome* outcome) const {
-  if (pods.empty()) co_return Result<void>{};
   std::vector<Write> writes;
   for (const PodPtr& pod : pods) writes.push_back(delete_write(resources::kPods, *pod));
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
@@ -43,10 +46,10 @@ Task<Result<void>> PodControl::remove(api::ObjectView owner, std::vector<PodPtr>
     } else if (results[i].error().code != Code::not_found && !first_error) {
       first_error = results[i].error();
       context_.events->event(owner, "Warning", "FailedDelete",
-                             "Error deleting pod \"" + pod + "\": " + first_error->message);
+                             "Error deleting: " + first_error->message);
     }
   }
-  if (first_error) co_return *first_error;
+  if (first_error) co_return annotate(*first_error, "unable to delete pods");
   co_return Result<void>{};
 }
 

@@ -8,6 +8,7 @@ namespace {
 
 constexpr const char* kNodeNameField = "metadata.name";
 constexpr const char* kTemplateGeneration = "deprecated.daemonset.template.generation";
+constexpr const char* kGenerationLabel = "pod-template-generation";
 
 struct DefaultToleration {
   const char* taint;
@@ -25,20 +26,36 @@ constexpr DefaultToleration kNetworkUnavailable{"node.kubernetes.io/network-unav
                                                 corev1::TaintEffect::kNoSchedule};
 
 void add_toleration(Editor<corev1::PodSpec> spec, const DefaultToleration& tolerated) {
-  Document<corev1::Toleration> toleration;
-  toleration.edit()
+  bool found = false;
+  for (const auto toleration : spec.tolerations().items()) {
+    const corev1::Toleration given = toleration.view();
+    if (given.key() == tolerated.taint && given.effect() == tolerated.effect &&
+        given.operator_() == corev1::TolerationOperator::kExists) {
+      toleration.clear_toleration_seconds();
+      found = true;
+    }
+  }
+  if (found) return;
+  spec.tolerations()
+      .add()
       .set_key(tolerated.taint)
       .set_operator(corev1::TolerationOperator::kExists)
       .set_effect(tolerated.effect);
-  if (spec.view().tolerations().contains(*toleration)) return;
-  spec.tolerations().add(std::move(toleration));
+}
+
+// These keep pods on unhealthy nodes.
+void add_daemon_tolerations(Editor<corev1::PodSpec> spec) {
+  for (const DefaultToleration& tolerated : kTolerated) add_toleration(spec, tolerated);
+  if (spec.view().host_network()) add_toleration(spec, kNetworkUnavailable);
 }
 
 }  // namespace
 
-void add_daemon_tolerations(Editor<corev1::PodSpec> spec) {
-  for (const DefaultToleration& tolerated : kTolerated) add_toleration(spec, tolerated);
-  if (spec.view().host_network()) add_toleration(spec, kNetworkUnavailable);
+bool DaemonSetSnapshot::is_updated(corev1::Pod pod) const {
+  const std::string& label = pod.labels()[kRevisionLabel];
+  const std::string& generation = set->annotations()[kTemplateGeneration];
+  return label == hash || duplicate_hashes.contains(label) ||
+         (!generation.empty() && pod.labels()[kGenerationLabel] == generation);
 }
 
 NodeFit::NodeFit(corev1::PodSpec spec)
@@ -67,7 +84,7 @@ Document<corev1::Pod> daemon_pod(appsv1::DaemonSet set, const std::string& hash,
   const auto labels = pod.edit().metadata().labels();
   labels.set(kRevisionLabel, hash);
   if (set.annotations().contains(kTemplateGeneration)) {
-    labels.set("pod-template-generation", set.annotations()[kTemplateGeneration]);
+    labels.set(kGenerationLabel, set.annotations()[kTemplateGeneration]);
   }
   add_daemon_tolerations(pod.edit().spec());
   // Replaces the template's own terms, which the node is known to satisfy.
@@ -88,7 +105,7 @@ std::string target_node(corev1::Pod pod) {
       pod.spec().affinity().node_affinity().required_during_scheduling_ignored_during_execution();
   for (const auto term : required.node_selector_terms()) {
     for (const auto field : term.match_fields()) {
-      if (field.key() == kNodeNameField) return field.values()[0];
+      if (field.key() == kNodeNameField && field.operator_() == "In") return field.values()[0];
     }
   }
   return "";

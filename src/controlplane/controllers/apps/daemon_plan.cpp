@@ -1,8 +1,8 @@
 // Plans a DaemonSet's pod changes and status.
+#include <map>
 #include <unordered_map>
 
 #include "apps/daemon_set.hpp"
-#include "apps/revisions.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -72,7 +72,7 @@ class DaemonPlanner {
   }
   std::int64_t surge() const { return resolve(strategy_.rolling_update().max_surge()); }
   std::int64_t unavailable_allowed() const {
-    return std::max<std::int64_t>(surge() == 0 ? 1 : 0,
+    return std::max<std::int64_t>(desired_ > 0 ? 1 : 0,
                                   resolve(strategy_.rolling_update().max_unavailable()));
   }
 
@@ -82,7 +82,8 @@ class DaemonPlanner {
   WallTime now_;
   Duration min_ready_;
   std::vector<NodePods> nodes_;
-  std::int64_t desired_ = omitted();  // nodes that are to have a pod
+  std::map<std::string, NodePods> deleted_nodes_;  // their pods still count for maxUnavailable
+  std::int64_t desired_ = omitted();               // nodes that are to have a pod
   DaemonPlan plan_;
 };
 
@@ -96,11 +97,15 @@ void DaemonPlanner::group_by_node() {
   }
   for (const PodPtr& pod : snapshot_.pods) {
     if (api::is_pod_terminal(*pod) && pod->deleting()) continue;  // treat as deleted
-    const auto on_node = at.find(target_node(*pod));
+    const std::string node = target_node(*pod);
+    if (node.empty()) continue;
+    const auto on_node = at.find(node);
     if (on_node != at.end()) {
       nodes_[on_node->second].pods.push_back(pod);
     } else if (pod->spec().node_name().empty() && !pod->deleting()) {
       plan_.removed.push_back(pod);  // pending on a deleted node
+    } else {
+      deleted_nodes_[node].pods.push_back(pod);
     }
   }
   for (NodePods& on_node : nodes_) std::ranges::sort(on_node.pods, older);
@@ -141,15 +146,16 @@ void DaemonPlanner::handle_terminal_pod(const PodPtr& pod, const std::string& no
       if (!plan_.requeue_after || wait < *plan_.requeue_after) plan_.requeue_after = wait;
       return;
     }
-    plan_.failed.push_back(pod);
   }
+  plan_.finished.push_back(pod);
   plan_.removed.push_back(pod);
 }
 
 // A node keeps one pod. During a surge it keeps a ready old pod until the new one is available.
 void DaemonPlanner::remove_duplicates(std::vector<PodPtr> active) {
   if (active.size() < 2) return;
-  if (surge() == 0) {
+  // Also if a percentage is zero because no node is eligible.
+  if (on_delete() || int_or_percent(strategy_.rolling_update().max_surge(), 1, true, 0) == 0) {
     plan_.removed.insert(plan_.removed.end(), active.begin() + 1, active.end());
     return;
   }
@@ -181,8 +187,8 @@ DaemonPlanner::UpdatedAndOld DaemonPlanner::pods_by_revision(const NodePods& on_
 void DaemonPlanner::update_within_unavailable() {
   std::int64_t unavailable = 0;
   std::vector<PodPtr> candidates;
-  for (const NodePods& on_node : nodes_) {
-    if (on_node.verdict != NodeFit::Verdict::run && on_node.pods.empty()) continue;
+  const auto examine = [&](const NodePods& on_node) {
+    if (on_node.verdict != NodeFit::Verdict::run && on_node.pods.empty()) return;
     const UpdatedAndOld pair = pods_by_revision(on_node);
     if (pair.too_many || !pair.current == !pair.old) {
       ++unavailable;
@@ -194,11 +200,12 @@ void DaemonPlanner::update_within_unavailable() {
     } else {
       candidates.push_back(pair.old);
     }
-  }
-  const auto allowed = static_cast<std::size_t>(
-      std::clamp<std::int64_t>(unavailable_allowed() - unavailable, 0, std::ssize(candidates)));
-  plan_.removed.insert(plan_.removed.end(), candidates.begin(),
-                       candidates.begin() + static_cast<std::ptrdiff_t>(allowed));
+  };
+  std::ranges::for_each(nodes_, examine);
+  for (const auto& [name, on_node] : deleted_nodes_) examine(on_node);
+  const auto allowed =
+      std::clamp<std::int64_t>(unavailable_allowed() - unavailable, 0, std::ssize(candidates));
+  plan_.removed.insert(plan_.removed.end(), candidates.begin(), candidates.begin() + allowed);
 }
 
 // Creates new pods next to the old ones. sync_node() deletes an old pod once its replacement is
@@ -265,11 +272,6 @@ void DaemonPlanner::compute_status() {
 }
 
 }  // namespace
-
-bool DaemonSetSnapshot::is_updated(corev1::Pod pod) const {
-  const std::string& label = pod.labels()[kRevisionLabel];
-  return label == hash || duplicate_hashes.contains(label);
-}
 
 DaemonPlan plan_daemon_set(const DaemonSetSnapshot& snapshot, WallTime now) {
   return DaemonPlanner(snapshot, now).run();

@@ -13,6 +13,11 @@ namespace {
 constexpr Duration kMaxFailedPodDelay = 15min;
 constexpr Backoff kFailedPodBackoff(1s, kMaxFailedPodDelay);
 
+std::string revision_hash(appsv1::ControllerRevision revision) {
+  return revision.labels().contains(kRevisionLabel) ? revision.labels()[kRevisionLabel]
+                                                    : revision.name();
+}
+
 class DaemonSetController final : public LoopController {
  public:
   explicit DaemonSetController(Context context) : LoopController(context, "daemonset") {
@@ -44,7 +49,7 @@ class DaemonSetController final : public LoopController {
   std::shared_ptr<DaemonTally> new_tally(SetPtr set, api::LabelSelector selector,
                                          std::vector<PodPtr> pods) const;
   Duration failure_delay(const NamespacedName& set, const std::string& node) const;
-  void record_failures(const SetPtr& set, const DaemonPlan& plan);
+  void record_finished(const SetPtr& set, const DaemonPlan& plan);
   Task<Result<void>> apply_plan(SetPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
 
   CachedResource<appsv1::DaemonSet> sets_ = resource<appsv1::DaemonSet>();
@@ -94,10 +99,10 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   DaemonSetSnapshot snapshot;
   snapshot.set = set;
   SKIFF_CO_TRY(const History history, co_await revisions_.sync(set, &outcome));
-  snapshot.hash = history.update->labels()[kRevisionLabel];
+  snapshot.hash = revision_hash(*history.update);
   for (const RevisionPtr& revision : history.all) {
     if (revision->data() == history.update->data()) {
-      snapshot.duplicate_hashes.insert(revision->labels()[kRevisionLabel]);
+      snapshot.duplicate_hashes.insert(revision_hash(*revision));
     }
   }
   tally->fill(
@@ -108,15 +113,17 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   };
   DaemonPlan plan = plan_daemon_set(snapshot, now());
   outcome.requeue_after = plan.requeue_after;
-  record_failures(set, plan);
+  outcome.pending = !snapshot.nodes.empty();
+  record_finished(set, plan);
   auto status = std::move(plan.status);
+  if (history.collisions > 0) status.edit().set_collision_count(history.collisions);
   const auto done = co_await apply_plan(set, snapshot.hash, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();
   const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
   if (!stored) outcome.retry = stored.error();
   std::set<std::string> live;
   for (const RevisionPtr& revision : history.all) {
-    const std::string& hash = revision->labels()[kRevisionLabel];
+    const std::string hash = revision_hash(*revision);
     if (hash == snapshot.hash || tally->has_revision(hash)) live.insert(revision->name());
   }
   const auto truncated = co_await revisions_.truncate(set, history, std::move(live), &outcome);
@@ -145,18 +152,24 @@ Duration DaemonSetController::failure_delay(const NamespacedName& set,
   return at->second.last + kFailedPodBackoff.after(at->second.count) - context_.env.clock->now();
 }
 
-void DaemonSetController::record_failures(const SetPtr& set, const DaemonPlan& plan) {
-  if (plan.failed.empty()) return;
+void DaemonSetController::record_finished(const SetPtr& set, const DaemonPlan& plan) {
+  if (plan.finished.empty()) return;
   const TimePoint current_time = context_.env.clock->now();
   auto& nodes = failures_[set->key()];
   // Reset the backoff of nodes without recent failures.
   std::erase_if(
       nodes, [&](const auto& f) { return current_time > f.second.last + 2 * kMaxFailedPodDelay; });
-  for (const PodPtr& pod : plan.failed) {
+  for (const PodPtr& pod : plan.finished) {
     const std::string node = target_node(*pod);
+    const std::string subject =
+        fmt::format("daemon pod {} on node {}", pod->key().to_string(), node);
+    if (pod->status().phase() == "Succeeded") {
+      event(*set, "Normal", "SucceededDaemonPod",
+            fmt::format("Found succeeded {}, will try to delete it", subject));
+      continue;
+    }
     event(*set, "Warning", "FailedDaemonPod",
-          "Found failed daemon pod " + pod->key().to_string() + " on node " + node +
-              ", will try to kill it");
+          fmt::format("Found failed {}, will try to kill it", subject));
     Failures& failures = nodes[node];
     failures.last = current_time;
     ++failures.count;

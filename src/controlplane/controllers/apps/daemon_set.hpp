@@ -19,9 +19,6 @@ namespace appsv1 = api::appsv1;
 // The number of pods that one reconcile creates or deletes, as upstream.
 inline constexpr std::size_t kDaemonSetBurst = 250;
 
-// Adds the default DaemonSet tolerations, which keep pods on unhealthy nodes.
-void add_daemon_tolerations(Editor<corev1::PodSpec> spec);
-
 // Decides whether a node is eligible for a DaemonSet's pods.
 class NodeFit {
  public:
@@ -60,7 +57,7 @@ struct DaemonSetSnapshot {
 struct DaemonPlan {
   std::vector<std::string> create_on;  // names of nodes
   std::vector<PodPtr> removed;
-  std::vector<PodPtr> failed;                // subset of `removed` whose node's backoff grows
+  std::vector<PodPtr> finished;              // the subset of `removed` that is to be replaced
   Document<appsv1::DaemonSetStatus> status;  // equal to the current one if nothing changed
   std::optional<Duration> requeue_after;
 };

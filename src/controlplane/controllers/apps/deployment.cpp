@@ -4,7 +4,7 @@
 #include <fmt/format.h>
 
 #include "controller_ref_manager.hpp"
-#include "writes.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -28,7 +28,8 @@ class DeploymentController final : public LoopController {
 
  private:
   Ptr<appsv1::Deployment> recreating_deployment(corev1::Pod pod) const;
-  Task<Result<void>> sync_rollout(SyncContext* sync, std::optional<Duration>* requeue_after);
+  Task<Result<void>> sync_rollout(SyncContext* sync);
+  Task<Result<void>> roll_back(SyncContext* sync, std::int64_t revision);
   Task<Result<void>> rollout_rolling(SyncContext* sync);
   Task<Result<void>> rollout_recreate(SyncContext* sync);
   Task<Result<void>> record_pause(SyncContext* sync);
@@ -61,34 +62,28 @@ Ptr<appsv1::Deployment> DeploymentController::recreating_deployment(corev1::Pod 
 Task<Result<Outcome>> DeploymentController::reconcile(NamespacedName key) {
   const Ptr<appsv1::Deployment> object = deployments_.get(key);
   if (!object) co_return Outcome{};
-  SKIFF_CO_TRY(const api::LabelSelector selector, sets_.selector_of(*object));
   Outcome claim_outcome;
-  if (selector.empty()) {
-    event(*object, "Warning", "SelectingAll",
-          "This deployment is selecting all pods. A non-empty selector is required.");
-    co_return claim_outcome;
-  }
-  const std::vector<ReplicaSetPtr> candidates = sets_.candidates(*object);
-  SKIFF_CO_TRY(std::vector<ReplicaSetPtr> owned,
-               co_await sets_.claim(object, selector, candidates, &claim_outcome));
+  SKIFF_CO_TRY(std::vector<ReplicaSetPtr> owned, co_await sets_.claim(object, &claim_outcome));
   SyncContext sync{object, Rollout(*object, std::move(owned)), std::move(claim_outcome)};
-  std::optional<Duration> requeue_after;
-  const Result<void> done = co_await sync_rollout(&sync, &requeue_after);
+  const Result<void> done = co_await sync_rollout(&sync);
   if (!done) sync.outcome.retry = done.error();
-  sync.outcome.requeue_after = requeue_after;
+  sync.outcome.pending = !is_complete(sync.rollout, sync.object->status());
   co_return std::move(sync.outcome);
 }
 
-Task<Result<void>> DeploymentController::sync_rollout(SyncContext* sync,
-                                                      std::optional<Duration>* requeue_after) {
+Task<Result<void>> DeploymentController::sync_rollout(SyncContext* sync) {
   const Rollout& r = sync->rollout;
-  if (sync->object->deleting()) co_return co_await write_status(sync, plan_status(r, now()));
+  if (sync->object->deleting()) {
+    SKIFF_CO_CHECK(co_await sync_revision(sync, false));
+    co_return co_await write_status(sync, plan_status(r, now()));
+  }
   SKIFF_CO_CHECK(co_await record_pause(sync));
-  const bool scaling = is_scaling_event(r);
-  if (r.paused() || scaling) {
+  const auto rollback_to = parse_integer(sync->object->annotations()[kRollbackTo]);
+  if (rollback_to && !r.paused()) co_return co_await roll_back(sync, *rollback_to);
+  if (r.paused() || is_scaling_event(r)) {
     SKIFF_CO_CHECK(co_await sync_revision(sync, false));
     SKIFF_CO_CHECK(co_await scale(sync, plan_proportional(r)));
-    if (r.paused()) SKIFF_CO_CHECK(co_await clean_up(sync));
+    if (r.paused() && !rollback_to) SKIFF_CO_CHECK(co_await clean_up(sync));
     co_return co_await write_status(sync, plan_status(r, now()));
   }
   if (r.rolling()) {
@@ -96,7 +91,17 @@ Task<Result<void>> DeploymentController::sync_rollout(SyncContext* sync,
   } else {
     SKIFF_CO_CHECK(co_await rollout_recreate(sync));
   }
-  co_return co_await write_status(sync, plan_rollout_status(r, now(), requeue_after));
+  co_return co_await write_status(sync,
+                                  plan_rollout_status(r, now(), &sync->outcome.requeue_after));
+}
+
+Task<Result<void>> DeploymentController::roll_back(SyncContext* sync, std::int64_t revision) {
+  SKIFF_CO_CHECK(co_await sync_revision(sync, true));
+  Document next(*sync->object);
+  const WorkloadEvent result = plan_rollback(sync->rollout, revision, next.edit());
+  SKIFF_CO_TRY(sync->object, co_await deployments_.update(std::move(next), &sync->outcome));
+  event(*sync->object, result.type, result.reason, result.message);
+  co_return Result<void>{};
 }
 
 Task<Result<void>> DeploymentController::rollout_rolling(SyncContext* sync) {
@@ -114,7 +119,7 @@ Task<Result<void>> DeploymentController::rollout_recreate(SyncContext* sync) {
   if (!down.empty()) co_return co_await scale(sync, std::move(down));
   if (old_pods_running(sync->rollout)) co_return Result<void>{};
   if (!sync->rollout.new_set) SKIFF_CO_CHECK(co_await sync_revision(sync, true));
-  if (sync->rollout.new_set) {
+  if (sync->rollout.new_set && sync->rollout.total_replicas() != sync->rollout.desired_replicas()) {
     std::vector<Scale> up{{*sync->rollout.new_set, sync->rollout.desired_replicas()}};
     SKIFF_CO_CHECK(co_await scale(sync, std::move(up)));
   }
@@ -126,6 +131,7 @@ Task<Result<void>> DeploymentController::rollout_recreate(SyncContext* sync) {
 bool DeploymentController::old_pods_running(const Rollout& r) const {
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (r.is_new(i)) continue;
+    if (r.sets[i].current > 0) return true;  // the pod cache may lag
     for (const PodPtr& pod : pods_.by_index(kByController, r.sets[i].object->uid())) {
       if (is_controller_of(*r.sets[i].object, *pod) && !api::is_pod_terminal(*pod)) return true;
     }
@@ -192,13 +198,11 @@ Task<Result<void>> DeploymentController::update_replica_set(SyncContext* sync,
 // Annotates the Deployment with the revision that `kubectl rollout` shows.
 Task<Result<void>> DeploymentController::set_revision(SyncContext* sync, std::string revision) {
   if (sync->object->annotations()[kRevision] == revision) co_return Result<void>{};
-  Document<appsv1::Deployment> patch(Value::object());
-  patch.edit().metadata().set_uid(sync->object->uid()).annotations().set(kRevision, revision);
+  Document next(*sync->object);
+  next.edit().metadata().annotations().set(kRevision, revision);
   // Written to the object itself, an annotation would raise the generation.
   SKIFF_CO_TRY(sync->object,
-               co_await deployments_.uncached().patch(sync->object->key(), api::PatchType::merge,
-                                                      std::move(patch), "status"));
-  sync->outcome.wrote(deployments_.untyped(), *sync->object.object());
+               co_await deployments_.update(std::move(next), &sync->outcome, "status"));
   sync->rollout.deployment.edit().set_metadata(sync->object->metadata());
   co_return Result<void>{};
 }
@@ -213,10 +217,11 @@ Document<appsv1::ReplicaSet> new_replica_set(const Rollout& r, std::int64_t revi
   pod_template.edit().metadata().labels().set(kHashLabel, hash);
   Document selector(deployment.spec().selector());
   selector.edit().match_labels().set(kHashLabel, hash);
+  constexpr std::size_t kMaxSetName = 253;
   Document<appsv1::ReplicaSet> set;
   set.edit()
       .metadata()
-      .set_name(deployment.name() + "-" + hash)
+      .set_name(deployment.name().substr(0, kMaxSetName - 1 - hash.size()) + "-" + hash)
       .set_namespace(deployment.ns())
       .set_labels(pod_template->metadata().labels())
       .set_annotations(new_set_annotations(r, set->annotations(), revision, false))
@@ -294,10 +299,8 @@ Task<Result<void>> DeploymentController::scale(SyncContext* sync, std::vector<Sc
   Rollout& r = sync->rollout;
   const std::string desired = fmt::to_string(r.desired_replicas());
   const std::string limit = fmt::to_string(r.desired_replicas() + r.max_surge());
-  std::vector<Write> writes;
-  std::vector<Scale> written;
   for (const Scale& change : plan) {
-    const ReplicaSetInfo& set = r.sets[change.set];
+    ReplicaSetInfo& set = r.sets[change.set];
     const auto annotations = set.object->annotations();
     if (set.replicas == change.to && annotations[kDesiredReplicas] == desired &&
         annotations[kMaxReplicas] == limit) {
@@ -307,28 +310,14 @@ Task<Result<void>> DeploymentController::scale(SyncContext* sync, std::vector<Sc
     next.edit().spec().set_replicas(change.to);
     next.edit().metadata().annotations().set(kDesiredReplicas, desired);
     next.edit().metadata().annotations().set(kMaxReplicas, limit);
-    writes.push_back(update_write(resources::kReplicaSets, std::move(next)));
-    written.push_back(change);
-  }
-  if (writes.empty()) co_return Result<void>{};
-  const auto results = co_await context_.client->batch(std::move(writes));
-  std::optional<Error> failure;
-  for (std::size_t i = 0; i < results.size(); ++i) {
-    if (!results[i]) {
-      failure = results[i].error();
-      continue;
-    }
-    ReplicaSetInfo& set = r.sets[written[i].set];
-    const std::int64_t before = std::exchange(set.replicas, written[i].to);
-    set.object = ReplicaSetPtr(*results[i]);
-    sync->outcome.wrote(sets_.resource().untyped(), **results[i]);
+    SKIFF_CO_TRY(set.object, co_await sets_.resource().update(std::move(next), &sync->outcome));
+    const std::int64_t before = std::exchange(set.replicas, change.to);
     if (before == set.replicas) continue;
     event(
         *sync->object, "Normal", "ScalingReplicaSet",
         fmt::format("Scaled {} replica set {} from {} to {}", before < set.replicas ? "up" : "down",
                     set.object->name(), before, set.replicas));
   }
-  if (failure) co_return *failure;
   co_return Result<void>{};
 }
 

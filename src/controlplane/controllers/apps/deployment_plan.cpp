@@ -2,7 +2,9 @@
 
 #include <cmath>
 #include <limits>
+#include <map>
 
+#include "skiff/api/equivalence.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {
@@ -22,14 +24,9 @@ Document<metav1::ObjectMeta> comparable_metadata(corev1::PodTemplateSpec pod_tem
   return metadata;
 }
 
-// Resolves maxSurge or maxUnavailable, which default to 25%.
-std::int64_t resolve_limit(const Value& limit, std::int64_t replicas, bool round_up) {
-  return int_or_percent(limit, replicas, round_up,
-                        int_or_percent(Value("25%"), replicas, round_up, 0));
-}
-
 std::optional<std::int64_t> int_annotation(const ReplicaSetInfo& set, const char* name) {
-  return parse_integer(set.object->annotations()[name]);
+  const std::optional<std::int64_t> count = parse_integer(set.object->annotations()[name]);
+  return count && *count >= 0 && *count <= kUnlimited ? count : std::nullopt;
 }
 
 // The only ReplicaSet with replicas, or the latest if none has any. Nullopt if several have.
@@ -76,7 +73,9 @@ ReplicaSetInfo::ReplicaSetInfo(ReplicaSetPtr rs) : object(std::move(rs)) {
   current = status.replicas();
   ready = status.ready_replicas();
   available = status.available_replicas();
-  if (status.has_terminating_replicas()) terminating = status.terminating_replicas();
+  // A ReplicaSet that was never reconciled has no pods.
+  if (status.has_terminating_replicas() || status.observed_generation() == 0)
+    terminating = status.terminating_replicas();
 }
 
 bool same_template(corev1::PodTemplateSpec a, corev1::PodTemplateSpec b) {
@@ -95,6 +94,14 @@ Rollout::Rollout(appsv1::Deployment source, std::vector<ReplicaSetPtr> replica_s
     if (same && !new_set) new_set = sets.size();
     sets.emplace_back(std::move(rs));
   }
+  // Writing 1Gi as 1073741824 starts no rollout. This comparison needs a copy, so it comes second.
+  for (std::size_t i = 0; i < sets.size() && !new_set; ++i) {
+    const corev1::PodTemplateSpec existing = sets[i].object->spec().template_();
+    Value aligned = source.spec().template_().json();
+    api::align_equivalent(*api::find_type("io.k8s.api.core.v1.PodTemplateSpec"), aligned,
+                          existing.json(), api::Equivalence::semantic);
+    if (same_template(existing, corev1::PodTemplateSpec(aligned))) new_set = i;
+  }
 }
 
 bool Rollout::rolling() const {
@@ -109,14 +116,14 @@ std::int64_t Rollout::total_replicas() const {
 
 std::int64_t Rollout::max_surge() const {
   if (!rolling()) return 0;
-  return resolve_limit(deployment->spec().strategy().rolling_update().max_surge(),
-                       desired_replicas(), true);
+  return int_or_percent(deployment->spec().strategy().rolling_update().max_surge(),
+                        desired_replicas(), true, 0);
 }
 
 std::int64_t Rollout::max_unavailable() const {
   if (!rolling() || desired_replicas() == 0) return 0;
   const Value& limit = deployment->spec().strategy().rolling_update().max_unavailable();
-  std::int64_t n = resolve_limit(limit, desired_replicas(), false);
+  std::int64_t n = int_or_percent(limit, desired_replicas(), false, 0);
   // If both round to zero, the rollout could never progress.
   if (n == 0 && max_surge() == 0) n = 1;
   return std::min(n, desired_replicas());
@@ -146,16 +153,14 @@ bool is_scaling_event(const Rollout& r) {
 }
 
 std::vector<Scale> plan_proportional(const Rollout& r) {
-  // Even if it has that size already, because its annotations may record another one. Until they
-  // are updated, each reconcile would see a scaling event and do nothing else.
-  if (const auto only = active_or_latest(r)) return {{*only, r.desired_replicas()}};
-  std::vector<Scale> out;
-  if (is_saturated(r)) {
-    for (std::size_t i = 0; i < r.sets.size(); ++i) {
-      if (!r.is_new(i) && r.sets[i].replicas > 0) out.push_back({i, 0});
-    }
-    return out;
+  if (const auto only = active_or_latest(r)) {
+    // Its annotations may record another size. Until they are updated, each reconcile would see a
+    // scaling event and do nothing else.
+    if (r.sets[*only].replicas == r.desired_replicas() && !is_scaling_event(r)) return {};
+    return {{*only, r.desired_replicas()}};
   }
+  if (is_saturated(r)) return plan_recreate_down(r);
+  std::vector<Scale> out;
   if (!r.rolling()) return out;
   const std::int64_t allowed = r.desired_replicas() > 0 ? r.desired_replicas() + r.max_surge() : 0;
   const std::int64_t to_add = allowed - r.total_replicas();
@@ -191,31 +196,28 @@ std::vector<Scale> plan_rolling(const Rollout& r) {
   }
   // Scale old ReplicaSets down to minimum availability, removing unhealthy pods first.
   const std::int64_t minimum = r.desired_replicas() - r.max_unavailable();
-  std::int64_t available = 0;
-  for (const ReplicaSetInfo& set : r.sets) available += set.available;
-  const std::int64_t new_unavailable = new_set.replicas - new_set.available;
-  const std::int64_t limit = r.total_replicas() - minimum - new_unavailable;
-  if (limit <= 0) return {};
-  std::vector<std::int64_t> size;
-  for (const ReplicaSetInfo& set : r.sets) size.push_back(set.replicas);
-  std::int64_t left = limit;
-  for (std::size_t i = 0; i < r.sets.size() && left > 0; ++i) {
-    if (r.is_new(i)) continue;
-    const std::int64_t unhealthy = std::clamp<std::int64_t>(size[i] - r.sets[i].available, 0, left);
-    size[i] -= unhealthy;
-    left -= unhealthy;
-  }
-  left = std::max<std::int64_t>(0, available - minimum);
-  for (std::size_t i = 0; i < r.sets.size() && left > 0; ++i) {
-    if (r.is_new(i)) continue;
-    const std::int64_t count = std::min(size[i], left);
-    size[i] -= count;
-    left -= count;
-  }
+  std::int64_t left = r.total_replicas() - minimum - (new_set.replicas - new_set.available);
+  if (left <= 0) return {};
   std::vector<Scale> out;
+  const auto shrink = [&](Scale& set, std::int64_t most) {
+    const std::int64_t count = std::min(most, left);
+    if (count <= 0) return;
+    set.to -= count;
+    left -= count;
+    out.push_back(set);
+  };
+  std::vector<Scale> old;
+  std::int64_t available = new_set.available;
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
-    if (size[i] != r.sets[i].replicas) out.push_back({i, size[i]});
+    const ReplicaSetInfo& set = r.sets[i];
+    if (r.is_new(i) || set.replicas == 0) continue;
+    if (set.available > set.replicas) return out;  // its status still counts surplus pods
+    available += set.available;
+    old.push_back({i, set.replicas});
+    shrink(old.back(), set.replicas - set.available);
   }
+  left = available - minimum;
+  for (Scale& set : old) shrink(set, set.to);
   return out;
 }
 
@@ -241,7 +243,7 @@ bool skips_copying(std::string_view name) {
       kRevisionHistory,
       kDesiredReplicas,
       kMaxReplicas,
-      "deprecated.deployment.rollback.to",
+      kRollbackTo,
   };
   return std::ranges::find(kSkipped, name) != std::end(kSkipped);
 }
@@ -279,6 +281,34 @@ Document<api::MapView<std::string>> new_set_annotations(const Rollout& r,
     out.set(kMaxReplicas, fmt::to_string(r.desired_replicas() + r.max_surge()));
   }
   return Document<api::MapView<std::string>>(std::move(out));
+}
+
+WorkloadEvent plan_rollback(const Rollout& r, std::int64_t revision,
+                            Editor<appsv1::Deployment> next) {
+  constexpr const char* kNotFound = "DeploymentRollbackRevisionNotFound";
+  next.metadata().annotations().erase(kRollbackTo);
+  std::map<std::int64_t, ReplicaSetPtr> sets;
+  for (const auto& set : r.sets) sets.emplace(replica_set_revision(*set.object), set.object);
+  if (revision == 0 && sets.size() > 1) revision = std::next(sets.rbegin())->first;
+  if (revision == 0) return {"Warning", kNotFound, "Unable to find last revision."};
+  if (!sets.contains(revision))
+    return {"Warning", kNotFound, "Unable to find the revision to rollback to."};
+  const appsv1::ReplicaSet target = *sets.at(revision);
+  const std::string name = fmt::format("deployment \"{}\"", r.deployment->name());
+  if (same_template(target.spec().template_(), r.deployment->spec().template_())) {
+    return {"Warning", "DeploymentRollbackTemplateUnchanged",
+            "The rollback revision contains the same template as current " + name};
+  }
+  next.spec().set_template(target.spec().template_());
+  next.spec().template_().metadata().labels().erase(kHashLabel);
+  for (const auto [key, value] : r.deployment->annotations()) {
+    if (!skips_copying(key)) next.metadata().annotations().erase(key);
+  }
+  for (const auto [key, value] : target.annotations()) {
+    if (!skips_copying(key)) next.metadata().annotations().set(key, value);
+  }
+  return {"Normal", "DeploymentRollback",
+          fmt::format("Rolled back {} to revision {}", name, revision)};
 }
 
 std::vector<ReplicaSetPtr> plan_cleanup(const Rollout& r) {

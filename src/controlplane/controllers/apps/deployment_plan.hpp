@@ -21,6 +21,7 @@ inline constexpr const char* kRevision = "deployment.kubernetes.io/revision";
 inline constexpr const char* kRevisionHistory = "deployment.kubernetes.io/revision-history";
 inline constexpr const char* kDesiredReplicas = "deployment.kubernetes.io/desired-replicas";
 inline constexpr const char* kMaxReplicas = "deployment.kubernetes.io/max-replicas";
+inline constexpr const char* kRollbackTo = "deprecated.deployment.rollback.to";
 
 // A ReplicaSet of the Deployment. `replicas` is spec.replicas, and follows what a plan changes; the
 // others are its status.
@@ -71,7 +72,7 @@ std::int64_t new_set_size(const Rollout& r, std::int64_t current);
 bool is_scaling_event(const Rollout& r);
 // Proportional scaling across ReplicaSets, for paused Deployments and scaling events.
 std::vector<Scale> plan_proportional(const Rollout& r);
-// One step of a rolling update: grow the new set, else shrink old ones.
+// One step of a rolling update: grow the new set, else shrink old ones, each at most twice.
 std::vector<Scale> plan_rolling(const Rollout& r);
 // Recreate strategy: scales all old ReplicaSets to zero. Empty once they are.
 std::vector<Scale> plan_recreate_down(const Rollout& r);
@@ -82,6 +83,11 @@ Document<api::MapView<std::string>> new_set_annotations(const Rollout& r,
                                                         api::MapView<std::string> current,
                                                         std::int64_t revision, bool exists);
 std::int64_t replica_set_revision(appsv1::ReplicaSet set);
+
+// Carries out and removes the annotation kRollbackTo in `next`, a copy of the Deployment. Revision
+// 0 means the one before the newest.
+WorkloadEvent plan_rollback(const Rollout& r, std::int64_t revision,
+                            Editor<appsv1::Deployment> next);
 
 // Old sets beyond spec.revisionHistoryLimit, by revision.
 std::vector<ReplicaSetPtr> plan_cleanup(const Rollout& r);

@@ -19,11 +19,9 @@ std::int64_t age_bucket(std::optional<WallTime> since, WallTime now) {
   return static_cast<std::int64_t>(std::log2(static_cast<double>(age.count())));
 }
 
-std::int64_t max_restart_count(corev1::Pod pod) {
+std::int64_t max_restart_count(const auto& statuses) {
   std::int64_t most = 0;
-  for (const auto container : pod.status().container_statuses()) {
-    most = std::max(most, container.restart_count());
-  }
+  for (const auto& container : statuses) most = std::max(most, container.restart_count());
   return most;
 }
 
@@ -32,19 +30,6 @@ int phase_rank(const std::string& phase) {
   if (phase == "Unknown") return 1;
   return 2;
 }
-
-// Lower ranks are deleted first. Equal ones are ordered by UID.
-struct Rank {
-  bool assigned;
-  int phase;
-  bool ready;
-  std::int64_t cost;
-  std::int64_t colocated;  // related pods on the node, negated
-  std::int64_t ready_age;
-  std::int64_t restarts;  // negated
-  std::int64_t age;
-  auto operator<=>(const Rank&) const = default;
-};
 
 }  // namespace
 
@@ -55,41 +40,10 @@ DeletionCandidate::DeletionCandidate(PodPtr object)
       ready_since(pod_ready_since(*pod)),
       created(created_at(*pod)),
       cost(parse_integer(pod->annotations()[kDeletionCost]).value_or(0)),
-      restart_count(max_restart_count(*pod)),
+      restart_count(max_restart_count(pod->status().container_statuses())),
+      sidecar_restart_count(max_restart_count(sidecar_statuses(*pod))),
       phase(phase_rank(pod->status().phase())),
       ready(api::is_ready(*pod)) {}
-
-std::vector<PodPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
-                                   std::size_t count, const PodsPerNode& related, WallTime now) {
-  std::vector<PodPtr> out;
-  if (count >= active.size()) {
-    for (const DeletionCandidate* pod : active) out.push_back(pod->pod);
-    return out;
-  }
-  using Ranked = std::pair<Rank, const DeletionCandidate*>;
-  std::vector<Ranked> ranked;
-  ranked.reserve(active.size());
-  for (const DeletionCandidate* pod : active) {
-    const auto colocated = related.find(pod->node);
-    const Rank rank{.assigned = !pod->node.empty(),
-                    .phase = pod->phase,
-                    .ready = pod->ready,
-                    .cost = pod->cost,
-                    .colocated = colocated == related.end() ? 0 : -colocated->second,
-                    .ready_age = pod->ready ? age_bucket(pod->ready_since, now) : 0,
-                    .restarts = -pod->restart_count,
-                    .age = age_bucket(pod->created, now)};
-    ranked.emplace_back(rank, pod);
-  }
-  const auto before = [](const Ranked& a, const Ranked& b) {
-    return a.first != b.first ? a.first < b.first : a.second->uid < b.second->uid;
-  };
-  const auto end = ranked.begin() + static_cast<std::ptrdiff_t>(count);
-  std::ranges::nth_element(ranked, end, before);
-  std::sort(ranked.begin(), end, before);
-  for (auto at = ranked.begin(); at != end; ++at) out.push_back(at->second->pod);
-  return out;
-}
 
 bool ReplicaTally::has_same_inputs(appsv1::ReplicaSet set) const {
   const auto inputs = [](appsv1::ReplicaSetSpec spec) {
@@ -123,7 +77,9 @@ void ReplicaTally::count(const Replica& replica, std::int64_t change) {
 
 void ReplicaTally::set(const std::string& name, const PodPtr& pod) {
   if (const auto old = active_.extract(name)) count(old.mapped(), -1);
-  set_member(terminating_, name, pod && pod_terminating(*pod) && is_controller_of(owner(), *pod));
+  set_member(terminating_, name,
+             pod && pod_terminating(*pod) && is_controller_of(owner(), *pod) &&
+                 selector().matches(pod->labels().json()));
   if (classify(name, pod && pod_active(*pod) ? pod : nullptr)) {
     count(active_.emplace(name, replica_of(pod)).first->second, 1);
   }
@@ -153,7 +109,13 @@ std::vector<PodPtr> ReplicaTally::pods_to_delete(std::size_t count, const PodsPe
   std::vector<const DeletionCandidate*> candidates;
   candidates.reserve(active_.size());
   for (const auto& [name, replica] : active_) candidates.push_back(&replica);
-  return controllers::pods_to_delete(candidates, count, related, now);
+  return lowest_ranked(candidates, count, [&](const DeletionCandidate& pod) {
+    const auto on_node = related.find(pod.node);
+    const std::int64_t colocated = on_node == related.end() ? 0 : on_node->second;
+    return std::tuple(!pod.node.empty(), pod.phase, pod.ready, pod.cost, -colocated,
+                      age_bucket(pod.ready_since, now), -pod.restart_count,
+                      -pod.sidecar_restart_count, age_bucket(pod.created, now));
+  });
 }
 
 Document<appsv1::ReplicaSetStatus> replica_status(appsv1::ReplicaSet set,

@@ -53,6 +53,7 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
   }
   const ReplicaCounts counts = tally->counts(now());
   const TimePoint counted_at = context_.env.clock->now();
+  outcome.pending = counts.available != replicas_or_default(set->spec()) || counts.terminating > 0;
   ReplicaFailure failure;
   if (!set->deleting()) {
     const Result<void> managed =
@@ -100,7 +101,9 @@ Task<Result<void>> ReplicaSetController::manage_replicas(Ptr<appsv1::ReplicaSet>
   } else if (missing < 0) {
     // Ranking visits all pods, so a large ReplicaSet deletes several bursts for each ranking.
     count = std::min(-missing, std::max(kReplicaSetBurst, counts.replicas / 10));
-    for (const auto& [node, pods] : tally->pods_per_node()) related[node] += pods;
+    if (api::controller_of(*set).is_set()) {
+      for (const auto& [node, pods] : tally->pods_per_node()) related[node] += pods;
+    }
     victims = tally->pods_to_delete(static_cast<std::size_t>(count), related, now());
   }
   for (std::int64_t at = 0; at < count; at += limit) {

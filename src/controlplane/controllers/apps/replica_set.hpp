@@ -31,18 +31,31 @@ struct DeletionCandidate {
   std::optional<WallTime> ready_since;
   WallTime created;
   std::int64_t cost;
-  std::int64_t restart_count;
+  std::int64_t restart_count;  // the highest of a main container
+  std::int64_t sidecar_restart_count;
   int phase;
   bool ready;
 };
 
-// The `count` pods of `active` that a scale-down deletes first. `related`: how many active pods of
-// the same workload run on each node. The order: unassigned, Pending before Unknown before Running,
-// not ready, low controller.kubernetes.io/pod-deletion-cost, more related pods on the node, ready
-// for a shorter time, more restarts, younger. Times are compared by their logarithm, and ties are
-// broken by UID, which is random (KEP-2185, KEP-2255).
-std::vector<PodPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
-                                   std::size_t count, const PodsPerNode& related, WallTime now);
+// The `count` pods of `active` with the lowest `rank_of(const DeletionCandidate&)`. Ties are broken
+// by UID, which is random.
+template <class RankOf>
+std::vector<PodPtr> lowest_ranked(std::span<const DeletionCandidate* const> active,
+                                  std::size_t count, RankOf rank_of) {
+  using Rank = std::pair<decltype(rank_of(*active[0])), std::string_view>;
+  std::vector<std::pair<Rank, const DeletionCandidate*>> ranked;
+  ranked.reserve(active.size());
+  for (const DeletionCandidate* pod : active)
+    ranked.emplace_back(Rank(rank_of(*pod), pod->uid), pod);
+  if (count < ranked.size()) {
+    const auto end = ranked.begin() + static_cast<std::ptrdiff_t>(count);
+    std::partial_sort(ranked.begin(), end, ranked.end());
+    ranked.erase(end, ranked.end());
+  }
+  std::vector<PodPtr> out;
+  for (const auto& [rank, candidate] : ranked) out.push_back(candidate->pod);
+  return out;
+}
 
 struct ReplicaCounts {
   std::int64_t replicas = 0;
@@ -64,6 +77,10 @@ class ReplicaTally final : public OwnerTally<appsv1::ReplicaSet> {
 
   ReplicaCounts counts(WallTime now) const;
   const PodsPerNode& pods_per_node() const { return per_node_; }
+  // The `count` pods that a scale-down deletes first. `related`: how many active pods of the same
+  // Deployment run on each node. The order: unassigned, Pending before Unknown before Running, not
+  // ready, low pod-deletion-cost, more related pods on the node, ready for a shorter time, more
+  // restarts, younger. Times are compared by their logarithm (KEP-2185, KEP-2255).
   std::vector<PodPtr> pods_to_delete(std::size_t count, const PodsPerNode& related,
                                      WallTime now) const;
 

@@ -2,7 +2,6 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/schema.hpp"
-#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -117,10 +116,8 @@ RevisionPtr History::find(std::string_view name) const {
 
 template <class Owner>
 Task<Result<History>> Revisions<Owner>::sync(Ptr<Owner> owner, Outcome* outcome) {
-  SKIFF_CO_TRY(const api::LabelSelector selector, revisions_.selector_of(*owner));
   History history;
-  const std::vector<RevisionPtr> candidates = revisions_.candidates(*owner);
-  SKIFF_CO_TRY(history.all, co_await revisions_.claim(owner, selector, candidates, outcome));
+  SKIFF_CO_TRY(history.all, co_await revisions_.claim(owner, outcome));
   sort_revisions(history.all);
   history.collisions = owner->status().collision_count();
   const RevisionPlan plan = plan_revision(*owner, history.all);
@@ -134,7 +131,8 @@ Task<Result<History>> Revisions<Owner>::sync(Ptr<Owner> owner, Outcome* outcome)
   } else {
     SKIFF_CO_TRY(history.update, co_await create(owner, plan.number, &history.collisions));
   }
-  outcome->wrote(revisions_.resource().untyped(), *history.update.object());
+  if (is_controller_of(*owner, *history.update))
+    outcome->wrote(revisions_.resource().untyped(), *history.update.object());
   history.all.push_back(history.update);
   co_return history;
 }
@@ -149,10 +147,10 @@ Task<Result<RevisionPtr>> Revisions<Owner>::create(Ptr<Owner> owner, std::int64_
     const auto desired = new_revision(*owner, hash_label_, number, *collisions);
     auto created = co_await revisions.create(desired);
     if (created || created.error().code != Code::already_exists) co_return created;
-    // If the response to an earlier attempt was lost, the cache may not show that revision yet.
+    // The cache may not show that revision yet, or as that of an earlier owner of the same name.
     const NamespacedName key = desired->key();
     SKIFF_CO_TRY(const RevisionPtr existing, co_await revisions.get(key));
-    if (controlled_by(*existing, owner->uid()) && existing->data() == desired->data()) {
+    if (existing->labels().contains(hash_label_) && existing->data() == desired->data()) {
       co_return existing;
     }
     name_conflict = created.error();
@@ -165,20 +163,13 @@ template <class Owner>
 Task<Result<void>> Revisions<Owner>::truncate(Ptr<Owner> owner, History history,
                                               std::set<std::string> live, Outcome* outcome) {
   const auto spec = owner->spec();
-  const std::int64_t limit = spec.has_revision_history_limit() ? spec.revision_history_limit() : 10;
+  std::int64_t limit = spec.has_revision_history_limit() ? spec.revision_history_limit() : 10;
+  if (limit < 0) co_return Result<void>{};
+  // Only a DaemonSet counts the old revisions that still have pods.
+  if constexpr (std::same_as<Owner, appsv1::DaemonSet>) limit -= std::ssize(live) - 1;
   const std::vector<RevisionPtr> excess = plan_truncation(history.all, live, limit);
-  std::vector<Write> writes;
   for (const RevisionPtr& revision : excess) {
-    writes.push_back(delete_write(resources::kControllerRevisions, *revision));
-  }
-  if (writes.empty()) co_return Result<void>{};
-  const auto results = co_await client_->batch(std::move(writes));
-  for (std::size_t i = 0; i < results.size(); ++i) {
-    if (results[i]) {
-      outcome->removed(revisions_.resource().untyped(), *excess[i].object());
-    } else if (results[i].error().code != Code::not_found) {
-      co_return results[i].error();
-    }
+    SKIFF_CO_CHECK(co_await revisions_.resource().remove(revision, outcome));
   }
   co_return Result<void>{};
 }

@@ -54,20 +54,17 @@ class Revisions {
  public:
   Revisions(LoopController& loop, const client::TypedInformer<Owner>& owners,
             std::string hash_label)
-      : client_(loop.context().client),
-        hash_label_(std::move(hash_label)),
-        revisions_(loop, owners) {}
+      : hash_label_(std::move(hash_label)), revisions_(loop, owners) {}
 
   // Adopts, creates and renumbers revisions, so that the newest has the current template.
   Task<Result<History>> sync(Ptr<Owner> owner, Outcome* outcome);
-  // Deletes the revisions of plan_truncation().
+  // Applies spec.revisionHistoryLimit, but keeps the revisions in `live`, which has the newest.
   Task<Result<void>> truncate(Ptr<Owner> owner, History history, std::set<std::string> live,
                               Outcome* outcome);
 
  private:
   Task<Result<RevisionPtr>> create(Ptr<Owner> owner, std::int64_t number, std::int64_t* collisions);
 
-  client::Client* client_;
   std::string hash_label_;
   ControllerRefManager<appsv1::ControllerRevision> revisions_;
 };

@@ -1,4 +1,5 @@
 // Plans a StatefulSet's pod and PVC changes and status.
+#include "apps/revisions.hpp"
 #include "apps/stateful_set.hpp"
 #include "burst.hpp"
 #include "skiff/lib/base/budget.hpp"
@@ -32,7 +33,9 @@ class StatefulPlanner {
       roll_out();
     }
     compute_status();
-    plan_.waits_for_scheduler = headroom_ == 0 && pods_.counts().pods < replicas();
+    if (headroom_ == 0 && pods_.counts().pods < replicas()) {
+      plan_.events.push_back({"Warning", kUnscheduledReason, kUnscheduledMessage});
+    }
     plan_.requeue_after = at_creation_limit() && headroom_ > 0 ? Duration{} : next_available;
     return std::move(plan_);
   }
@@ -46,6 +49,10 @@ class StatefulPlanner {
   bool at_creation_limit() const {
     return memory_.exceeded() ||
            std::ssize(plan_.new_pods) >= std::min(kStatefulSetBurst, headroom_);
+  }
+
+  void report(Write::Type type, std::int64_t ordinal, std::string_view error) {
+    plan_.events.push_back(stateful_pod_event(type, set_.name(), rules_.pod_name(ordinal), error));
   }
 
   Next update_claims();
@@ -84,6 +91,7 @@ StatefulPlanner::Next StatefulPlanner::update_claims() {
   const std::set<std::int64_t>& ordinals = pods_.misowned_if_kept();
   for (auto at = ordinals.lower_bound(start_); at != ordinals.end() && *at < end_; ++at) {
     if (correct_claims(*at) == Next::stop) return Next::stop;
+    if (pods_.pod(*at)->status().phase() == "Running") report(Write::Type::update, *at, "");
   }
   for (const ClaimPtr& claim : snapshot_.owned_claims) {
     const std::string_view name = claim->name();
@@ -100,6 +108,13 @@ StatefulPlanner::Next StatefulPlanner::correct_claims(std::int64_t ordinal) {
   if (std::ssize(corrected_) == kStatefulSetBurst) return Next::stop;
   const PodPtr pod = pods_.present().contains(ordinal) ? pods_.pod(ordinal) : PodPtr();
   const bool scaled_down = pod && (ordinal < start_ || ordinal >= end_);
+  for (const ClaimPtr& claim : rules_.claims(ordinal)) {
+    if (!rules_.has_other_controller(*claim, ordinal)) continue;
+    plan_.events.push_back({"Warning", "ConflictingController",
+                            fmt::format("PersistentVolumeClaim {} has another controller, so the "
+                                        "retention policy is ignored for it",
+                                        claim->name())});
+  }
   for (ClaimDocument& claim : rules_.corrected_claims(*pod, ordinal, scaled_down)) {
     corrected_.insert(ordinal);
     plan_.changed_claims.push_back(std::move(claim));
@@ -146,10 +161,18 @@ void StatefulPlanner::repair(std::int64_t ordinal) {
 }
 
 void StatefulPlanner::create(std::int64_t ordinal) {
-  if (!rules_.can_create(ordinal) || !add_missing_claims(ordinal)) return;
-  if (correct_claims(ordinal) == Next::stop) return;
-  const TemplateRevision& revision =
-      ordinal < first_updated_ ? snapshot_.current : snapshot_.update;
+  for (const ClaimPtr& claim : rules_.claims(ordinal)) {
+    if (rules_.is_stale(*claim, ordinal)) return;
+    if (!claim->deleting()) continue;
+    return report(Write::Type::create, ordinal,
+                  fmt::format("pvc {} is being deleted", claim->name()));
+  }
+  if (!add_missing_claims(ordinal) || correct_claims(ordinal) == Next::stop) return;
+  // Without a partition, the pods that the update has not reached return as they were.
+  const auto strategy = spec_.update_strategy();
+  const bool by_status = strategy.type() == "RollingUpdate" && !strategy.has_rolling_update();
+  const std::int64_t first = by_status ? start_ + set_.status().current_replicas() : first_updated_;
+  const TemplateRevision& revision = ordinal < first ? snapshot_.current : snapshot_.update;
   plan_.new_pods.push_back(rules_.new_pod(revision, ordinal));
   memory_.spend(plan_.new_pods.back().json().footprint());
 }
@@ -236,12 +259,16 @@ void StatefulPlanner::compute_status() {
   const bool done =
       rolling() && updated == replicas() && counts.ready == replicas() && counts.pods == replicas();
   const std::string& current = done ? snapshot_.update.name : snapshot_.current.name;
+  // create() may read this count before a plan has seen the pod terminate.
+  const auto replaced = std::ranges::count_if(plan_.removed_pods, [&](const PodPtr& pod) {
+    return current != snapshot_.update.name && pod->labels()[kRevisionLabel] == current;
+  });
   plan_.status = Document(set_.status());
   plan_.status.edit()
       .set_observed_generation(omit_empty(set_.generation()))
       .set_replicas(counts.pods)
       .set_ready_replicas(omit_empty(counts.ready))
-      .set_current_replicas(omit_empty(pods_.count_at_revision(current)))
+      .set_current_replicas(omit_empty(pods_.count_at_revision(current) - replaced))
       .set_updated_replicas(omit_empty(updated))
       .set_current_revision(current)
       .set_update_revision(snapshot_.update.name)
@@ -250,6 +277,18 @@ void StatefulPlanner::compute_status() {
 }
 
 }  // namespace
+
+WorkloadEvent stateful_pod_event(Write::Type type, std::string_view set, std::string_view pod,
+                                 std::string_view error) {
+  const auto describe = [&](const char* verb, const char* success, const char* failure) {
+    const std::string about = fmt::format("{} Pod {} in StatefulSet {}", verb, pod, set);
+    if (error.empty()) return WorkloadEvent{"Normal", success, about + " successful"};
+    return WorkloadEvent{"Warning", failure, fmt::format("{} failed error: {}", about, error)};
+  };
+  if (type == Write::Type::create) return describe("Create", "SuccessfulCreate", "FailedCreate");
+  if (type == Write::Type::remove) return describe("Delete", "SuccessfulDelete", "FailedDelete");
+  return describe("Update", "SuccessfulUpdate", "FailedUpdate");
+}
 
 StatefulPlan plan_stateful_set(const StatefulSetSnapshot& snapshot, StatefulTally& pods,
                                WallTime now) {

@@ -91,15 +91,16 @@ Document<corev1::Pod> ReplicaRules::new_pod(const TemplateRevision& revision,
   return pod;
 }
 
-bool ReplicaRules::can_create(std::int64_t ordinal) const {
-  // The garbage collector will delete a PVC that is owned by an earlier pod of this name.
-  const auto is_earlier_pod = [&](metav1::OwnerReference owner) {
-    return delete_when_scaled_ && refers_to(owner, "v1", "Pod", pod_name(ordinal));
-  };
-  return std::ranges::none_of(claims(ordinal), [&](const ClaimPtr& claim) {
-    return claim->deleting() ||
-           std::ranges::any_of(claim->metadata().owner_references(), is_earlier_pod);
-  });
+bool ReplicaRules::is_stale(corev1::PersistentVolumeClaim claim, std::int64_t ordinal) const {
+  const auto is_pod = [&](auto owner) { return refers_to(owner, "v1", "Pod", pod_name(ordinal)); };
+  return delete_when_scaled_ && std::ranges::any_of(claim.metadata().owner_references(), is_pod);
+}
+
+bool ReplicaRules::has_other_controller(corev1::PersistentVolumeClaim claim,
+                                        std::int64_t ordinal) const {
+  const metav1::OwnerReference owner = api::controller_of(claim);
+  return (delete_when_scaled_ || delete_when_deleted_) && owner.is_set() &&
+         owner.uid() != set_.uid() && !refers_to(owner, "v1", "Pod", pod_name(ordinal));
 }
 
 std::vector<corev1::PersistentVolumeClaim> ReplicaRules::missing_claims(

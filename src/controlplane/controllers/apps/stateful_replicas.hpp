@@ -44,8 +44,12 @@ class ReplicaRules {
   bool deletes_when_scaled() const { return delete_when_scaled_; }
   // The pod with this ordinal, with its identity and its PVCs as volumes.
   Document<corev1::Pod> new_pod(const TemplateRevision& revision, std::int64_t ordinal) const;
-  // False while one of the pod's PVCs is being deleted, or is about to be.
-  bool can_create(std::int64_t ordinal) const;
+  std::string pod_name(std::int64_t ordinal) const;
+  std::vector<ClaimPtr> claims(std::int64_t ordinal) const;  // those that exist
+  // Whether the garbage collector will delete the PVC, because an earlier pod of this name owns it.
+  bool is_stale(corev1::PersistentVolumeClaim claim, std::int64_t ordinal) const;
+  // Whether another controller of the PVC keeps a Delete policy from applying.
+  bool has_other_controller(corev1::PersistentVolumeClaim claim, std::int64_t ordinal) const;
   // The items of volumeClaimTemplates for which this ordinal has no PVC.
   std::vector<corev1::PersistentVolumeClaim> missing_claims(std::int64_t ordinal) const;
   ClaimDocument new_claim(corev1::PersistentVolumeClaim claim_template, std::int64_t ordinal) const;
@@ -60,9 +64,7 @@ class ReplicaRules {
                                               bool scaled_down) const;
 
  private:
-  std::string pod_name(std::int64_t ordinal) const;
   std::string claim_name(corev1::PersistentVolumeClaim claim_template, std::int64_t ordinal) const;
-  std::vector<ClaimPtr> claims(std::int64_t ordinal) const;
   bool waits_for_deleted_claim(corev1::Pod pod, std::int64_t ordinal) const;
   std::optional<ClaimDocument> corrected(corev1::PersistentVolumeClaim claim, corev1::Pod pod,
                                          bool scaled_down) const;

@@ -2,7 +2,6 @@
 #include "apps/stateful_set.hpp"
 
 #include "apps/revisions.hpp"
-#include "burst.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -10,14 +9,10 @@ namespace {
 
 constexpr const char* kClaimsByOwner = "owner UID";
 
-// A write and its Event text: "Create Pod web-0 in StatefulSet web successful".
-struct ReportedWrite {
-  Write write;
-  const Informer* cache;
-  const char* verb;
-  std::string subject;
-  PodPtr removed;  // null unless the write is a deletion
-};
+// The name of the pod that uses a PVC of `set`.
+std::string pod_of_claim(appsv1::StatefulSet set, const std::string& claim) {
+  return set.name() + claim.substr(claim.rfind('-'));
+}
 
 class StatefulSetController final : public LoopController {
  public:
@@ -45,10 +40,12 @@ class StatefulSetController final : public LoopController {
   std::shared_ptr<StatefulTally> new_tally(Ptr<appsv1::StatefulSet> set,
                                            api::LabelSelector selector,
                                            std::vector<PodPtr> pods) const;
-  Task<Result<void>> apply_plan(Ptr<appsv1::StatefulSet> set, StatefulPlan plan, Outcome* outcome);
-  // Adds the subjects of the steps that fail to `failed`.
-  Task<Result<void>> execute(Ptr<appsv1::StatefulSet> set, std::vector<ReportedWrite> steps,
-                             Outcome* outcome, std::set<std::string>* failed);
+  // These record errors in `outcome`. write_claims() removes from the plan what must wait.
+  Task<void> write_claims(Ptr<appsv1::StatefulSet> set, StatefulPlan* plan, Outcome* outcome);
+  Task<void> write_pods(Ptr<appsv1::StatefulSet> set, StatefulPlan plan, Outcome* outcome);
+  void report(appsv1::StatefulSet set, const WorkloadEvent& planned) const {
+    event(set, planned.type, planned.reason, planned.message);
+  }
 
   CachedResource<appsv1::StatefulSet> sets_ = resource<appsv1::StatefulSet>();
   CachedResource<corev1::PersistentVolumeClaim> claims_ = resource<corev1::PersistentVolumeClaim>();
@@ -87,6 +84,7 @@ StatefulSetSnapshot make_snapshot(const Ptr<appsv1::StatefulSet>& set, const His
   if (!history.update) {  // being deleted: only counts its pods
     snapshot.update.name = set->status().update_revision();
     snapshot.current.name = set->status().current_revision();
+    snapshot.collisions = set->status().collision_count();
     return snapshot;
   }
   snapshot.update = {history.update->name(), template_of(*history.update)};
@@ -115,11 +113,14 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
     snapshot.owned_claims = claims_.by_index(kClaimsByOwner, set->uid());
   }
   StatefulPlan plan = plan_stateful_set(snapshot, *tally, now());
-  if (plan.waits_for_scheduler) event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;
   auto status = std::move(plan.status);
-  const Result<void> done = co_await apply_plan(set, std::move(plan), &outcome);
-  if (!done) outcome.retry = done.error();
+  const std::int64_t desired = replicas_or_default(set->spec());
+  outcome.pending = status->replicas() != desired || status->available_replicas() != desired ||
+                    status->updated_replicas() != desired;
+  co_await write_claims(set, &plan, &outcome);
+  for (const WorkloadEvent& planned : plan.events) report(*set, planned);
+  co_await write_pods(set, std::move(plan), &outcome);
   const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
   if (!stored) outcome.retry = stored.error();
   std::set<std::string> live{snapshot.current.name, snapshot.update.name};
@@ -132,82 +133,85 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<void>> StatefulSetController::apply_plan(Ptr<appsv1::StatefulSet> set,
-                                                     StatefulPlan plan, Outcome* outcome) {
-  const auto claim = [](const std::string& name) { return "Claim " + name; };
-  const Informer* claims = &claims_.untyped();
-  std::vector<ReportedWrite> claim_writes;
-  for (ClaimDocument& object : plan.new_claims) {
-    const std::string subject = claim(object->name());
-    claim_writes.push_back(
-        {create_write(claims->ref(), std::move(object)), claims, "Create", subject, nullptr});
-  }
-  std::vector<std::string> changed;
-  for (ClaimDocument& object : plan.changed_claims) {
-    const std::string& subject = changed.emplace_back(claim(object->name()));
-    claim_writes.push_back(
-        {update_write(claims->ref(), std::move(object)), claims, "Update", subject, nullptr});
-  }
-  std::set<std::string> failed;
-  const Result<void> prepared = co_await execute(set, std::move(claim_writes), outcome, &failed);
-  // No pod may be deleted while a PVC has the wrong owner. A missing PVC delays only its own pod.
-  if (std::ranges::any_of(changed, [&](const auto& subject) { return failed.contains(subject); })) {
-    co_return prepared;
-  }
-  const auto is_missing = [&](corev1::Volume volume) {
-    return failed.contains(claim(volume.persistent_volume_claim().claim_name()));
-  };
-  const Informer* pods = &pods_.resource().untyped();
-  std::vector<ReportedWrite> pod_writes;
-  for (Document<corev1::Pod>& pod : plan.new_pods) {
-    if (std::ranges::any_of(pod->spec().volumes(), is_missing)) continue;
-    const std::string subject = "Pod " + pod->name();
-    pod_writes.push_back(
-        {create_write(pods->ref(), std::move(pod)), pods, "Create", subject, nullptr});
-  }
-  for (Document<corev1::Pod>& pod : plan.changed_pods) {
-    const std::string subject = "Pod " + pod->name();
-    pod_writes.push_back(
-        {update_write(pods->ref(), std::move(pod)), pods, "Update", subject, nullptr});
-  }
-  for (const PodPtr& pod : plan.removed_pods) {
-    pod_writes.push_back(
-        {delete_write(pods->ref(), *pod), pods, "Delete", "Pod " + pod->name(), pod});
-  }
-  SKIFF_CO_CHECK(co_await execute(set, std::move(pod_writes), outcome, &failed));
-  co_return prepared;
-}
-
-Task<Result<void>> StatefulSetController::execute(Ptr<appsv1::StatefulSet> set,
-                                                  std::vector<ReportedWrite> steps,
-                                                  Outcome* outcome, std::set<std::string>* failed) {
-  if (steps.empty()) co_return Result<void>{};
+Task<void> StatefulSetController::write_claims(Ptr<appsv1::StatefulSet> set, StatefulPlan* plan,
+                                               Outcome* outcome) {
   std::vector<Write> writes;
-  for (ReportedWrite& step : steps) writes.push_back(std::move(step.write));
+  std::vector<std::string> names;
+  for (ClaimDocument& claim : plan->new_claims) {
+    names.push_back(claim->name());
+    writes.push_back(create_write(claims_.ref(), std::move(claim)));
+  }
+  const std::size_t creations = writes.size();
+  for (ClaimDocument& claim : plan->changed_claims) {
+    names.push_back(claim->name());
+    writes.push_back(update_write(claims_.ref(), std::move(claim)));
+  }
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
-  std::optional<Error> first_error;
+  std::set<std::string> lacking;  // a missing PVC delays only its own pod
   for (std::size_t i = 0; i < results.size(); ++i) {
-    const ReportedWrite& step = steps[i];
-    const std::string about =
-        std::string(step.verb) + " " + step.subject + " in StatefulSet " + set->name();
+    const std::string pod = pod_of_claim(*set, names[i]);
+    const std::string user = fmt::format("Pod {} in StatefulSet {}", pod, set->name());
     if (results[i]) {
-      if (step.removed) {
-        outcome->removed(*step.cache, *step.removed.object());
-      } else {
-        outcome->wrote(*step.cache, **results[i]);
-      }
-      event(*set, "Normal", "Successful" + std::string(step.verb), about + " successful");
+      outcome->wrote(claims_.untyped(), **results[i]);
+      if (i >= creations) continue;
+      event(*set, "Normal", "SuccessfulCreate",
+            fmt::format("Create Claim {} {} success", names[i], user));
       continue;
     }
     const Error& error = results[i].error();
-    if ((step.removed && error.code == Code::not_found) || namespace_terminating(error)) continue;
-    if (!first_error) first_error = error;
-    failed->insert(step.subject);
-    event(*set, "Warning", "Failed" + std::string(step.verb),
-          about + " failed error: " + error.message);
+    if (namespace_terminating(error)) continue;
+    outcome->retry = error;
+    if (i >= creations) {
+      *plan = StatefulPlan();  // no pod may be deleted while a PVC has the wrong owner
+      if (error.code == Code::conflict) continue;
+      const auto cause = fmt::format("could not update claim {}: {}", names[i], error.message);
+      report(*set, stateful_pod_event(Write::Type::update, set->name(), pod, cause));
+      continue;
+    }
+    lacking.insert(pod);
+    if (error.code == Code::already_exists) continue;
+    event(*set, "Warning", "FailedCreate",
+          fmt::format("Create Claim {} for {} failed error: {}", names[i], user, error.message));
+    const auto cause = fmt::format("failed to create PVC {}: {}", names[i], error.message);
+    report(*set, stateful_pod_event(Write::Type::create, set->name(), pod, cause));
   }
-  if (first_error) co_return *first_error;
-  co_return Result<void>{};
+  std::erase_if(plan->new_pods, [&](const auto& pod) { return lacking.contains(pod->name()); });
+}
+
+Task<void> StatefulSetController::write_pods(Ptr<appsv1::StatefulSet> set, StatefulPlan plan,
+                                             Outcome* outcome) {
+  const Informer& cache = pods_.resource().untyped();
+  std::vector<Write> writes;
+  std::vector<std::pair<Write::Type, std::string>> subjects;
+  for (Document<corev1::Pod>& pod : plan.new_pods) {
+    subjects.emplace_back(Write::Type::create, pod->name());
+    writes.push_back(create_write(cache.ref(), std::move(pod)));
+  }
+  for (Document<corev1::Pod>& pod : plan.changed_pods) {
+    subjects.emplace_back(Write::Type::update, pod->name());
+    writes.push_back(update_write(cache.ref(), std::move(pod)));
+  }
+  const std::size_t first_removed = writes.size();
+  for (const PodPtr& pod : plan.removed_pods) {
+    subjects.emplace_back(Write::Type::remove, pod->name());
+    writes.push_back(delete_write(cache.ref(), *pod));
+  }
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    std::string cause;
+    if (i >= first_removed && (results[i] || results[i].error().code == Code::not_found)) {
+      outcome->removed(cache, *plan.removed_pods[i - first_removed].object());
+    } else if (results[i]) {
+      outcome->wrote(cache, **results[i]);
+    } else {
+      const Error& error = results[i].error();
+      if (namespace_terminating(error)) continue;
+      outcome->retry = error;
+      if (error.code == Code::already_exists || error.code == Code::conflict) continue;
+      cause = error.message;
+    }
+    report(*set, stateful_pod_event(subjects[i].first, set->name(), subjects[i].second, cause));
+  }
 }
 
 }  // namespace

@@ -27,13 +27,17 @@ struct StatefulSetSnapshot {
 struct StatefulPlan {
   std::vector<ClaimDocument> new_claims;
   std::vector<ClaimDocument> changed_claims;
+  std::vector<WorkloadEvent> events;
   std::vector<Document<corev1::Pod>> new_pods;
   std::vector<Document<corev1::Pod>> changed_pods;
   std::vector<PodPtr> removed_pods;
-  bool waits_for_scheduler = false;            // see unscheduled_headroom()
   Document<appsv1::StatefulSetStatus> status;  // equal to the current one if nothing changed
   std::optional<Duration> requeue_after;       // for the next burst, or minReadySeconds
 };
+
+// The Event for a write of a pod. `error` is empty if it succeeded.
+WorkloadEvent stateful_pod_event(Write::Type type, std::string_view set, std::string_view pod,
+                                 std::string_view error);
 
 // `pods` must apply to the StatefulSet of `snapshot`. Only its availability is updated.
 StatefulPlan plan_stateful_set(const StatefulSetSnapshot& snapshot, StatefulTally& pods,

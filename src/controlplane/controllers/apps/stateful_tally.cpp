@@ -22,12 +22,13 @@ bool StatefulTally::has_same_inputs(appsv1::StatefulSet set) const {
 void StatefulTally::set(const std::string& name, const PodPtr& pod) {
   // A member must have a matching name as well as matching labels.
   const std::optional<std::int64_t> ordinal = ordinal_of(owner().name(), name);
+  const bool is_member = classify(name, pod, ordinal.has_value());
   if (!ordinal) return;
   if (const auto old = members_.extract(*ordinal)) count(*ordinal, old.mapped(), -1);
   to_repair_.erase(*ordinal);
   misowned_if_kept_.erase(*ordinal);
   misowned_if_removed_.erase(*ordinal);
-  if (!classify(name, pod)) return;
+  if (!is_member) return;
   Member member{pod, std::nullopt, pod->deleting()};
   if (pod->status().phase() == "Running" && api::is_ready(*pod)) {
     member.ready_since = pod_ready_since(*pod).value_or(WallTime::max());

@@ -87,7 +87,7 @@ class HpaController final : public LoopController {
   Task<Result<void>> find_target(SyncState* state);
   Result<void> select_pods(SyncState& state);
   bool report_if_scaling_disabled(SyncState& state) const;
-  Task<Decision> decide(SyncState* state);
+  Task<Result<Decision>> decide(SyncState* state);
   Task<Result<Decision>> compute_replicas(SyncState* state);
   Task<bool> rescale(SyncState* state, const Decision* decision);
   void report_scaled_to_zero(SyncState& state, std::int64_t replicas) const;
@@ -132,8 +132,11 @@ Result<void> HpaController::select_pods(SyncState& state) {
   }
   const auto selector = api::LabelSelector::parse(text);
   if (!selector) {
-    report_inactive(state, "InvalidSelector", selector.error().message);
-    return selector.error();
+    const Error error =
+        annotate(selector.error(),
+                 "couldn't convert selector into a corresponding internal selector object");
+    report_inactive(state, "InvalidSelector", error.message);
+    return error;
   }
   for (PodPtr& pod : pod_candidates(pods_, state.autoscaler->ns(), *selector)) {
     if (selector->matches(pod->labels().json())) state.target.pods.push_back(std::move(pod));
@@ -159,7 +162,6 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
   std::string first_cause;
   std::string error_message;
   const auto current = state->status.edit().current_metrics();
-  current.reset();
   for (const auto metric : metrics) {
     Measurement measured =
         co_await measure(&metrics_, &mapper_, *state->autoscaler, metric, &state->target, now());
@@ -172,7 +174,7 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
       first_reason = reason;
       first_cause = cause;
       error_message = "failed to get " + measured.description + ": " + cause;
-    } else if (!highest || measured.recommendation->replicas > *highest) {
+    } else if (highest.value_or(0) == 0 || measured.recommendation->replicas > *highest) {
       highest = measured.recommendation->replicas;
       decisive = std::move(measured.name);
     }
@@ -180,16 +182,16 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
   if (failures > 0 && (!highest || *highest < state->target.replicas)) {
     error_message = fmt::format("invalid metrics ({} invalid out of {}), first error is: {}",
                                 failures, metrics.size(), error_message);
-    event(*state->autoscaler, "Warning", "FailedComputeMetricsReplicas", error_message);
     report(*state, "ScalingActive", false, first_reason,
            "the HPA was unable to compute the replica count: " + first_cause);
     co_return Error{Code::unavailable, std::move(error_message)};
   }
   report(*state, "ScalingActive", true, "ValidMetricFound",
          "the HPA was able to successfully calculate a replica count from " + decisive);
-  const bool up = highest.value_or(0) > state->target.replicas;
-  co_return Decision{highest.value_or(0),
-                     up ? decisive + " above target" : "All metrics below target"};
+  Decision decision{std::max<std::int64_t>(0, highest.value_or(0)), ""};
+  if (decision.replicas > state->target.replicas) decision.reason = decisive + " above target";
+  if (decision.replicas < state->target.replicas) decision.reason = "All metrics below target";
+  co_return decision;
 }
 
 // A target without replicas is left alone, unless this HPA scaled it to zero and now has a positive
@@ -207,35 +209,32 @@ bool HpaController::report_if_scaling_disabled(SyncState& state) const {
 }
 
 // Returns the desired replicas, and the reason if they differ from the current ones.
-Task<HpaController::Decision> HpaController::decide(SyncState* state) {
+Task<Result<HpaController::Decision>> HpaController::decide(SyncState* state) {
   const auto spec = state->autoscaler->spec();
   const std::int64_t current = state->target.replicas;
   const std::int64_t minimum = min_replicas(spec);
   const std::int64_t maximum = spec.max_replicas();
+  // Seed the stabilization window with the current count to prevent an immediate scale-down.
+  auto& recommendations = histories_[state->autoscaler->key()].recommendations;
+  if (recommendations.empty()) recommendations.push_back({now(), current});
   if (report_if_scaling_disabled(*state)) co_return Decision{current, ""};
   if (current > maximum)
     co_return Decision{maximum, "Current number of replicas above Spec.MaxReplicas"};
   if (current > 0 && current < minimum) {
     co_return Decision{minimum, "Current number of replicas below Spec.MinReplicas"};
   }
-  ScaleHistory& before = histories_[state->autoscaler->key()];
-  // Seed the stabilization window with the current count to prevent an immediate scale-down.
-  if (before.recommendations.empty()) before.recommendations.push_back({now(), current});
-  auto requested = co_await compute_replicas(state);
-  if (!requested) co_return Decision{current, ""};
+  SKIFF_CO_TRY(Decision requested, co_await compute_replicas(state));
   ScaleHistory& history = histories_[state->autoscaler->key()];
   history.prune_before(now() - kHistoryRetention);
-  LimitedReplicas limited = limit_scaling(spec, current, requested->replicas, history, now());
+  LimitedReplicas limited = limit_scaling(spec, current, requested.replicas, history, now());
   set_condition(state->status.edit(), limited.able_to_scale, now());
   set_condition(state->status.edit(), limited.scaling_limited, now());
-  co_return Decision{limited.replicas, std::move(requested->reason)};
+  co_return Decision{limited.replicas, std::move(requested.reason)};
 }
 
-// For HPAs that may scale to zero, records whether the HPA did so itself.
+// Tells a target that the HPA scaled to zero from one that a user stopped.
 void HpaController::report_scaled_to_zero(SyncState& state, std::int64_t replicas) const {
-  const auto spec = state.autoscaler->spec();
-  const bool known = api::find_condition(*state.status, "ScaledToZero").is_set();
-  if (min_replicas(spec) > 0 && !known) return;
+  if (!api::feature_enabled("HPAScaleToZero")) return;
   const bool zero = replicas == 0;
   report(state, "ScaledToZero", zero, zero ? "ScaledToZero" : "NotScaledToZero",
          zero ? "the HPA controller scaled the workload to zero"
@@ -268,6 +267,7 @@ Task<bool> HpaController::rescale(SyncState* state, const Decision* decision) {
          fmt::format("the HPA controller was able to update the target scale to {}", replicas));
   report_scaled_to_zero(*state, replicas);
   state->status.edit().set_last_scale_time(format_time(now()));
+  if (!state->autoscaler->spec().has_behavior()) co_return true;
   ScaleHistory& history = histories_[state->autoscaler->key()];
   auto& changes = replicas > before ? history.added : history.removed;
   changes.push_back({now(), std::abs(replicas - before)});
@@ -278,21 +278,25 @@ Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
   Outcome outcome;
   SyncState state;
   state.autoscaler = autoscalers_.get(key);
-  if (!state.autoscaler || state.autoscaler->deleting()) co_return outcome;
+  if (!state.autoscaler) co_return outcome;
   outcome.requeue_after = period_;
   state.status = Document(state.autoscaler->status());
-  state.status.edit().set_observed_generation(state.autoscaler->generation());
+  if (!api::feature_enabled("HPAScaleToZero"))
+    api::remove_condition(state.status.edit(), "ScaledToZero");
   const auto found = co_await find_target(&state);
   if (found) {
     report(state, "AbleToScale", true, "SucceededGetScale",
            "the HPA controller was able to get the target's current scale");
     const std::int64_t current = state.target.replicas;
-    Decision decision = co_await decide(&state);
-    if (decision.replicas != current) {
-      const bool done = co_await rescale(&state, &decision);
-      if (!done) decision.replicas = current;
+    state.status.edit().set_current_replicas(omit_empty(current)).clear_current_metrics();
+    const Result<Decision> decision = co_await decide(&state);
+    if (decision) {
+      bool applied = decision->replicas == current;
+      if (!applied) applied = co_await rescale(&state, &*decision);
+      if (applied) state.status.edit().set_desired_replicas(decision->replicas);
+    } else {
+      event(*state.autoscaler, "Warning", "FailedComputeMetricsReplicas", decision.error().message);
     }
-    state.status.edit().set_current_replicas(current).set_desired_replicas(decision.replicas);
   } else {
     const std::string& reason = found.error().message;
     event(*state.autoscaler, "Warning", "FailedGetScale", reason);
@@ -300,11 +304,14 @@ Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
            "the HPA controller was unable to get the target's current scale: " + reason);
   }
   if (api::feature_enabled("HPAGeneration")) {
+    state.status.edit().set_observed_generation(state.autoscaler->generation());
     for (const auto condition : state.status.edit().conditions().items())
       condition.set_observed_generation(state.autoscaler->generation());
   }
-  SKIFF_CO_CHECK(
-      co_await autoscalers_.store_status(state.autoscaler, std::move(state.status), &outcome));
+  // Not retried with a backoff, which would scale faster at first and then hardly at all.
+  const auto stored =
+      co_await autoscalers_.store_status(state.autoscaler, std::move(state.status), &outcome);
+  if (!stored) event(*state.autoscaler, "Warning", "FailedUpdateStatus", stored.error().message);
   co_return outcome;
 }
 

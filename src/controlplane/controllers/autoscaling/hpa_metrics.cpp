@@ -82,8 +82,7 @@ Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pod
 }
 
 Task<Result<std::string>> MetricsClient::custom_path(std::string ns) const {
-  ApiQuery empty_query;
-  const auto group = co_await get("/apis/custom.metrics.k8s.io", std::move(empty_query));
+  const auto group = co_await get("/apis/custom.metrics.k8s.io", ApiQuery());
   if (!group) co_return fetch_error("custom", group.error());
   std::string version = metav1::APIGroup(*group).preferred_version().version();
   if (version.empty()) version = "v1beta2";
@@ -101,12 +100,8 @@ Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pod_sel
   if (!list) co_return fetch_error("custom", list.error());
   Samples out;
   for (const auto item : MetricValueList(*list).items()) {
-    Sample sample;
-    sample.value = parse_milli(item.value()).value_or(0);
-    sample.at = time_of(item.timestamp()).value_or(WallTime::max());
-    sample.window = item.has_window_seconds() ? std::chrono::seconds(item.window_seconds())
-                                              : kDefaultMetricWindow;
-    out[item.described_object().name()] = sample;
+    // The time of a sample matters only for CPU.
+    out[item.described_object().name()].value = parse_milli(item.value()).value_or(0);
   }
   if (out.empty()) co_return no_metrics_error("custom");
   co_return out;

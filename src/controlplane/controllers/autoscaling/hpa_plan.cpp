@@ -14,8 +14,10 @@ namespace {
 constexpr Duration kCpuInitPeriod = 5min;
 constexpr Duration kInitialReadinessDelay = 30s;
 constexpr std::int64_t kPercent = 100;
-// By default, a scale-up to this many pods is allowed; with spec.behavior, one by this many.
+// Without spec.behavior, a scale-up to this many pods is always allowed.
 constexpr std::int64_t kScaleUpLimitMinimum = 4;
+constexpr const char* kNoSelectedPods =
+    "no pods returned by selector while calculating replica count";
 
 struct PodGroups {
   std::int64_t ready = 0;
@@ -27,34 +29,32 @@ bool is_unready_sample(corev1::Pod pod, const Sample& sample, WallTime now) {
   const auto ready = api::find_condition(pod.status(), "Ready");
   const auto started = time_of(pod.status().start_time());
   if (!ready.is_set() || !started) return true;
-  const bool is_ready = ready.status() == "True";
+  const bool is_ready = ready.status() != "False";
   const WallTime since = time_of(ready.last_transition_time()).value_or(*started);
   if (*started + kCpuInitPeriod > now) return !is_ready || sample.at < since + sample.window;
   return !is_ready && *started + kInitialReadinessDelay > since;
 }
 
-// Classifies the pods, and leaves only the samples of ready ones.
+// Classifies the pods, and removes the samples of those that are not ready.
 PodGroups group_pods(std::span<const PodPtr> pods, Samples& samples, const std::string& resource,
                      WallTime now) {
   PodGroups out;
-  Samples counted;
   for (const PodPtr& pod : pods) {
     const std::string& name = pod->name();
     const std::string& phase = pod->status().phase();
-    if (pod->deleting() || phase == "Failed") continue;
     const auto sample = samples.find(name);
-    if (phase == "Pending") {
-      out.unready.insert(name);
-    } else if (sample == samples.end()) {
+    if (pod->deleting() || phase == "Failed") {
+      samples.erase(name);
+    } else if (phase != "Pending" && sample == samples.end()) {
       out.missing.insert(name);
-    } else if (resource == "cpu" && is_unready_sample(*pod, sample->second, now)) {
+    } else if (phase == "Pending" ||
+               (resource == "cpu" && is_unready_sample(*pod, sample->second, now))) {
       out.unready.insert(name);
+      samples.erase(name);
     } else {
       ++out.ready;
-      counted.insert(*sample);
     }
   }
-  samples = std::move(counted);
   return out;
 }
 
@@ -64,6 +64,8 @@ Result<std::int64_t> request_of(corev1::Pod pod, const PodTarget& target) {
     const api::ResourceList all = api::pod_requests(pod.json());
     const auto at = all.find(target.resource);
     if (at != all.end()) return at->second.milli_value();
+    return Error{Code::invalid, fmt::format("missing pod-level request for {} in Pod {}",
+                                            target.resource, pod.name())};
   }
   std::int64_t sum = 0;
   bool found = target.container.empty();
@@ -93,18 +95,23 @@ struct Ratio {
   std::optional<std::int64_t> utilization;
 };
 
-Ratio ratio_of(const Samples& samples, const std::map<std::string, std::int64_t>& requests,
-               const PodTarget& target) {
+Result<Ratio> ratio_of(const Samples& samples, const std::map<std::string, std::int64_t>& requests,
+                       const PodTarget& target) {
   std::int64_t used = 0;
   std::int64_t requested = 0;
+  std::int64_t count = 0;
   for (const auto& [name, sample] : samples) {
+    if (target.utilization && !requests.contains(name)) continue;
+    if (target.utilization) requested += requests.at(name);
     used += sample.value;
-    if (const auto at = requests.find(name); at != requests.end()) requested += at->second;
+    ++count;
   }
+  if (target.utilization && requested == 0)
+    return Error{Code::invalid, "no metrics returned matched known pods"};
   Ratio out;
-  out.average = used / static_cast<std::int64_t>(samples.size());
+  out.average = used / count;
   if (target.utilization) {
-    out.utilization = requested == 0 ? 0 : used * kPercent / requested;
+    out.utilization = used * kPercent / requested;
     out.value = static_cast<double>(*out.utilization) / static_cast<double>(*target.utilization);
   } else {
     out.value = static_cast<double>(out.average) / static_cast<double>(target.average);
@@ -140,25 +147,6 @@ std::int64_t sum_since(const std::vector<ScaleHistory::Entry>& entries, WallTime
   return sum;
 }
 
-// One direction of spec.behavior, with its defaults.
-Document<autoscalingv2::HPAScalingRules> rules_with_defaults(autoscalingv2::HPAScalingRules given,
-                                                             bool up) {
-  Document rules(given);
-  const auto edit = rules.edit();
-  if (!given.has_stabilization_window_seconds())
-    edit.set_stabilization_window_seconds(up ? 0 : 300);
-  if (given.policies().is_set()) return rules;
-  using Type = autoscalingv2::HPAScalingPolicyType;
-  edit.policies().add().set_type(Type::kPercent).set_value(kPercent).set_period_seconds(15);
-  if (up)
-    edit.policies()
-        .add()
-        .set_type(Type::kPods)
-        .set_value(kScaleUpLimitMinimum)
-        .set_period_seconds(15);
-  return rules;
-}
-
 // How many replicas the policies allow at most (up) or at least (down).
 std::int64_t rate_limit(autoscalingv2::HPAScalingRules rules, bool up, std::int64_t current,
                         const ScaleHistory& history, WallTime now) {
@@ -169,12 +157,14 @@ std::int64_t rate_limit(autoscalingv2::HPAScalingRules rules, bool up, std::int6
     const WallTime begin = now - std::chrono::seconds(policy.period_seconds());
     const std::int64_t then =
         current - sum_since(history.added, begin) + sum_since(history.removed, begin);
-    std::int64_t change = policy.value();
+    const std::int64_t change = up ? policy.value() : -policy.value();
+    std::int64_t to = then + change;
     if (policy.type() == autoscalingv2::HPAScalingPolicyType::kPercent) {
-      // Rounded up, so that small workloads can scale too.
-      change = (then * change + kPercent - 1) / kPercent;
+      // The change is rounded up, so that small workloads can scale too.
+      const double factor = 1 + static_cast<double>(change) / 100;
+      to = up ? pods_for(factor, then)
+              : static_cast<std::int64_t>(factor * static_cast<double>(then));
     }
-    const std::int64_t to = up ? then + change : then - change;
     // "Max" selects the largest change in either direction.
     const bool higher = (select != autoscalingv2::ScalingPolicySelect::kMin) == up;
     limit = !limit ? to : higher ? std::max(*limit, to) : std::min(*limit, to);
@@ -189,12 +179,12 @@ std::int64_t stabilize(autoscalingv2::HPAScalingRules up, autoscalingv2::HPAScal
                        WallTime now) {
   std::int64_t minimum = desired;
   std::int64_t maximum = desired;
-  const auto window = [](autoscalingv2::HPAScalingRules rules) {
-    return std::chrono::seconds(rules.stabilization_window_seconds());
-  };
+  const std::chrono::seconds up_window(up.stabilization_window_seconds());
+  const std::chrono::seconds down_window(
+      down.has_stabilization_window_seconds() ? down.stabilization_window_seconds() : 300);
   for (const auto& e : history.recommendations) {
-    if (e.at > now - window(up)) minimum = std::min(minimum, e.count);
-    if (e.at > now - window(down)) maximum = std::max(maximum, e.count);
+    if (e.at > now - up_window) minimum = std::min(minimum, e.count);
+    if (e.at > now - down_window) maximum = std::max(maximum, e.count);
   }
   return std::min(std::max(current, minimum), maximum);
 }
@@ -204,9 +194,7 @@ std::int64_t stabilize(autoscalingv2::HPAScalingRules up, autoscalingv2::HPAScal
 Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples samples,
                                          std::int64_t replicas, const PodTarget& target,
                                          Tolerance tolerance, WallTime now) {
-  if (pods.empty()) {
-    return Error{Code::invalid, "no pods returned by selector while calculating replica count"};
-  }
+  if (pods.empty()) return Error{Code::invalid, kNoSelectedPods};
   const PodGroups groups = group_pods(pods, samples, target.resource, now);
   if (samples.empty()) {
     return Error{Code::invalid,
@@ -218,7 +206,7 @@ Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples s
       SKIFF_TRY(requests[pod->name()], request_of(*pod, target));
     }
   }
-  const Ratio ratio = ratio_of(samples, requests, target);
+  SKIFF_TRY(const Ratio ratio, ratio_of(samples, requests, target));
   Recommendation out{replicas, ratio.average, ratio.utilization};
   const bool scale_up_with_unready = ratio.value > 1.0 && !groups.unready.empty();
   if (!scale_up_with_unready && groups.missing.empty()) {
@@ -226,7 +214,8 @@ Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples s
     return out;
   }
   add_assumed_samples(samples, groups, requests, target, ratio.value);
-  const double adjusted = ratio_of(samples, requests, target).value;
+  SKIFF_TRY(const Ratio assumed, ratio_of(samples, requests, target));
+  const double adjusted = assumed.value;
   const bool reversed = (ratio.value < 1.0) != (adjusted < 1.0);
   if (tolerance.allows(adjusted) || reversed) return out;
   const std::int64_t next = pods_for(adjusted, static_cast<std::int64_t>(samples.size()));
@@ -235,14 +224,21 @@ Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples s
   return out;
 }
 
-Recommendation replicas_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
-                                  std::int64_t ready, Tolerance tolerance) {
+Result<Recommendation> replicas_for_value(std::int64_t value, std::int64_t target,
+                                          std::int64_t replicas, std::span<const PodPtr> pods,
+                                          Tolerance tolerance) {
   const double ratio = static_cast<double>(value) / static_cast<double>(target);
   Recommendation out{replicas, value, std::nullopt};
   if (replicas == 0) {
     out.replicas = pods_for(ratio, 1);
   } else if (!tolerance.allows(ratio)) {
-    out.replicas = pods_for(ratio, ready);
+    if (pods.empty())
+      return Error{Code::invalid,
+                   fmt::format("unable to calculate ready pods: {}", kNoSelectedPods)};
+    const auto is_ready = [](const PodPtr& pod) {
+      return pod->status().phase() == "Running" && api::is_ready(*pod);
+    };
+    out.replicas = pods_for(ratio, std::ranges::count_if(pods, is_ready));
   }
   return out;
 }
@@ -250,7 +246,8 @@ Recommendation replicas_for_value(std::int64_t value, std::int64_t target, std::
 Recommendation replicas_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
                                     Tolerance tolerance) {
   const double needed = static_cast<double>(value) / static_cast<double>(target);
-  Recommendation out{replicas, replicas == 0 ? value : (value + replicas - 1) / replicas,
+  Recommendation out{replicas,
+                     replicas == 0 ? value : value / replicas + (value % replicas > 0 ? 1 : 0),
                      std::nullopt};
   if (replicas == 0 || !tolerance.allows(needed / static_cast<double>(replicas))) {
     out.replicas = pods_for(needed, 1);
@@ -266,15 +263,17 @@ void ScaleHistory::prune_before(WallTime time) {
 
 LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, std::int64_t current,
                               std::int64_t desired, ScaleHistory& history, WallTime now) {
-  const auto up = rules_with_defaults(spec.behavior().scale_up(), true);
-  const auto down = rules_with_defaults(spec.behavior().scale_down(), false);
-  const std::int64_t stable = stabilize(*up, *down, current, desired, history, now);
+  const auto up = spec.behavior().scale_up();
+  const auto down = spec.behavior().scale_down();
+  // Without spec.behavior, the highest recent recommendation applies even above the current count.
+  const std::int64_t preferred = spec.has_behavior() ? current : INT32_MAX;
+  const std::int64_t stable = stabilize(up, down, preferred, desired, history, now);
   history.recommendations.push_back({now, desired});
   LimitedReplicas out;
   if (stable == desired) {
     out.able_to_scale = {"AbleToScale", "True", "ReadyForNewScale",
                          "recommended size matches current size"};
-  } else if (desired >= current) {
+  } else if (desired > stable) {
     out.able_to_scale = {"AbleToScale", "True", "ScaleUpStabilized",
                          "recent recommendations were lower than current one, applying the "
                          "lowest recent recommendation"};
@@ -285,34 +284,34 @@ LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, s
   }
   const std::int64_t minimum = min_replicas(spec);
   const std::int64_t maximum = spec.max_replicas();
-  out.replicas = stable;
-  if (!spec.has_behavior()) {
-    // Without spec.behavior, scaling up at most doubles the count, and scaling down has no rate
-    // limit.
-    out.replicas = std::min(stable, std::max(2 * current, kScaleUpLimitMinimum));
-  } else if (stable > current) {
-    out.replicas = std::min(stable, rate_limit(*up, true, current, history, now));
-  } else if (stable < current) {
-    out.replicas = std::max(stable, rate_limit(*down, false, current, history, now));
+  // Without spec.behavior, scaling up at most doubles the count, and scaling down has no rate
+  // limit.
+  const std::int64_t most = spec.has_behavior() ? rate_limit(up, true, current, history, now)
+                                                : std::max(2 * current, kScaleUpLimitMinimum);
+  const std::int64_t least =
+      spec.has_behavior() ? rate_limit(down, false, current, history, now) : 0;
+  out.replicas = std::max({std::min({stable, most, maximum}), least, minimum});
+  const auto limited = [](std::string_view reason, std::string_view message) {
+    return api::ConditionUpdate{"ScalingLimited", "True", reason, message};
+  };
+  if (out.replicas == stable) {
+    out.scaling_limited = {"ScalingLimited", "False", "DesiredWithinRange",
+                           "the desired count is within the acceptable range"};
+  } else if (out.replicas < stable && most < maximum) {
+    out.scaling_limited =
+        limited("ScaleUpLimit",
+                "the desired replica count is increasing faster than the maximum scale rate");
+  } else if (out.replicas < stable) {
+    out.scaling_limited = limited(
+        "TooManyReplicas", "the desired replica count is more than the maximum replica count");
+  } else if (least > minimum) {
+    out.scaling_limited =
+        limited("ScaleDownLimit",
+                "the desired replica count is decreasing faster than the maximum scale rate");
+  } else {
+    out.scaling_limited = limited(
+        "TooFewReplicas", "the desired replica count is less than the minimum replica count");
   }
-  std::string_view reason = "DesiredWithinRange";
-  std::string_view message = "the desired count is within the acceptable range";
-  if (out.replicas != stable) {
-    reason = stable > current ? "ScaleUpLimit" : "ScaleDownLimit";
-    message = stable > current
-                  ? "the desired replica count is increasing faster than the maximum scale rate"
-                  : "the desired replica count is decreasing faster than the maximum scale rate";
-  }
-  if (out.replicas > maximum) {
-    reason = "TooManyReplicas";
-    message = "the desired replica count is more than the maximum replica count";
-  } else if (out.replicas < minimum) {
-    reason = "TooFewReplicas";
-    message = "the desired replica count is less than the minimum replica count";
-  }
-  out.replicas = std::clamp(out.replicas, std::min(minimum, maximum), maximum);
-  out.scaling_limited = {"ScalingLimited", out.replicas != stable ? "True" : "False", reason,
-                         message};
   return out;
 }
 

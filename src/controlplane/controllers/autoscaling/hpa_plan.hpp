@@ -53,9 +53,11 @@ Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples s
                                          std::int64_t replicas, const PodTarget& target,
                                          Tolerance tolerance, WallTime now);
 
-// Computes replicas from the ratio of a single `value` to `target`, for `ready` pods.
-Recommendation replicas_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
-                                  std::int64_t ready, Tolerance tolerance);
+// Computes replicas from the ratio of a single `value` to `target`, for the ready `pods`. Fails
+// if it needs their number and there are no pods at all.
+Result<Recommendation> replicas_for_value(std::int64_t value, std::int64_t target,
+                                          std::int64_t replicas, std::span<const PodPtr> pods,
+                                          Tolerance tolerance);
 // The same, where `target` is a per-pod average.
 Recommendation replicas_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
                                     Tolerance tolerance);
@@ -78,8 +80,8 @@ struct LimitedReplicas {
   api::ConditionUpdate scaling_limited;
 };
 
-// Limits `desired` by the HPA's spec.behavior (or its defaults) and replica bounds, and records the
-// recommendation.
+// Limits `desired` by the HPA's spec.behavior, as the API has defaulted it, and replica bounds, and
+// records the recommendation.
 LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, std::int64_t current,
                               std::int64_t desired, ScaleHistory& history, WallTime now);
 

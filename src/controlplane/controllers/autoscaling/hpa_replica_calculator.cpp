@@ -18,9 +18,9 @@ struct MetricQuery {
 
 Value milli(std::int64_t thousandths) { return api::Quantity::milli(thousandths).to_string(); }
 
-// Memory is reported in binary units.
+// Whole bytes are reported in binary units.
 Value amount(const std::string& resource, std::int64_t thousandths) {
-  if (resource != "memory") return milli(thousandths);
+  if (resource != "memory" || thousandths % 1000 != 0) return milli(thousandths);
   return api::Quantity::of(thousandths / 1000, api::Quantity::Format::binary_si).to_string();
 }
 
@@ -28,12 +28,6 @@ std::int64_t target_milli_value(const Value& quantity) {
   const auto q = api::Quantity::parse(quantity.as_string());
   // Validation rejects a zero target; this guards against division by zero.
   return std::max<std::int64_t>(1, q ? q->milli_value() : 1);
-}
-
-std::int64_t ready_pods(const ScaleTarget& target) {
-  return std::ranges::count_if(target.pods, [](const PodPtr& pod) {
-    return pod->status().phase() == "Running" && api::is_ready(*pod);
-  });
 }
 
 Task<void> measure_resource(MetricQuery q, autoscalingv2::MetricSpec metric, Measurement* out) {
@@ -56,12 +50,8 @@ Task<void> measure_resource(MetricQuery q, autoscalingv2::MetricSpec metric, Mea
               (percent ? " utilization (percentage of request)" : "");
   const std::string what =
       "failed to get " + pod_target.resource + (percent ? " utilization" : " usage");
-  std::string ns = q.ns;
-  std::string pod_selector = q.target->selector;
-  std::string resource = pod_target.resource;
-  std::string container = pod_target.container;
-  auto samples = co_await q.metrics->of_resource(std::move(ns), std::move(pod_selector),
-                                                 std::move(resource), std::move(container));
+  auto samples = co_await q.metrics->of_resource(q.ns, q.target->selector, pod_target.resource,
+                                                 pod_target.container);
   if (!samples) {
     out->recommendation = annotate(
         samples.error(), what + ": unable to get metrics for resource " + pod_target.resource);
@@ -94,9 +84,7 @@ Task<void> measure_pods(MetricQuery q, autoscalingv2::PodsMetricSource source, M
   out->description = "pods metric value";
   PodTarget pod_target;
   pod_target.average = target_milli_value(source.target().average_value());
-  std::string ns = q.ns;
-  std::string pod_selector = q.target->selector;
-  auto samples = co_await q.metrics->of_pods(std::move(ns), std::move(pod_selector), metric);
+  auto samples = co_await q.metrics->of_pods(q.ns, q.target->selector, metric);
   if (!samples) {
     out->recommendation = annotate(samples.error(), "unable to get metric " + name);
     co_return;
@@ -114,17 +102,23 @@ Document<autoscalingv2::MetricValueStatus> recommend_for_total(
     Measurement& out) {
   const ScaleTarget& target = *q.target;
   Document<autoscalingv2::MetricValueStatus> current;
-  if (metric_target.has_average_value()) {
+  const bool wants_value = metric_target.type() == autoscalingv2::MetricTargetType::kValue;
+  if (metric_target.has_average_value() && !(wants_value && metric_target.has_value())) {
     out.recommendation =
         replicas_for_average(value, target_milli_value(metric_target.average_value()),
                              target.current_replicas, q.tolerance);
     current.edit().set_average_value(milli(out.recommendation->average));
   } else {
     out.recommendation = replicas_for_value(value, target_milli_value(metric_target.value()),
-                                            target.replicas, ready_pods(target), q.tolerance);
+                                            target.replicas, target.pods, q.tolerance);
     current.edit().set_value(milli(value));
   }
   return current;
+}
+
+std::string describe_selector(autoscalingv2::MetricIdentifier metric) {
+  const auto selector = api::LabelSelector::from(metric.selector().json());
+  return !metric.has_selector() || !selector ? "nil" : selector->to_string();
 }
 
 Task<void> measure_object(MetricQuery q, autoscalingv2::ObjectMetricSource source,
@@ -135,20 +129,28 @@ Task<void> measure_object(MetricQuery q, autoscalingv2::ObjectMetricSource sourc
   const std::string& name = metric.name();
   out->name = kind + " metric " + name;
   out->description = "object metric value";
+  const auto goal = source.target();
+  using Type = autoscalingv2::MetricTargetType;
+  if (goal.type() == Type::kAverageValue && goal.has_average_value()) {
+    out->name = fmt::format("external metric {}({})", name, describe_selector(metric));
+    out->description += fmt::format(": failed to get {} object metric", name);
+  } else if (goal.type() != Type::kValue || !goal.has_value()) {
+    out->recommendation = Error{
+        Code::invalid,
+        "invalid object metric source: neither a value target nor an average value target was set"};
+    co_return;
+  }
   const auto ref = q.mapper->find(object.api_version(), kind);
   if (!ref) {
     out->recommendation = annotate(ref.error(), "unable to map kind " + kind + " to resource");
     co_return;
   }
-  std::string ns = q.ns;
-  std::string resource = ref->resource + (ref->group.empty() ? "" : "." + ref->group);
-  std::string object_name = object.name();
-  const auto value = co_await q.metrics->of_object(std::move(ns), std::move(resource),
-                                                   std::move(object_name), metric);
+  const std::string resource = ref->resource + (ref->group.empty() ? "" : "." + ref->group);
+  const auto value = co_await q.metrics->of_object(q.ns, resource, object.name(), metric);
   if (!value) {
-    const std::string where = kind + " " + q.ns + "/" + object.name();
-    out->recommendation = Error{value.error().code, "unable to get metric " + name + ": " +
-                                                        value.error().message + " on " + where};
+    out->recommendation =
+        Error{value.error().code, fmt::format("unable to get metric {}: {} on {} {}/{}", name, kind,
+                                              q.ns, object.name(), value.error().message)};
     co_return;
   }
   out->status.edit()
@@ -162,12 +164,12 @@ Task<void> measure_external(MetricQuery q, autoscalingv2::ExternalMetricSource s
                             Measurement* out) {
   const auto metric = source.metric();
   const std::string& name = metric.name();
-  const auto selector = api::LabelSelector::from(metric.selector().json());
-  const std::string selected = !metric.has_selector() || !selector ? "nil" : selector->to_string();
+  const std::string selected = describe_selector(metric);
   out->name = "external metric " + name + "(" + selected + ")";
-  out->description = name + " external metric value";
-  std::string ns = q.ns;
-  const auto value = co_await q.metrics->external(std::move(ns), metric);
+  out->description =
+      name + " external metric value: failed to get " +
+      (source.target().has_average_value() ? name + " external metric" : "external metric " + name);
+  const auto value = co_await q.metrics->external(q.ns, metric);
   if (!value) {
     out->recommendation = annotate(
         value.error(), "unable to get external metric " + q.ns + "/" + name + "/" + selected);
@@ -200,6 +202,7 @@ Task<Measurement> measure(const MetricsClient* metrics, const RestMapper* mapper
     out.recommendation = Error{Code::invalid, "unknown metric source type \"" + type.str() + "\""};
   }
   // A metric that failed keeps its place in the list, so that clients find the others.
+  if (!out.recommendation) out.status = {};
   out.status.edit().set_type(out.recommendation ? type.str() : "");
   co_return out;
 }

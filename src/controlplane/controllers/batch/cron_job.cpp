@@ -8,7 +8,20 @@ namespace {
 
 class CronJobController final : public LoopController {
  public:
-  explicit CronJobController(Context context) : LoopController(context, "cronjob") {}
+  explicit CronJobController(Context context) : LoopController(context, "cronjob") {
+    on_change(crons_, [this](const auto& previous, const auto& current) {
+      if (!previous) return;
+      edited_.erase(previous->key());
+      if (current && (previous->spec().schedule() != current->spec().schedule() ||
+                      previous->spec().time_zone() != current->spec().time_zone())) {
+        edited_[current->key()] = now();
+      }
+    });
+    on_change(jobs_.resource(), [this](const auto& previous, const auto& current) {
+      const batchv1::Job job = current ? *current : *previous;
+      edited_.erase(NamespacedName{job.ns(), api::controller_of(job).name()});
+    });
+  }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
@@ -20,21 +33,29 @@ class CronJobController final : public LoopController {
 
   CachedResource<batchv1::CronJob> crons_ = reconciles<batchv1::CronJob>();
   ControllerRefManager<batchv1::Job> jobs_{*this, crons_};
+  // When the schedule was edited. As upstream, the edit itself starts no missed run, but the next
+  // change of the CronJob or its Jobs does.
+  std::map<NamespacedName, WallTime> edited_;
 };
 
 Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
   const Ptr<batchv1::CronJob> cron = crons_.get(key);
   Outcome outcome;
   if (!cron) co_return outcome;
-  const std::string& name = cron->spec().time_zone();
-  const Result<TimeZone> zone = name.empty() ? TimeZone() : TimeZone::find(name);
-  CronPlan plan = plan_cron_job(*cron, jobs_.children_of(*cron), zone, now());
+  const WallTime edited = edited_.contains(key) ? edited_.at(key) : WallTime();
+  CronPlan plan = plan_cron_job(*cron, jobs_.children_of(*cron), edited, now());
   outcome.requeue_after = plan.requeue_after;
-  for (CronEvent& planned : plan.events)
+  outcome.pending = !plan.requeue_after && !plan.status->active().empty();
+  for (WorkloadEvent& planned : plan.events)
     event(*cron, planned.type, planned.reason, std::move(planned.message));
   const auto removed = co_await remove_jobs(cron, std::move(plan.removed), &outcome);
   if (!removed) outcome.retry = removed.error();
-  if (removed && plan.job) {
+  const auto replaced = co_await remove_jobs(cron, std::move(plan.replaced), &outcome);
+  if (!replaced) {
+    outcome.retry = replaced.error();
+    co_return outcome;
+  }
+  if (plan.job) {
     const auto job = co_await start_job(cron, std::move(*plan.job), &outcome);
     if (job) {
       record_started_job(plan.status.edit(), **job);
@@ -50,18 +71,13 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
 Task<Result<void>> CronJobController::remove_jobs(Ptr<batchv1::CronJob> cron,
                                                   std::vector<Ptr<batchv1::Job>> jobs,
                                                   Outcome* outcome) {
-  const auto uncached = jobs_.resource().uncached();
-  client::DeleteOptions options;
-  options.propagation_policy = "Background";
   for (const Ptr<batchv1::Job>& job : jobs) {
-    const auto removed = co_await uncached.remove(job, options);
-    if (removed) {
-      outcome->removed(jobs_.resource().untyped(), *job.object());
-      event(*cron, "Normal", "SuccessfulDelete", "Deleted job " + job->name());
-    } else if (removed.error().code != Code::not_found) {
+    const auto removed = co_await jobs_.resource().remove(job, outcome);
+    if (!removed) {
       event(*cron, "Warning", "FailedDelete", "Deleted job: " + removed.error().message);
-      co_return removed.error();
+      co_return removed;
     }
+    event(*cron, "Normal", "SuccessfulDelete", "Deleted job " + job->name());
   }
   co_return Result<void>{};
 }
@@ -78,7 +94,9 @@ Task<Result<Ptr<batchv1::Job>>> CronJobController::start_job(Ptr<batchv1::CronJo
   }
   if (created.error().code == Code::already_exists) {
     auto existing = co_await jobs_.resource().uncached().get(key);
-    if (existing && controlled_by(**existing, cron->uid())) co_return existing;
+    if (!existing || !controlled_by(**existing, cron->uid())) co_return created;
+    outcome->wrote(jobs_.resource().untyped(), *existing->object());
+    co_return existing;
   }
   if (!namespace_terminating(created.error())) {
     event(*cron, "Warning", "FailedCreate", "Error creating job: " + created.error().message);

@@ -22,23 +22,18 @@ std::optional<WallTime> next_run(const api::Schedule& schedule, const TimeZone& 
 std::optional<WallTime> last_run(const api::Schedule& schedule, const TimeZone& zone,
                                  WallTime after, WallTime now);
 
-struct CronEvent {  // an event on the CronJob
-  const char* type;
-  const char* reason;
-  std::string message;
-};
-
 struct CronPlan {
-  std::vector<Ptr<batchv1::Job>> removed;     // Jobs
+  std::vector<Ptr<batchv1::Job>> removed;     // beyond the history limits
+  std::vector<Ptr<batchv1::Job>> replaced;    // to delete before `job` is created
   std::optional<Document<batchv1::Job>> job;  // to create
-  std::vector<CronEvent> events;
+  std::vector<WorkloadEvent> events;
   Document<batchv1::CronJobStatus> status;  // without the new Job; see record_started_job()
   std::optional<Duration> requeue_after;
 };
 
-// `jobs`: controlled by `cron`. `zone`: of spec.timeZone, or why there is none.
-CronPlan plan_cron_job(batchv1::CronJob cron, std::vector<Ptr<batchv1::Job>> jobs,
-                       const Result<TimeZone>& zone, WallTime now);
+// `jobs`: controlled by `cron`. A run that was due before `edited` is not started.
+CronPlan plan_cron_job(batchv1::CronJob cron, std::vector<Ptr<batchv1::Job>> jobs, WallTime edited,
+                       WallTime now);
 
 // Adds a Job that was created for a run to the status.
 void record_started_job(Editor<batchv1::CronJobStatus> status, batchv1::Job job);

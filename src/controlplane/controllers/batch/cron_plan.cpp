@@ -35,9 +35,8 @@ std::string local_time(WallTime t, const TimeZone& zone) {
   std::string text = format_time(t + offset);
   if (offset == seconds(0)) return text;
   const auto minutes = std::chrono::abs(std::chrono::duration_cast<std::chrono::minutes>(offset));
-  const auto two_digits = [](std::int64_t n) { return fmt::format("{}{}", n < 10 ? "0" : "", n); };
   text.back() = offset < seconds(0) ? '-' : '+';
-  return text + two_digits(minutes.count() / 60) + ":" + two_digits(minutes.count() % 60);
+  return fmt::format("{}{:02}:{:02}", text, minutes.count() / 60, minutes.count() % 60);
 }
 
 Document<corev1::ObjectReference> reference_to(batchv1::Job job) {
@@ -78,13 +77,13 @@ class CronPlanner {
     if (cron.status().is_set()) plan_.status = Document(cron.status());
   }
 
-  CronPlan run(const Result<TimeZone>& zone) {
-    sync_jobs();
+  CronPlan run(WallTime edited) {
     if (spec_.has_successful_jobs_history_limit())
       trim_history("Complete", spec_.successful_jobs_history_limit());
     if (spec_.has_failed_jobs_history_limit())
       trim_history("Failed", spec_.failed_jobs_history_limit());
-    if (!cron_.deleting() && !spec_.suspend()) schedule(zone);
+    sync_jobs();
+    if (!cron_.deleting() && !spec_.suspend()) schedule(edited);
     compute_active();
     return std::move(plan_);
   }
@@ -93,7 +92,7 @@ class CronPlanner {
   void sync_jobs();
   void on_job_finished(batchv1::Job job, bool listed);
   void trim_history(std::string_view condition, std::int64_t limit);
-  void schedule(const Result<TimeZone>& zone);
+  void schedule(WallTime edited);
   void start(WallTime run, const TimeZone& zone);
   void compute_active();
   void report(const char* type, const char* reason, std::string message) {
@@ -113,6 +112,7 @@ void CronPlanner::sync_jobs() {
   last_schedule_time_ = time_of(plan_.status->last_schedule_time());
   std::set<std::string> listed;
   for (const auto job : plan_.status->active()) listed.insert(job.uid());
+  for (const Ptr<batchv1::Job>& job : plan_.removed) listed.erase(job->uid());
   for (const Ptr<batchv1::Job>& job : jobs_) {
     // Manual Jobs (`kubectl create job --from`) are not scheduled runs. A run that is missing from
     // the status was created just before the controller stopped.
@@ -121,8 +121,11 @@ void CronPlanner::sync_jobs() {
     const bool known = listed.erase(job->uid()) > 0;
     if (finished_condition(*job).is_set()) {
       on_job_finished(*job, known);
-    } else if (run || known) {
+    } else if (known || (run && !job->deleting())) {
       active_.push_back(job);
+    } else {
+      report("Warning", "UnexpectedJob",
+             "Saw a job that the controller did not create or forgot: " + job->name());
     }
   }
   for (const auto job : plan_.status->active()) {
@@ -151,22 +154,33 @@ void CronPlanner::on_job_finished(batchv1::Job job, bool listed) {
 void CronPlanner::trim_history(std::string_view condition, std::int64_t limit) {
   std::vector<Ptr<batchv1::Job>> ended;
   for (const Ptr<batchv1::Job>& job : jobs_) {
-    if (finished_condition(*job).type() == condition && !job->deleting()) ended.push_back(job);
+    if (finished_condition(*job).type() == condition) ended.push_back(job);
   }
   const std::int64_t excess = std::ssize(ended) - limit;
   if (excess <= 0) return;
   std::ranges::sort(ended, {}, [](const Ptr<batchv1::Job>& job) {
     return std::pair(time_of(job->status().start_time()).value_or(WallTime::max()), job->name());
   });
-  plan_.removed.insert(plan_.removed.end(), ended.begin(), ended.begin() + excess);
+  std::copy_if(ended.begin(), ended.begin() + excess, std::back_inserter(plan_.removed),
+               [](const Ptr<batchv1::Job>& job) { return !job->deleting(); });
 }
 
-void CronPlanner::schedule(const Result<TimeZone>& zone) {
+void CronPlanner::schedule(WallTime edited) {
+  std::string name = spec_.time_zone();
+  std::string text = spec_.schedule();
+  // Only CronJobs from before Kubernetes 1.29 can have this prefix.
+  if (text.starts_with("TZ=") || text.starts_with("CRON_TZ=")) {
+    report("Warning", "UnsupportedSchedule",
+           fmt::format("CRON_TZ or TZ used in schedule \"{}\" is not officially supported", text));
+    name = text.substr(0, text.find(' ')).substr(text.find('=') + 1);
+    text.erase(0, text.find_first_not_of(' ', text.find(' ')));
+  }
+  const Result<TimeZone> zone = name.empty() ? TimeZone() : TimeZone::find(name);
   if (!zone) {
     return report("Warning", "UnknownTimeZone",
-                  "invalid timeZone: \"" + spec_.time_zone() + "\": " + zone.error().message);
+                  fmt::format("invalid timeZone: \"{}\": {}", name, zone.error().message));
   }
-  const auto parsed = api::Schedule::parse(spec_.schedule());
+  const auto parsed = api::Schedule::parse(text);
   if (!parsed) {
     return report("Warning", "UnparseableSchedule",
                   "unparseable schedule: \"" + spec_.schedule() + "\" : " + parsed.error().message);
@@ -176,8 +190,8 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
     after = std::max(after, now_ - clamped_seconds(spec_.starting_deadline_seconds()));
   }
   const std::optional<WallTime> run = last_run(*parsed, *zone, after, now_);
-  if (run) {
-    int missed = 0;
+  if (run && *run >= edited) {
+    int missed = 1;
     for (auto t = next_run(*parsed, *zone, after); t && *t < *run && missed <= kMaxMissedSchedules;
          t = next_run(*parsed, *zone, *t)) {
       ++missed;
@@ -211,10 +225,7 @@ void CronPlanner::start(WallTime run, const TimeZone& zone) {
                   "Not starting job because prior execution is running and concurrency policy is "
                   "Forbid");
   }
-  if (policy == batchv1::ConcurrencyPolicy::kReplace) {
-    plan_.removed.insert(plan_.removed.end(), active_.begin(), active_.end());
-    active_.clear();
-  }
+  if (policy == batchv1::ConcurrencyPolicy::kReplace) plan_.replaced.swap(active_);
   plan_.job = new_job(cron_, run, zone);
 }
 
@@ -269,9 +280,9 @@ std::optional<WallTime> last_run(const api::Schedule& schedule, const TimeZone& 
   }
 }
 
-CronPlan plan_cron_job(batchv1::CronJob cron, std::vector<Ptr<batchv1::Job>> jobs,
-                       const Result<TimeZone>& zone, WallTime now) {
-  return CronPlanner(cron, std::move(jobs), now).run(zone);
+CronPlan plan_cron_job(batchv1::CronJob cron, std::vector<Ptr<batchv1::Job>> jobs, WallTime edited,
+                       WallTime now) {
+  return CronPlanner(cron, std::move(jobs), now).run(edited);
 }
 
 void record_started_job(Editor<batchv1::CronJobStatus> status, batchv1::Job job) {

@@ -10,6 +10,7 @@ namespace skiff::controllers {
 namespace {
 
 constexpr const char* kControllerName = "kubernetes.io/job-controller";  // in spec.managedBy
+constexpr Duration kMaxJobRetryDelay = 1min;
 
 bool managed_externally(batchv1::Job job) {
   const std::string& manager = job.spec().managed_by();
@@ -52,7 +53,7 @@ class OrphanPodController final : public LoopController {
     if (!has_job_finalizer(pod)) return false;
     const metav1::OwnerReference owner = api::controller_of(pod);
     if (!owner.is_set()) return true;
-    if (owner.kind() != "Job") return false;
+    if (owner.kind() != "Job" || owner.api_version() != "batch/v1") return false;
     const Ptr<batchv1::Job> job = jobs_.get(pod.ns(), owner.name());
     if (!job || job->uid() != owner.uid()) return true;
     return !managed_externally(*job) && finished_condition(*job).is_set();
@@ -84,6 +85,7 @@ class JobController final : public LoopController {
   ControllerRefManager<corev1::Pod> pods_{*this, jobs_, kMaxStatusDelay, kJobFinalizer};
   PodControl control_{context_};
   OwnerTallies<JobTally> tallies_{*this, pods_};
+  std::map<NamespacedName, std::pair<std::string, JobFailures>> failures_;  // with the Job's UID
   OrphanPodController orphans_{context_};
 };
 
@@ -93,17 +95,22 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
   const bool ended = job && finished_condition(*job).is_set();
   if (!job || ended || managed_externally(*job)) {
     tallies_.erase(key);
+    failures_.erase(key);
     if (!ended) co_return outcome;
-    auto expired = co_await delete_if_expired(job);
-    co_return expired;
+    co_return co_await delete_if_expired(job);
   }
   SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(job, &outcome));
   tallies_.scan_counter().examine(tally->finished().size());
-  JobPlan plan = plan_job(*job, *tally, now());
+  const auto& [uid, failures] = failures_[key];
+  JobPlan plan = plan_job(*job, *tally, uid == job->uid() ? failures : JobFailures(), now());
   if (plan.waits_for_scheduler) event(*job, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;
+  outcome.pending = true;
   const auto done = co_await apply_plan(job, std::move(plan), &outcome);
-  if (!done) outcome.retry = done.error();
+  if (done) co_return outcome;
+  outcome.retry = done.error();
+  outcome.requeue_after =
+      std::min(outcome.requeue_after.value_or(Duration::max()), kMaxJobRetryDelay);
   co_return outcome;
 }
 
@@ -128,11 +135,7 @@ Task<Result<Outcome>> JobController::delete_if_expired(Ptr<batchv1::Job> job) {
 
 Task<Result<void>> JobController::apply_plan(Ptr<batchv1::Job> job, JobPlan plan,
                                              Outcome* outcome) {
-  std::vector<PodPtr> tracked;
-  for (const PodPtr& pod : plan.uncounted) {
-    if (has_job_finalizer(*pod)) tracked.push_back(pod);
-  }
-  SKIFF_CO_CHECK(co_await remove_finalizers(std::move(tracked), outcome));
+  SKIFF_CO_CHECK(co_await remove_finalizers(plan.uncounted, outcome));
   SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan.uncounted), outcome));
   SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan.removed), outcome));
   const auto planned = static_cast<std::int64_t>(plan.created.size());
@@ -142,15 +145,16 @@ Task<Result<void>> JobController::apply_plan(Ptr<batchv1::Job> job, JobPlan plan
     plan.status.edit().set_active(omit_empty(plan.status->active() - planned));
   }
   SKIFF_CO_CHECK(co_await jobs_.store_status(job, plan.status, outcome));
+  failures_[job->key()] = {job->uid(), plan.failures};
   report(*job, *plan.status);
   SKIFF_CO_CHECK(co_await remove_finalizers(std::move(plan.released), outcome));
   co_return created;
 }
 
 Task<Result<void>> JobController::remove_finalizers(std::vector<PodPtr> pods, Outcome* outcome) {
-  if (pods.empty()) co_return Result<void>{};
   std::vector<Write> writes;
   for (const PodPtr& pod : pods) {
+    if (!has_job_finalizer(*pod)) continue;
     Write write;
     write.type = Write::Type::patch;
     write.ref = resources::kPods.at(pod->key());
@@ -159,14 +163,15 @@ Task<Result<void>> JobController::remove_finalizers(std::vector<PodPtr> pods, Ou
     writes.push_back(std::move(write));
   }
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
+  Result<void> overall;
   for (const auto& result : results) {
     if (result) {
       outcome->wrote(pods_.resource().untyped(), **result);
     } else if (result.error().code != Code::not_found) {
-      co_return result.error();
+      overall = result.error();
     }
   }
-  co_return Result<void>{};
+  co_return overall;
 }
 
 // Records Events for status transitions.
@@ -178,7 +183,13 @@ void JobController::report(batchv1::Job job, batchv1::JobStatus status) const {
   };
   if (became("Suspended", "True")) event(job, "Normal", "Suspended", "Job suspended");
   if (became("Suspended", "False")) event(job, "Normal", "Resumed", "Job resumed");
-  if (became("Complete", "True")) event(job, "Normal", "Completed", "Job completed");
+  if (became("Complete", "True")) {
+    if (job.spec().has_completions() && status.succeeded() > job.spec().completions()) {
+      event(job, "Warning", "TooManySucceededPods",
+            "Too many succeeded pods running after completion count reached");
+    }
+    event(job, "Normal", "Completed", "Job completed");
+  }
   if (became("Failed", "True")) {
     const auto failed = api::find_condition(status, "Failed");
     event(job, "Warning", failed.reason(), failed.message());

@@ -45,6 +45,13 @@ Duration failure_backoff(std::int64_t failures);
 // The true Complete or Failed condition. Not set while the Job is unfinished.
 batchv1::JobCondition finished_condition(batchv1::Job job);
 
+// The pods of a Job that failed since its last success, including those that are gone. As upstream,
+// it is kept in memory only.
+struct JobFailures {
+  std::int64_t count = 0;
+  WallTime last{};
+};
+
 struct JobPlan {
   // In the order to be carried out. `uncounted` pods lose their finalizer before they are deleted,
   // so that a scale-down is no failure; `removed` ones are deleted as they are.
@@ -54,13 +61,14 @@ struct JobPlan {
   bool waits_for_scheduler = false;     // see unscheduled_headroom()
   Document<batchv1::JobStatus> status;  // equal to the current one if nothing changed
   std::vector<PodPtr> released;         // finalizers to remove once the status is written
+  JobFailures failures;                 // for the next plan, once the status is written
   std::optional<Duration> requeue_after;
 };
 
 class JobTally;
 
 // `pods` must apply to `job`. Must not be called for a finished Job.
-JobPlan plan_job(batchv1::Job job, const JobTally& pods, WallTime now);
+JobPlan plan_job(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now);
 
 inline bool has_job_finalizer(corev1::Pod pod) { return pod.has_finalizer(kJobFinalizer); }
 // The strategic merge patch that removes the finalizer from this pod.

@@ -5,6 +5,7 @@
 
 #include "batch/job_tally.hpp"
 #include "burst.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -16,9 +17,10 @@ constexpr std::size_t kMaxPrefixLength = 58;  // of a generated name
 
 // A pod seems to have ended in the future if the clock has been set back since, or its node's clock
 // was wrong. A backoff from then would suspend the Job for as long as that error.
-WallTime latest_plausible(WallTime now) {
+Duration remaining_backoff(JobFailures failures, WallTime now) {
   constexpr auto kMaxClockSkew = 5min;
-  return now + kMaxClockSkew;
+  if (failures.count == 0 || failures.last > now + kMaxClockSkew) return Duration{};
+  return failures.last + failure_backoff(failures.count) - now;
 }
 
 std::int64_t failures_at_index(const JobPod& pod) {
@@ -36,7 +38,7 @@ std::set<std::string> names_of(const std::vector<PodPtr>& pods) {
 class JobPlanner {
  public:
   JobPlanner(batchv1::Job job, const JobTally& pods, WallTime now);
-  JobPlan run();
+  JobPlan run(JobFailures failures);
 
  private:
   // The Job's outcome. It is reported after the pods are stopped and counted.
@@ -64,7 +66,6 @@ class JobPlanner {
   std::vector<PodPtr> surplus(std::int64_t desired) const;
   void mark_terminating(std::span<const PodPtr> pods);
   void create_pods(std::int64_t count);
-  Duration remaining_backoff() const;
   void create_indexed_pods(std::int64_t count);
   Document<corev1::Pod> new_pod() const;
   Document<corev1::Pod> new_indexed_pod(std::int64_t index) const;
@@ -110,7 +111,8 @@ JobPlanner::JobPlanner(batchv1::Job job, const JobTally& pods, WallTime now)
       status_(job.status()),
       counts_(pods.counts()) {}
 
-JobPlan JobPlanner::run() {
+JobPlan JobPlanner::run(JobFailures failures) {
+  plan_.failures = failures;
   flush_uncounted();
   count_finished();
   if (!status_->has_start_time() && !suspended()) status_.edit().set_start_time(format_time(now_));
@@ -157,10 +159,22 @@ void JobPlanner::flush_uncounted() {
 void JobPlanner::count_finished() {
   succeeded_ = status_->succeeded() + std::ssize(uncounted_succeeded_);
   failed_ = status_->failed() + std::ssize(uncounted_failed_);
+  std::optional<WallTime> last_success;
+  std::vector<WallTime> failure_times;
   for (const auto& [uid, pod] : pods_.finished()) {
     if (!pod.valid || uncounted_.contains(uid)) continue;
-    if (pod.succeeded) ++succeeded_;
-    if (pod.failed && !is_ignored(pod)) ++failed_;
+    if (pod.succeeded) {
+      ++succeeded_;
+      last_success = std::max(last_success.value_or(pod.finished), pod.finished);
+      plan_.failures = {};
+    } else {
+      if (!is_ignored(pod)) ++failed_;
+      failure_times.push_back(pod.finished);
+    }
+  }
+  std::ranges::sort(failure_times);
+  for (const WallTime at : failure_times) {
+    if (!last_success || at > *last_success) plan_.failures = {plan_.failures.count + 1, at};
   }
   if (indexed_) count_indexes();
 }
@@ -227,6 +241,8 @@ std::optional<JobPlanner::JobResult> JobPlanner::evaluate_limits() {
   }
   const auto started = time_of(status_->start_time());
   if (!spec_.has_active_deadline_seconds() || !started || suspended()) return std::nullopt;
+  if (api::is_condition_true(job_, "Suspended"))
+    return std::nullopt;  // the start time is reset now
   const Duration left = *started + clamped_seconds(spec_.active_deadline_seconds()) - now_;
   if (left <= Duration{}) {
     return JobResult{false, "DeadlineExceeded", "Job was active longer than specified deadline"};
@@ -271,11 +287,11 @@ std::int64_t JobPlanner::desired_active() const {
 
 // The pods with an invalid or duplicate index, and as many others as exceed `desired`.
 std::vector<PodPtr> JobPlanner::surplus(std::int64_t desired) const {
-  std::vector<PodPtr> pods = pods_.with_invalid_or_duplicate_index(kBurst, now_);
+  std::vector<PodPtr> pods = pods_.with_invalid_or_duplicate_index(kBurst);
   const std::int64_t total = std::min(counts_.active - desired, kBurst);
   if (total <= std::ssize(pods)) return pods;
   const std::set<std::string> chosen = names_of(pods);
-  for (PodPtr& pod : pods_.pods_to_delete(static_cast<std::size_t>(total), now_)) {
+  for (PodPtr& pod : pods_.pods_to_delete(static_cast<std::size_t>(total))) {
     if (std::ssize(pods) < total && !chosen.contains(pod->name())) pods.push_back(std::move(pod));
   }
   return pods;
@@ -289,30 +305,10 @@ void JobPlanner::mark_terminating(std::span<const PodPtr> pods) {
 }
 
 void JobPlanner::create_pods(std::int64_t count) {
-  if (!per_index_) {
-    if (const Duration left = remaining_backoff(); left > Duration{}) return requeue_after(left);
-  }
+  const Duration left = remaining_backoff(plan_.failures, now_);
+  if (!per_index_ && left > Duration{}) return requeue_after(left);
   if (indexed_) return create_indexed_pods(count);
   plan_.created.assign(static_cast<std::size_t>(count), new_pod());
-}
-
-// The backoff is derived from the pods' failures since the last success, so it survives a restart.
-Duration JobPlanner::remaining_backoff() const {
-  constexpr std::int64_t kEnoughFailures = 32;  // for the longest backoff
-  const auto newest = [this](const JobTally::Times& times) {
-    return std::make_reverse_iterator(times.upper_bound(latest_plausible(now_)));
-  };
-  const auto last_success = newest(pods_.success_times());
-  const WallTime success =
-      last_success == pods_.success_times().rend() ? WallTime{} : last_success->first;
-  const auto last = newest(pods_.failure_times());
-  std::int64_t failures = 0;
-  for (auto at = last;
-       at != pods_.failure_times().rend() && at->first > success && failures < kEnoughFailures;
-       ++at) {
-    failures += at->second;
-  }
-  return failures == 0 ? Duration{} : last->first + failure_backoff(failures) - now_;
 }
 
 void JobPlanner::create_indexed_pods(std::int64_t count) {
@@ -323,9 +319,10 @@ void JobPlanner::create_indexed_pods(std::int64_t count) {
   for (const std::int64_t index : taken.missing(static_cast<std::size_t>(count), completions_)) {
     const auto last = last_failed_.find(index);
     if (last != last_failed_.end()) {
-      const WallTime at = last->second->finished;
-      const Duration left = at + failure_backoff(failures_at_index(*last->second) + 1) - now_;
-      if (left > Duration{} && at <= latest_plausible(now_)) {
+      const JobPod& failed = *last->second;
+      const Duration left =
+          remaining_backoff({failures_at_index(failed) + 1, failed.finished}, now_);
+      if (left > Duration{}) {
         requeue_after(left);
         continue;
       }
@@ -406,7 +403,8 @@ void JobPlanner::record_suspension() {
   if (suspended() == (api::find_condition(*status_, "Suspended").status() == "True")) return;
   if (suspended()) {
     set_job_condition({"Suspended", "True", "JobSuspended", "Job suspended"});
-    status_.edit().clear_start_time();
+    if (api::feature_enabled("MutableSchedulingDirectivesForSuspendedJobs"))
+      status_.edit().clear_start_time();
   } else {
     set_job_condition({"Suspended", "False", "JobResumed", "Job resumed"});
     status_.edit().set_start_time(format_time(now_));
@@ -431,7 +429,7 @@ void JobPlanner::compute_status() {
   status.set_uncounted_terminated_pods(std::move(uncounted));
   if (!result_) return;
   const char* interim = result_->success ? "SuccessCriteriaMet" : "FailureTarget";
-  if (!api::find_condition(*status_, interim).is_set()) {
+  if (api::find_condition(*status_, interim).status() != "True") {
     set_job_condition({interim, "True", result_->reason, result_->message});
   }
   if (!all_counted || !plan_.released.empty() || counts_.terminating != 0) return;
@@ -455,8 +453,8 @@ void JobPlanner::set_job_condition(const api::ConditionUpdate& condition) {
 
 }  // namespace
 
-JobPlan plan_job(batchv1::Job job, const JobTally& pods, WallTime now) {
-  return JobPlanner(job, pods, now).run();
+JobPlan plan_job(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now) {
+  return JobPlanner(job, pods, now).run(failures);
 }
 
 }  // namespace skiff::controllers

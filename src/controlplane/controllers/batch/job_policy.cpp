@@ -24,18 +24,20 @@ std::optional<std::string> match_rule(batchv1::PodFailurePolicyRule rule, corev1
     }
     return std::nullopt;
   }
-  for (const auto desired : rule.on_pod_conditions()) {
-    const auto actual = api::find_condition(status, desired.type());
-    if (actual.is_set() && actual.status() == desired.status()) {
+  for (const auto actual : status.conditions()) {
+    for (const auto desired : rule.on_pod_conditions()) {
+      if (actual.type() != desired.type() || actual.status() != desired.status()) continue;
       return "Pod " + name + " has condition " + desired.type();
     }
   }
   return std::nullopt;
 }
 
-std::optional<WallTime> containers_finished_at(ListView<corev1::ContainerStatus> statuses) {
+std::optional<WallTime> containers_finished_at(corev1::Pod pod) {
+  std::vector<corev1::ContainerStatus> statuses = sidecar_statuses(pod);
+  for (const auto container : pod.status().container_statuses()) statuses.push_back(container);
   std::optional<WallTime> last;
-  for (const auto container : statuses) {
+  for (const auto& container : statuses) {
     const auto at = time_of(container.state().terminated().finished_at());
     if (!at) return std::nullopt;
     last = std::max(last.value_or(*at), *at);
@@ -83,7 +85,7 @@ std::optional<std::string> match_success_policy(batchv1::SuccessPolicy policy,
 
 WallTime finished_at(corev1::Pod pod) {
   const auto status = pod.status();
-  if (const auto at = containers_finished_at(status.container_statuses())) return *at;
+  if (const auto at = containers_finished_at(pod)) return *at;
   const auto ready = api::find_condition(status, "Ready");
   const auto unready = time_of(ready.last_transition_time());
   if (ready.status() == "False" && unready) return *unready;

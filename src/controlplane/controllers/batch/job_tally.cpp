@@ -22,6 +22,14 @@ std::int64_t container_restarts(corev1::Pod pod) {
   return sum;
 }
 
+// Unlike a ReplicaSet, a Job ignores the deletion cost and the nodes, and compares exact times.
+auto job_deletion_rank(const DeletionCandidate& pod) {
+  return std::tuple(!pod.node.empty(), pod.phase, pod.ready,
+                    -pod.ready_since.value_or(WallTime::max()).time_since_epoch(),
+                    -pod.restart_count, -pod.sidecar_restart_count,
+                    -pod.created.time_since_epoch());
+}
+
 }  // namespace
 
 bool replaces_failed_only(batchv1::JobSpec spec) {
@@ -72,9 +80,10 @@ void JobTally::count(const JobPod& pod, std::int64_t change) {
     counts_.terminating += change;
     if (pod.index) add_count(terminating_at_, *pod.index, change);
   }
-  if (!api::is_pod_terminal(object)) counts_.restarts += change * container_restarts(object);
-  if (pod.succeeded) add_count(success_times_, pod.finished, change);
-  if (pod.failed) add_count(failure_times_, pod.finished, change);
+  if (const std::string& phase = object.status().phase();
+      phase == "Pending" || phase == "Running") {
+    counts_.restarts += change * container_restarts(object);
+  }
   if (pod.action == FailurePolicyMatch::Action::fail_job) {
     set_member(fatal_, object.name(), change > 0);
   }
@@ -126,15 +135,14 @@ std::vector<PodPtr> JobTally::any_active(std::size_t count) const {
   return pods;
 }
 
-std::vector<PodPtr> JobTally::pods_to_delete(std::size_t count, WallTime now) const {
+std::vector<PodPtr> JobTally::pods_to_delete(std::size_t count) const {
   std::vector<const DeletionCandidate*> candidates;
   candidates.reserve(active_.size());
   for (const auto& [name, candidate] : active_) candidates.push_back(&candidate);
-  return controllers::pods_to_delete(candidates, count, {}, now);
+  return lowest_ranked(candidates, count, job_deletion_rank);
 }
 
-std::vector<PodPtr> JobTally::with_invalid_or_duplicate_index(std::size_t count,
-                                                              WallTime now) const {
+std::vector<PodPtr> JobTally::with_invalid_or_duplicate_index(std::size_t count) const {
   std::vector<PodPtr> pods;
   for (auto at = invalid_.begin(); at != invalid_.end() && pods.size() < count; ++at) {
     pods.push_back(pods_.at(*at));
@@ -144,7 +152,7 @@ std::vector<PodPtr> JobTally::with_invalid_or_duplicate_index(std::size_t count,
     std::vector<const DeletionCandidate*> candidates;
     for (const std::string& name : active_at_.at(*at)) candidates.push_back(&active_.at(name));
     const std::size_t others = std::min(candidates.size() - 1, count - pods.size());
-    std::ranges::move(controllers::pods_to_delete(candidates, others, {}, now),
+    std::ranges::move(lowest_ranked(candidates, others, job_deletion_rank),
                       std::back_inserter(pods));
   }
   return pods;

@@ -39,9 +39,8 @@ class JobTally final : public OwnerTally<batchv1::Job> {
     std::int64_t ready = 0;
     std::int64_t unscheduled = 0;
     std::int64_t terminating = 0;
-    std::int64_t restarts = 0;  // of the containers of pods that have not finished
+    std::int64_t restarts = 0;  // of the containers of pending and running pods
   };
-  using Times = std::map<WallTime, std::int64_t>;  // the number of pods for each time
 
   using OwnerTally::OwnerTally;
 
@@ -52,8 +51,6 @@ class JobTally final : public OwnerTally<batchv1::Job> {
   const std::map<std::string, JobPod>& tracked() const { return tracked_; }
   // Those of them that have succeeded or failed.
   const std::map<std::string, JobPod>& finished() const { return finished_; }
-  const Times& success_times() const { return success_times_; }
-  const Times& failure_times() const { return failure_times_; }
   // The message for a pod that matches a FailJob rule, if there is one.
   std::optional<std::string> fatal_failure() const;
 
@@ -61,9 +58,9 @@ class JobTally final : public OwnerTally<batchv1::Job> {
   IndexSet terminating_indexes() const;
   // These return active pods, `count` at most.
   std::vector<PodPtr> any_active(std::size_t count) const;
-  std::vector<PodPtr> pods_to_delete(std::size_t count, WallTime now) const;
+  std::vector<PodPtr> pods_to_delete(std::size_t count) const;
   // The pods that have no valid index, or are surplus among those that share one.
-  std::vector<PodPtr> with_invalid_or_duplicate_index(std::size_t count, WallTime now) const;
+  std::vector<PodPtr> with_invalid_or_duplicate_index(std::size_t count) const;
 
  private:
   bool has_same_inputs(batchv1::Job job) const override;
@@ -75,8 +72,6 @@ class JobTally final : public OwnerTally<batchv1::Job> {
   Counts counts_;
   std::map<std::string, JobPod> tracked_;
   std::map<std::string, JobPod> finished_;
-  Times success_times_;
-  Times failure_times_;
   std::set<std::string> fatal_;
   std::map<std::string, DeletionCandidate> active_;
   std::set<std::string> invalid_;  // active pods

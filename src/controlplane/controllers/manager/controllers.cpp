@@ -11,6 +11,7 @@ struct BuiltinController {
   std::string_view name;
   std::string_view account;  // in kube-system; has the role system:controller:ACCOUNT
   ControllerFactory* make;
+  std::string_view event_source = {};  // unless it is NAME-controller
 };
 
 // In the order in which they start.
@@ -40,7 +41,8 @@ constexpr BuiltinController kControllers[] = {
     {"ephemeral-volume", "ephemeral-volume-controller", make_ephemeral_volume},
     {"flowcontrol", "flow-control-controller", make_flow_control},
     {"garbagecollector", "generic-garbage-collector", make_garbage_collector},
-    {"horizontalpodautoscaler", "horizontal-pod-autoscaler", make_autoscaler},
+    {"horizontalpodautoscaler", "horizontal-pod-autoscaler", make_autoscaler,
+     "horizontal-pod-autoscaler"},
     {"job", "job-controller", make_job},
     {"local-path", "persistent-volume-binder", make_local_path},
     {"namespace", "namespace-controller", make_namespace},
@@ -53,7 +55,8 @@ constexpr BuiltinController kControllers[] = {
     {"podcertificaterequest-cleaner", "podcertificaterequestcleaner", make_pod_certificate_cleaner},
     {"podgc", "pod-garbage-collector", make_pod_gc},
     {"replicaset", "replicaset-controller", make_replica_set},
-    {"replicationcontroller", "replication-controller", make_replication_controller},
+    {"replicationcontroller", "replication-controller", make_replication_controller,
+     "replication-controller"},
     {"resourceclaim", "resource-claim-controller", make_pod_resource_claims},
     {"resourceclaim-lifecycle", "resource-claim-controller", make_resource_claim_controller},
     {"resourcequota", "resourcequota-controller", make_resource_quota},
@@ -75,10 +78,18 @@ constexpr BuiltinController kControllers[] = {
      make_attributes_class_protection},
 };
 
+std::string event_source_of(const std::string& component) {
+  for (const BuiltinController& builtin : kControllers) {
+    if (!builtin.event_source.empty() && component == std::string(builtin.name) + "-controller")
+      return std::string(builtin.event_source);
+  }
+  return component;
+}
+
 // One controller as a supervised component.
 struct ControllerInstance {
   ControllerInstance(const ControllerDescriptor& descriptor, Context context)
-      : events(context.env, *context.client, descriptor.name) {
+      : events(context.env, *context.client, event_source_of(descriptor.name)) {
     context.events = &events;
     controller = descriptor.make(context);
   }

@@ -446,8 +446,6 @@ system:controller:storage-version-migrator-controller
   create,patch,update core events
 system:controller:daemon-set-controller
   update core pods
-system:controller:deployment-controller
-  patch apps deployments/status
 system:controller:flow-control-controller
   create,delete,get,list,patch,update,watch flowcontrol.apiserver.k8s.io flowschemas,
       prioritylevelconfigurations

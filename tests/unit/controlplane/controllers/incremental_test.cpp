@@ -213,7 +213,8 @@ void check_counts(Workload& w) {
       }
     }
     if (!controlled_by(corev1::Pod(root), set->uid())) continue;
-    expected["terminatingReplicas"] += pod_terminating(corev1::Pod(root));
+    expected["terminatingReplicas"] +=
+        pod_terminating(corev1::Pod(root)) && pod->labels()["app"].as_string() == "web";
     if (!pod_active(corev1::Pod(root))) continue;
     expected["replicas"] += 1;
     expected["readyReplicas"] += ready;

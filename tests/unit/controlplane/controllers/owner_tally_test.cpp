@@ -110,6 +110,7 @@ class Workload {
     loop.run(1s);
     failing = false;
     if (pick(2) == 0) run_kubelets();
+    if (controller_ == "job") loop.run(10min);  // a new controller knows no earlier backoff
     // Ends between two whole seconds, at which pods become available.
     loop.run(60s - loop.clock.wall().time_since_epoch() % 1s + 500ms);
     const std::size_t before = writes;
@@ -310,6 +311,49 @@ TEST_CASE("a Job reaches its deadline on time while the creation of its pods kee
   w.patch(w.ref, "spec: {parallelism: 1}");
   w.loop.run(700s);
   CHECK(finished_condition(w).reason() == "DeadlineExceeded");
+}
+
+TEST_CASE("a Job whose pods are refused sends one batch, and retries within a minute") {
+  Workload w = job("parallelism: 0");
+  int refused = 0;
+  w.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    if (at.resource != "pods") return std::nullopt;
+    ++refused;
+    return Error{Code::forbidden, "exceeded quota"};
+  };
+  w.patch(w.ref, "spec: {parallelism: 200}");
+  w.loop.run(1ms);
+  CHECK(refused == 50);
+  w.loop.run(25min);
+  w.api.check_admission = nullptr;
+  w.loop.run(61s);
+  CHECK(w.count_pods(pod_active) == 200);
+}
+
+TEST_CASE("a Job backs off although its failed pods are gone") {
+  Workload w = job("parallelism: 1");
+  for (const auto delay : {10s, 20s, 40s}) {
+    w.remove(kPods.at(w.api.all(kPods).at(0)->key()), 0);
+    w.loop.run(delay - 1s);
+    CHECK(w.api.all(kPods).empty());
+    w.loop.run(2s);
+  }
+  CHECK(w["status"]["failed"].as_int() == 3);
+}
+
+TEST_CASE("a Job scales down its newest pod, whatever its cost, and does not back off for it") {
+  Workload w = job("parallelism: 1");
+  w.converge();
+  const client::Ref first = kPods.at(w.api.all(kPods).at(0)->key());
+  w.patch(first, "metadata: {annotations: {controller.kubernetes.io/pod-deletion-cost: '-9'}}");
+  w.patch(w.ref, "spec: {parallelism: 2}");
+  w.converge();
+  for (const int parallelism : {1, 2}) {
+    w.patch(w.ref, fmt::format("spec: {{parallelism: {}}}", parallelism));
+    w.loop.run(1s);
+    CHECK(w.count_pods(pod_active) == parallelism);
+  }
+  CHECK_FALSE(w.api.find(first)->deleting());
 }
 
 }  // namespace owner_tally_test

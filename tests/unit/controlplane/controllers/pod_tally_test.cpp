@@ -120,6 +120,24 @@ TEST_CASE("a pod is replaced when its owner reference gets another name") {
   CHECK(c.api.all(kPods).size() == 1);
 }
 
+TEST_CASE("a StatefulSet releases a pod that has no ordinal") {
+  OneController c("statefulset");
+  const ObjectPtr set =
+      c.create(resources::kStatefulSets.at("a", "web"),
+               "{apiVersion: apps/v1, kind: StatefulSet, spec: {" + kWorkload + "}}");
+  c.create_pod(kPods.at("a", "other"), reference("StatefulSet", "web", set->uid()));
+  c.start();
+  CHECK(c.api.find(kPods.at("a", "other"))->metadata()["ownerReferences"].is_null());
+}
+
+TEST_CASE("a Deployment with the longest name gets a ReplicaSet with a valid one") {
+  OneController c("deployment");
+  c.create(resources::kDeployments.at("a", std::string(253, 'd')),
+           "{apiVersion: apps/v1, kind: Deployment, spec: {" + kWorkload + "}}");
+  c.start();
+  CHECK(c.api.all(resources::kReplicaSets).at(0)->name().size() == 253);
+}
+
 TEST_CASE("a ReplicaSet keeps nothing about the pods of a Job with the same name") {
   OneController c("replicaset");
   c.create_set(0);

@@ -100,7 +100,7 @@ class World {
     if (command == "run") return advance(duration_of(words.at(1)));
     if (command == "set-clock-back") return set_clock_back(duration_of(words.at(1)));
     if (command == "show") return show(words);
-    if (command == "events") return events();
+    if (command == "events") return events(words);
     if (command == "writes") return writes();
     return "unknown command " + command + "\n";
   }
@@ -287,7 +287,7 @@ class World {
     return out.empty() ? "nothing\n" : out;
   }
 
-  std::string events() {
+  std::string events(const Words& reasons) {
     loop_.run(1s);
     std::multimap<std::string, std::string> fresh;
     for (const ObjectPtr& e : api_.all(client::resources::kEvents)) {
@@ -295,6 +295,7 @@ class World {
       const std::string id =
           e->key().to_string() + r["count"].as_string() + api::to_json(r["count"]);
       if (!seen_.insert(id).second) continue;
+      if (reasons.size() > 1 && std::ranges::count(reasons, r["reason"].as_string()) == 0) continue;
       fresh.emplace(e->resource_version().size() < 9
                         ? std::string(9 - e->resource_version().size(), '0') + e->resource_version()
                         : e->resource_version(),

@@ -22,7 +22,7 @@
 //   run DURATION                   lets time pass
 //   set-clock-back DURATION        steps the calendar time
 //   show RESOURCE [FIELD...]       one line per object
-//   events                         reasons and messages recorded since the last time
+//   events [REASON...]             reasons and messages recorded since the last time
 //   writes                         accepted writes and batches since the last time
 #pragma once
 

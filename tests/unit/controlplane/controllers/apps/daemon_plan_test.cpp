@@ -148,6 +148,28 @@ TEST_CASE("DaemonSet invariants hold in any state, and it converges") {
   }
 }
 
+TEST_CASE("a DaemonSet's unready pod on a deleted node counts for maxUnavailable") {
+  World w;
+  w.nodes = {{"a", 2}, {"b", 2}};
+  step(w);
+  World::set_ready(w.pods.at("p0"), true);
+  w.pods.at("p1").member("spec").set("nodeName", "b");
+  w.nodes.erase("b");
+  w.hash = "h1";
+  const DaemonPlan plan = plan_daemon_set(w.snapshot(), kNow);
+  REQUIRE(plan.removed.size() == 1);
+  CHECK(plan.removed[0]->name() == "p1");
+}
+
+TEST_CASE("a DaemonSet's default tolerations replace those with a time limit") {
+  const auto set = parse_object<appsv1::DaemonSet>(
+      "spec: {template: {spec: {tolerations: [{key: node.kubernetes.io/unreachable, operator: "
+      "Exists, effect: NoExecute, tolerationSeconds: 9}]}}}");
+  const auto pod = daemon_pod(*set, "h", "n");
+  CHECK(pod->spec().tolerations().size() == 6);
+  CHECK_FALSE(pod->spec().tolerations()[0].has_toleration_seconds());
+}
+
 TEST_CASE("nodes fit by name, labels, affinity and taints") {
   struct Row {
     const char* spec;

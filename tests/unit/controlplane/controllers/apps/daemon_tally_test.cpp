@@ -155,7 +155,7 @@ TEST_CASE("a DaemonSet's plan from its tally equals the plan from all nodes and 
     REQUIRE(api::to_json(plan.status.json()) == api::to_json(expected.status.json()));
     REQUIRE(plan.create_on == expected.create_on);
     REQUIRE(plan.removed == expected.removed);
-    REQUIRE(plan.failed == expected.failed);
+    REQUIRE(plan.finished == expected.finished);
     REQUIRE((plan.requeue_after == expected.requeue_after));
     daemons.carry_out(plan);
   }

@@ -121,4 +121,13 @@ TEST_CASE("rolling update invariants hold in any state, and it completes") {
   }
 }
 
+TEST_CASE("a rolling update does not count pods that an old ReplicaSet is about to delete") {
+  World w;
+  w.version = 2;
+  w.sets = {{0, 0, 2, 3, 4}, {1, 3, 3, 3, 4}, {2, 1, 1, 3, 4}};
+  CHECK(plan_rolling(w.rollout()).at(0).to == 2);
+  w.sets[1].available = 4;
+  CHECK(plan_rolling(w.rollout()).empty());
+}
+
 }  // namespace deployment_plan_test

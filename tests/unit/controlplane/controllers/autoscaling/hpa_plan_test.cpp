@@ -3,6 +3,8 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "../documents.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/schema.hpp"
 #include "skiff/lib/base/random.hpp"
 
 namespace hpa_plan_test {
@@ -50,7 +52,9 @@ std::int64_t proposed(std::string_view kinds, std::initializer_list<std::int64_t
 }
 
 auto spec(std::string_view text) {
-  return Document<autoscalingv2::HorizontalPodAutoscalerSpec>(api::parse_yaml(text).value());
+  Value hpa = Value::object({{"spec", api::parse_yaml(text).value()}});
+  api::apply_defaults(*api::find_kind("autoscaling", "v2", "HorizontalPodAutoscaler"), hpa);
+  return Document<autoscalingv2::HorizontalPodAutoscalerSpec>(hpa["spec"]);
 }
 
 }  // namespace
@@ -78,12 +82,16 @@ TEST_CASE("reasons why the HPA cannot compute a replica count") {
         "did not receive metrics for targeted pods (pods might be unready)");
   CHECK(replicas_for_pods(there, samples({1}), 1, goal, {}, kNow).error().message ==
         "container other not found in Pod a");
+  goal.container = "c";
+  CHECK(replicas_for_pods(there, {{"unknown", Sample()}}, 1, goal, {}, kNow).error().message ==
+        "no metrics returned matched known pods");
 }
 
 TEST_CASE("the HPA handles metrics with one value for all pods") {
-  CHECK(replicas_for_value(200, 100, 3, 3, {}).replicas == 6);
-  CHECK(replicas_for_value(105, 100, 3, 3, {}).replicas == 3);
-  CHECK(replicas_for_value(250, 100, 0, 0, {}).replicas == 3);
+  CHECK(replicas_for_value(200, 100, 3, pods("RRR"), {})->replicas == 6);
+  CHECK(replicas_for_value(105, 100, 3, pods("RRR"), {})->replicas == 3);
+  CHECK(replicas_for_value(250, 100, 0, {}, {})->replicas == 3);
+  CHECK_FALSE(replicas_for_value(250, 100, 3, {}, {}).has_value());
   CHECK(replicas_for_average(250, 100, 1, {}).replicas == 3);
   CHECK(replicas_for_average(210, 100, 2, {}).replicas == 2);
 }
@@ -116,6 +124,25 @@ TEST_CASE("HPA scaling policies limit the rate of change") {
   CHECK(limit_scaling(*slow, 10, 20, fresh, kNow).replicas == 10);
 }
 
+TEST_CASE("only an HPA without behavior returns to its highest recent recommendation") {
+  const auto plain = spec("{maxReplicas: 9}"), ruled = spec("{maxReplicas: 9, behavior: {}}");
+  ScaleHistory history;
+  history.recommendations.push_back({kNow, 4});
+  const LimitedReplicas limited = limit_scaling(*plain, 1, 2, history, kNow + 1s);
+  CHECK(limited.replicas == 4);
+  CHECK(limited.able_to_scale.reason == "ScaleDownStabilized");
+  CHECK(limit_scaling(*ruled, 1, 2, history, kNow + 2s).replicas == 2);
+}
+
+TEST_CASE("an HPA names its bound if that equals its rate limit") {
+  const auto ruled = spec(
+      "{minReplicas: 2, maxReplicas: 7, behavior: {scaleDown: {policies: [{type: Pods, value: 1, "
+      "periodSeconds: 9}]}}}");
+  ScaleHistory history;
+  CHECK(limit_scaling(*ruled, 3, 1, history, kNow).scaling_limited.reason == "TooFewReplicas");
+  CHECK(limit_scaling(*ruled, 3, 50, history, kNow).scaling_limited.reason == "TooManyReplicas");
+}
+
 // The result is within the bounds and never moves away from the desired count.
 TEST_CASE("HPA limits never reverse the direction of scaling") {
   SeededRandom random(5);
@@ -133,7 +160,7 @@ TEST_CASE("HPA limits never reverse the direction of scaling") {
       REQUIRE(next >= s->min_replicas());
       REQUIRE(next <= s->max_replicas());
       if (desired >= current) REQUIRE(next >= current);
-      if (desired <= current) REQUIRE(next <= current);
+      if (desired <= current && s->has_behavior()) REQUIRE(next <= current);
       if (next != current) {
         auto& changes = next > current ? history.added : history.removed;
         changes.push_back({now, std::abs(next - current)});

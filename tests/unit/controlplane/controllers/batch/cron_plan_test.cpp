@@ -77,12 +77,12 @@ metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:0
 spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})");
   const WallTime now = at("2026-01-01T00:10:30Z");
   const auto object = make_object<batchv1::CronJob>(cron);
-  const CronPlan first = plan_cron_job(*object, {}, TimeZone(), now);
+  const CronPlan first = plan_cron_job(*object, {}, WallTime(), now);
   REQUIRE(first.job.has_value());
   CHECK((*first.job)->name() == "c-29453770");
   Value job = first.job->json();
   job.member("metadata").set("uid", "j");
-  const CronPlan again = plan_cron_job(*object, {make_object<batchv1::Job>(job)}, TimeZone(), now);
+  const CronPlan again = plan_cron_job(*object, {make_object<batchv1::Job>(job)}, WallTime(), now);
   CHECK_FALSE(again.job.has_value());
   CHECK(again.status->last_schedule_time() == "2026-01-01T00:10:00Z");
   CHECK(again.status->active().size() == 1);
@@ -93,7 +93,7 @@ TEST_CASE("a schedule that never fires is reported") {
   const auto cron = make_object<batchv1::CronJob>(*api::parse_yaml(R"(
 metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
 spec: {schedule: "59 23 31 2 *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})"));
-  const CronPlan plan = plan_cron_job(*cron, {}, TimeZone(), at("2026-01-01T00:10:30Z"));
+  const CronPlan plan = plan_cron_job(*cron, {}, WallTime(), at("2026-01-01T00:10:30Z"));
   CHECK_FALSE(plan.job.has_value());
   REQUIRE(plan.events.size() == 1);
   CHECK(plan.events[0].reason == std::string("InvalidSchedule"));

@@ -47,7 +47,7 @@ class World {
     JobTally pods(job(), {}, {});
     for (const auto& [name, pod] : pods_) pods.set(name, make_object<corev1::Pod>(pod));
     const auto stops = [&] { return !reliable && below(8) == 0; };
-    const JobPlan plan = plan_job(*job(), pods, now_);
+    const JobPlan plan = plan_job(*job(), pods, {}, now_);
     for (const PodPtr& pod : plan.uncounted) {
       if (stops()) return;
       release(*pod);
@@ -230,6 +230,18 @@ TEST_CASE("Job failures back off exponentially") {
   CHECK(failure_backoff(3) == 40s);
   CHECK(failure_backoff(7) == 10min);
   CHECK(failure_backoff(1'000'000) == 10min);
+}
+
+TEST_CASE("sidecars count for the end and the restarts of a pod, other init containers do not") {
+  const auto pod = parse_object<corev1::Pod>(R"(
+spec: {initContainers: [{name: i}, {name: s, restartPolicy: Always}]}
+status:
+  containerStatuses: [{name: c, state: {terminated: {finishedAt: "2026-01-01T00:00:01Z"}}}]
+  initContainerStatuses:
+  - {name: i, restartCount: 9}
+  - {name: s, restartCount: 2, state: {terminated: {finishedAt: "2026-01-01T00:00:07Z"}}})");
+  CHECK(format_time(finished_at(*pod)) == "2026-01-01T00:00:07Z");
+  CHECK(DeletionCandidate(pod).sidecar_restart_count == 2);
 }
 
 TEST_CASE("the first matching pod failure policy rule applies") {
