@@ -60,6 +60,7 @@ constexpr Field kFields[] = {
     {"maxPods",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        SKIFF_TRY(o.max_pods, integer_in_range(f, v, 0, 100'000));
+       if (o.max_pods == 0) o.max_pods = Options().max_pods;
        return {};
      }},
     {"clusterDNS",

@@ -72,7 +72,7 @@ class Kubelet::Impl {
         events_(env, client, "kubelet", options_.node_name),
         puller_(env, client, images, objects_, events_, options_),
         statuses_(env, client),
-        node_(env, client, runtime, images, options_),
+        node_(env, client, runtime, images, events_, options_),
         allocations_(node_.allocatable()),
         eviction_(env, options_, runtime, images, local_volumes_, node_, pressures_,
                   [this] { return workers(); }),
@@ -97,7 +97,8 @@ class Kubelet::Impl {
                  allocations_,
                  pressures_,
                  &devices_,
-                 &dra_},
+                 &dra_,
+                 [this] { return workers(); }},
         api_(
             env, client, options_, runtime, images, volumes_,
             [this](const std::string& ns, const std::string& name) { return find(ns, name); },
@@ -123,7 +124,9 @@ class Kubelet::Impl {
       const auto it = workers_.find(uid);
       if (it != workers_.end()) it->second->request_sync();
     });
-    node_.set_extras([this] { return NodeReporter::Extras{devices_.counts(), csi_.in_use()}; });
+    node_.set_extras([this] {
+      return NodeReporter::Extras{devices_.counts(), csi_.in_use(), devices_.is_first_start()};
+    });
   }
 
   Task<Result<void>> start(TaskGroup& group) {
@@ -188,37 +191,32 @@ class Kubelet::Impl {
     const Duration critical = configured ? options_.shutdown_grace_critical : kDefaultCriticalGrace;
     const Duration others = configured ? options_.shutdown_grace - critical : kDefaultGrace;
     // A terminated pod needs a control plane to replace it, and a bare pod would be lost.
-    const bool terminate = configured && !options_.autonomous;
+    context_.rejects_for_shutdown = configured && !options_.autonomous;
     log::info("kubelet", "node is shutting down; stopping pods");
     shutting_down_ = true;
+    node_.event("Normal", "Shutdown", "Shutdown manager detected shutdown event");
     node_.set_ready(false, "node is shutting down");
     worker_tasks_.spawn("node status", node_.report());
-    co_await shut_down_pods(false, others, terminate);
-    co_await shut_down_pods(true, critical, terminate);
+    co_await shut_down_pods(false, others);
+    co_await shut_down_pods(true, critical);
     co_await env_.clock->sleep_for(1s);  // allow final status updates
   }
 
  private:
-  Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
-    std::vector<std::shared_ptr<PodWorker>> ending;
+  Task<void> shut_down_pods(bool critical, Duration grace) {
+    constexpr const char* kMessage = "Pod was terminated in response to imminent node shutdown.";
+    PodWorkers ending;
     for (const auto& worker : workers()) {
       const bool is_critical = worker->pod()->spec().priority() >= kSystemCriticalPriority;
       if (is_critical != critical) continue;
-      if (terminate && worker->has_running_containers() && !is_static_uid(worker->pod()->uid())) {
-        worker->terminate("Terminated", "Pod was terminated in response to imminent node shutdown.",
-                          grace);
+      if (context_.rejects_for_shutdown && !is_static_uid(worker->pod()->uid())) {
+        worker->fail({"Terminated", kMessage, true}, grace);
       } else {
         worker->suspend(grace);
       }
       ending.push_back(worker);
     }
-    const TimePoint deadline = env_.clock->now() + grace;
-    const auto is_running = [](const std::shared_ptr<PodWorker>& w) {
-      return w->has_running_containers();
-    };
-    while (env_.clock->now() < deadline && std::any_of(ending.begin(), ending.end(), is_running)) {
-      co_await env_.clock->sleep_for(100ms);
-    }
+    co_await wait_released(env_.clock, std::move(ending), grace);
   }
 
   std::map<std::string, PluginWatcher::Handler> plugin_handlers() {
@@ -463,7 +461,8 @@ class Kubelet::Impl {
       finished_.erase(old->uid());
     }
     if (now && finished_.contains(now->uid())) return;
-    if (!now || stopping_ || (shutting_down_ && !workers_.contains(now->uid()))) return;
+    if (!now || stopping_) return;
+    if (shutting_down_ && !context_.rejects_for_shutdown && !workers_.contains(now->uid())) return;
     PodWorker& w = ensure_worker(now);
     const bool is_new = started_.insert(now->uid()).second;
     w.update(now);
@@ -505,8 +504,8 @@ class Kubelet::Impl {
     }
   }
 
-  std::vector<std::shared_ptr<PodWorker>> workers() const {
-    std::vector<std::shared_ptr<PodWorker>> out;
+  PodWorkers workers() const {
+    PodWorkers out;
     for (const auto& [uid, worker] : workers_) out.push_back(worker);
     return out;
   }

@@ -125,7 +125,8 @@ def test_reserved_resources_are_kept_from_pods(server):
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") - (64 << 20)
     pids = min(int(text_of(f"/proc/sys/kernel/{name}")) for name in ("pid_max", "threads-max")) - 20
     forks = "for i in $(busybox seq 30); do sleep 1000 & done; echo forked"
-    server.restart(*server.kubelet_config(kubeReserved={"memory": str(memory)}, systemReserved={"pid": str(pids)}))
+    reserved = {"kubeReserved": {"memory": str(memory)}, "systemReserved": {"pid": str(pids)}}
+    server.restart(*server.kubelet_config(evictionHard={}, **reserved))  # an eviction would come before the limit
     assert server.run_script(BUSYBOX, ALLOCATE).startswith("OOMKilled")
     assert "can't fork" in server.run_script(BUSYBOX, forks)
     server.restart(*server.kubelet_config())

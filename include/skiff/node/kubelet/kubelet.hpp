@@ -91,13 +91,14 @@ struct Options {
   std::map<std::string, std::string> reserved;
   std::int64_t log_max_bytes = 10 << 20;  // size at which a container log is rotated
   std::int64_t log_max_files = 5;
-  // Image garbage collection: above image_gc_high percent disk usage, unused images are removed
-  // until usage falls to image_gc_low.
+  // Image garbage collection: from image_gc_high percent disk usage, unused images are removed
+  // until usage falls to image_gc_low. 100 disables it.
   std::int64_t image_gc_high = 85;
   std::int64_t image_gc_low = 80;
   // Hard eviction thresholds, as KubeletConfiguration's evictionHard; "" disables them.
   std::string eviction_hard =
-      "memory.available<100Mi,nodefs.available<5%,nodefs.inodesFree<5%,pid.available<10%";
+      "memory.available<100Mi,nodefs.available<5%,nodefs.inodesFree<5%,imagefs.available<5%,"
+      "imagefs.inodesFree<5%,pid.available<10%";
   // Soft eviction thresholds, which must be exceeded for the signal's `eviction_soft_grace`. Pods
   // then get `eviction_max_grace` to terminate.
   std::string eviction_soft;

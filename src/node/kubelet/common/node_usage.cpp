@@ -69,7 +69,8 @@ NodeUsage read_node_usage() {
   const auto ticks = static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
   NodeUsage u = parse_node_usage(read_or_empty("/proc/stat"), read_or_empty("/proc/meminfo"),
                                  read_or_empty("/proc/loadavg"), ticks);
-  u.max_processes = number_at(read_or_empty("/proc/sys/kernel/pid_max"));
+  u.max_processes = std::min(number_at(read_or_empty("/proc/sys/kernel/pid_max")),
+                             number_at(read_or_empty("/proc/sys/kernel/threads-max")));
   return u;
 }
 

@@ -7,7 +7,6 @@
 #include "common/pod.hpp"
 #include "devices/checkpoint.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/grpc/message.hpp"
@@ -20,10 +19,18 @@ namespace fs = std::filesystem;
 // The messages of k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1.
 struct RegisterRequest {
   std::string version, endpoint, resource;
-  bool pre_start = false;
-  void proto_fields(grpc::Fields& f) {
-    f(1, version)(2, endpoint)(3, resource).message(4)(1, pre_start);
-  }
+  void proto_fields(grpc::Fields& f) { f(1, version)(2, endpoint)(3, resource); }
+};
+
+struct DevicePluginOptions {
+  bool pre_start = false, has_preference = false;
+  void proto_fields(grpc::Fields& f) { f(1, pre_start)(2, has_preference); }
+};
+
+struct PreferredAllocationRequest {
+  std::vector<std::string> available, must_include;
+  std::size_t size = 0;
+  void proto_fields(grpc::Fields& f) { f.message(1)(1, available)(2, must_include)(3, size); }
 };
 
 struct PluginMount : runtime::Mount {
@@ -48,15 +55,25 @@ using AllocateResponse = grpc::ListOf<std::string>;         // encoded Container
 
 constexpr const char* kVersion = "v1beta1";
 constexpr Duration kDevicePluginTimeout = 30s;
+constexpr Duration kDevicePluginStopGrace = 5min;  // until its devices leave the Node's capacity
 
-// Returns the container's extended resources: "example.com/gpu" -> 2.
-std::map<std::string, std::int64_t> extended_resources(corev1::Container container) {
+struct PluginResourceRecord {
+  std::string name;
+  void json_fields(api::JsonFields& f) { f("name", name); }
+};
+
+// Returns the container's extended resources that DRA does not provide: "example.com/gpu" -> 2.
+std::map<std::string, std::int64_t> extended_resources(corev1::Pod pod,
+                                                       corev1::Container container) {
   std::map<std::string, std::int64_t> out;
   for (const auto [key, value] : container.resources().limits()) {
     const std::string name(key);
-    if (name.find('/') == std::string::npos || name.starts_with("kubernetes.io/")) continue;
+    if (!is_extended_resource(name)) continue;
     const auto quantity = api::Quantity::parse(value.as_string());
     if (quantity && quantity->value() > 0) out[name] = quantity->value();
+  }
+  for (const auto mapping : pod.status().extended_resource_claim_status().request_mappings()) {
+    if (mapping.container_name() == container.name()) out.erase(mapping.resource_name());
   }
   return out;
 }
@@ -87,6 +104,11 @@ void DeviceManager::read_checkpoint() {
   allocations_ = read_checkpoint_entries<DeviceAllocation>(
       directory_ + "/kubelet_internal_checkpoint", "grants");
   for (DeviceAllocation& allocation : allocations_) allocation.complete = true;
+  // They have no devices until their plugins register again.
+  for (const auto& known :
+       read_checkpoint_entries<PluginResourceRecord>(directory_ + "/resources", "resources")) {
+    resources_.try_emplace(known.name);
+  }
 }
 
 void DeviceManager::write_checkpoint() const {
@@ -97,7 +119,7 @@ void DeviceManager::write_checkpoint() const {
 
 Result<void> DeviceManager::start() {
   std::error_code ec;
-  fs::create_directories(directory_, ec);
+  first_start_ = fs::create_directories(directory_, ec);
   read_checkpoint();
   for (fs::directory_iterator it(directory_, ec), end; !ec && it != end; it.increment(ec)) {
     std::error_code ignored;
@@ -146,19 +168,24 @@ DeviceManager::DeviceIds DeviceManager::allocatable() const {
 
 Task<Result<std::string>> DeviceManager::on_register(std::string request) {
   SKIFF_CO_TRY(const auto plugin, grpc::decode<RegisterRequest>(request));
-  const auto& [version, endpoint, name, pre_start] = plugin;
+  const auto& [version, endpoint, name] = plugin;
   if (version != kVersion) {
     co_return Error{Code::invalid, "requested API version \"" + version +
                                        "\" is not supported by kubelet. Supported version is " +
                                        kVersion};
   }
-  if (name.find('/') == std::string::npos || endpoint.empty() ||
-      endpoint.find('/') != std::string::npos) {
+  if (!is_extended_resource(name) || endpoint.empty() || endpoint.find('/') != std::string::npos) {
     co_return Error{Code::invalid, "the ResourceName \"" + name + "\" is invalid"};
   }
+  const std::string socket = directory_ + "/" + endpoint;
+  const auto reply = co_await grpc::call(
+      env_, socket, "/v1beta1.DevicePlugin/GetDevicePluginOptions", "", kDevicePluginTimeout);
+  const auto options = grpc::decode_response<DevicePluginOptions>(reply);
+  if (!options) co_return annotate(options.error(), "failed to get device plugin options");
   PluginResource& resource = resources_[name];
-  resource.socket = directory_ + "/" + endpoint;
-  resource.pre_start = pre_start;
+  resource.socket = socket;
+  resource.pre_start = options->pre_start;
+  resource.has_preference = options->has_preference;
   resource.registration = ++registrations_;
   log::info("kubelet", "device plugin registered", {{"resource", name}});
   tasks_.spawn("devices " + name, list_and_watch(name, resource.registration));
@@ -167,41 +194,71 @@ Task<Result<std::string>> DeviceManager::on_register(std::string request) {
 
 // The plugin sends its full device list on every change.
 Task<void> DeviceManager::list_and_watch(std::string name, std::uint64_t registration) {
-  const std::string socket = resources_.at(name).socket;
+  PluginResource& resource = resources_.at(name);
+  const std::string socket = resource.socket;
   auto stream = co_await grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
   while (stream) {
     const auto message = co_await (*stream)->next();
-    PluginResource& resource = resources_.at(name);
-    if (resource.registration != registration) co_return;
-    if (!message || !*message) break;
+    if (resource.registration != registration || !message || !*message) break;
     const auto devices = grpc::decode<ListAndWatchResponse>(**message);
     if (!devices) break;
     std::map<std::string, bool> listed;
     for (const auto& [id, health] : devices->value) listed[id] = health == "Healthy";
-    if (listed == resource.devices) continue;
-    resource.devices = std::move(listed);
-    if (changed_) changed_();
+    if (listed != resource.devices) set_devices(name, std::move(listed));
   }
+  if (resource.registration != registration) co_return;
   log::warn("kubelet", "device plugin disconnected; its devices are no longer allocatable",
             {{"resource", name}});
-  for (auto& [id, healthy] : resources_.at(name).devices) healthy = false;
+  for (auto& [id, healthy] : resource.devices) healthy = false;
+  if (changed_) changed_();
+  co_await env_.clock->sleep_for(kDevicePluginStopGrace);
+  if (resource.registration == registration) set_devices(name, {});
+}
+
+void DeviceManager::set_devices(const std::string& resource, std::map<std::string, bool> devices) {
+  resources_.at(resource).devices = std::move(devices);
+  std::vector<PluginResourceRecord> provided;
+  for (const auto& [name, known] : resources_) {
+    if (!known.devices.empty()) provided.push_back({name});
+  }
+  write_checkpoint_entries(directory_ + "/resources", "resources", provided);
   if (changed_) changed_();
 }
 
-std::vector<std::string> DeviceManager::available_devices(const std::string& resource,
-                                                          const std::string& uid) const {
-  std::set<std::string> in_use;
+// First those of the pod's init containers, which the scheduler counts only once, and then those
+// that the plugin prefers.
+Task<Result<std::vector<std::string>>> DeviceManager::choose_devices(std::string uid,
+                                                                     std::string resource,
+                                                                     std::size_t count) {
+  std::set<std::string> in_use, reusable;
   for (const DeviceAllocation& a : allocations_) {
-    const bool reusable = a.reusable && a.uid == uid;
-    if (a.resource == resource && !reusable) in_use.insert(a.ids.begin(), a.ids.end());
+    if (a.resource != resource) continue;
+    (a.reusable && a.uid == uid ? reusable : in_use).insert(a.ids.begin(), a.ids.end());
   }
-  std::vector<std::string> out;
-  const auto it = resources_.find(resource);
-  if (it == resources_.end()) return out;
-  for (const auto& [id, healthy] : it->second.devices) {
-    if (healthy && !in_use.contains(id)) out.push_back(id);
+  const PluginResource& plugin = resources_.at(resource);
+  PreferredAllocationRequest request{.size = count};
+  for (const auto& [id, healthy] : plugin.devices) {
+    if (!healthy || in_use.contains(id)) continue;
+    request.available.push_back(id);
+    if (reusable.contains(id)) request.must_include.push_back(id);
   }
-  return out;
+  std::vector<std::string> ids = request.available;
+  if (ids.size() < count)
+    co_return unavailable("requested number of devices unavailable for " + resource);
+  if (plugin.has_preference && request.must_include.size() < count) {
+    const auto reply =
+        co_await grpc::call(env_, plugin.socket, "/v1beta1.DevicePlugin/GetPreferredAllocation",
+                            grpc::encode(request), kDevicePluginTimeout);
+    const auto response = grpc::decode_response<grpc::Wrapper<ContainerRequest>>(reply);
+    if (!response) co_return annotate(response.error(), "GetPreferredAllocation failed");
+    const std::set<std::string> preferred(response->value.value.begin(),
+                                          response->value.value.end());
+    std::ranges::stable_partition(ids,
+                                  [&](const std::string& id) { return preferred.contains(id); });
+  }
+  std::ranges::stable_partition(ids, [&](const std::string& id) { return reusable.contains(id); });
+  ids.resize(count);
+  co_return ids;
 }
 
 DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
@@ -213,35 +270,18 @@ DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
   return nullptr;
 }
 
-std::optional<Rejection> DeviceManager::check_admission(corev1::Pod pod) const {
-  const std::string& uid = pod.uid();
-  for (const auto& [name, limit] : api::pod_limits(pod.json())) {
-    const std::int64_t count = limit.value();
-    // Extended resources added to the Node by hand have no devices to allocate.
-    const bool known = resources_.contains(name);
-    const auto available = static_cast<std::int64_t>(available_devices(name, uid).size());
-    if (!known || available >= count) continue;
-    return Rejection{"UnexpectedAdmissionError",
-                     fmt::format("Allocate failed due to requested number of devices unavailable "
-                                 "for {}. Requested: {}, Available: {}, which is unexpected",
-                                 name, count, available)};
-  }
-  return std::nullopt;
-}
-
 Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string container,
                                                     std::string resource, std::int64_t count) {
   const std::string uid = pod->uid();
   if (find(uid, container, resource) != nullptr) co_return Result<void>();
-  std::vector<std::string> ids = available_devices(resource, uid);
-  if (static_cast<std::int64_t>(ids.size()) < count) {
-    co_return Error{Code::unavailable, "requested number of devices unavailable for " + resource};
-  }
-  ids.resize(static_cast<std::size_t>(count));
+  Mutex::Lock lock = co_await choosing_.lock();
+  SKIFF_CO_TRY(const std::vector<std::string> ids,
+               co_await choose_devices(uid, resource, static_cast<std::size_t>(count)));
   const corev1::Container init = find_named(pod->spec().init_containers(), container);
   const bool reusable = init.is_set() && !api::is_sidecar(init);
   // Reserve the devices while the plugin is being called.
   allocations_.push_back({uid, container, resource, ids, "", false, reusable});
+  lock.reset();
   const grpc::Wrapper<ContainerRequest> request{{ids}};
   const std::string socket = resources_.at(resource).socket;
   const auto reply = co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
@@ -263,7 +303,7 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
 
 Task<Result<DeviceEdits>> DeviceManager::allocate(PodPtr pod, std::string container) {
   DeviceEdits out;
-  for (const auto& [resource, count] : extended_resources(find_container(*pod, container))) {
+  for (const auto& [resource, count] : extended_resources(*pod, find_container(*pod, container))) {
     // After a restart, earlier allocations are valid even before the plugin registers again.
     const bool allocated = find(pod->uid(), container, resource) != nullptr;
     if (!allocated && !resources_.contains(resource)) continue;

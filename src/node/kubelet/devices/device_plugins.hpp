@@ -6,20 +6,20 @@
 // specific devices, with the settings that the plugin returns for them.
 //
 //   ROOT/device-plugins/kubelet_internal_checkpoint    allocations, kept across restarts
+//   ROOT/device-plugins/resources                      the resources that plugins have provided
 #pragma once
 
 #include <functional>
 #include <map>
-#include <optional>
 #include <set>
 #include <string>
 
 #include "common/api_types.hpp"
 #include "devices/cdi.hpp"
 #include "skiff/api/record.hpp"
+#include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
-#include "spec/admission.hpp"
 
 namespace skiff::kubelet {
 
@@ -40,8 +40,8 @@ class DeviceManager {
   };
   std::map<std::string, Count> counts() const;  // by resource, "example.com/gpu"
 
-  // Returns a rejection if the pod's device requests cannot be met.
-  std::optional<Rejection> check_admission(corev1::Pod pod) const;
+  // Whether start() found no records, so that any extended resource may have been a plugin's.
+  bool is_first_start() const noexcept { return first_start_; }
   // Allocates devices to the container and returns their edits. A restarted container gets the same
   // devices.
   Task<Result<DeviceEdits>> allocate(PodPtr pod, std::string container);
@@ -59,6 +59,7 @@ class DeviceManager {
   struct PluginResource {
     std::string socket;
     bool pre_start = false;
+    bool has_preference = false;
     std::uint64_t registration = 0;       // a newer registration replaces an older one
     std::map<std::string, bool> devices;  // id -> healthy
   };
@@ -85,8 +86,9 @@ class DeviceManager {
   Task<void> list_and_watch(std::string name, std::uint64_t registration);
   Task<Result<void>> allocate_resource(PodPtr pod, std::string container, std::string resource,
                                        std::int64_t count);
-  std::vector<std::string> available_devices(const std::string& resource,
-                                             const std::string& uid) const;
+  Task<Result<std::vector<std::string>>> choose_devices(std::string uid, std::string resource,
+                                                        std::size_t count);
+  void set_devices(const std::string& resource, std::map<std::string, bool> devices);
   DeviceAllocation* find(const std::string& uid, const std::string& container,
                          const std::string& resource);
   void read_checkpoint();
@@ -99,6 +101,8 @@ class DeviceManager {
   std::map<std::string, PluginResource> resources_;
   std::vector<DeviceAllocation> allocations_;
   std::uint64_t registrations_ = 0;
+  bool first_start_ = false;
+  Mutex choosing_{env_.executor};  // until the chosen devices are reserved
   grpc::Server server_;
   TaskGroup tasks_;
 };

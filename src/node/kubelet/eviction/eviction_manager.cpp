@@ -8,7 +8,6 @@
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/node/runtime/image_origin.hpp"
 #include "spec/container_config.hpp"
-#include "spec/resources.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 
@@ -18,45 +17,38 @@ namespace {
 constexpr Duration kInterval = 10s;
 constexpr Duration kPressureTransitionPeriod = 5min;  // before a pressure condition clears
 constexpr Duration kEvictionTimeout = 30s;            // for an evicted pod to be gone
-constexpr Duration kImageMinimumGcAge = 2min;         // a recently used image may be needed again
+constexpr Duration kImageMinimumGcAge = 2min;         // a new image is about to be used
+constexpr Duration kImageCheckPeriod = 5min;
 constexpr Duration kScanTimeout = 5s;
 
 std::uint64_t used_percent(const DiskUsage& disk) {
   return disk.capacity == 0 ? 0 : 100 - disk.available * 100 / disk.capacity;
 }
 
-std::string empty_dirs_of(const Options& options, corev1::Pod pod) {
-  return volume_directory(options.root_dir, pod.uid(), VolumeType::empty_dir);
-}
-std::string pod_log_directory(const Options& options, corev1::Pod pod) {
-  return options.log_dir + "/" + log_directory_name(pod) + "/";
-}
-std::string directory_of(const Options& options, corev1::Pod pod) {
-  return options.root_dir + "/pods/" + pod.uid();
-}
-
-// The files in the pod's directory that are mounted into its containers, other than volumes.
-std::uint64_t pod_file_bytes(const std::string& directory) {
-  return sys::file_usage(directory + "/etc-hosts") +
-         sys::tree_usage(directory + "/containers").bytes;
-}
-
-PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& directory,
-                                    const std::string& volumes, const std::string& logs) {
+PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir,
+                                    const std::string& log_dir) {
+  const std::string directory = root_dir + "/pods/" + pod.uid();
+  const std::string volumes = volume_directory(root_dir, pod.uid(), VolumeType::empty_dir);
+  const std::string logs = log_dir + "/" + log_directory_name(pod) + "/";
   PodStorageUsage usage;
+  const auto scan = [&](const std::string& path) {
+    const sys::TreeUsage tree = sys::tree_usage(path);
+    usage.inodes += tree.files;
+    return tree.bytes;
+  };
   const auto spec = pod.spec();
   for (const corev1::Volume volume : spec.volumes()) {
     const std::string path = volumes + volume.name();
     // What is mounted there is not on this disk: memory, or a container's own file system.
     if (!volume.has_empty_dir() || is_mounted(path)) continue;
-    usage.volumes[volume.name()] = sys::tree_usage(path).bytes;
+    usage.volumes[volume.name()] = scan(path);
   }
   for (const auto containers : api::container_lists(spec)) {
     for (const corev1::Container container : containers) {
-      usage.containers[container.name()] = sys::tree_usage(logs + container.name()).bytes;
+      usage.containers[container.name()] = scan(logs + container.name());
     }
   }
-  usage.pod_files = pod_file_bytes(directory);
+  usage.pod_files = sys::file_usage(directory + "/etc-hosts") + scan(directory + "/containers");
   return usage;
 }
 
@@ -77,60 +69,108 @@ EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runti
 Result<void> EvictionManager::load_thresholds() {
   SKIFF_TRY(hard_, parse_thresholds(options_.eviction_hard));
   SKIFF_TRY(soft_, parse_thresholds(options_.eviction_soft));
+  const auto of_node = std::ranges::find(hard_, "memory.available", &Threshold::signal);
+  if (of_node != hard_.end()) {
+    hard_.push_back(
+        {"allocatableMemory.available", of_node->text, of_node->fraction, of_node->quantity});
+  }
   return {};
 }
 
 Task<void> EvictionManager::run() {
   for (;;) {
-    co_await synchronize();
-    co_await env_.clock->sleep_for(kInterval);
+    const bool again = co_await synchronize();
+    if (!again) co_await env_.clock->sleep_for(kInterval);
   }
 }
 
 Task<Signals> EvictionManager::read_signals() {
-  co_return co_await env_.blocking->run(
+  Signals signals = co_await env_.blocking->run(
       [root = options_.root_dir, images = runtime_.info().image_directory] {
         return measure_signals(root, images);
       });
+  if (pods_memory_limit_ <= 0) co_return signals;
+  signals.pods_memory_limit = static_cast<std::uint64_t>(pods_memory_limit_);
+  const PodWorkers workers = workers_();
+  for (const auto& worker : workers) {
+    const Result<runtime::Usage> usage = co_await runtime_.sandbox_stats(worker->sandbox());
+    if (usage) signals.pods_memory_used += usage->memory_working_set;
+  }
+  co_return signals;
 }
 
-Task<void> EvictionManager::synchronize() {
-  record_used_images();
+std::vector<ThresholdBreach> EvictionManager::all_breaches(const Signals& signals) const {
+  std::vector<ThresholdBreach> out = thresholds_met(hard_, signals);
+  for (const ThresholdBreach& soft : thresholds_met(soft_, signals)) out.push_back(soft);
+  return out;
+}
+
+Task<Signals> EvictionManager::collect_garbage() {
   Signals signals = co_await read_signals();
   const auto over_high_threshold = [&] {
-    return used_percent(signals.image_disk()) > static_cast<std::uint64_t>(options_.image_gc_high);
+    return options_.image_gc_high < 100 &&
+           std::cmp_greater_equal(used_percent(signals.image_disk()), options_.image_gc_high);
   };
   // Deleted volumes are kept only for undo, so they are purged before anything else.
-  const auto low_on_disk = [&] {
-    const auto is_pod_disk_breach = [](const ThresholdBreach& b) { return b.on_pod_disk; };
-    return (over_high_threshold() && !signals.separate_image_disk) ||
-           std::ranges::any_of(thresholds_met(hard_, signals), is_pod_disk_breach) ||
-           std::ranges::any_of(thresholds_met(soft_, signals), is_pod_disk_breach);
-  };
-  while (low_on_disk()) {
+  while ((over_high_threshold() && !signals.separate_image_disk) ||
+         std::ranges::any_of(all_breaches(signals), &ThresholdBreach::on_pod_disk)) {
     const bool purged = co_await local_volumes_.purge_oldest();
     if (!purged) break;
     signals = co_await read_signals();
   }
-  if (over_high_threshold()) {
-    if (runtime::ImageStore* store = images_.store()) co_await store->remove_compressed();
-    signals = co_await read_signals();
-    if (over_high_threshold()) co_await garbage_collect_images(signals.image_disk());
+  if (over_high_threshold() && images_.store() != nullptr) {
+    co_await images_.store()->remove_compressed();
     signals = co_await read_signals();
   }
-  const std::vector<ThresholdBreach> hard = thresholds_met(hard_, signals);
-  const std::vector<ThresholdBreach> soft = thresholds_met(soft_, signals);
-  std::vector<ThresholdBreach> all = hard;
-  all.insert(all.end(), soft.begin(), soft.end());
+  if (env_.clock->now() < next_image_check_) co_return signals;
+  next_image_check_ = env_.clock->now() + kImageCheckPeriod;
+  const DiskUsage disk = signals.image_disk();
+  const std::uint64_t target =
+      disk.capacity / 100 * static_cast<std::uint64_t>(100 - options_.image_gc_low);
+  const std::uint64_t wanted =
+      over_high_threshold() ? target - std::min(target, disk.available) : 0;
+  const std::uint64_t freed = co_await free_images(wanted);
+  if (freed < wanted) {
+    node_.event("Warning", "FreeDiskSpaceFailed",
+                fmt::format("The image filesystem is {}% full, and removing unused images freed "
+                            "only {} of {} bytes",
+                            used_percent(disk), freed, wanted));
+  }
+  co_return co_await read_signals();
+}
+
+Task<bool> EvictionManager::synchronize() {
+  const Signals signals = co_await collect_garbage();
+  const std::vector<ThresholdBreach> all = all_breaches(signals);
   co_await report_conditions(all);
-  const std::vector<ThresholdBreach> due = past_grace_period(soft);
-  // Evict one pod and wait until its resources are reclaimed before choosing the next.
-  if (!hard.empty()) {
-    co_await evict_one(hard.front(), Duration(0));
-  } else if (!due.empty()) {
-    co_await evict_one(due.front(), options_.eviction_max_grace);
+  std::vector<std::pair<ThresholdBreach, Duration>> due;  // with the grace period of pods
+  for (const ThresholdBreach& hard : thresholds_met(hard_, signals)) due.emplace_back(hard, 0s);
+  for (const ThresholdBreach& soft : past_grace_period(thresholds_met(soft_, signals))) {
+    due.emplace_back(soft, options_.eviction_max_grace);
   }
-  co_await enforce_storage_limits();
+  // A pod that exceeds its own limit may be the cause of the pressure.
+  const bool over_limit = co_await enforce_storage_limits();
+  if (over_limit || due.empty()) co_return false;
+  const auto [breach, grace] = *std::ranges::min_element(
+      due, {}, [](const auto& one) { return one.first.resource != "memory"; });
+  node_.event("Warning", "EvictionThresholdMet", "Attempting to reclaim " + breach.resource);
+  if (breach.on_image_disk) {
+    const bool relieved = co_await reclaim_disk();
+    if (relieved) co_return false;
+  }
+  const bool evicted = co_await evict_one(breach, grace);
+  // File systems and CRI runtimes may free the space only some time after a removal.
+  co_return evicted && !breach.on_pod_disk && !breach.on_image_disk;
+}
+
+Task<bool> EvictionManager::reclaim_disk() {
+  const PodWorkers workers = workers_();
+  for (const auto& worker : workers) worker->discard_containers();
+  co_await wait_released(env_.clock, workers, kEvictionTimeout);
+  if (runtime::ImageStore* store = images_.store()) co_await store->remove_compressed();
+  co_await free_images(UINT64_MAX);
+  const Signals signals = co_await read_signals();
+  co_return all_breaches(signals).empty();
 }
 
 std::vector<ThresholdBreach> EvictionManager::past_grace_period(
@@ -151,37 +191,29 @@ std::vector<ThresholdBreach> EvictionManager::past_grace_period(
   return out;
 }
 
-Task<void> EvictionManager::enforce_storage_limits() {
-  const auto workers = workers_();
+Task<bool> EvictionManager::enforce_storage_limits() {
+  const PodWorkers workers = workers_();
+  bool evicted = false;
   for (const auto& worker : workers) {
     const PodPtr pod = worker->pod();
-    if (!worker->has_running_containers() || !has_storage_limits(*pod)) continue;
-    if (is_static_uid(pod->uid()) || pod->spec().priority() >= kSystemCriticalPriority) continue;
-    auto measure = [pod, volumes = empty_dirs_of(options_, *pod),
-                    logs = pod_log_directory(options_, *pod),
-                    directory = directory_of(options_, *pod)]() -> Result<PodStorageUsage> {
-      return measure_pod_storage(*pod, directory, volumes, logs);
-    };
+    if (!worker->active() || is_critical_pod(*pod) || !has_storage_limits(*pod)) continue;
     // A scan that takes longer is used by the next check.
-    const Result<PodStorageUsage> measured =
-        co_await calls_.run("limits " + pod->uid(), kScanTimeout, std::move(measure));
-    PodStorageUsage usage = measured ? *measured : PodStorageUsage();
-    const std::string sandbox = worker->sandbox();
-    const Result<runtime::SandboxDiskUsage> in_runtime = co_await runtime_.disk_usage(sandbox);
-    if (in_runtime) {
-      for (const auto& [name, bytes] : in_runtime->containers) usage.containers[name] += bytes;
-      usage.pod_files += in_runtime->shared_files;
-    }
-    std::string reason = storage_eviction_message(*pod, usage);
-    if (!reason.empty()) worker->evict_for_limit(std::move(reason));
+    PodStorageUsage usage = co_await directory_usage(pod, kScanTimeout);
+    co_await add_writable_layers(worker->sandbox(), &usage);
+    std::string message = storage_eviction_message(*pod, usage);
+    if (message.empty()) continue;
+    // The pod's own fault is not a disruption.
+    worker->fail({"Evicted", std::move(message), false}, 0s);
+    evicted = true;
   }
+  co_return evicted;
 }
 
 Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>& found) {
   const TimePoint now = env_.clock->now();
   for (const ThresholdBreach& s : found) under_pressure_[s.condition] = now;
   std::erase_if(under_pressure_,
-                [&](const auto& c) { return now - c.second > kPressureTransitionPeriod; });
+                [&](const auto& c) { return now - c.second >= kPressureTransitionPeriod; });
   PressureSet conditions;
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
   if (conditions == pressures_) co_return;
@@ -190,110 +222,106 @@ Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>
 }
 
 // Measures a pod's disk usage outside its containers' writable layers.
-Task<sys::TreeUsage> EvictionManager::directory_usage(PodPtr pod) {
-  auto measure = [volumes = empty_dirs_of(options_, *pod), logs = pod_log_directory(options_, *pod),
-                  directory = directory_of(options_, *pod)]() -> Result<sys::TreeUsage> {
-    const sys::TreeUsage a = sys::tree_usage(volumes);
-    const sys::TreeUsage b = sys::tree_usage(logs);
-    return sys::TreeUsage{a.bytes + b.bytes + pod_file_bytes(directory), a.files + b.files};
+Task<PodStorageUsage> EvictionManager::directory_usage(PodPtr pod, Duration timeout) {
+  auto measure = [pod, root = options_.root_dir,
+                  logs = options_.log_dir]() -> Result<PodStorageUsage> {
+    return measure_pod_storage(*pod, root, logs);
   };
-  // No limit: the largest pod must not be overlooked, and the scan enters no other file system.
-  const Result<sys::TreeUsage> usage =
-      co_await calls_.run("usage " + pod->uid(), IsolatedCalls::kNoLimit, std::move(measure));
-  co_return usage ? *usage : sys::TreeUsage();
+  const Result<PodStorageUsage> usage =
+      co_await calls_.run("usage " + pod->uid(), timeout, std::move(measure));
+  co_return usage ? *usage : PodStorageUsage();
 }
 
+Task<void> EvictionManager::add_writable_layers(std::string sandbox, PodStorageUsage* usage) {
+  if (sandbox.empty()) co_return;
+  const Result<runtime::SandboxDiskUsage> in_runtime = co_await runtime_.disk_usage(sandbox);
+  if (!in_runtime) co_return;
+  usage->pod_files += in_runtime->shared_files;
+  for (const auto& [name, layer] : in_runtime->containers) {
+    usage->containers[name] += layer;
+    usage->inodes += layer / 4096;  // they are not counted there, so estimate one per block
+  }
+}
+
+Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> worker,
+                                                   ThresholdBreach breach) {
+  Candidate out{worker->pod()};
+  if (!breach.on_pod_disk && !breach.on_image_disk) {
+    // The pod's cgroup also has what ended containers have left in memory-backed volumes.
+    const Result<runtime::Usage> stats = co_await runtime_.sandbox_stats(worker->sandbox());
+    if (stats) out.usage = breach.resource == "pids" ? stats->processes : stats->memory_working_set;
+    co_return out;
+  }
+  PodStorageUsage usage;
+  // No limit: the largest pod must not be overlooked, and the scan enters no other file system.
+  if (breach.on_pod_disk) usage = co_await directory_usage(out.pod, IsolatedCalls::kNoLimit);
+  if (breach.on_image_disk) co_await add_writable_layers(worker->sandbox(), &usage);
+  if (breach.resource == "inodes") co_return Candidate{out.pod, usage.inodes};
+  out.usage = usage.pod_files;
+  for (const auto& [name, used] : usage.volumes) out.usage += used;
+  for (const auto& [name, used] : usage.containers) out.usage += used;
+  out.containers = std::move(usage.containers);
+  co_return out;
+}
+
+// Waits until the pod's resources are reclaimed, so that the next measurement shows the effect.
 Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
-  const bool memory = breach.resource == "memory";
-  const auto usages = co_await runtime_.container_stats("");
-  const auto workers = workers_();
+  PodWorkers workers = workers_();
+  std::erase_if(workers, [](const auto& w) { return !w->active() || is_critical_pod(*w->pod()); });
+  if (workers.empty()) co_return false;
   std::vector<Candidate> candidates;
-  for (const auto& worker : workers) {
-    const PodPtr pod = worker->pod();
-    if (!worker->has_running_containers() || pod->spec().priority() >= kSystemCriticalPriority)
-      continue;
-    if (is_static_uid(pod->uid())) continue;  // nothing would replace it
-    Candidate c;
-    c.uid = pod->uid();
-    c.priority = pod->spec().priority();
-    if (memory) c.request = static_cast<std::uint64_t>(requests_of(*pod).memory_bytes);
-    for (const runtime::ContainerUsage& u :
-         usages ? *usages : std::vector<runtime::ContainerUsage>()) {
-      if (u.sandbox_id != worker->sandbox()) continue;
-      if (memory) c.usage += u.usage.memory_working_set;
-      if (breach.resource == "pids") c.usage += u.usage.processes;
+  for (const auto& worker : workers)
+    candidates.push_back(co_await measure_candidate(worker, breach));
+  const std::size_t index = choose_pod_to_evict(candidates, breach.resource);
+  const std::shared_ptr<PodWorker> chosen = workers[index];
+  if (breach.resource == "memory" && chosen->has_running_containers()) {
+    if (const auto stats = co_await runtime_.container_stats(chosen->sandbox())) {
+      for (const auto& c : *stats)
+        candidates[index].containers[c.name] = c.usage.memory_working_set;
     }
-    if (breach.on_pod_disk) {
-      const sys::TreeUsage directories = co_await directory_usage(pod);
-      c.usage += breach.resource == "inodes" ? directories.files : directories.bytes;
-    }
-    if (breach.on_image_disk) {
-      const std::string sandbox = worker->sandbox();
-      const Result<runtime::SandboxDiskUsage> in_runtime = co_await runtime_.disk_usage(sandbox);
-      if (in_runtime) {
-        std::uint64_t bytes = in_runtime->shared_files;
-        for (const auto& [name, layer] : in_runtime->containers) bytes += layer;
-        // Inodes are not counted there, so estimate one inode per block.
-        c.usage += breach.resource == "inodes" ? bytes / 4096 : bytes;
-      }
-    }
-    candidates.push_back(std::move(c));
   }
-  const std::size_t chosen = choose_pod_to_evict(candidates);
-  if (chosen == candidates.size()) co_return false;
-  const Candidate& pod = candidates[chosen];
-  std::string message =
-      fmt::format("The node was low on resource: {}. Threshold quantity: {}, available: {}. ",
-                  breach.resource, breach.threshold, breach.available);
-  if (pod.usage > pod.request) {
-    message += fmt::format("It was using {}, request is {}. ", pod.usage, pod.request);
-  }
-  for (const auto& worker : workers) {
-    if (worker->pod()->uid() != pod.uid) continue;
-    count_eviction(env_, breach.signal);
-    worker->evict(message, grace);
-    const TimePoint deadline = env_.clock->now() + grace + kEvictionTimeout;
-    while (worker->has_running_containers() && env_.clock->now() < deadline)
-      co_await env_.clock->sleep_for(1s);
-  }
+  count_eviction(env_, breach.signal);
+  chosen->evict(pressure_eviction_message(breach, candidates[index]), grace);
+  co_await wait_released(env_.clock, PodWorkers(1, chosen), grace + kEvictionTimeout);
+  co_await env_.clock->sleep_for(1s);  // the kernel's counters lag
   co_return true;
 }
 
-void EvictionManager::record_used_images() {
-  const TimePoint now = env_.clock->now();
-  for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
-    image_last_used_[c.config.image_id] = now;
-    for (const std::string& id : c.config.volume_images) image_last_used_[id] = now;
-  }
-}
-
-Task<void> EvictionManager::garbage_collect_images(DiskUsage disk) {
+Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted) {
+  std::uint64_t freed = 0;
   const auto images = co_await images_.list();
-  if (!images) co_return;
+  if (!images) co_return freed;
   const TimePoint now = env_.clock->now();
+  std::set<std::string> in_use;
+  for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
+    in_use.insert(c.config.image_id);
+    in_use.insert(c.config.volume_images.begin(), c.config.volume_images.end());
+  }
   // Containers on the other nodes of a local cluster may use this node's imported images.
   const bool shares_imports = options_.node_labels.contains(wellknown::kLocalCluster);
-  std::multimap<TimePoint, runtime::Image> unused;  // oldest use first
+  const auto known = std::exchange(image_records_, {});
+  std::multimap<std::pair<TimePoint, TimePoint>, runtime::Image> unused;
   for (const runtime::Image& image : *images) {
+    ImageRecord& record = image_records_[image.id];
+    record = known.contains(image.id) ? known.at(image.id) : ImageRecord{now};
+    if (in_use.contains(image.id)) record.last_used = now;
+    if (record.last_used == now || now - record.first_seen < kImageMinimumGcAge) continue;
     // Keep imported images, which cannot be pulled again, for as long as they have a name.
     if (image.pinned || !(runtime::is_pulled(image) || (image.replaced && !shares_imports)))
       continue;
-    const auto [last, inserted] = image_last_used_.try_emplace(image.id, now);
-    if (now - last->second >= kImageMinimumGcAge) unused.emplace(last->second, image);
+    unused.emplace(std::pair(record.last_used, record.first_seen), image);
   }
-  const std::uint64_t target =
-      disk.capacity / 100 * static_cast<std::uint64_t>(100 - options_.image_gc_low);
-  std::uint64_t available = disk.available;
   for (const auto& [when, image] : unused) {
-    if (available >= target) break;
+    if (freed >= wanted) break;
     const std::string id = image.id;
     const Result<void> removed = co_await images_.remove(id);
     if (!removed) continue;  // the image is in use again
-    image_last_used_.erase(id);
-    available += image.size;
+    image_records_.erase(id);
+    freed += image.size;
     log::info("kubelet", "removed image to free disk space",
               {{"image", image.tags.empty() ? id : image.tags.front()}, {"bytes", image.size}});
   }
+  co_return freed;
 }
 
 }  // namespace skiff::kubelet

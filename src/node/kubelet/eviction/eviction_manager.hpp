@@ -18,7 +18,7 @@ namespace skiff::kubelet {
 
 class EvictionManager {
  public:
-  using Workers = std::function<std::vector<std::shared_ptr<PodWorker>>()>;
+  using Workers = std::function<PodWorkers()>;
   // All references outlive this.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
                   runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
@@ -31,17 +31,25 @@ class EvictionManager {
 
  private:
   Task<Signals> read_signals();
-  Task<void> synchronize();
+  // Returns whether the next check should follow at once.
+  Task<bool> synchronize();
+  // Frees what the thresholds of image garbage collection ask for. Returns the signals afterwards.
+  Task<Signals> collect_garbage();
+  // Removes the containers of ended pods and all unused images. Returns whether that was enough.
+  Task<bool> reclaim_disk();
+  std::vector<ThresholdBreach> all_breaches(const Signals& signals) const;
   Task<void> report_conditions(const std::vector<ThresholdBreach>& found);
   Task<bool> evict_one(ThresholdBreach breach, Duration grace);
-  Task<sys::TreeUsage> directory_usage(PodPtr pod);
+  Task<Candidate> measure_candidate(std::shared_ptr<PodWorker> worker, ThresholdBreach breach);
+  Task<PodStorageUsage> directory_usage(PodPtr pod, Duration timeout);
+  Task<void> add_writable_layers(std::string sandbox, PodStorageUsage* usage);
   // Returns the soft thresholds whose grace period has expired. Records when each was first met.
   std::vector<ThresholdBreach> past_grace_period(const std::vector<ThresholdBreach>& soft);
-  // Evicts pods that exceed their storage limits.
-  Task<void> enforce_storage_limits();
-  // Removes images, least recently used first, until disk usage falls to Options::image_gc_low.
-  Task<void> garbage_collect_images(DiskUsage disk);
-  void record_used_images();
+  // Evicts pods that exceed their storage limits. Returns whether there were any.
+  Task<bool> enforce_storage_limits();
+  // Notes new images, and removes unused ones, least recently used first, until `wanted` bytes are
+  // freed. Returns how many were.
+  Task<std::uint64_t> free_images(std::uint64_t wanted);
 
   Env env_;
   const Options& options_;
@@ -53,9 +61,15 @@ class EvictionManager {
   Workers workers_;
   std::vector<Threshold> hard_;
   std::vector<Threshold> soft_;
-  std::map<std::string, TimePoint> soft_met_since_;   // soft thresholds by signal: since when
-  std::map<std::string, TimePoint> under_pressure_;   // condition -> last seen
-  std::map<std::string, TimePoint> image_last_used_;  // image id -> last seen in use
+  std::map<std::string, TimePoint> soft_met_since_;  // soft thresholds by signal: since when
+  std::map<std::string, TimePoint> under_pressure_;  // condition -> last seen
+  struct ImageRecord {
+    TimePoint first_seen;
+    TimePoint last_used = TimePoint::min();
+  };
+  std::map<std::string, ImageRecord> image_records_;  // by ID
+  TimePoint next_image_check_ = TimePoint::min();
+  const std::int64_t pods_memory_limit_ = limits_of_all_pods(options_).memory_limit_bytes;
   IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 

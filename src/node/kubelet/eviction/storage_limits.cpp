@@ -18,12 +18,10 @@ std::uint64_t limit_of_volume(corev1::Volume volume) {
 }
 
 // The pod's ephemeral-storage limit. As upstream, a container without a limit counts as zero.
-std::uint64_t limit_of_pod(corev1::Pod pod) {
+std::optional<api::Quantity> limit_of_pod(corev1::Pod pod) {
   const api::ResourceList limits = api::pod_limits(pod.json());
   const auto it = limits.find("ephemeral-storage");
-  return it == limits.end() || it->second.negative()
-             ? 0
-             : static_cast<std::uint64_t>(it->second.value());
+  return it == limits.end() ? std::nullopt : std::optional(it->second);
 }
 
 std::uint64_t used_by(const std::map<std::string, std::uint64_t>& usage, const std::string& name) {
@@ -35,7 +33,7 @@ std::uint64_t used_by(const std::map<std::string, std::uint64_t>& usage, const s
 
 bool has_storage_limits(corev1::Pod pod) {
   const auto is_limited = [](corev1::Volume volume) { return limit_of_volume(volume) > 0; };
-  return pod.spec().volumes().find_if(is_limited).is_set() || limit_of_pod(pod) > 0;
+  return pod.spec().volumes().find_if(is_limited).is_set() || limit_of_pod(pod).has_value();
 }
 
 std::string storage_eviction_message(corev1::Pod pod, const PodStorageUsage& usage) {
@@ -48,6 +46,11 @@ std::string storage_eviction_message(corev1::Pod pod, const PodStorageUsage& usa
              volume.empty_dir().size_limit().as_string() + "\". ";
     }
   }
+  for (const auto& [name, used] : usage.containers) total += used;
+  if (const auto limit = limit_of_pod(pod); limit && std::cmp_greater(total, limit->value())) {
+    return "Pod ephemeral local storage usage exceeds the total limit of containers " +
+           limit->to_string() + ". ";
+  }
   for (const corev1::Container container : pod.spec().containers()) {
     const api::Value& quantity = container.resources().limits()["ephemeral-storage"];
     const std::uint64_t limit = quantity_bytes(quantity);
@@ -56,11 +59,7 @@ std::string storage_eviction_message(corev1::Pod pod, const PodStorageUsage& usa
              quantity.as_string() + "\". ";
     }
   }
-  for (const auto& [name, used] : usage.containers) total += used;
-  const std::uint64_t limit = limit_of_pod(pod);
-  if (limit == 0 || total <= limit) return "";
-  return "Pod ephemeral local storage usage exceeds the total limit of containers " +
-         api::Quantity::of(static_cast<std::int64_t>(limit)).to_string() + ". ";
+  return "";
 }
 
 }  // namespace skiff::kubelet

@@ -13,6 +13,7 @@ struct PodStorageUsage {
   std::map<std::string, std::uint64_t> volumes;     // emptyDirs on disk, bytes by volume
   std::map<std::string, std::uint64_t> containers;  // writable layers and logs, bytes by container
   std::uint64_t pod_files = 0;  // termination messages, and the files that are mounted in /etc
+  std::uint64_t inodes = 0;
 };
 
 bool has_storage_limits(corev1::Pod pod);

@@ -9,6 +9,7 @@
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/editors/coordination.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
@@ -28,8 +29,7 @@ using StatusEditor = api::Editor<corev1::NodeStatus>;
 
 constexpr Duration kLeaseInterval = 10s;
 constexpr int kLeaseSeconds = 40;
-constexpr Duration kStatusInterval = 5min;
-constexpr std::size_t kMaxImages = 50;  // as many as upstream reports
+constexpr std::size_t kMaxImages = 50, kMaxImageNames = 5;  // as many as upstream reports
 
 std::string first_line(const char* path) {
   const Result<std::string> text = files::read(path);
@@ -56,27 +56,30 @@ std::string go_architecture(const std::string& machine) {
   return machine;
 }
 
-std::string in_kibibytes(std::int64_t bytes) { return fmt::format("{}Ki", bytes / 1024); }
-
-// Returns `capacity` minus reservations and the eviction threshold.
-std::string allocatable_of(const std::string& capacity, const Options& options,
-                           const std::string& resource) {
-  auto remaining = *Quantity::parse(capacity);
-  const auto reserved = options.reserved.find(resource);
-  if (reserved != options.reserved.end())
-    remaining = remaining - *Quantity::parse(reserved->second);
+// Returns `capacity` minus reservations and the hard eviction threshold.
+Quantity allocatable_of(Quantity capacity, const Options& options, const std::string& resource) {
+  Quantity remaining = capacity;
+  if (options.reserved.contains(resource))
+    remaining -= *Quantity::parse(options.reserved.at(resource));
   const auto thresholds = parse_thresholds(options.eviction_hard);
   for (const Threshold& t : thresholds ? *thresholds : std::vector<Threshold>()) {
-    if (resource != "memory" || t.signal != "memory.available" || t.fraction > 0) continue;
-    remaining = remaining - *Quantity::parse(fmt::to_string(t.quantity));
+    if ((resource == "memory" && t.signal == "memory.available") ||
+        (resource == "ephemeral-storage" && t.signal == "nodefs.available")) {
+      remaining -= Quantity::of(static_cast<std::int64_t>(t.minimum(capacity.value())));
+    }
   }
-  if (remaining.negative()) return "0";
-  return resource == "memory" ? in_kibibytes(remaining.value()) : remaining.to_string();
+  return remaining;
 }
 
-// Happens after a suspend or network partition. Pods are evicted unless the status is updated.
-bool is_marked_unknown(corev1::Node node) {
-  return api::find_condition(node.status(), "Ready").status() == "Unknown";
+Document<corev1::NodeStatus> without_heartbeats(corev1::NodeStatus status) {
+  Document<corev1::NodeStatus> out(status);
+  for (const auto& condition : out.edit().conditions().items())
+    condition.clear_last_heartbeat_time();
+  return out;
+}
+
+std::size_t node_status_hash(corev1::NodeStatus status) {
+  return std::hash<std::string>()(api::to_json(without_heartbeats(status).json()));
 }
 
 // An agent's release follows the cluster's, also after the kubelet has started.
@@ -108,6 +111,7 @@ MachineInfo read_machine(const std::string& data_dir) {
   if (::statvfs(data_dir.c_str(), &fs) == 0) {
     m.disk_bytes = static_cast<std::int64_t>(fs.f_blocks) * static_cast<std::int64_t>(fs.f_frsize);
   }
+  m.swap_bytes = static_cast<std::int64_t>(read_node_usage().swap_total);
   m.machine_id = first_line("/etc/machine-id");
   m.boot_id = first_line("/proc/sys/kernel/random/boot_id");
   m.system_uuid = first_line("/sys/class/dmi/id/product_uuid");
@@ -128,42 +132,61 @@ runtime::Resources limits_of_all_pods(const Options& options) {
     const std::int64_t remaining = capacity - Quantity::parse(options.reserved.at(name))->value();
     return remaining > 0 ? remaining : -1;
   };
-  const auto sysctl = [](const char* path) {
-    return parse_integer<std::int64_t>(first_line(path)).value_or(0);
-  };
   runtime::Resources out;
   out.memory_limit_bytes = limit("memory", read_machine(options.root_dir).memory_bytes);
-  out.pids_limit = limit(
-      "pid", std::min(sysctl("/proc/sys/kernel/pid_max"), sysctl("/proc/sys/kernel/threads-max")));
+  out.pids_limit = limit("pid", static_cast<std::int64_t>(read_node_usage().max_processes));
   return out;
 }
 
 NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
-                           runtime::ImageService& images, const Options& options)
+                           runtime::ImageService& images, client::EventRecorder& events,
+                           const Options& options)
     : env_(env),
       nodes_(client),
       leases_(client),
       runtime_(runtime),
       images_(images),
+      events_(events),
       options_(options),
       machine_(read_machine(options.root_dir)) {
   capacity_ = {{"cpu", fmt::to_string(machine_.cpus)},
-               {"memory", in_kibibytes(machine_.memory_bytes)},
-               {"ephemeral-storage", in_kibibytes(machine_.disk_bytes)},
+               {"memory", binary_quantity(machine_.memory_bytes)},
+               {"ephemeral-storage", binary_quantity(machine_.disk_bytes)},
                {"pods", fmt::to_string(options.max_pods)}};
   for (const auto& [name, amount] : options.capacity) capacity_[name] = amount;
-  // Reserve 10% of the disk, as upstream.
-  const std::string disk = fmt::to_string(machine_.disk_bytes / 10 * 9);
-  allocatable_ = {{"cpu", allocatable_of(capacity_["cpu"], options, "cpu")},
-                  {"ephemeral-storage", allocatable_of(disk, options, "ephemeral-storage")},
-                  {"pods", fmt::to_string(options.max_pods)}};
-  std::int64_t without_huge_pages = Quantity::parse(capacity_["memory"])->value();
-  for (const auto& [page, bytes] : sys::huge_pages(sys::real_system())) {
-    const std::string name = "hugepages-" + api::Quantity::parse(in_kibibytes(page))->to_string();
-    capacity_[name] = allocatable_[name] = api::Quantity::parse(in_kibibytes(bytes))->to_string();
-    without_huge_pages -= bytes;
+  Quantity huge_pages;
+  for (const auto& [page, total] : sys::huge_pages(sys::real_system())) {
+    capacity_["hugepages-" + binary_quantity(page)] = binary_quantity(total);
+    huge_pages += Quantity::of(total);
   }
-  allocatable_["memory"] = allocatable_of(in_kibibytes(without_huge_pages), options, "memory");
+  for (const auto& [name, amount] : capacity_) {
+    Quantity remaining = allocatable_of(*Quantity::parse(amount), options, name);
+    if (name == "memory") remaining -= huge_pages;
+    allocatable_[name] = remaining.negative() ? "0" : remaining.to_string();
+  }
+}
+
+void NodeReporter::event(std::string_view type, std::string_view reason, std::string message) {
+  Document<corev1::Node> node;
+  node.edit().metadata().set_name(key_.name).set_uid(uid_);
+  events_.event(node.json(), type, reason, std::move(message));
+}
+
+void NodeReporter::record_state(const std::string& reason) {
+  event("Normal", reason, fmt::format("Node {} status is now: {}", key_.name, reason));
+}
+
+void NodeReporter::record_changes(corev1::NodeStatus before, corev1::NodeStatus after) {
+  const std::string boot_id = before.node_info().boot_id();
+  if (!boot_id.empty() && boot_id != machine_.boot_id) {
+    event("Warning", "Rebooted",
+          fmt::format("Node {} has been rebooted, boot id: {}", key_.name, machine_.boot_id));
+  }
+  for (const auto condition : after.conditions()) {
+    if (api::find_condition(before, condition.type()).status() == condition.status()) continue;
+    constexpr std::string_view kPrefix = "Kubelet";  // of each reason in add_conditions()
+    record_state("Node" + condition.reason().substr(kPrefix.size()));
+  }
 }
 
 void NodeReporter::set_ready(bool ready, std::string message) {
@@ -208,13 +231,18 @@ void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status
 
 void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
   const Extras extras = read_extras_ ? read_extras_() : Extras();
-  // Devices from an earlier run are unavailable until their plugin registers again.
+  // An administrator adds and removes extended resources in the capacity alone. A null removes.
+  for (const auto [name, amount] : before.allocatable()) {
+    if (is_extended_resource(name)) status.allocatable().set(name, Value());
+  }
   for (const auto [key, amount] : before.capacity()) {
     const std::string name(key);
-    const bool extended = name.find('/') != std::string::npos;
-    if (reported_ || !extended || extras.devices.contains(name)) continue;
-    status.capacity().set(name, Value("0"));
-    status.allocatable().set(name, Value("0"));
+    if (capacity_.contains(name)) continue;
+    Value current = name.starts_with("hugepages-") ? Value() : Value(amount);
+    if (!reported_ && extras.reset_extended_resources && is_extended_resource(name))
+      current = Value("0");
+    if (current != amount) status.capacity().set(name, Value(current));
+    status.allocatable().set(name, std::move(current));
   }
   for (const auto& [name, count] : extras.devices) {
     status.capacity().set(name, Value(fmt::to_string(count.capacity)));
@@ -225,7 +253,8 @@ void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
 }
 
 void NodeReporter::add_node_info(StatusEditor status) const {
-  const runtime::RuntimeInfo info = runtime_.info();
+  runtime::RuntimeInfo info = runtime_.info();
+  std::ranges::sort(info.handlers, {}, &runtime::Handler::name);
   status.node_info()
       .set_machine_id(machine_.machine_id)
       .set_system_uuid(machine_.system_uuid)
@@ -237,6 +266,14 @@ void NodeReporter::add_node_info(StatusEditor status) const {
       .set_kube_proxy_version("")
       .set_operating_system("linux")
       .set_architecture(machine_.architecture);
+  if (machine_.swap_bytes > 0) status.node_info().swap().set_capacity(machine_.swap_bytes);
+  // Upstream's scheduler and admission refuse these features on a node that does not declare them.
+  for (const std::string gate :
+       {"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers",
+        "RestartAllContainersOnContainerExits"}) {
+    if (api::feature_enabled("NodeDeclaredFeatures") && api::feature_enabled(gate))
+      status.declared_features().add(gate);
+  }
   status.features().set_supplemental_groups_policy(info.supplemental_groups_policy);
   status.runtime_handlers().reset();
   for (const runtime::Handler& handler : info.handlers) {
@@ -262,14 +299,18 @@ Task<Document<corev1::NodeStatus>> NodeReporter::make_status(corev1::NodeStatus 
   status.addresses().add().set_type("Hostname").set_address(options_.node_name);
   status.daemon_endpoints().kubelet_endpoint().set_port(options_.port);
   add_node_info(status);
+  // A runtime that hangs must not delay the Lease.
+  auto list = co_await with_timeout(*env_.clock, 1s, "image list", images_.list());
+  if (!list) co_return out;
+  std::ranges::sort(*list, std::greater(),
+                    [](const runtime::Image& i) { return std::tie(i.size, i.id); });
+  list->resize(std::min(list->size(), kMaxImages));
   status.images().reset();
-  if (const auto list = co_await images_.list()) {
-    for (const runtime::Image& image : *list) {
-      if (out->images().size() == kMaxImages) break;
-      std::vector<std::string> names = image.digests;
-      names.insert(names.end(), image.tags.begin(), image.tags.end());
-      status.images().add().set_names(names).set_size_bytes(image.size);
-    }
+  for (const runtime::Image& image : *list) {
+    std::vector<std::string> names = image.digests;
+    names.insert(names.end(), image.tags.begin(), image.tags.end());
+    names.resize(std::min(names.size(), kMaxImageNames));
+    status.images().add().set_names(names).set_size_bytes(image.size);
   }
   co_return out;
 }
@@ -300,10 +341,12 @@ Task<void> NodeReporter::register_node() {
   for (std::string last_failure;;) {
     Result<Ptr<corev1::Node>> known = co_await nodes_.get(key_);
     Document<corev1::Node> node = make_node();
-    if (!known && known.error().code == Code::not_found) {
-      Document<corev1::NodeStatus> status = co_await make_status(api::absent<corev1::NodeStatus>());
+    const bool is_new = !known && known.error().code == Code::not_found;
+    Document<corev1::NodeStatus> status;
+    if (is_new) {
+      status = co_await make_status(api::absent<corev1::NodeStatus>());
       if (!ready_) status.edit().clear_conditions();
-      node.edit().set_status(std::move(status));
+      node.edit().set_status(*status);
       for (const std::string& text : options_.node_taints) {
         node.edit().spec().taints().add(parse_taint(text));
       }
@@ -321,6 +364,9 @@ Task<void> NodeReporter::register_node() {
       node.edit().metadata().set_annotations(api::MapView<std::string>(annotations));
       known = co_await nodes_.patch(key_, api::PatchType::merge, std::move(node));
     }
+    if (known && std::exchange(uid_, (*known)->uid()).empty())
+      event("Normal", "Starting", "Starting kubelet.");
+    if (known && is_new) record_changes(api::absent<corev1::NodeStatus>(), *status);
     // An unchanged Node's revision may be very old, so a first registration leaves this.
     if (known && existed_at_ != 0) existed_at_ = client::revision_of(*known->object());
     if (known && !ready_) co_return;
@@ -343,9 +389,19 @@ Task<void> NodeReporter::report() {
 }
 
 Task<void> NodeReporter::try_report() {
-  const Result<void> written =
-      co_await with_timeout(*env_.clock, 2s, "node status", write_status());
-  outdated_ = !written;
+  (void)co_await with_timeout(*env_.clock, 2s, "node status", write_status());  // run() retries
+}
+
+// Ignores heartbeat times: the Lease already shows liveness.
+bool NodeReporter::is_current(corev1::Node node, corev1::NodeStatus status) const {
+  // What the API server has dropped or changed is not sent again and again.
+  if (last_write_.first == node.resource_version() &&
+      last_write_.second == node_status_hash(status))
+    return true;
+  Document<corev1::NodeStatus> rest = without_heartbeats(status);
+  rest.edit().clear_addresses();
+  return node.status().addresses().json() == status.addresses().json() &&
+         covers(node.status().json(), rest.json());
 }
 
 Task<Result<void>> NodeReporter::write_status() {
@@ -354,54 +410,58 @@ Task<Result<void>> NodeReporter::write_status() {
   const corev1::NodeStatus before = node->status();
   Document<corev1::NodeStatus> status = co_await make_status(before);
   reported_ = true;
-  // Skip updates that change only heartbeat times: the Lease already shows liveness.
-  Document<corev1::NodeStatus> without_heartbeat = status;
-  for (const auto& condition : without_heartbeat.edit().conditions().items()) {
-    condition.clear_last_heartbeat_time();
-  }
-  const TimePoint now = env_.clock->now();
-  const bool address_removed = before.addresses().size() > status->addresses().size();
-  if (address_removed || !covers(before.json(), without_heartbeat.json())) {
-    // Patches merge addresses by their type, which the two of a dual-stack node share.
-    status.edit().addresses().add().json().set("$patch", "replace");
-    Document<corev1::Node> patch;
-    patch.edit().set_status(std::move(status));
-    SKIFF_CO_CHECK(
-        co_await nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status"));
-  }
-  status_written_ = now;
+  if (is_current(*node, *status)) co_return Result<void>();
+  Document<corev1::Node> patch;
+  patch.edit().set_status(*status);
+  // Patches merge addresses by their type, which the two of a dual-stack node share.
+  patch.edit().status().addresses().add().json().set("$patch", "replace");
+  SKIFF_CO_TRY(const auto written,
+               co_await nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status"));
+  last_write_ = {written->resource_version(), node_status_hash(*status)};
+  record_changes(before, *status);
   co_return Result<void>();
 }
 
-Task<void> NodeReporter::renew_lease() {
+Task<Result<void>> NodeReporter::reconcile(Ptr<corev1::Node> node) {
+  if (node->spec().unschedulable() != unschedulable_) {
+    unschedulable_ = !unschedulable_;
+    record_state(unschedulable_ ? "NodeNotSchedulable" : "NodeSchedulable");
+  }
+  const Document<corev1::NodeStatus> status = co_await make_status(node->status());
+  if (!is_current(*node, *status)) SKIFF_CO_CHECK(co_await write_status());
+  const Document<corev1::Node> own = make_node();
+  for (const std::string_view label : {"kubernetes.io/os", "kubernetes.io/arch"}) {
+    if (node->labels()[label] == own->labels()[label]) continue;
+    Document<corev1::Node> patch;
+    patch.edit().metadata().labels().set(label, own->labels()[label]);
+    SKIFF_CO_CHECK(co_await nodes_.patch(key_, api::PatchType::merge, std::move(patch)));
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> NodeReporter::renew_lease() {
   const api::NamespacedName key{"kube-node-lease", options_.node_name};
-  const std::string now = format_micro_time(env_.clock->wall());
-  if (!lease_) {
-    const auto known = co_await leases_.get(key);
-    if (known) lease_ = *known;
+  auto known = std::exchange(lease_, nullptr);  // after a failure, it is read again
+  if (!known) {
+    const auto stored = co_await leases_.get(key);
+    if (stored) known = *stored;
   }
   Document<api::coordinationv1::Lease> next;
-  if (lease_) {
-    next = Document(*lease_);
-  } else {
-    next.edit().metadata().set_name(key.name).set_namespace(key.ns);
-    if (const auto node = co_await nodes_.get(key_)) {
-      const auto owner = next.edit().metadata().owner_references().add();
-      owner.set_api_version("v1").set_kind("Node").set_name(key_.name).set_uid((*node)->uid());
-    }
-    next.edit().spec().set_lease_duration_seconds(kLeaseSeconds);
+  if (known) next = Document(*known);
+  next.edit().metadata().set_name(key.name).set_namespace(key.ns);
+  if (next->metadata().owner_references().empty()) {
+    SKIFF_CO_TRY(const auto node, co_await nodes_.get(key_));
+    const auto owner = next.edit().metadata().owner_references().add();
+    owner.set_api_version("v1").set_kind("Node").set_name(key_.name).set_uid(node->uid());
   }
-  next.edit().spec().set_holder_identity(options_.node_name).set_renew_time(now);
-  auto writing = lease_ ? leases_.update(std::move(next)) : leases_.create(std::move(next));
-  const auto written = co_await std::move(writing);
-  if (written) {
-    lease_ = *written;
-  } else {
-    lease_ = nullptr;  // conflict or deleted: read it again
-    // A restore that has reverted the Lease may have reverted the status too.
-    if (written.error().code == Code::conflict) outdated_ = true;
-    log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
-  }
+  next.edit()
+      .spec()
+      .set_holder_identity(key_.name)
+      .set_lease_duration_seconds(kLeaseSeconds)
+      .set_renew_time(format_micro_time(env_.clock->wall()));
+  auto writing = known ? leases_.update(std::move(next)) : leases_.create(std::move(next));
+  SKIFF_CO_TRY(lease_, co_await std::move(writing));
+  co_return Result<void>();
 }
 
 // `node` was read just after renew_lease().
@@ -433,22 +493,20 @@ Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
 
 Task<void> NodeReporter::run(std::function<void()> on_registered) {
   for (;;) {
-    co_await renew_lease();
+    Result<void> renewed = co_await renew_lease();
+    if (!renewed) renewed = co_await renew_lease();
+    if (!renewed) log::debug("kubelet", "failed to renew node lease", {{"error", renewed.error()}});
     const auto node = co_await nodes_.get(key_);
     const bool lost = co_await needs_registration(node);
     if (lost) {
       log::info("kubelet", "the Node is missing or was reverted; registering it again");
       co_await register_node();
       on_registered();
-      outdated_ = true;
     }
-    const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||
-                     (node && is_marked_unknown(**node));
     // The first report waits until the pod network is ready, or has taken too long.
-    if (reported_ && due) {
-      outdated_ = false;
-      const Result<void> written = co_await write_status();
-      outdated_ = outdated_ || !written;
+    if (reported_ && (lost || node)) {
+      auto writing = lost ? write_status() : reconcile(*node);
+      const Result<void> written = co_await std::move(writing);
       if (!written)
         log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     }

@@ -7,6 +7,7 @@
 
 #include "common/api_types.hpp"
 #include "devices/device_plugins.hpp"
+#include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/views/coordination.hpp"
 #include "skiff/lib/base/mutex.hpp"
@@ -19,6 +20,7 @@ struct MachineInfo {
   std::int64_t cpus = 0;
   std::int64_t memory_bytes = 0;
   std::int64_t disk_bytes = 0;
+  std::int64_t swap_bytes = 0;
   std::string machine_id;
   std::string boot_id;
   std::string system_uuid;
@@ -34,7 +36,8 @@ Document<corev1::Taint> parse_taint(const std::string& text);
 class NodeReporter {
  public:
   NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
-               runtime::ImageService& images, const Options& options);
+               runtime::ImageService& images, client::EventRecorder& events,
+               const Options& options);
 
   // Creates or updates the Node, retrying until it succeeds. Omits conditions while the network is
   // not ready; call report() next.
@@ -44,10 +47,12 @@ class NodeReporter {
   // Makes one brief attempt to write the status and leaves retries to run(). For callers that must
   // work on a full disk or without the API server.
   Task<void> try_report();
-  // Renews the Lease every 10 s (KEP-589). Writes a changed status every 5 minutes, and sooner
-  // after a failure or if the node was marked as Unknown. Registers the Node again if a restore
-  // has removed or reverted it, and then calls `on_registered`. Runs until cancelled.
+  // Every 10 s, renews the Lease (KEP-589) and writes the status if it differs from the Node's.
+  // Registers the Node again if a restore has removed or reverted it, and then calls
+  // `on_registered`. Runs until cancelled.
   Task<void> run(std::function<void()> on_registered);
+  // Records an Event about the Node.
+  void event(std::string_view type, std::string_view reason, std::string message);
   // allocatable as text, for the downward API.
   const std::map<std::string, std::string>& allocatable() const noexcept { return allocatable_; }
   // Sets the kubelet's part of the Ready condition: false while the pod network is not ready, and
@@ -59,6 +64,7 @@ class NodeReporter {
   struct Extras {
     std::map<std::string, DeviceManager::Count> devices;  // by resource
     std::vector<std::string> volumes_in_use;
+    bool reset_extended_resources = false;  // at the first report
   };
   void set_extras(std::function<Extras()> read) { read_extras_ = std::move(read); }
 
@@ -70,7 +76,11 @@ class NodeReporter {
   // The Node with this kubelet's labels and annotations.
   Document<corev1::Node> make_node() const;
   Task<Result<void>> write_status();
-  Task<void> renew_lease();
+  bool is_current(corev1::Node node, corev1::NodeStatus status) const;
+  void record_changes(corev1::NodeStatus before, corev1::NodeStatus after);
+  void record_state(const std::string& reason);
+  Task<Result<void>> reconcile(Ptr<corev1::Node> node);
+  Task<Result<void>> renew_lease();
   Task<bool> needs_registration(Result<Ptr<corev1::Node>> node);
 
   Env env_;
@@ -78,6 +88,7 @@ class NodeReporter {
   client::Resource<api::coordinationv1::Lease> leases_;
   runtime::Runtime& runtime_;
   runtime::ImageService& images_;
+  client::EventRecorder& events_;
   const Options& options_;
   const api::NamespacedName key_{"", options_.node_name};
   Mutex status_mutex_{env_.executor};  // an older status must not overwrite a newer one
@@ -86,14 +97,16 @@ class NodeReporter {
   std::map<std::string, std::string> allocatable_;
   std::function<Extras()> read_extras_;
   bool reported_ = false;
-  bool outdated_ = false;  // run() must write the status
+  bool unschedulable_ = false;
+  std::string uid_;
   bool ready_ = true;
   std::string not_ready_message_;
   const std::set<std::string>* pressures_ = nullptr;
   Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
   std::int64_t node_revision_ = 0;         // of the Node as last read
   std::int64_t existed_at_ = 0;  // a recent revision at which it existed; 0 once it is deleted
-  TimePoint status_written_{};
+  // The resourceVersion after the last write of the status, and a hash of what was sent.
+  std::pair<std::string, std::size_t> last_write_;
 };
 
 }  // namespace skiff::kubelet

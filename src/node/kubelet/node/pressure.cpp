@@ -1,5 +1,6 @@
 #include "node/pressure.hpp"
 
+#include <fmt/format.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -7,6 +8,7 @@
 #include <tuple>
 
 #include "skiff/api/quantity.hpp"
+#include "spec/resources.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -24,6 +26,10 @@ struct SignalDefinition {
 };
 
 Observation memory(const Signals& s) { return {s.node.memory_available, s.node.memory_total}; }
+Observation pods_memory(const Signals& s) {
+  return {s.pods_memory_limit - std::min(s.pods_memory_limit, s.pods_memory_used),
+          s.pods_memory_limit};
+}
 Observation bytes(const Signals& s) { return {s.disk.available, s.disk.capacity}; }
 Observation inodes(const Signals& s) { return {s.disk.inodes_free, s.disk.inodes}; }
 Observation image_bytes(const Signals& s) {
@@ -39,6 +45,7 @@ Observation pids(const Signals& s) {
 
 constexpr SignalDefinition kSignals[] = {
     {"memory.available", "MemoryPressure", "memory", memory},
+    {"allocatableMemory.available", "MemoryPressure", "memory", pods_memory},
     {"nodefs.available", "DiskPressure", "ephemeral-storage", bytes},
     {"nodefs.inodesFree", "DiskPressure", "inodes", inodes},
     {"imagefs.available", "DiskPressure", "ephemeral-storage", image_bytes},
@@ -64,13 +71,13 @@ Result<Threshold> parse_threshold(std::string_view text) {
   t.text = text.substr(less + 1);
   if (find_signal(t.signal) == nullptr) return parse_error("unknown signal");
   if (t.text.ends_with('%')) {
-    double percent = 0;
+    float percent = 0;  // upstream's precision, which shows in a Node's allocatable
     const char* end = t.text.data() + t.text.size() - 1;
     const auto [at, error] = std::from_chars(t.text.data(), end, percent);
-    if (error != std::errc() || at != end || percent < 0 || percent >= 100) {
+    if (error != std::errc() || at != end || !(percent >= 0 && percent <= 100)) {
       return parse_error("the percentage must be between 0 and 100");
     }
-    t.fraction = percent / 100;
+    t.fraction = percent == 100 ? 0 : percent / 100;
     return t;
   }
   const auto quantity = api::Quantity::parse(t.text);
@@ -80,6 +87,15 @@ Result<Threshold> parse_threshold(std::string_view text) {
 }
 
 }  // namespace
+
+std::string binary_quantity(std::uint64_t amount) {
+  return api::Quantity::of(static_cast<std::int64_t>(amount), api::Quantity::Format::binary_si)
+      .to_string();
+}
+
+std::uint64_t Threshold::minimum(std::uint64_t capacity) const {
+  return quantity + static_cast<std::uint64_t>(fraction * static_cast<double>(capacity));
+}
 
 Signals measure_signals(const std::string& root_dir, const std::string& image_directory) {
   Signals out{read_node_usage(), read_disk_usage(root_dir)};
@@ -110,29 +126,50 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
   for (const Threshold& t : thresholds) {
     const SignalDefinition* signal = find_signal(t.signal);
     const Observation observed = signal->read(signals);
-    const auto minimum = t.quantity + static_cast<std::uint64_t>(
-                                          t.fraction * static_cast<double>(observed.capacity));
+    const std::uint64_t minimum = t.minimum(observed.capacity);
     // Skip file systems that report no capacity.
     if (observed.capacity == 0 || observed.available >= minimum) continue;
     const bool pods = t.signal.starts_with("nodefs."), images = t.signal.starts_with("imagefs.");
     const bool both = (pods || images) && !signals.separate_image_disk;
-    out.push_back({signal->condition, signal->resource, t.text, observed.available, t.signal,
-                   pods || both, images || both});
+    out.push_back({signal->condition, signal->resource,
+                   t.quantity > 0 ? t.text : binary_quantity(minimum),
+                   binary_quantity(observed.available), t.signal, pods || both, images || both});
   }
   return out;
 }
 
-std::size_t choose_pod_to_evict(const std::vector<Candidate>& candidates) {
-  const auto rank = [](const Candidate& c) {
-    const bool exceeds_request = c.usage > c.request;
-    const std::int64_t excess =
-        static_cast<std::int64_t>(c.usage) - static_cast<std::int64_t>(c.request);
-    return std::tuple(!exceeds_request, c.priority, -excess);
+std::size_t choose_pod_to_evict(const std::vector<Candidate>& candidates,
+                                const std::string& resource) {
+  const auto rank = [&](const Candidate& c) {
+    const std::int64_t unused =
+        requests_of(*c.pod).of(resource) - static_cast<std::int64_t>(c.usage);
+    return std::tuple(resource != "pids" && unused >= 0, c.pod->spec().priority(), unused);
   };
-  const auto it =
-      std::min_element(candidates.begin(), candidates.end(),
-                       [&](const Candidate& a, const Candidate& b) { return rank(a) < rank(b); });
-  return static_cast<std::size_t>(it - candidates.begin());
+  return static_cast<std::size_t>(std::ranges::min_element(candidates, {}, rank) -
+                                  candidates.begin());
+}
+
+std::string pressure_eviction_message(const ThresholdBreach& breach, const Candidate& evicted) {
+  std::string out =
+      fmt::format("The node was low on resource: {}. Threshold quantity: {}, available: {}. ",
+                  breach.resource, breach.threshold, breach.available);
+  const auto request_in = [&](corev1::ResourceRequirements resources) {
+    const auto request = api::Quantity::parse(resources.requests()[breach.resource].as_string());
+    return request ? *request : api::Quantity();
+  };
+  const auto add = [&](const std::string& subject, std::uint64_t usage, api::Quantity request) {
+    out += fmt::format("{} was using {}, request is {}, has larger consumption of {}. ", subject,
+                       binary_quantity(usage), request.to_string(), breach.resource);
+  };
+  const corev1::Pod pod = *evicted.pod;
+  if (pod.spec().resources().requests().contains(breach.resource)) {
+    add("Pod " + pod.name(), evicted.usage, request_in(pod.spec().resources()));
+  }
+  for (const auto& [name, usage] : evicted.containers) {
+    const api::Quantity request = request_in(find_container(pod, name).resources());
+    if (std::cmp_greater(usage, request.value())) add("Container " + name, usage, request);
+  }
+  return out;
 }
 
 }  // namespace skiff::kubelet

@@ -8,74 +8,56 @@
 #include "skiff/api/quantity.hpp"
 
 namespace skiff::kubelet {
-namespace {
-
-std::string shortage_message(const char* resource, std::int64_t requested, std::int64_t used,
-                             std::int64_t capacity) {
-  return fmt::format("Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}",
-                     resource, requested, used, capacity);
-}
-
-}  // namespace
 
 AllocationManager::AllocationManager(const std::map<std::string, std::string>& allocatable)
     : allocatable_(allocatable) {}
 
-AllocationManager::Fit AllocationManager::check_fit(const std::string& uid,
-                                                    const ResourceAmounts& requested) const {
-  const auto allocatable = [this](const char* name) {
-    const auto it = allocatable_.find(name);
-    const auto q = api::Quantity::parse(it != allocatable_.end() ? it->second : "");
-    return q ? *q : api::Quantity();
-  };
-  const auto entry = allocated_.find(uid);
-  const ResourceAmounts allocated = entry != allocated_.end() ? entry->second : ResourceAmounts{};
-  const struct {
-    const char* name;
-    std::int64_t requested, allocated, total, capacity;
-  } rows[] = {
-      {"pods", 1, entry != allocated_.end() ? 1 : 0, static_cast<std::int64_t>(allocated_.size()),
-       allocatable("pods").value()},
-      {"cpu", requested.cpu_milli, allocated.cpu_milli, total_.cpu_milli,
-       allocatable("cpu").milli_value()},
-      {"memory", requested.memory_bytes, allocated.memory_bytes, total_.memory_bytes,
-       allocatable("memory").value()},
-  };
-  for (const auto& r : rows) {
-    // A request that does not grow always fits, even if the node is overcommitted.
-    if (r.capacity == 0 || r.requested <= r.allocated ||
-        r.requested <= r.capacity - (r.total - r.allocated))
-      continue;
-    const auto kind = r.requested > r.capacity ? Fit::Kind::infeasible : Fit::Kind::insufficient;
-    return {kind, r.name, shortage_message(r.name, r.requested, r.total - r.allocated, r.capacity)};
+std::int64_t AllocationManager::used_by_others(const std::string& uid,
+                                               const std::string& resource) const {
+  std::int64_t used = 0;
+  for (const auto& [other, allocated] : allocated_) {
+    if (other != uid) used += std::clamp<std::int64_t>(allocated.of(resource), 0, INT64_MAX - used);
   }
-  return {};
+  return used;
 }
 
-AllocationManager::Fit AllocationManager::check_others(const std::string& uid,
-                                                       const ResourceAmounts& requested,
-                                                       corev1::Node node) const {
-  for (const auto& [name, amount] : requested.others) {
-    const auto listed = api::read_quantity(node.status().allocatable()[name]);
-    if (amount == 0 || (!listed && !name.starts_with("hugepages-"))) continue;
-    const std::int64_t capacity = listed ? listed->value() : 0;
-    std::int64_t used = 0;  // at most the capacity, so that it cannot overflow
-    for (const auto& [other, allocated] : allocated_) {
-      if (other == uid || !allocated.others.contains(name)) continue;
-      used += std::min(allocated.others.at(name), capacity - used);
-    }
-    if (amount <= capacity - used) continue;
-    return {Fit::Kind::insufficient, name, shortage_message(name.c_str(), amount, used, capacity)};
+std::vector<AllocationManager::Fit> AllocationManager::shortages(
+    const std::string& uid, const ResourceAmounts& requested, const Ptr<corev1::Node>& node) const {
+  std::vector<Fit> out;
+  const auto check = [&](const std::string& name, std::int64_t capacity) {
+    const std::int64_t amount = requested.of(name), used = used_by_others(uid, name);
+    // A request that does not grow always fits, even if the node is overcommitted.
+    if (amount <= std::max(contains(uid) ? allocated_.at(uid).of(name) : 0, capacity - used))
+      return;
+    out.push_back(
+        {amount > capacity ? Fit::Kind::infeasible : Fit::Kind::insufficient, name,
+         fmt::format("Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}",
+                     name, amount, used, capacity),
+         amount + std::min(used - capacity, INT64_MAX - amount)});
+  };
+  for (const std::string name : {"pods", "cpu", "memory"}) {
+    if (!allocatable_.contains(name)) continue;
+    const api::Quantity capacity = *api::Quantity::parse(allocatable_.at(name));
+    check(name, name == "cpu" ? capacity.milli_value() : capacity.value());
   }
-  return {};
+  if (!node) return out;
+  for (const auto& [name, amount] : requested.others) {
+    const auto listed = api::read_quantity(node->status().allocatable()[name]);
+    if (listed || name.starts_with("hugepages-")) check(name, listed ? listed->value() : 0);
+  }
+  return out;
+}
+
+AllocationManager::Fit AllocationManager::check_fit(const std::string& uid,
+                                                    const ResourceAmounts& requested) const {
+  const std::vector<Fit> all = shortages(uid, requested, nullptr);
+  return all.empty() ? Fit() : all.front();
 }
 
 void AllocationManager::reserve_resources(const std::string& uid, const ResourceAmounts& amounts) {
   ResourceAmounts& allocated = allocated_[uid];
   const bool shrinks =
       amounts.cpu_milli < allocated.cpu_milli || amounts.memory_bytes < allocated.memory_bytes;
-  total_.cpu_milli += amounts.cpu_milli - allocated.cpu_milli;
-  total_.memory_bytes += amounts.memory_bytes - allocated.memory_bytes;
   allocated = amounts;
   waiting_.erase(uid);
   if (shrinks) notify_waiters();
@@ -115,12 +97,7 @@ bool AllocationManager::reserve_ports(const std::string& uid, corev1::Pod pod) {
 void AllocationManager::release(const std::string& uid) {
   waiting_.erase(uid);
   std::erase_if(ports_, [&](const auto& p) { return p.second.uid == uid; });
-  const auto it = allocated_.find(uid);
-  if (it == allocated_.end()) return;
-  total_.cpu_milli -= it->second.cpu_milli;
-  total_.memory_bytes -= it->second.memory_bytes;
-  allocated_.erase(it);
-  notify_waiters();
+  if (allocated_.erase(uid) > 0) notify_waiters();
 }
 
 void AllocationManager::on_capacity(std::function<void(const std::string&)> callback) {

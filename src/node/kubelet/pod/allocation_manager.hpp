@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <string>
+#include <vector>
 
 #include "spec/resources.hpp"
 
@@ -20,15 +21,19 @@ class AllocationManager {
     // insufficient: it would fit if other pods left. infeasible: it exceeds the node's allocatable.
     enum class Kind : std::uint8_t { fits, insufficient, infeasible };
     Kind kind = Kind::fits;
-    std::string resource;  // the first insufficient resource: "cpu", "memory", "pods"
+    std::string resource;
     std::string message;
+    std::int64_t missing = 0;  // as in ResourceAmounts::of()
   };
-  // Checks whether `requested` fits in place of the pod's current allocation.
+  // One entry for each resource of which `requested` does not fit in place of the pod's current
+  // allocation. ResourceAmounts::others are checked only if `node` is not null. As upstream, an
+  // extended resource that it does not list always fits: something else manages it.
+  std::vector<Fit> shortages(const std::string& uid, const ResourceAmounts& requested,
+                             const Ptr<corev1::Node>& node) const;
+  // The first shortage of the resources that can be resized.
   Fit check_fit(const std::string& uid, const ResourceAmounts& requested) const;
-  // The same for ResourceAmounts::others, which cannot be resized. As upstream, an extended
-  // resource that `node` does not list always fits: something else manages it.
-  Fit check_others(const std::string& uid, const ResourceAmounts& requested,
-                   corev1::Node node) const;
+  std::int64_t used_by_others(const std::string& uid, const std::string& resource) const;
+  bool contains(const std::string& uid) const { return allocated_.contains(uid); }
   // Replaces the pod's allocation, whether or not it fits.
   void reserve_resources(const std::string& uid, const ResourceAmounts& amounts);
   // Reserves all of the pod's host ports, or none. Returns false on a conflict.
@@ -56,7 +61,6 @@ class AllocationManager {
   };
   std::multimap<std::pair<std::string, std::int64_t>, HostPort> ports_;  // by protocol and port
   std::map<std::string, ResourceAmounts> allocated_;
-  ResourceAmounts total_;
   std::map<std::string, Waiter> waiting_;
   std::uint64_t arrivals_ = 0;
   bool notifying_ = false;

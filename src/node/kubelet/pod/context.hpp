@@ -22,6 +22,9 @@ namespace skiff::kubelet {
 // The Node's current pressure conditions: MemoryPressure, DiskPressure, PIDPressure.
 using PressureSet = std::set<std::string>;
 
+class PodWorker;
+using PodWorkers = std::vector<std::shared_ptr<PodWorker>>;
+
 struct Context {
   Env env;
   client::Client& client;
@@ -40,6 +43,8 @@ struct Context {
   const PressureSet& pressures;
   DeviceManager* devices = nullptr;  // may be null
   DraManager* claims = nullptr;
+  std::function<PodWorkers()> workers = [] { return PodWorkers(); };
+  bool rejects_for_shutdown = false;
 
   EnvironmentSources sources(const std::string& pod_ip, const std::string& second_pod_ip) const {
     EnvironmentSources out;

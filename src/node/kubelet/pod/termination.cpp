@@ -67,6 +67,15 @@ Task<bool> PodWorker::unprepare_claims() {
 
 Task<TimePoint> PodWorker::sync_clean_up() {
   if (!cleaned_up_) cleaned_up_ = co_await clean_up();
+  const std::optional<PodFailure>& failure = pod_.lifecycle().failure();
+  if (failure && failure->reason == "Evicted") discard_containers();
+  if (remains_ == Remains::discarding) {
+    co_await sandbox_.remove_with_containers();
+    co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid = pod_->uid()] {
+      remove_pod_logs(root, [&](const std::string& other) { return other == uid; });
+    });
+    remains_ = Remains::discarded;
+  }
   co_return cleaned_up_ ? TimePoint::max() : ctx_.env.clock->now() + 10s;
 }
 

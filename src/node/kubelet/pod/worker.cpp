@@ -1,44 +1,11 @@
 #include "pod/worker.hpp"
 
-#include "common/node_policy.hpp"
 #include "common/operation_metrics.hpp"
-#include "skiff/api/client/resource.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/supervisor.hpp"
-#include "spec/admission.hpp"
 
 namespace skiff::kubelet {
 namespace {
-
-// After a reboot, the Node has taints and lacks devices for a while. That must not fail its pods.
-bool is_first_admission(corev1::Pod pod) {
-  return !is_static_uid(pod.uid()) && pod.status().start_time().empty();
-}
-
-// Runs all admission checks, and reserves the pod's host ports. `node` may be null.
-std::optional<Rejection> admit_new_pod(const Context& ctx, corev1::Pod pod,
-                                       const api::Ptr<corev1::Node>& node) {
-  const bool ports_free = ctx.allocations.reserve_ports(pod.uid(), pod);
-  if (auto rejection = check_admission(pod)) return rejection;
-  if (node) {
-    if (auto rejection = check_node_affinity(pod, *node)) return rejection;
-  }
-  const auto fit = ctx.allocations.check_fit(pod.uid(), requests_of(pod));
-  if (fit.kind != AllocationManager::Fit::Kind::fits)
-    return Rejection{"OutOf" + fit.resource, fit.message};
-  if (!ports_free) return Rejection{"NodePorts", "Predicate NodePorts failed"};
-  if (!is_static_uid(pod.uid())) {
-    if (auto rejection = check_under_pressure(pod, ctx.pressures)) return rejection;
-  }
-  if (ctx.devices != nullptr) {
-    if (auto rejection = ctx.devices->check_admission(pod)) return rejection;
-  }
-  if (!node || !is_first_admission(pod)) return std::nullopt;
-  const auto others = ctx.allocations.check_others(pod.uid(), requests_of(pod), *node);
-  if (others.kind != AllocationManager::Fit::Kind::fits)
-    return Rejection{"OutOf" + others.resource, others.message};
-  return check_taints(pod, *node);
-}
 
 void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input) {
   for (const auto container : pod->spec().containers()) {
@@ -111,22 +78,39 @@ void PodWorker::try_resize() {
 }
 
 void PodWorker::evict(std::string message, Duration grace) {
-  terminate("Evicted", std::move(message), grace);
-}
-
-void PodWorker::terminate(std::string reason, std::string message, Duration grace) {
-  fail({std::move(reason), std::move(message), true}, grace);
-}
-
-void PodWorker::evict_for_limit(std::string message) {
-  fail({"Evicted", std::move(message), false}, Duration(0));
+  fail({"Evicted", std::move(message), true}, grace);
 }
 
 void PodWorker::fail(PodFailure failure, Duration grace) {
-  if (pod_.ending()) return;
-  pod_.event("Warning", failure.reason, failure.message);
+  if (!active()) return;
+  // A shutdown has one Event, on the Node.
+  if (!ctx_.rejects_for_shutdown) pod_.event("Warning", failure.reason, failure.message);
   pod_.fail(std::move(failure), grace);
   request_sync();
+}
+
+bool PodWorker::active() const {
+  return pod_.lifecycle().active() && !pod_.removed() && !pod_.suspended() &&
+         !api::is_pod_terminal(*pod_);
+}
+
+void PodWorker::discard_containers() {
+  if (!cleaned_up_ || !pod_.lifecycle().final_status() || remains_ != Remains::kept) return;
+  remains_ = Remains::discarding;
+  request_sync();
+}
+
+bool PodWorker::releasing() const {
+  if (!active() && has_running_containers()) return true;
+  return !pod_.stopping() &&
+         (remains_ == Remains::discarding || (pod_.lifecycle().failure() && !cleaned_up_));
+}
+
+Task<void> wait_released(Clock* clock, PodWorkers workers, Duration limit) {
+  const TimePoint start = clock->now();
+  while (clock->now() - start < limit && std::ranges::any_of(workers, &PodWorker::releasing)) {
+    co_await clock->sleep_for(100ms);
+  }
 }
 
 void PodWorker::suspend(Duration grace) {
@@ -236,38 +220,6 @@ Task<TimePoint> PodWorker::sync() {
   Actions actions = plan(*pod_, observe());
   if (actions.finished || !lifecycle.active()) co_return co_await sync_terminating();
   co_return co_await act(std::move(actions));
-}
-
-Task<Result<void>> PodWorker::admit() {
-  api::Ptr<corev1::Node> node;
-  const bool needs_labels = has_node_constraints(*pod_);
-  if (!sandbox_.exists() && (needs_labels || is_first_admission(*pod_))) {
-    // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
-    const client::Resource<corev1::Node> nodes(ctx_.client);
-    const auto current = co_await nodes.get(api::NamespacedName{"", ctx_.options.node_name});
-    // A Node that is not registered has no taints.
-    const bool known = current || (current.error().code == Code::not_found && !needs_labels);
-    if (!known && !is_static_uid(pod_->uid())) co_return current.error();
-    if (current) node = *current;
-    if (!pod_.lifecycle().active()) co_return Result<void>();
-  }
-  std::optional<Rejection> rejection;
-  if (const Result<void> allowed = check_node_policy(ctx_.options.pod_security, *pod_); !allowed) {
-    rejection = Rejection{"PodSecurity", allowed.error().message};
-  } else if (sandbox_.exists()) {
-    // A pod admitted by a previous kubelet stays admitted, even if allocatable has shrunk.
-    ctx_.allocations.reserve_ports(pod_->uid(), *pod_);
-  } else {
-    rejection = admit_new_pod(ctx_, *pod_, node);
-  }
-  if (rejection) {
-    pod_.event("Warning", rejection->reason, rejection->message);
-    pod_.lifecycle().fail({rejection->reason, "Pod was rejected: " + rejection->message});
-    co_return Result<void>();
-  }
-  pod_.lifecycle().admit();
-  resize_.admit();
-  co_return Result<void>();
 }
 
 TimePoint PodWorker::active_deadline() const {

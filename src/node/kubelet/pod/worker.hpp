@@ -9,6 +9,8 @@
 
 #include "pod/container_starter.hpp"
 #include "pod/pod_volumes.hpp"
+#include "spec/admission.hpp"
+#include "spec/preemption.hpp"
 
 namespace skiff::kubelet {
 
@@ -33,10 +35,14 @@ class PodWorker {
   void try_resize();
   // Evicts the pod to relieve node pressure.
   void evict(std::string message, Duration grace = Duration(0));
-  // Like evict(), with `reason` as the pod's status.reason.
-  void terminate(std::string reason, std::string message, Duration grace);
-  // Evicts a pod that has exceeded its own storage limit, which is not a disruption.
-  void evict_for_limit(std::string message);
+  // Fails an active pod. Its containers get `grace`, or the pod's own period if that is shorter.
+  void fail(PodFailure failure, Duration grace);
+  // If the pod has ended, removes its containers and logs to free disk space.
+  void discard_containers();
+  // Whether it has neither ended nor been failed or suspended. It may be under deletion.
+  bool active() const;
+  // Whether fail(), suspend() or discard_containers() has yet to free the pod's resources.
+  bool releasing() const;
   // Stops the containers gracefully for a host shutdown and starts no more. Their exits are not
   // reported, so the pod continues after the boot as it does after a power failure.
   void suspend(Duration grace);
@@ -62,13 +68,10 @@ class PodWorker {
   // request_sync() may advance.
   Task<void> manage();
   Task<TimePoint> sync();
-  // Fails only if the decision has to wait. Otherwise the pod is running or failing afterwards.
-  Task<Result<void>> admit();
   Observed observe() const;
   Task<TimePoint> act(Actions actions);
   Task<Result<void>> create_sandbox();
   Task<void> restart_all();
-  void fail(PodFailure failure, Duration grace);
   void update_probes();
   TimePoint active_deadline() const;
   // Whether the status must be written before the containers `names` are started.
@@ -77,6 +80,13 @@ class PodWorker {
   StatusPatch status(bool ended) const;
   // Reports a pod that has not ended, and so never a terminal phase.
   void publish_status();
+
+  // Admission (pod_admission.cpp).
+  // Fails only if the decision has to wait. Otherwise the pod is running or failing afterwards.
+  Task<Result<void>> admit();
+  // Reserves the pod's host ports. `node` may be null. Adds the pods to wait for to `preempted`.
+  std::optional<Rejection> check_new_pod(const Ptr<corev1::Node>& node, PodWorkers& preempted);
+  std::optional<Rejection> preempt(Shortfall missing, PodWorkers& preempted);
 
   // Termination (termination.cpp).
   Task<void> load_checkpoints();
@@ -106,6 +116,11 @@ class PodWorker {
   std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration
   // Not a State: a pod that another client made terminal in the API is cleaned up in any state.
   bool cleaned_up_ = false;
+  enum class Remains : std::uint8_t { kept, discarding, discarded };
+  Remains remains_ = Remains::kept;  // the containers and logs, after the pod has ended
 };
+
+// Waits until none of `workers` is releasing(), but at most for `limit`.
+Task<void> wait_released(Clock* clock, PodWorkers workers, Duration limit);
 
 }  // namespace skiff::kubelet

@@ -16,9 +16,9 @@ std::optional<Rejection> check_sysctl(corev1::Pod pod, const std::string& given)
   };
   if (!api::pod_security::is_safe_sysctl(name)) return forbidden("not allowlisted");
   const bool network = name.starts_with("net.");
-  if (network && pod.spec().host_network()) return forbidden("not allowed with host net enabled");
+  if (network && pod.spec().host_network()) return forbidden("not allowed with host Net enabled");
   if (!network && pod.spec().host_ipc()) {
-    return forbidden("not allowed with host ipc enabled");
+    return forbidden("not allowed with host IPC enabled");
   }
   return std::nullopt;
 }
@@ -42,7 +42,7 @@ std::optional<Rejection> check_apparmor(corev1::Pod pod) {
 
 std::optional<Rejection> check_under_pressure(corev1::Pod pod,
                                               const std::set<std::string>& pressures) {
-  if (pressures.empty() || pod.spec().priority() >= kSystemCriticalPriority) return std::nullopt;
+  if (pressures.empty() || is_critical_pod(pod)) return std::nullopt;
   const bool only_memory = pressures.size() == 1 && pressures.contains("MemoryPressure");
   if (only_memory &&
       (api::qos_class(pod) != "BestEffort" ||
@@ -64,10 +64,14 @@ std::string sysctl_name(std::string name) {
   return name;
 }
 
-std::optional<Rejection> check_admission(corev1::Pod pod) {
+std::optional<Rejection> check_admission(corev1::Pod pod, bool supplemental_groups_policy) {
   const auto spec = pod.spec();
+  for (const auto s : spec.security_context().sysctls()) {
+    if (auto rejection = check_sysctl(pod, s.name())) return rejection;
+  }
+  // Despite the reason's name, this is about the pod's label. A nodeSelector is node affinity.
   constexpr std::string_view kOsLabel = "kubernetes.io/os";
-  if (spec.node_selector().contains(kOsLabel) && spec.node_selector()[kOsLabel] != "linux") {
+  if (pod.labels().contains(kOsLabel) && pod.labels()[kOsLabel] != "linux") {
     return Rejection{
         "PodOSSelectorNodeLabelDoesNotMatch",
         "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"};
@@ -76,8 +80,10 @@ std::optional<Rejection> check_admission(corev1::Pod pod) {
     return Rejection{"PodOSNotSupported",
                      "Failed to admit pod as the OS field doesn't match node OS"};
   }
-  for (const auto s : spec.security_context().sysctls()) {
-    if (auto rejection = check_sysctl(pod, s.name())) return rejection;
+  if (!supplemental_groups_policy && spec.security_context().supplemental_groups_policy() ==
+                                         corev1::SupplementalGroupsPolicy::kStrict) {
+    return Rejection{"SupplementalGroupsPolicyNotSupported",
+                     "SupplementalGroupsPolicy=Strict is not supported in this node"};
   }
   return check_apparmor(pod);
 }

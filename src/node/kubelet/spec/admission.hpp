@@ -16,7 +16,8 @@ struct Rejection {
 };
 
 // Checks the pod's OS, sysctls and AppArmor profiles. Reads whether the kernel has AppArmor.
-std::optional<Rejection> check_admission(corev1::Pod pod);
+// `supplemental_groups_policy` is as in runtime::RuntimeInfo.
+std::optional<Rejection> check_admission(corev1::Pod pod, bool supplemental_groups_policy);
 
 // Whether the pod has a nodeSelector or a required node affinity.
 bool has_node_constraints(corev1::Pod pod);

@@ -118,6 +118,13 @@ runtime::Resources pod_resources(corev1::Pod pod) {
   return r;
 }
 
+std::int64_t ResourceAmounts::of(const std::string& resource) const {
+  if (resource == "pods") return 1;
+  if (resource == "cpu") return cpu_milli;
+  if (resource == "memory") return memory_bytes;
+  return others.contains(resource) ? others.at(resource) : 0;
+}
+
 ResourceAmounts requests_of(corev1::Pod pod) {
   const api::ResourceList requests = api::pod_requests(pod.json(), {.use_status = false});
   ResourceAmounts out = cpu_and_memory(requests);

@@ -22,6 +22,8 @@ struct ResourceAmounts {
   // Ephemeral storage and huge pages in bytes, and extended resources that DRA does not provide.
   std::map<std::string, std::int64_t> others;
   bool operator==(const ResourceAmounts&) const = default;
+  // The amount of any resource, in the units above; 1 for "pods".
+  std::int64_t of(const std::string& resource) const;
 };
 
 // The pod's peak requests including overhead, as the scheduler counts them.

@@ -85,8 +85,8 @@ spec:
   CHECK(storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {}}).empty());
   CHECK(!storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {}, 1}).empty());
   CHECK(!storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {{"debugger", 1}}}).empty());
-  CHECK(storage_eviction_message(pod, {{{"rest", 3 * kMega + 1}}, {}})
-            .starts_with("Pod ephemeral local storage usage exceeds the total limit"));
+  CHECK(storage_eviction_message(pod, {{}, {{"two", 3 * kMega + 1}}}) ==
+        "Pod ephemeral local storage usage exceeds the total limit of containers 3Mi. ");
 }
 
 TEST_CASE("CDI devices add their container edits") {

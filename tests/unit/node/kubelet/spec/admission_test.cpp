@@ -22,7 +22,10 @@ TEST_CASE("unsupported pods are rejected") {
       {"{}", ""},
       {"{os: {name: linux}}", ""},
       {"{os: {name: windows}}", "PodOSNotSupported"},
-      {"{nodeSelector: {kubernetes.io/os: windows}}", "PodOSSelectorNodeLabelDoesNotMatch"},
+      {"{nodeSelector: {kubernetes.io/os: windows}}", ""},
+      {"{securityContext: {supplementalGroupsPolicy: Merge}}", ""},
+      {"{securityContext: {supplementalGroupsPolicy: Strict}}",
+       "SupplementalGroupsPolicyNotSupported"},
       {with_sysctl("kernel.shm_rmid_forced"), ""},
       {with_sysctl("kernel/shm_rmid_forced"), ""},
       {with_sysctl("kernel.msgmax"), "SysctlForbidden"},
@@ -32,9 +35,10 @@ TEST_CASE("unsupported pods are rejected") {
   };
   for (const Row& row : rows) {
     INFO(row.spec);
-    const auto rejection = check_admission(*builders::typed_pod(row.spec));
+    const auto rejection = check_admission(*builders::typed_pod(row.spec), false);
     CHECK((rejection ? rejection->reason : "") == row.reason);
   }
+  CHECK(check_admission(*builders::typed_pod("{}", "{labels: {kubernetes.io/os: windows}}"), true));
 }
 
 TEST_CASE("names of sysctls") {

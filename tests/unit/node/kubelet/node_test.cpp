@@ -1,0 +1,198 @@
+// What the kubelet does for the node as a whole: preemption, eviction and the Node's status.
+#include "eviction/eviction_manager.hpp"
+#include "unit/node/kubelet/pod/worker_fixture.hpp"
+
+namespace skiff::kubelet::node_test {
+namespace {
+
+using namespace builders;
+
+const client::Ref kOwnNode = client::resources::kNodes.at("", "n1");
+const std::string kCritical = "priority: 2000001000, ";
+
+std::string requesting(const std::string& requests, const std::string& fields = "") {
+  return "{" + fields + "hostNetwork: true, containers: [{name: a, " + kDemo +
+         ", resources: {requests: {" + requests + "}}}]}";
+}
+
+PodPtr named(const std::string& name, const std::string& spec) {
+  Value out = pod(spec);
+  out.member("metadata").set("name", name);
+  out.member("metadata").set("uid", name);
+  return PodPtr(api::Object::make(out));
+}
+
+struct WholeNode : Node {
+  explicit WholeNode(const std::string& spec = requesting("cpu: '1'")) : Node(spec) {
+    options.image_gc_high = 100;
+    all.emplace_back(worker.get(), [](PodWorker*) {});
+    context.workers = [this] { return all; };
+    start();
+  }
+  void add(const std::string& name, const std::string& spec) {
+    const client::Ref ref = kPods.at("default", name);
+    REQUIRE(api.create_now(ref, named(name, spec)->json()).has_value());
+    all.push_back(std::make_shared<PodWorker>(context, PodPtr(api.find(ref))));
+    more.group.spawn(name, all.back()->run());
+    loop.run(1s);
+  }
+  std::string outcome(const std::string& name) {
+    const PodPtr found(api.find(kPods.at("default", name)));
+    return found->status().phase() + found->status().reason();
+  }
+  void evict_at(const std::string& thresholds) {
+    options.eviction_hard = thresholds;
+    REQUIRE(eviction.load_thresholds().has_value());
+    more.group.spawn("eviction", eviction.run());
+    loop.run(1min);
+  }
+  Value node_after(const std::string& patch, const std::string& subresource = "") {
+    client::Ref ref = kOwnNode;
+    ref.subresource = subresource;
+    REQUIRE(api.patch_now(ref, yaml(patch)).has_value());
+    loop.run(11s);
+    return api.find(kOwnNode)->root();
+  }
+
+  PodWorkers all;
+  NodeReporter reporter{loop.env, api, runtime, images, events, options};
+  LocalVolumes local_volumes{loop.env, api, options};
+  EvictionManager eviction{loop.env,      options,  runtime,   images,
+                           local_volumes, reporter, pressures, [this] { return all; }};
+  skiff::test::Tasks more{loop};
+};
+
+TEST_CASE("node: preemption takes few, small pods of a low QoS class") {
+  const std::vector<PodPtr> running = {named("E", requesting("")),
+                                       named("S", requesting("cpu: 100m")),
+                                       named("L", requesting("cpu: 300m")),
+                                       named("G",
+                                             "{containers: [{resources: {requests: {cpu: 500m, "
+                                             "memory: 1Mi}, limits: {cpu: 500m, memory: 1Mi}}}]}"),
+                                       named("C", requesting("cpu: '9'", kCritical))};
+  const auto chosen = [&](const std::string& resource, std::int64_t amount) {
+    const auto pods = choose_pods_to_preempt(*running.back(), running, {{resource, amount}});
+    if (!pods) return std::string("none");
+    std::string names;
+    for (const PodPtr& one : *pods) names += one->name();
+    return names;
+  };
+  CHECK(chosen("pods", 1) == "E");
+  CHECK(chosen("cpu", 50) == "S");
+  CHECK(chosen("cpu", 200) == "L");
+  CHECK(chosen("cpu", 400) == "LS");
+  CHECK(chosen("cpu", 450) == "G");
+  CHECK(chosen("cpu", 600) == "GS");
+  CHECK(chosen("cpu", 901) == "none");
+}
+
+TEST_CASE("node: critical pods start once the pod that they preempt has stopped") {
+  WholeNode node;
+  node.allocatable["cpu"] = "1";
+  node.runtime.stop_duration = 20s;
+  node.add("large", requesting("cpu: '2'", kCritical));
+  CHECK(node.outcome("large") == "FailedUnexpectedAdmissionError");
+  node.add("first", requesting("cpu: 500m", kCritical));
+  node.add("second", requesting("cpu: 500m", kCritical));
+  node.add("plain", requesting("cpu: 1m"));
+  CHECK(node.runtime.running() == 1);
+  node.loop.run(20s);
+  CHECK(node.outcome("web") == "FailedPreempting");
+  CHECK(node.outcome("first") == "Running");
+  CHECK(node.outcome("second") == "Running");
+  CHECK(node.outcome("plain") == "FailedOutOfcpu");
+  node.context.rejects_for_shutdown = true;
+  node.add("late", requesting(""));
+  CHECK(node.outcome("late") == "FailedNodeShutdown");
+}
+
+TEST_CASE("node: a resource of a removed device plugin is available only through DRA") {
+  for (const bool mapped : {false, true}) {
+    Node node("{containers: [{name: a, " + kDemo +
+                  ", resources: {requests: {a.io/b: '1'}, limits: {a.io/b: '1'}}}]}",
+              mapped ? "{extendedResourceClaimStatus: {requestMappings: [{containerName: a, "
+                       "resourceName: a.io/b}]}}"
+                     : "{}");
+    fs::create_directories(node.options.root_dir + "/device-plugins");
+    std::ofstream(node.options.root_dir + "/device-plugins/resources")
+        << R"({"resources": [{"name": "a.io/b"}]})";
+    DeviceManager devices(node.loop.env, node.options);
+    REQUIRE(devices.start().has_value());
+    node.context.devices = &devices;
+    node.start();
+    CHECK(node.status()["phase"].as_string() == (mapped ? "Running" : "Failed"));
+    node.tasks.group.spawn("stop", devices.stop());
+    node.loop.run(5s);
+    node.context.devices = nullptr;
+  }
+}
+
+TEST_CASE("node: disk pressure removes the containers of ended pods") {
+  WholeNode node(requesting("", "restartPolicy: Never, "));
+  node.exit("a", 0);
+  CHECK(node.runtime.containers.size() == 1);
+  node.evict_at("nodefs.available<1Ei");
+  CHECK(node.runtime.containers.empty());
+  CHECK(node.outcome("web") == "Succeeded");
+  CHECK(node.events_of("EvictionThresholdMet") == 1);
+}
+
+TEST_CASE("node: memory is reclaimed first, and an evicted pod leaves no containers") {
+  WholeNode node;
+  node.evict_at("nodefs.available<1Ei,memory.available<1Ei");
+  CHECK(node.status()["message"].as_string().starts_with("The node was low on resource: memory"));
+  CHECK(node.runtime.containers.empty());
+}
+
+TEST_CASE("node: thresholds, and the ranking of pods under disk pressure") {
+  const Signals signals{.disk = {.capacity = 4096, .available = 1024},
+                        .pods_memory_limit = 100,
+                        .pods_memory_used = 95};
+  const auto met = [&](const char* text) {
+    return thresholds_met(*parse_thresholds(text), signals);
+  };
+  CHECK(met("nodefs.available<100%").empty());
+  CHECK(met("allocatableMemory.available<6").size() == 1);
+  const std::vector<Candidate> pods = {
+      {named("a", requesting("ephemeral-storage: 1Mi")), 9000},
+      {named("b", requesting("", "priority: 1, ")), 3072, {{"a", 3072}}}};
+  CHECK(choose_pod_to_evict(pods, "ephemeral-storage") == 1);
+  CHECK(choose_pod_to_evict(pods, "pids") == 0);
+  CHECK(pressure_eviction_message(met("nodefs.available<50%").at(0), pods[1])
+            .ends_with("2Ki, available: 1Ki. Container a was using 3Ki, request is 0, has larger "
+                       "consumption of ephemeral-storage. "));
+}
+
+TEST_CASE("node: hard eviction thresholds are not allocatable") {
+  WholeNode node;
+  node.options.capacity = {{"ephemeral-storage", "4Gi"}};
+  node.options.reserved = {{"ephemeral-storage", "1Gi"}};
+  node.options.eviction_hard = "nodefs.available<25%";
+  const NodeReporter reporter(node.loop.env, node.api, node.runtime, node.images, node.events,
+                              node.options);
+  CHECK(reporter.allocatable().at("ephemeral-storage") == "2Gi");
+}
+
+TEST_CASE("node: the Node follows changes that others make") {
+  WholeNode node;
+  node.more.group.spawn("register", node.reporter.register_node());
+  CHECK(node.events_of("NodeReady") == 1);
+  node.more.group.spawn("status", node.reporter.run([] {}));
+  Value now = node.node_after("{status: {capacity: {a.io/b: '4', hugepages-3Mi: 3Mi}}}", "status");
+  CHECK(now["status"]["allocatable"]["a.io/b"].as_string() == "4");
+  CHECK_FALSE(now["status"]["capacity"].has("hugepages-3Mi"));
+  now = node.node_after("{status: {capacity: {a.io/b: null}, nodeInfo: {bootID: old}}}", "status");
+  CHECK_FALSE(now["status"]["allocatable"].has("a.io/b"));
+  CHECK(node.events_of("Rebooted") == 1);
+  now = node.node_after(
+      "{metadata: {labels: {kubernetes.io/os: null}}, spec: {unschedulable: true}}");
+  CHECK(now["metadata"]["labels"]["kubernetes.io/os"].as_string() == "linux");
+  CHECK(node.events_of("NodeNotSchedulable") == 1);
+  node.loop.run(1min);
+  const ObjectPtr idle = node.api.find(kOwnNode);
+  node.loop.run(10min);
+  CHECK(node.api.find(kOwnNode) == idle);
+}
+
+}  // namespace
+}  // namespace skiff::kubelet::node_test
