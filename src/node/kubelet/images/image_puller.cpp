@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/pod.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/wellknown/pull_failure.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/error_reasons.hpp"
@@ -16,7 +17,9 @@ namespace {
 constexpr Duration kNeverPullRetry = 10s;
 
 std::string seconds_text(Duration d) {
-  return fmt::format("{:.3g}s", std::chrono::duration<double>(d).count());
+  const auto milliseconds = d / 1ms;
+  return d < 1s ? fmt::format("{}ms", milliseconds)
+                : fmt::format("{}s", static_cast<double>(milliseconds) / 1000);
 }
 
 wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_copy) {
@@ -96,10 +99,7 @@ Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRe
 
 Task<PullOutcome> ImagePuller::ensure(PodPtr pod, std::string container) {
   const auto request = request_for(*pod, container);
-  if (request) {
-    PullRequest copy = *request;
-    co_return co_await ensure_image(pod, std::move(copy));
-  }
+  if (request) co_return co_await ensure_image(pod, *request);
   const std::string& image = find_container(*pod, container).image();
   PullOutcome out;
   out.problem = {"InvalidImageName",
@@ -115,10 +115,7 @@ Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, std::string container,
   const auto source = find_named(pod->spec().volumes(), volume).image();
   const auto request =
       pull_request_of(source.reference(), source.pull_policy(), container_field(*pod, container));
-  if (request) {
-    PullRequest copy = *request;
-    co_return co_await ensure_image(pod, std::move(copy));
-  }
+  if (request) co_return co_await ensure_image(pod, *request);
   PullOutcome out;
   out.problem = {"InvalidImageName", "image volume \"" + volume + "\": " + request.error().message,
                  TimePoint::max()};
@@ -129,8 +126,15 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
   PullOutcome out;
   std::optional<runtime::Image> local = co_await usable_image(pod, request);
   if (local) {
+    // Only for the Event about missing Secrets, which would fail the pod on another node.
+    if (!pod->spec().image_pull_secrets().empty()) {
+      (void)co_await with_timeout(*env_.clock, 1s, "pull secrets", pull_secrets(pod));
+    }
     events_.event(*pod, "Normal", "Pulled",
-                  "Container image \"" + request.image + "\" already present on machine",
+                  fmt::format("Container image \"{}\" already present on machine{}", request.image,
+                              api::feature_enabled("KubeletEnsureSecretPulledImages")
+                                  ? " and can be accessed by the pod"
+                                  : ""),
                   request.field_path);
     out.image = std::move(*local);
     co_return out;
@@ -201,26 +205,40 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
   co_return out;
 }
 
-Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string image) {
+Task<Result<runtime::Keyring>> ImagePuller::pull_secrets(PodPtr pod) {
+  std::vector<std::string> missing;
   runtime::Keyring keys;
   std::set<std::string_view> seen;
   const auto references = pod->spec().image_pull_secrets();
   for (const corev1::LocalObjectReference reference : references) {
-    if (!seen.insert(reference.name()).second) continue;
+    if (reference.name().empty() || !seen.insert(reference.name()).second) continue;
     const client::Ref ref = client::resources::kSecrets.at(pod->ns(), reference.name());
     // Not watched: without a server, waiting for the watch would block the pod.
     const Result<ObjectPtr> secret = co_await objects_.get(ref);
+    if (!secret) missing.push_back(reference.name());
     if (!secret) continue;  // upstream goes on without it, too: the image may be public
     const auto data = corev1::Secret((*secret)->root()).data();
+    const std::string type = corev1::Secret((*secret)->root()).type();
     const std::string owner = "Secret:" + (*secret)->uid();
-    if (data.contains(".dockerconfigjson")) {
+    if (type == "kubernetes.io/dockerconfigjson") {
       SKIFF_CO_TRY(const std::string json, base64_decode(data[".dockerconfigjson"]));
       SKIFF_CO_CHECK(keys.add_docker_config_json(json, owner));
-    } else if (data.contains(".dockercfg")) {
+    } else if (type == "kubernetes.io/dockercfg") {
       SKIFF_CO_TRY(const std::string json, base64_decode(data[".dockercfg"]));
       SKIFF_CO_CHECK(keys.add_docker_cfg(json, owner));
     }
   }
+  if (!missing.empty()) {
+    events_.event(*pod, "Warning", "FailedToRetrieveImagePullSecret",
+                  fmt::format("Unable to retrieve some image pull secrets ({}); attempting to pull "
+                              "the image may not succeed.",
+                              join(missing, ", ")));
+  }
+  co_return keys;
+}
+
+Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string image) {
+  SKIFF_CO_TRY(runtime::Keyring keys, co_await pull_secrets(pod));
   const auto name = runtime::ImageReference::parse(image);
   if (name) {
     std::string qualified_name = runtime::normalize_reference(*name, default_registry_).name();

@@ -65,6 +65,7 @@ class ImagePuller {
   // Returns the image if the pod may use it without asking its registry (KEP-2535).
   Task<std::optional<runtime::Image>> usable_image(PodPtr pod, PullRequest request);
   Task<PullOutcome> ensure_image(PodPtr pod, PullRequest request);
+  Task<Result<runtime::Keyring>> pull_secrets(PodPtr pod);
   Task<Result<runtime::Keyring>> keyring(PodPtr pod, std::string image);
   Task<PullOutcome> pull(PodPtr pod, PullRequest request);
 

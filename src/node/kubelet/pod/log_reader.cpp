@@ -37,12 +37,22 @@ std::optional<Line> parse(std::string_view raw) {
   return line;
 }
 
+// With nine decimals, so that the lines of a log align. Runtimes may omit trailing zeros.
+std::string fixed_width_time(std::string_view time) {
+  constexpr std::size_t kSecondsEnd = 19, kDecimalsEnd = 29;
+  const std::size_t zone = time.find_first_of("Z+-", kSecondsEnd);
+  std::string out(time);
+  if (zone < kDecimalsEnd)
+    out.insert(zone, std::string_view(".000000000").substr(zone - kSecondsEnd));
+  return out;
+}
+
 // Formats raw log bytes according to the request's options.
 class Formatter {
  public:
   explicit Formatter(LogOptions options) : options_(std::move(options)) {}
 
-  // Appends to `out`; false when the byte limit is reached.
+  // Appends to `out`; false when a limit is reached.
   bool feed(std::string_view bytes, std::string& out) {
     pending_.append(bytes);
     std::size_t start = 0;
@@ -56,7 +66,11 @@ class Formatter {
   }
 
  private:
-  bool limit_reached() const { return options_.limit_bytes && written_ >= *options_.limit_bytes; }
+  bool limit_reached() const {
+    // A tail that does not follow also ends while the container keeps writing.
+    return (options_.limit_bytes && written_ >= *options_.limit_bytes) ||
+           (options_.tail_lines && !options_.follow && lines_ >= *options_.tail_lines);
+  }
 
   bool is_selected(const Line& line) {
     if (options_.stream == "Stdout" && line.stream != "stdout") return false;
@@ -71,18 +85,19 @@ class Formatter {
     const auto line = parse(raw);
     if (!line || !is_selected(*line)) return;
     const std::size_t before = out.size();
-    if (options_.timestamps && !in_partial_) out.append(line->time).append(" ");
+    if (options_.timestamps && !in_partial_) out.append(fixed_width_time(line->time)).append(" ");
     out.append(line->text);
     if (!line->partial) out += '\n';
     in_partial_ = line->partial;
     written_ += static_cast<std::int64_t>(out.size() - before);
-    if (limit_reached())
+    ++lines_;
+    if (options_.limit_bytes && written_ > *options_.limit_bytes)
       out.resize(out.size() - static_cast<std::size_t>(written_ - *options_.limit_bytes));
   }
 
   LogOptions options_;
   std::string pending_;
-  std::int64_t written_ = 0;
+  std::int64_t written_ = 0, lines_ = 0;
   bool since_reached_ = false;
   bool in_partial_ = false;
 };
@@ -203,7 +218,9 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
                               : 0;
     options.tail_lines.reset();
     for (;;) {
-      const bool alive = running();  // checked first, so that the final output is read
+      // Both are checked first, so that the final output in this file is read.
+      const bool alive = running();
+      const bool rotated = newest && options.follow && was_rotated(fd.get(), path);
       const ssize_t n = fd.get() < 0 ? 0 : ::pread(fd.get(), buffer.data(), buffer.size(), offset);
       if (n < 0) co_return errno_error(errno, "read " + files[i]);
       if (n > 0) {
@@ -216,8 +233,8 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
         if (!more) co_return Result<void>();
         continue;
       }
-      if (!newest || !options.follow || !alive) break;
-      if (fd.get() < 0 || was_rotated(fd.get(), path)) {
+      if (!newest || !options.follow || (!alive && !rotated)) break;
+      if (fd.get() < 0 || rotated) {
         fd = UniqueFd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
         offset = 0;
         if (fd.get() >= 0) continue;

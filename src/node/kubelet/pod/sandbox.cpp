@@ -101,7 +101,7 @@ Task<Result<runtime::SandboxConfig>> PodSandbox::make_config() {
   if (!config) co_return config.error();
   PodDns dns = pod_dns(*pod_, ctx_.options, host_dns);
   config->dns = std::move(dns.config);
-  if (!dns.omitted.empty()) pod_.event("Warning", "DNSConfigForming", std::move(dns.omitted));
+  for (const auto& [reason, message] : dns.warnings) pod_.event("Warning", reason, message);
   SKIFF_CO_TRY(config->runtime_handler, co_await runtime_handler());
   co_return config;
 }

@@ -58,6 +58,22 @@ std::string without_control_plane(std::string_view exposition) {
   return out;
 }
 
+// Why a container has no log.
+std::string missing_log_message(corev1::Pod pod, const std::string& container, bool previous) {
+  const std::string subject = fmt::format(R"(container "{}" in pod "{}")", container, pod.name());
+  if (previous) return "previous terminated " + subject + " not found";
+  std::string reason = "ContainerCreating";
+  for (const auto list : container_status_lists(pod.status())) {
+    const auto state = find_named(list, container).state();
+    if (state.terminated().is_set()) return subject + " is terminated";
+    if (state.waiting().is_set()) reason = state.waiting().reason();
+  }
+  if (api::is_pod_terminal(pod)) return subject + " is not available";
+  if (reason == "ErrImagePull") reason = "image can't be pulled";
+  if (reason == "ImagePullBackOff") reason = "trying and failing to pull image";
+  return subject + " is waiting to start: " + reason;
+}
+
 }  // namespace
 
 Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
@@ -105,7 +121,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     co_return;
   }
   exchange.mark_authenticated();
-  if (request.path == "/healthz") {
+  if (request.path == "/healthz" || request.path == "/healthz/ping") {
     exchange.respond(http::Response::text(200, "ok"));
     co_return;
   }
@@ -249,10 +265,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   const auto status = worker->logged_instance(container, previous);
   if (!status) {
     exchange.respond(
-        http::Response::text(400, previous ? "previous terminated container \"" + container +
-                                                 "\" in pod \"" + name + "\" not found"
-                                           : "container \"" + container + "\" in pod \"" + name +
-                                                 "\" is waiting to start: ContainerCreating"));
+        http::Response::text(400, missing_log_message(*worker->pod(), container, previous)));
     co_return;
   }
   http::Response head = http::Response::make(200, "text/plain", {});

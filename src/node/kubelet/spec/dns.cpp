@@ -30,8 +30,7 @@ void drop_overridden(std::vector<std::string>& options) {
   options.assign(kept.rbegin(), kept.rend());
 }
 
-bool uses_cluster_dns(corev1::Pod pod, const Options& options) {
-  if (options.cluster_dns.empty()) return false;
+bool wants_cluster_dns(corev1::Pod pod) {
   const auto policy = pod.spec().dns_policy();
   if (policy == corev1::DNSPolicy::kClusterFirstWithHostNet) return true;
   return (policy.empty() || policy == corev1::DNSPolicy::kClusterFirst) &&
@@ -43,30 +42,30 @@ bool is_host_only(const std::string& server) {
   return server.starts_with("127.") || server == "::1" || server.find('%') != std::string::npos;
 }
 
-// Returns a message about what was omitted, or "".
-std::string truncate_to_limits(runtime::DnsConfig& dns) {
-  std::string omitted;
+void truncate_to_limits(PodDns& out) {
+  runtime::DnsConfig& dns = out.config;
   if (dns.servers.size() > kMaxServers) {
     dns.servers.resize(kMaxServers);
-    omitted = "some nameservers were omitted: the limit is 3";
+    out.warnings.emplace_back("DNSConfigForming",
+                              "Nameserver limits were exceeded, some nameservers have been "
+                              "omitted, the applied nameserver line is: " +
+                                  join(dns.servers, " "));
   }
-  if (std::erase_if(dns.searches, [](const auto& s) {
-        return s.size() - (s.ends_with('.') ? 1 : 0) > kMaxDomainBytes;
-      }) > 0) {
-    omitted += omitted.empty() ? "" : "; ";
-    omitted += "search domains longer than 253 characters have been omitted";
-  }
+  const std::size_t wanted = dns.searches.size();
+  std::erase_if(dns.searches, [](const auto& s) {
+    return s.size() - (s.ends_with('.') ? 1 : 0) > kMaxDomainBytes;
+  });
   std::size_t bytes = 0, kept = 0;
   for (; kept < std::min(dns.searches.size(), kMaxSearches); ++kept) {
     bytes += dns.searches[kept].size() + (kept == 0 ? 0 : 1);
     if (bytes > kMaxSearchBytes) break;
   }
-  if (kept < dns.searches.size()) {
-    dns.searches.resize(kept);
-    omitted += omitted.empty() ? "" : "; ";
-    omitted += "some search domains were omitted: the limit is 32 domains and 2048 characters";
-  }
-  return omitted;
+  if (kept == wanted) return;
+  dns.searches.resize(kept);
+  out.warnings.emplace_back("DNSConfigForming",
+                            "Search Line limits were exceeded, some search paths have been "
+                            "omitted, the applied search line is: " +
+                                join(dns.searches, " "));
 }
 
 }  // namespace
@@ -74,13 +73,18 @@ std::string truncate_to_limits(runtime::DnsConfig& dns) {
 PodDns pod_dns(corev1::Pod pod, const Options& options, const sys::ResolvConf& host) {
   PodDns out;
   runtime::DnsConfig& dns = out.config;
-  if (uses_cluster_dns(pod, options)) {
+  if (wants_cluster_dns(pod) && !options.cluster_dns.empty()) {
     const std::string& domain = options.cluster_domain;
     dns.servers = split_nonempty<std::string>(options.cluster_dns, ",");
     dns.searches = {pod.ns() + ".svc." + domain, "svc." + domain, domain};
     for (const std::string& search : host.searches) add_once(dns.searches, search);
     dns.options = {"ndots:5"};
   } else if (pod.spec().dns_policy() != corev1::DNSPolicy::kNone) {
+    if (wants_cluster_dns(pod)) {
+      out.warnings.emplace_back(
+          "MissingClusterDNS",
+          "The node has no cluster DNS address, so the pod gets the DNS policy Default");
+    }
     for (const std::string& server : host.servers) {
       if (pod.spec().host_network() || !is_host_only(server)) add_once(dns.servers, server);
     }
@@ -98,7 +102,7 @@ PodDns pod_dns(corev1::Pod pod, const Options& options, const sys::ResolvConf& h
     dns.options.push_back(option.name() + (option.value().empty() ? "" : ":" + option.value()));
   }
   drop_overridden(dns.options);
-  out.omitted = truncate_to_limits(dns);
+  truncate_to_limits(out);
   return out;
 }
 

@@ -10,8 +10,7 @@ namespace skiff::kubelet {
 
 struct PodDns {
   runtime::DnsConfig config;
-  // A message about omitted entries, for an Event; "" if all fit.
-  std::string omitted;
+  std::vector<std::pair<std::string, std::string>> warnings;  // reasons and messages of Events
 };
 
 // `host` is the node's configuration. Pods with dnsPolicy Default use it, and others append its

@@ -127,6 +127,12 @@ TEST_CASE("node: a resource of a removed device plugin is available only through
   }
 }
 
+TEST_CASE("node: a missing pull secret is reported although the image is present") {
+  WholeNode node(requesting("", "imagePullSecrets: [{name: absent}], "));
+  CHECK(node.events_of("FailedToRetrieveImagePullSecret") == 1);
+  CHECK(node.outcome("web") == "Running");
+}
+
 TEST_CASE("node: disk pressure removes the containers of ended pods") {
   WholeNode node(requesting("", "restartPolicy: Never, "));
   node.exit("a", 0);

@@ -73,7 +73,7 @@ TEST_CASE("excess name servers and search domains are omitted and reported") {
                                    "192.0.2.2, 192.0.2.3, 192.0.2.4]}}"),
               options, kHost);
   CHECK(many.config.servers.size() == 3);
-  CHECK(many.omitted.find("nameservers") != std::string::npos);
+  CHECK(many.warnings.at(0).second.ends_with("is: 192.0.2.1 192.0.2.2 192.0.2.3"));
 
   std::string searches;
   for (int i = 0; i < 33; ++i) searches += (i == 0 ? "d" : ", d") + std::to_string(i) + ".example";
@@ -81,8 +81,10 @@ TEST_CASE("excess name servers and search domains are omitted and reported") {
       pod_dns(*builders::typed_pod("{dnsPolicy: None, dnsConfig: {searches: [" + searches + "]}}"),
               options, kHost);
   CHECK(long_list.config.searches.size() == 32);
-  CHECK(long_list.omitted.find("search domains") != std::string::npos);
-  CHECK(pod_dns(*builders::typed_pod("{}"), options, kHost).omitted.empty());
+  CHECK(long_list.warnings.at(0).second.ends_with(" d31.example"));
+  CHECK(pod_dns(*builders::typed_pod("{}"), options, kHost).warnings.at(0).first ==
+        "MissingClusterDNS");
+  CHECK(pod_dns(*builders::typed_pod("{dnsPolicy: Default}"), options, kHost).warnings.empty());
 }
 
 TEST_CASE("the host's resolv.conf is normalized for pods") {
