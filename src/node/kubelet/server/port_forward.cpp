@@ -1,6 +1,5 @@
 #include "server/port_forward.hpp"
 
-#include "server/descriptor.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubelet {
@@ -94,6 +93,7 @@ Task<void> PortForward::serve(std::vector<std::uint16_t> ports) {
     if (it == connected_.end()) continue;
     const ConnectionPtr connection = it->second;
     if (event->type == Channels::Event::Type::ended) {
+      if (!connection->ended_at) connection->ended_at = env_.clock->now();
       connection->from_client.close();
     } else {
       // The client waits while the pod does not read.
@@ -145,26 +145,32 @@ void PortForward::begin(const ConnectionPtr& connection) {
   tasks_.spawn("port forward", forward(connection));
 }
 
+// kubectl ends its stream in the same way whether its client has aborted or only half-closed. So
+// containerd gives up a second later. A small response may take longer here.
+Task<void> PortForward::forward_output(Descriptor* from, ConnectionPtr connection) {
+  constexpr std::size_t kMaxLateBytes = 1 << 20;
+  for (std::size_t late = 0; late < kMaxLateBytes;) {
+    std::string bytes = co_await from->read();
+    if (bytes.empty()) co_return;
+    if (connection->ended_at && env_.clock->now() - *connection->ended_at > 1s)
+      late += bytes.size();
+    const Result<void> sent = co_await link_->write(*connection->data, std::move(bytes));
+    if (!sent) co_return;
+  }
+}
+
 Task<void> PortForward::forward(ConnectionPtr connection) {
   const std::uint32_t data = *connection->data;
   const std::uint32_t errors = *connection->errors;
   const auto dialed = co_await runtime_.dial(sandbox_id_, connection->port);
   if (dialed) {
     Descriptor socket(env_.executor, *dialed);
-    auto copy_output = [](Descriptor* from, Channels* link, std::uint32_t channel) -> Task<void> {
-      for (;;) {
-        std::string bytes = co_await from->read();
-        if (bytes.empty()) co_return;
-        const Result<void> sent = co_await link->write(channel, std::move(bytes));
-        if (!sent) co_return;
-      }
-    };
     auto copy_input = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
       co_await forward_input(from, to);
       co_await never->wait();  // a half-closed client still gets the response
     };
     Signal never(env_.executor);
-    auto responding = copy_output(&socket, link_.get(), data);
+    auto responding = forward_output(&socket, connection);
     auto requesting = copy_input(&connection->from_client, &socket, &never);
     co_await race(std::move(responding), std::move(requesting));
   } else {

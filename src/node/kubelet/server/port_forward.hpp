@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "server/descriptor.hpp"
 #include "server/stream_quota.hpp"
 #include "skiff/lib/http/channels.hpp"
 #include "skiff/node/runtime/runtime.hpp"
@@ -34,7 +35,8 @@ class PortForward {
     std::optional<std::uint32_t> data;
     std::optional<std::uint32_t> errors;
     std::uint16_t port = 0;
-    Channel<std::string> from_client;  // closed at the client's EOF
+    Channel<std::string> from_client;   // closed at the client's EOF
+    std::optional<TimePoint> ended_at;  // of that EOF
   };
   using ConnectionPtr = std::shared_ptr<Connection>;
 
@@ -43,6 +45,7 @@ class PortForward {
   Task<void> open(const http::Channels::Event* event);
   void begin(const ConnectionPtr& connection);
   Task<void> forward(ConnectionPtr connection);
+  Task<void> forward_output(Descriptor* from, ConnectionPtr connection);
   Task<void> refuse(std::uint32_t channel, std::string reason);
 
   Env env_;
