@@ -89,6 +89,10 @@ std::string arguments(const Sandbox& sandbox) {
 Value capabilities(const Sandbox& sandbox, bool host_ports) {
   return Value::object(
       {{"bandwidth", bandwidth_capability(sandbox.bandwidth)},
+       {"cgroupPath", sandbox.cgroup_path.empty() ? Value() : Value(sandbox.cgroup_path)},
+       {"dns", Value::object({{"servers", api::encode_record(sandbox.dns.servers)},
+                              {"searches", api::encode_record(sandbox.dns.searches)},
+                              {"options", api::encode_record(sandbox.dns.options)}})},
        {"portMappings",
         host_ports ? port_mappings(api::corev1::Pod(sandbox.pod->root())) : Value()},
        {"io.kubernetes.cri.pod-annotations", sandbox.pod->annotations()}});

@@ -1,2 +1,3 @@
 # The shim program must not link the static initializers of the other folders.
 list(APPEND separate shim)
+target_compile_definitions(skiff_runtime PRIVATE SKIFF_VERSION="${PROJECT_VERSION}")

@@ -69,9 +69,9 @@ def test_memory_volume_fills_up(server):
 
 
 def test_image_can_declare_unusual_volumes(server):
-    volumes = {path: {} for path in ("/data/", "/data", "/data/sub", "/alias", "relative", "[/a,")}
+    volumes = {path: {} for path in ("/data/", "/data", "/data/sub", "/data/absent", "/alias", "relative", "[/a,")}
     image = server.load(layer(entry("data/sub/file", b"kept"), link("alias", "data")), Volumes=volumes)
-    assert server.run_script(image, "echo > /data/sub/new && cat /data/sub/file") == "kept"
+    assert server.run_script(image, "echo > /data/sub/new > /data/absent/new && cat /data/sub/file") == "kept"
 
 
 def test_container_restarts_after_its_sub_path_changed(api):

@@ -47,6 +47,7 @@ struct SeccompProfile {
   std::optional<unsigned> default_errno_ret;
   std::vector<std::string> architectures;  // besides the native one: SCMP_ARCH_X86 ...
   std::vector<SeccompRule> rules;
+  std::vector<std::string> flags;  // for loading the program: SECCOMP_FILTER_FLAG_LOG ...
 };
 
 // The default profile of container engines: allows the system calls in common use, except those

@@ -9,6 +9,7 @@
 
 #include "skiff/api/object.hpp"
 #include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/resolv_conf.hpp"
 
 namespace skiff::network {
 
@@ -34,6 +35,9 @@ struct Sandbox {
   std::string netns_path;
   Bandwidth bandwidth;
   api::ObjectPtr pod;  // may be null for the built-in network
+  // For the CNI capabilities cgroupPath and dns; may be empty.
+  std::string cgroup_path;
+  sys::ResolvConf dns;
 };
 
 class PodNetwork {

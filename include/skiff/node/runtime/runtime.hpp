@@ -329,6 +329,8 @@ class Runtime {
   virtual RuntimeInfo info() const = 0;
   // Limits the memory and the processes of all pods together.
   virtual Task<Result<void>> limit_all_pods(Resources) { co_return Result<void>(); }
+  // A pod's cgroup below the root of its hierarchy, for CNI plugins; "" if the runtime runs those.
+  virtual std::string cgroup_path(const SandboxConfig&) const { return ""; }
 
   // Makes namespaces, cgroup and shim. The network namespace holds only `lo` (up): giving it an
   // address is the caller's next step (SandboxStatus::netns_path). Returns the id.

@@ -29,6 +29,14 @@ Result<network::Bandwidth> bandwidth_of(corev1::Pod pod) {
   return out;
 }
 
+network::Sandbox network_sandbox(const ManagedPod& pod, const runtime::SandboxStatus& status,
+                                 network::Bandwidth bandwidth) {
+  network::Sandbox out{status.id, status.netns_path, bandwidth, pod.ptr().object()};
+  out.cgroup_path = pod.context().runtime.cgroup_path(status.config);
+  if (const auto& dns = status.config.dns) out.dns = {dns->servers, dns->searches, dns->options};
+  return out;
+}
+
 }  // namespace
 
 bool PodSandbox::ready() const {
@@ -59,8 +67,7 @@ Task<bool> PodSandbox::restore() {
   if (!status || status->state != runtime::SandboxState::ready) co_return false;
   if (pod_->spec().host_network() || ctx_.network == nullptr) co_return true;
   const Result<network::Bandwidth> bandwidth = bandwidth_of(*pod_);
-  const network::Sandbox found{id_, status->netns_path,
-                               bandwidth ? *bandwidth : network::Bandwidth{}, pod_.ptr().object()};
+  const auto found = network_sandbox(pod_, *status, bandwidth ? *bandwidth : network::Bandwidth{});
   const Result<network::PodAddress> address = co_await ctx_.network->attach(found);
   if (!address) {
     pod_.log_warning("failed to restore sandbox network", address.error());
@@ -152,8 +159,7 @@ Task<Result<void>> PodSandbox::attach_network() {
   if (!status) co_return unavailable("the sandbox no longer exists");
   SKIFF_CO_TRY(const network::Bandwidth bandwidth, bandwidth_of(*pod_));
   SKIFF_CO_TRY(const network::PodAddress address,
-               co_await ctx_.network->attach(
-                   network::Sandbox{id_, status->netns_path, bandwidth, pod_.ptr().object()}));
+               co_await ctx_.network->attach(network_sandbox(pod_, *status, bandwidth)));
   SKIFF_CO_CHECK(co_await enforce_network_policies(address));
   set_address(address);
   co_return Result<void>();

@@ -74,7 +74,9 @@ Result<std::vector<Mount>> make_anonymous_volumes(const ContainerContext& s,
   for (const auto& volume : volumes) {
     const auto covers = [&](const std::string& path) { return is_within(volume.first, path); };
     if (std::ranges::any_of(provided, covers)) continue;
-    provided.push_back(volume.first);
+    // The copy of an outer volume has this one too, if the image does.
+    if (!volume.second.empty() && std::ranges::any_of(out, covers, &Mount::container_path))
+      continue;
     Mount& m = out.emplace_back();
     m.container_path = volume.first;
     m.host_path = fmt::format("{}/volumes/{}", s.layout.layer(s.id), out.size());

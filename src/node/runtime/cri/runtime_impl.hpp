@@ -50,6 +50,7 @@ class RuntimeImpl final : public Runtime {
   RuntimeInfo info() const override;
 
   Task<Result<void>> limit_all_pods(Resources limits) override;
+  std::string cgroup_path(const SandboxConfig& pod) const override;
   Task<Result<std::string>> run_sandbox(SandboxConfig config) override;
   Task<Result<void>> stop_sandbox(std::string id) override;
   Task<Result<void>> remove_sandbox(std::string id) override;

@@ -117,6 +117,7 @@ Task<Result<void>> RuntimeImpl::clean_up(std::string key, std::function<Result<v
 
 RuntimeInfo RuntimeImpl::info() const {
   RuntimeInfo info;
+  info.version = SKIFF_VERSION;
   info.ready = recovered_;
   if (!recovered_) info.message = "the runtime is still recovering container state";
   for (const char* name : {"", "skiff"}) {
@@ -124,6 +125,13 @@ RuntimeInfo RuntimeImpl::info() const {
         {name, sys::supports_recursive_read_only(), sys::supports_idmapped_mounts()});
   }
   return info;
+}
+
+std::string RuntimeImpl::cgroup_path(const SandboxConfig& pod) const {
+  const auto directories = cgroups_->directories(pod_cgroup(pod));
+  if (directories.empty()) return "";
+  return directories.front().second.substr(
+      cgroups_->layout().hierarchies.front().mount_point.size());
 }
 
 std::string RuntimeImpl::new_id() {

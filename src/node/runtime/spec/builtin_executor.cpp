@@ -1,4 +1,5 @@
 // The built-in executor: from an OCI configuration to the steps its first process takes.
+#include <linux/seccomp.h>
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/resource.h>
@@ -283,7 +284,10 @@ class PlanCompiler {
         at += part.size() + 1;
       }
     }
-    if (options.flags & MS_RDONLY) steps_.begin(Step::read_only_path).text(target);
+    if ((options.flags & MS_RDONLY) == 0) return;
+    // Step::read_only_path would mount a copy, and mountinfo would list each hierarchy twice.
+    steps_.begin(Step::mount).text("tmpfs").text(target).text("tmpfs");
+    steps_.number(flags | MS_REMOUNT | MS_BIND | MS_RDONLY).text("");
   }
 
   void mknod(std::string_view path, std::uint64_t mode, std::uint64_t major, std::uint64_t minor,
@@ -404,8 +408,18 @@ class PlanCompiler {
   Result<void> seccomp() {
     if (!config_.seccomp) return {};
     SKIFF_TRY(auto program, sys::compile_seccomp(*config_.seccomp));
+    std::uint64_t flags = 0;
+    for (const std::string& flag : config_.seccomp->flags) {
+      if (flag == "SECCOMP_FILTER_FLAG_LOG") {
+        flags |= SECCOMP_FILTER_FLAG_LOG;
+      } else if (flag == "SECCOMP_FILTER_FLAG_SPEC_ALLOW") {
+        flags |= SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+      } else if (flag != "SECCOMP_FILTER_FLAG_TSYNC") {  // the process has one thread
+        return Error{Code::invalid, "seccomp profile: unsupported flag " + flag};
+      }
+    }
     steps_.begin(Step::seccomp)
-        .number(0)  // flags
+        .number(flags)
         .binary(std::string_view(reinterpret_cast<const char*>(program->data()),
                                  program->size() * sizeof(std::uint64_t)));
     return {};

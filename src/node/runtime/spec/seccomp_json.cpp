@@ -127,6 +127,7 @@ void json_fields(api::JsonFields& f, SeccompProfile& profile) {
   f("defaultErrnoRet", profile.default_errno_ret);
   f("architectures", profile.architectures);
   f("syscalls", profile.rules);
+  f.omit_empty("flags", profile.flags);
   // Only the document lists the native one.
   if (f.reading()) std::erase(profile.architectures, runtime::native_scmp);
   if (!f.reading()) f.object("architectures").out().push_back(runtime::native_scmp);

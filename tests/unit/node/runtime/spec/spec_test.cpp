@@ -334,6 +334,10 @@ TEST_CASE("steps come in an order that is safe") {
   CHECK(index_of(steps, Step::capabilities) < index_of(steps, Step::no_new_privileges));
   CHECK(index_of(steps, Step::no_new_privileges) < index_of(steps, Step::seccomp));
   CHECK(index_of(steps, Step::seccomp) == std::ssize(steps) - 2);
+
+  f.in.seccomp->flags = {"SECCOMP_FILTER_FLAG_LOG", "SECCOMP_FILTER_FLAG_SPEC_ALLOW"};
+  f.steps();
+  CHECK(StepFields(f.payload_of(Step::seccomp)).number() == 6);
 }
 
 TEST_CASE("other root file system layouts") {
