@@ -49,9 +49,10 @@ class Server {
 
   Task<void> run(int* exit_code) {
     const Result<void> started = co_await start();
-    daemon::report_start(node_.data_dir, started);
+    const bool interrupted = stop_requested_ && !started && started.error().code == Code::canceled;
+    if (!interrupted) daemon::report_start(node_.data_dir, started);
     if (!started) {
-      *exit_code = 1;
+      *exit_code = interrupted ? 0 : 1;
     } else if (options_.membership.cluster_reset) {
       print_out(
           "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
@@ -61,7 +62,7 @@ class Server {
       log::info("server", "skiff is ready",
                 {{"server", node_.local_url()}, {"kubeconfig", node_.kubeconfig()}});
       loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
-      while (!stop_requested_) co_await stop_signal_.wait();
+      co_await wait_for_stop();
       if (!datastore_.membership->was_removed()) log::info("server", "stopping; pods keep running");
       *exit_code = exit_code_;
     }
@@ -195,7 +196,13 @@ class Server {
                                           *client);
     exits_.defer([this] { worker_ = nullptr; });  // status requests continue
     const joining::KubeletIdentity identity = datastore_.identity.for_kubelet();
-    SKIFF_CO_CHECK(co_await worker_->make(identity));
+    if (options_.worker.runtime_socket.empty()) {
+      SKIFF_CO_CHECK(co_await worker_->make(identity));
+    } else {  // this waits for the CRI runtime
+      const auto made = co_await race_for(worker_->make(identity), wait_for_stop());
+      if (!made) co_return Error{Code::canceled, "stopped while waiting for the CRI runtime"};
+      if (!*made) co_return made->error();
+    }
     co_return co_await worker_->start(tasks_);
   }
 
@@ -247,6 +254,10 @@ class Server {
     log_failure("connections to other servers", datastore_.membership->set_identity(fresh));
     if (failover_) log_failure("the node's failover", failover_->set_identity(fresh));
     if (worker_) worker_->set_identity(fresh.for_kubelet());
+  }
+
+  Task<void> wait_for_stop() {
+    while (!stop_requested_) co_await stop_signal_.wait();
   }
 
   void request_stop() {

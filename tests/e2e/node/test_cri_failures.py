@@ -143,3 +143,10 @@ def test_check_names_another_plugin_directory(server, api, containerd):
     wait_for("the advice", lambda: "--cni-bin-dir /opt/other" in server.skiff("check", ok=False).stdout, pause=1)
     server.restart("--cni-bin-dir", "/opt/other")
     assert server.run_script(BUSYBOX, "echo ran") == "ran"
+
+
+@pytest.mark.isolated
+def test_server_stops_cleanly_while_it_waits_for_the_runtime():
+    server = Server(*CRI).begin()
+    wait_for("the wait", lambda: "waiting for the CRI runtime" in server.log())
+    server.stop()
