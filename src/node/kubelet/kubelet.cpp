@@ -234,7 +234,8 @@ class Kubelet::Impl {
       dra_.remove(p);
       co_return;
     };
-    return {{"CSIPlugin", storage}, {"DRAPlugin", devices}};
+    const PluginWatcher::Handler device_plugins{std::bind_front(&DeviceManager::add, &devices_)};
+    return {{"CSIPlugin", storage}, {"DRAPlugin", devices}, {"DevicePlugin", device_plugins}};
   }
 
   Task<Result<void>> remove_sandbox(std::string id) {

@@ -78,7 +78,7 @@ Task<TimePoint> PluginWatcher::reconcile() {
     }
     const PluginEntry gone = it->second;
     it = known_.erase(it);
-    if (!gone.registered) continue;
+    if (!gone.registered || !handlers_.at(gone.plugin.type).removed) continue;
     co_await handlers_.at(gone.plugin.type).removed(gone.plugin);
   }
   TimePoint next = TimePoint::max();

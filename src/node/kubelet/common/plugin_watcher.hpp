@@ -11,7 +11,7 @@
 namespace skiff::kubelet {
 
 struct Plugin {
-  std::string type;  // "CSIPlugin", "DRAPlugin"
+  std::string type;  // "CSIPlugin", "DRAPlugin", "DevicePlugin"
   std::string name;
   std::string endpoint;  // the socket of its service
   std::vector<std::string> versions;
@@ -21,7 +21,7 @@ class PluginWatcher {
  public:
   struct Handler {
     std::function<Task<Result<void>>(Plugin plugin)> added;  // errors go to the plugin
-    std::function<Task<void>(Plugin plugin)> removed;
+    std::function<Task<void>(Plugin plugin)> removed;        // may be empty
   };
   // `handlers` by Plugin::type.
   PluginWatcher(Env env, std::string directory, std::map<std::string, Handler> handlers)

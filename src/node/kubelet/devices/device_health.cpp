@@ -84,12 +84,18 @@ void DeviceHealth::record_report(const std::string& driver, const std::string& r
   if (changed && changed_) changed_(driver);
 }
 
+void DeviceHealth::expire() {
+  for (auto& [driver, devices] : known_) {
+    const auto is_stale = [this](const auto& d) { return d.second.until < env_.clock->now(); };
+    if (std::erase_if(devices, is_stale) > 0 && changed_) changed_(driver);
+  }
+}
+
 DeviceHealth::Health DeviceHealth::of(const std::string& driver, const std::string& device) const {
   const auto known = known_.find(driver);
   if (known == known_.end()) return {};
   const auto it = known->second.find(device);
-  const bool valid = it != known->second.end() && env_.clock->now() <= it->second.until;
-  return valid ? it->second : Health{};
+  return it != known->second.end() ? it->second : Health{};
 }
 
 }  // namespace skiff::kubelet

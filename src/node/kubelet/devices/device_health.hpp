@@ -24,6 +24,8 @@ class DeviceHealth {
   void watch(const std::string& driver, const std::string& socket);
   void forget(const std::string& socket) { watches_.erase(socket); }
   Task<void> stop();
+  // Forgets the reports whose time is over, which is a change. Call periodically.
+  void expire();
 
   struct Health {
     std::string status = "Unknown";  // Healthy, Unhealthy

@@ -9,6 +9,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/message.hpp"
 
 namespace skiff::kubelet {
@@ -168,16 +169,22 @@ DeviceManager::DeviceIds DeviceManager::allocatable() const {
 
 Task<Result<std::string>> DeviceManager::on_register(std::string request) {
   SKIFF_CO_TRY(const auto plugin, grpc::decode<RegisterRequest>(request));
-  const auto& [version, endpoint, name] = plugin;
-  if (version != kVersion) {
-    co_return Error{Code::invalid, "requested API version \"" + version +
-                                       "\" is not supported by kubelet. Supported version is " +
-                                       kVersion};
+  if (plugin.endpoint.find('/') != std::string::npos)
+    co_return invalid("the endpoint must be a file name");
+  const Plugin found{
+      "DevicePlugin", plugin.resource, directory_ + "/" + plugin.endpoint, {plugin.version}};
+  SKIFF_CO_CHECK(co_await add(found));
+  co_return std::string();
+}
+
+Task<Result<void>> DeviceManager::add(Plugin plugin) {
+  const std::string &name = plugin.name, &socket = plugin.endpoint;
+  if (std::ranges::count(plugin.versions, kVersion) == 0) {
+    co_return invalid(fmt::format("the plugin has the API versions [{}], but {} is required",
+                                  join(plugin.versions, " "), kVersion));
   }
-  if (!is_extended_resource(name) || endpoint.empty() || endpoint.find('/') != std::string::npos) {
-    co_return Error{Code::invalid, "the ResourceName \"" + name + "\" is invalid"};
-  }
-  const std::string socket = directory_ + "/" + endpoint;
+  if (!is_extended_resource(name))
+    co_return invalid("the ResourceName \"" + name + "\" is invalid");
   const auto reply = co_await grpc::call(
       env_, socket, "/v1beta1.DevicePlugin/GetDevicePluginOptions", "", kDevicePluginTimeout);
   const auto options = grpc::decode_response<DevicePluginOptions>(reply);
@@ -189,7 +196,7 @@ Task<Result<std::string>> DeviceManager::on_register(std::string request) {
   resource.registration = ++registrations_;
   log::info("kubelet", "device plugin registered", {{"resource", name}});
   tasks_.spawn("devices " + name, list_and_watch(name, resource.registration));
-  co_return std::string();
+  co_return Result<void>();
 }
 
 // The plugin sends its full device list on every change.

@@ -15,6 +15,7 @@
 #include <string>
 
 #include "common/api_types.hpp"
+#include "common/plugin_watcher.hpp"
 #include "devices/cdi.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/mutex.hpp"
@@ -31,6 +32,8 @@ class DeviceManager {
   // socket or theirs, and register again.
   Result<void> start();
   Task<void> stop();
+  // Connects to a plugin, which may also come from the plugin watcher. Its name is its resource.
+  Task<Result<void>> add(Plugin plugin);
   // Called when counts() has changed.
   void on_change(std::function<void()> callback) { changed_ = std::move(callback); }
 

@@ -422,6 +422,7 @@ Task<void> DraManager::run() {
   }
   for (;;) {
     co_await env_.clock->sleep_for(kPollPeriod);
+    health_.expire();
     std::vector<std::string> names;
     for (const auto& [driver, endpoints] : drivers_) names.push_back(driver);
     for (const std::string& driver : names) {

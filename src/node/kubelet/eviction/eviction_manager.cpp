@@ -164,7 +164,8 @@ Task<bool> EvictionManager::synchronize() {
 }
 
 Task<bool> EvictionManager::reclaim_disk() {
-  const PodWorkers workers = workers_();
+  PodWorkers workers = workers_();
+  std::erase_if(workers, [](const auto& w) { return w->releasing(); });  // may be stuck
   for (const auto& worker : workers) worker->discard_containers();
   co_await wait_released(env_.clock, workers, kEvictionTimeout);
   if (runtime::ImageStore* store = images_.store()) co_await store->remove_compressed();

@@ -7,6 +7,7 @@
 #include "common/pod.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/wellknown/pull_failure.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/error_reasons.hpp"
 #include "skiff/node/runtime/image_names.hpp"
@@ -45,6 +46,7 @@ ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageService&
       objects_(objects),
       events_(events),
       default_registry_(options.default_registry),
+      node_credentials_(options.root_dir + "/config.json"),
       providers_(env, client, options.credential_providers) {}
 
 Result<ImagePuller::PullRequest> ImagePuller::pull_request_of(std::string image,
@@ -239,6 +241,14 @@ Task<Result<runtime::Keyring>> ImagePuller::pull_secrets(PodPtr pod) {
 
 Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string image) {
   SKIFF_CO_TRY(runtime::Keyring keys, co_await pull_secrets(pod));
+  const auto of_node =
+      co_await env_.blocking->run([path = node_credentials_] { return files::read(path); });
+  const Result<void> added =
+      of_node ? keys.add_docker_config_json(*of_node, "") : Result<void>(of_node.error());
+  if (!added && added.error().code != Code::not_found) {
+    log::warn("kubelet", "failed to read registry credentials",
+              {{"path", node_credentials_}, {"error", added.error()}});
+  }
   const auto name = runtime::ImageReference::parse(image);
   if (name) {
     std::string qualified_name = runtime::normalize_reference(*name, default_registry_).name();

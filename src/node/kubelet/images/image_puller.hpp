@@ -74,6 +74,7 @@ class ImagePuller {
   ObjectCache& objects_;
   client::EventRecorder& events_;
   std::string default_registry_;
+  std::string node_credentials_;  // path of a Docker config.json for all pods
   CredentialProviders providers_;
   std::map<std::pair<std::string, std::string>, PullFailure> failures_;  // (pod uid, image)
   // IDs of the private images that a pod has shown its credentials for, by pod UID. Its containers

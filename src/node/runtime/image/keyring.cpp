@@ -12,23 +12,27 @@
 namespace skiff::runtime {
 namespace {
 
-// Keys are hosts, with or without a scheme, a path, or the old "/v1/" and "/v2/" suffixes.
+// Keys are hosts, with or without a scheme, a path, or the old "/v1/" and "/v2/" prefixes.
 std::string registry_key(std::string_view key) {
   for (const std::string_view scheme : {"https://", "http://"}) {
     if (key.starts_with(scheme)) key.remove_prefix(scheme.size());
   }
   while (key.ends_with('/')) key.remove_suffix(1);
-  for (const std::string_view version : {"/v1", "/v2"}) {
-    if (key.ends_with(version)) key.remove_suffix(version.size());
-  }
   const auto slash = std::min(key.find('/'), key.size());
-  return canonical_registry(key.substr(0, slash)).append(key.substr(slash));
+  std::string_view path = key.substr(slash);
+  const std::string_view first = path.substr(0, path.find('/', 1));
+  if (first == "/v1" || first == "/v2") path.remove_prefix(first.size());
+  return canonical_registry(key.substr(0, slash)).append(path);
 }
 
 Result<RegistryAuth> auth_of(const api::Value& entry) {
-  RegistryAuth auth{entry["username"].as_string(), entry["password"].as_string(),
-                    entry["identitytoken"].as_string()};
-  std::string encoded(trim(entry["auth"].as_string()));
+  // Upstream's decoders ignore the case of names, and the line breaks that `base64` writes.
+  std::map<std::string, std::string> fields;
+  for (const auto& [name, value] : entry.members())
+    fields[lower(std::string(name))] = value.as_string();
+  RegistryAuth auth{fields["username"], fields["password"], fields["identitytoken"]};
+  std::string encoded(trim(fields["auth"]));
+  std::erase_if(encoded, [](char c) { return c == '\n' || c == '\r'; });
   if (encoded.empty()) return auth;
   while (encoded.size() % 4 != 0) encoded += '=';  // some tools leave the padding out
   auto text = base64_decode(encoded);

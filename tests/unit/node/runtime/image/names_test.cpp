@@ -275,4 +275,11 @@ TEST_CASE("platform selection for multi-platform images") {
   }
 }
 
+TEST_CASE("pull secrets may have an API prefix, capitalized names and wrapped base64") {
+  Keyring keys;
+  REQUIRE(
+      keys.add_docker_cfg(R"({"https://r.test/v2/team": {"Auth": "YW5u\nOnB3"}})", "").has_value());
+  CHECK(keys.find(*ImageReference::parse("r.test/team/app")).at(0).password == "pw");
+}
+
 }  // namespace names_test
