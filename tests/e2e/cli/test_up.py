@@ -203,7 +203,8 @@ def test_a_pause_is_no_node_failure(user, api, seconds):
     user.skiff("resume other")
     assert " paused " not in user.skiff("ls").stdout
     check_web_answers(user, "other")
-    assert "NodeNotReady" not in user.kubectl("get events").stdout
+    events = api.list("event", fieldSelector="reason=NodeNotReady")
+    assert all(event["source"]["component"] == "kubelet" for event in events)  # its own, from a start or a stop
 
 
 def test_the_builtin_kubectl_agrees_with_kubectl(user, api):

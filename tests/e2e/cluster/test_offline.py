@@ -169,13 +169,18 @@ def check_that_a_mirror_pod_is_only_a_view(api):
     assert api.sh("early-c", "echo here") == "here\n" and starts("early") == 1
 
 
-def check_that_only_ordinary_nodes_lose_their_pods(api):
-    for node in "bc":
-        status = {"conditions": [{"type": "Ready", "status": "False"}]}
-        api.patch("node", node, {"status": status}, type="strategic", subresource="status")
-        api.patch("node", node, {"spec": {"taints": [NOT_READY]}})
+def check_that_only_ordinary_nodes_lose_their_pods(api, b, c):
+    def evicted():
+        for node in "bc":
+            status = {"conditions": [{"type": "Ready", "status": "False"}]}
+            api.patch("node", node, {"status": status}, type="strategic", subresource="status")
+            api.patch("node", node, {"spec": {"taints": [NOT_READY]}})
+        kept = {one["metadata"]["name"] for one in api.list("pod") if "deletionTimestamp" not in one["metadata"]}
+        return "impatient-c" not in kept and "NoExecute" in str(api.get("node", "b")["spec"])
+
+    with b.paused(), c.paused():  # they would correct their status
+        wait_for("the eviction", evicted)
     api.wait_gone("pod", "impatient-c")
-    assert "NoExecute" in str(api.get("node", "b")["spec"]["taints"])
     assert "deletionTimestamp" not in api.get("pod", "impatient-b")["metadata"]
 
 
@@ -233,7 +238,7 @@ def test_agents_reboot_without_the_server_and_reconcile_later(cluster, tmp_path)
     skip_first_addresses(api, "b")
     run_pods(api)
     check_that_a_mirror_pod_is_only_a_view(api)
-    check_that_only_ordinary_nodes_lose_their_pods(api)
+    check_that_only_ordinary_nodes_lose_their_pods(api, b, c)
     api.delete("pod", "deleted")
     cut_power(b)  # right after the deletion was confirmed
     cut_power(c)

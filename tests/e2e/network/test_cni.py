@@ -49,7 +49,7 @@ def install_plugins(server, home):
     ipam = {"type": "host-local", "subnet": "10.42.200.0/24", "routes": [{"dst": "0.0.0.0/0"}], "dataDir": str(home)}
     chain = [
         {"type": "ptp", "ipam": ipam},
-        {"type": "witness", "capabilities": {"bandwidth": True, "portMappings": True}},
+        {"type": "witness", "capabilities": {"bandwidth": True, "portMappings": True, "dns": True, "cgroupPath": True}},
     ]
     (home / "net.d").mkdir()
     (home / "witness").write_text(WITNESS.format(home=home, skiff=SKIFF, kubeconfig=server.kubeconfig))
@@ -143,6 +143,7 @@ def test_network_policies_get_a_warning(server, home):
 def test_pods_find_services_by_name(api, home):
     wait_until_client_reaches_web(api)
     assert '"egressRate":10000000' in calls(home, "ADD", "client")[0]
+    assert all(text in calls(home, "ADD", "client")[0] for text in ("ndots:5", "/kubepods/"))
     assert not os.path.exists("/sys/class/net/skiff0")
 
 

@@ -36,6 +36,7 @@ void add_edits(const CdiEdits& edits, DeviceEdits& out) {
 }  // namespace
 
 void DeviceEdits::apply(runtime::ContainerConfig& config) const {
+  config.env.insert(config.env.begin(), default_env.begin(), default_env.end());
   config.env.insert(config.env.end(), env.begin(), env.end());
   config.mounts.insert(config.mounts.end(), mounts.begin(), mounts.end());
   config.devices.insert(config.devices.end(), devices.begin(), devices.end());

@@ -15,6 +15,7 @@ namespace skiff::kubelet {
 // The changes that a device makes to a container's configuration.
 struct DeviceEdits {
   std::vector<std::pair<std::string, std::string>> env;
+  std::map<std::string, std::string> default_env;  // a device plugin's, which the pod's overrides
   std::vector<runtime::Mount> mounts;
   std::vector<runtime::Device> devices;
   std::map<std::string, std::string> annotations;

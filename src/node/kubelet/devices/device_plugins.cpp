@@ -83,7 +83,7 @@ std::map<std::string, std::int64_t> extended_resources(corev1::Pod pod,
 Result<void> add_response(const std::string& response, const std::vector<CdiSpec>& cdi,
                           DeviceEdits& out) {
   SKIFF_TRY(const auto edits, grpc::decode<ContainerAllocateResponse>(response));
-  out.env.insert(out.env.end(), edits.env.begin(), edits.env.end());
+  out.default_env.insert(edits.env.begin(), edits.env.end());
   out.mounts.insert(out.mounts.end(), edits.mounts.begin(), edits.mounts.end());
   out.devices.insert(out.devices.end(), edits.devices.begin(), edits.devices.end());
   out.annotations.insert(edits.annotations.begin(), edits.annotations.end());

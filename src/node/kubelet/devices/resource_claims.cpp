@@ -213,7 +213,7 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
     claim.pods.insert(pod->uid());
     if (claim.prepared) continue;
     for (const std::string& driver : drivers_of(*object)) {
-      claim.devices[driver].clear();
+      claim.devices.try_emplace(driver);
       claims_by_driver[driver].push_back(object->uid());
     }
   }
@@ -252,6 +252,7 @@ Task<Result<void>> DraManager::call(std::string driver, std::string method,
       co_return Error{Code::unavailable, method + " failed for ResourceClaim " +
                                              claims_.at(uid).name + ": " + one.error};
     }
+    if (prepares) claims_.at(uid).devices[driver].clear();
     for (const DraDevice& d : one.devices)
       claims_.at(uid).devices[driver].push_back({d.requests, d.cdi, d.pool + "/" + d.name});
   }

@@ -82,14 +82,13 @@ class DraManager {
     std::string ns;
     std::string name;
     std::set<std::string> pods;  // uids
-    bool prepared = false;
+    bool prepared = false;       // not saved: a reboot undoes what drivers did
     std::map<std::string, std::vector<Device>> devices;  // by driver
 
     void json_fields(api::JsonFields& f) {
       f("uid", uid);
       f("namespace", ns);
       f("name", name);
-      f("prepared", prepared);
       f("pods", pods);
       f("drivers", devices);
     }

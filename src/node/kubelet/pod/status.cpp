@@ -321,7 +321,10 @@ void set_conditions(api::Editor<corev1::PodStatus> status, corev1::Pod pod, cons
     conditions.set("AllContainersRestarting", false, outcome);
   }
   if (in.ended && in.failure && in.failure->disrupted) {
-    conditions.set("DisruptionTarget", true, "TerminationByKubelet", in.failure->message);
+    conditions.set("DisruptionTarget", true, "TerminationByKubelet",
+                   in.failure->reason == "Preempting"
+                       ? "Pod was preempted by Kubelet to accommodate a critical pod."
+                       : in.failure->message);
   }
   const ResizeStatus resize = terminal ? ResizeStatus() : in.resize;
   if (resize.pending_reason.empty()) {
