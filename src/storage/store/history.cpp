@@ -3,6 +3,19 @@
 #include <algorithm>
 
 namespace skiff::store {
+namespace {
+
+// "/GROUP/PLURAL/", or "" if the key is shorter.
+std::string_view resource_prefix(std::string_view key) {
+  std::size_t end = 0;
+  for (int slashes = 0; slashes < 3; ++slashes, ++end) {
+    end = key.find('/', end);
+    if (end == std::string_view::npos) return {};
+  }
+  return key.substr(0, end);
+}
+
+}  // namespace
 
 std::size_t History::cost(const Change& change) {
   std::size_t bytes = sizeof(Change);
@@ -22,8 +35,25 @@ void History::push_front(Change change) {
 }
 
 void History::pop_front() {
-  bytes_ -= cost(changes_.front());
+  constexpr std::size_t kMaxResources = 4096;  // entries outlive their CRDs
+  const Change& change = changes_.front();
+  const std::string_view resource = resource_prefix(change.item->key);
+  if (const auto known = dropped_.find(resource); known != dropped_.end()) {
+    known->second = change.revision();
+  } else if (dropped_.size() < kMaxResources) {
+    dropped_.emplace(resource, change.revision());
+  } else {
+    dropped_of_others_ = change.revision();
+  }
+  bytes_ -= cost(change);
   changes_.pop_front();
+}
+
+bool History::may_have_dropped(const Range& range, Revision after) const {
+  const std::string_view resource = resource_prefix(range.begin);
+  if (resource.empty() || range.end.empty() || range.end > Range::prefix(resource).end) return true;
+  const auto known = dropped_.find(resource);
+  return after < (known != dropped_.end() ? known->second : dropped_of_others_);
 }
 
 std::size_t History::first_after(Revision revision) const {

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <deque>
+#include <map>
 
 #include "index.hpp"
 #include "skiff/storage/store/store.hpp"
@@ -42,6 +43,9 @@ class History {
   // The oldest change, which must exist.
   const Change& front() const { return changes_.front(); }
   void pop_front();
+  // Whether pop_front() may have dropped a change of `range` with a revision above `after`. Known
+  // for each resource, whose keys start with "/GROUP/PLURAL/"; true for a wider range.
+  bool may_have_dropped(const Range& range, Revision after) const;
 
   bool empty() const noexcept { return changes_.empty(); }
   std::size_t size() const noexcept { return changes_.size(); }
@@ -71,6 +75,8 @@ class History {
  private:
   std::deque<Change> changes_;
   std::size_t bytes_ = 0;
+  std::map<std::string, Revision, std::less<>> dropped_;  // the newest of each resource
+  Revision dropped_of_others_ = 0;
 };
 
 }  // namespace skiff::store

@@ -444,7 +444,7 @@ Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
   }
   const Revision oldest = std::max(window_, resumable_);
   bool wait = false;
-  if (options.after != 0 && options.after < oldest) {
+  if (options.after != 0 && (options.after < resumable_ || !window_covers(range, options.after))) {
     if (!can_backfill(options.after)) {
       return Error{Code::expired,
                    fmt::format("revision {} is too old to watch from: the oldest is {}",

@@ -135,6 +135,8 @@ class MvccStore final : public Store {
 
   // History.
   std::size_t max_window_bytes() const;
+  // Whether `history_` has every change of `range` with a revision above `after`.
+  bool window_covers(const Range& range, Revision after) const;
   void record_time();
   void trim_when_due();
   Task<void> trim_by_policy(Revision expired_revision);

@@ -42,17 +42,22 @@ Task<Result<Page>> MvccStore::range_at(Range range, std::size_t limit, Revision 
   co_return page;
 }
 
+bool MvccStore::window_covers(const Range& range, Revision after) const {
+  return after >= window_ || (after >= backfill_from_ && !history_.may_have_dropped(range, after));
+}
+
 // The window can move during a log read. Each read ends at the window's start at that time, and the
 // next step checks again.
 Task<Result<std::vector<Record>>> MvccStore::history(Range range, Revision after, Revision until,
                                                      std::size_t limit) {
-  if (after < compacted()) co_return too_old_error(after, compacted());
+  if (after < compacted() && !window_covers(range, after))
+    co_return too_old_error(after, compacted());
   if (until == 0 || until > revision_) until = revision_;
   std::vector<Record> out;
   Revision cursor = after;
   while (cursor < until && (limit == 0 || out.size() < limit)) {
     if (closed_) co_return Error{Code::unavailable, "the store is closed"};
-    if (cursor >= window_) {
+    if (window_covers(range, cursor)) {
       scan_window(range, cursor, until, limit, out);
       if (cursor < until) co_await yield();
       continue;

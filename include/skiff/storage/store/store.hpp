@@ -103,7 +103,8 @@ class Store {
   virtual Task<Result<Page>> range_at(Range range, std::size_t limit, Revision at) = 0;
   // Returns the oldest `limit` (0: all) records of `range` in (after, until], with author and time.
   // Records that share a revision are returned together, even beyond the limit.
-  // `until` 0 means the current revision. Fails with expired if `after` is older than compacted().
+  // `until` 0 means the current revision. Fails with expired if `after` is older than compacted(),
+  // unless watch() could start there.
   virtual Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                                     std::size_t limit) = 0;
 
@@ -138,7 +139,8 @@ class Store {
   virtual std::optional<Error> append_error() const = 0;
 
   // Starts a watch, which first replays past events after `after`. Fails with expired if `after` is
-  // older than window(). After a restart, the window is reloaded from the log on demand, up to
+  // older than window(), unless the range is within one resource ("/GROUP/PLURAL/") that has lost
+  // no later change. After a restart, the window is reloaded from the log on demand, up to
   // `history_bytes`; such a watch waits in next() and may fail with expired there.
   virtual Result<std::unique_ptr<Watch>> watch(WatchOptions options) = 0;
 

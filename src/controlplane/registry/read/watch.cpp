@@ -224,7 +224,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   auto events = core.store.watch(std::move(watch_options));
   if (!events) {
     if (events.error().code != Code::expired) return events.error();
-    return watch_expired(requested, core.store.compacted());
+    return watch_expired(requested, core.store.window());
   }
   const bool initial_bookmark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
