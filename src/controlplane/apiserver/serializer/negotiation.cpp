@@ -21,12 +21,13 @@ std::optional<Encoding> encoding_of(std::string_view type) {
 }
 
 std::optional<Form> form_of(const http::MediaRange& range, bool protobuf) {
-  const std::optional<Encoding> encoding =
-      protobuf && range.type == kProtobuf ? Encoding::protobuf : encoding_of(range.type);
+  const std::string_view as = range.parameter("as");
+  const std::optional<Encoding> encoding = (protobuf || !as.empty()) && range.type == kProtobuf
+                                               ? Encoding::protobuf
+                                               : encoding_of(range.type);
   if (!encoding) return std::nullopt;
   Form form;
   form.encoding = *encoding;
-  const std::string_view as = range.parameter("as");
   if (as.empty()) return form;
   const bool beta = range.parameter("v") == "v1beta1";
   if (range.parameter("g") != "meta.k8s.io" || (range.parameter("v") != "v1" && !beta)) {

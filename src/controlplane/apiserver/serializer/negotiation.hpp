@@ -23,9 +23,10 @@ struct Form {
 };
 
 // Returns the acceptable format with the highest quality, or not_acceptable. `transforms` enables
-// Table and PartialObjectMetadata. If `protobuf` is false, a client's other accepted formats are
-// used instead.
-Result<Form> negotiate(const http::Request& request, bool transforms = true, bool protobuf = false);
+// Table and PartialObjectMetadata. If `protobuf` is false, only PartialObjectMetadata has that
+// encoding.
+Result<Form> negotiate(const http::Request& request, bool transforms = false,
+                       bool protobuf = false);
 
 // The body's encoding; unsupported_media for an unknown type. No header means JSON.
 Result<Encoding> body_encoding(const http::Request& request);
