@@ -47,6 +47,16 @@ std::vector<ObjectPtr> as_untyped(const std::vector<Ptr<T>>& objects) {
   return out;
 }
 
+// Like set_condition(), and records the generation to which the condition refers.
+void set_observed_condition(auto status, const api::ConditionUpdate& update,
+                            std::int64_t generation, WallTime now) {
+  set_condition(status, update, now);
+  for (const auto condition : status.conditions().items()) {
+    if (condition.view().type() == update.type)
+      condition.set_observed_generation(omit_empty(generation));
+  }
+}
+
 // Nullopt if `text` is empty or not a timestamp.
 std::optional<WallTime> time_of(const std::string& text);
 WallTime created_at(api::ObjectView object);  // the epoch if it is unknown

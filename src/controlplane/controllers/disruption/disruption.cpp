@@ -4,6 +4,7 @@
 #include "disruption/disruption_plan.hpp"
 #include "kinds.hpp"
 #include "pod_index.hpp"
+#include "skiff/api/schema.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/autoscaling.hpp"
 
@@ -13,9 +14,14 @@ namespace {
 namespace appsv1 = api::appsv1;
 
 using BudgetPtr = Ptr<policyv1::PodDisruptionBudget>;
-using OwnersByUid = std::map<std::string, Document<metav1::OwnerReference>>;
 
-constexpr Duration kScaleRetryDelay = 30s;
+// The cached object that `owner` refers to, or null.
+template <class T>
+Ptr<T> cached_owner(const CachedResource<T>& cache, const std::string& ns,
+                    metav1::OwnerReference owner) {
+  const Ptr<T> found = owner.kind() == T::kResource.kind ? cache.get(ns, owner.name()) : nullptr;
+  return found->uid() == owner.uid() ? found : nullptr;
+}
 
 // Compares the fields that BudgetTally reads.
 bool same_for_budgets(corev1::Pod a, corev1::Pod b) {
@@ -36,8 +42,7 @@ class DisruptionController final : public LoopController {
       const NamespacedName key = (current ? current : previous)->key();
       // A tally with an outdated selector would miss pod changes. That of a deleted PDB is unused.
       const auto tally = tallies_.find(key);
-      if (tally != tallies_.end() &&
-          (!current || current->deleting() || !tally->second->applies_to(*current))) {
+      if (tally != tallies_.end() && (!current || !tally->second->applies_to(*current))) {
         tallies_.erase(tally);
       }
     });
@@ -56,10 +61,8 @@ class DisruptionController final : public LoopController {
   }
   void pod_changed(const PodPtr& previous, const PodPtr& current);
   Result<std::shared_ptr<BudgetTally>> tally_of(policyv1::PodDisruptionBudget budget);
-  std::optional<std::int64_t> cached_replicas(const std::string& ns,
-                                              metav1::OwnerReference owner) const;
-  OwnersByUid owners_of(policyv1::PodDisruptionBudget budget, const BudgetTally& pods) const;
-  Task<Result<std::int64_t>> expected_scale(std::string ns, OwnersByUid owners) const;
+  Task<Result<std::int64_t>> expected_scale(std::string ns, const BudgetTally* pods) const;
+  Task<Result<ObjectPtr>> read_scale(std::string ns, metav1::OwnerReference owner) const;
 
   CachedResource<policyv1::PodDisruptionBudget> budgets_ =
       reconciles<policyv1::PodDisruptionBudget>();
@@ -80,15 +83,23 @@ void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& cur
   const bool relabeled = !previous || !current || previous->labels() != current->labels();
   for (const PodPtr& pod : {relabeled ? previous : nullptr, current}) {
     if (!pod) continue;
+    std::set<std::string> matching;
     for (const std::string& key : selector_lookup_keys(*pod)) {
       for (const BudgetPtr& budget : budgets_.by_index(kByLabel, key)) {
-        // A PDB without a tally is in the queue, or terminating.
+        // A PDB without a tally is in the queue.
         const auto tally = tallies_.find(budget->key());
         if (tally == tallies_.end() || !tally->second->selects(pod)) continue;
         tally->second->record(pod->name(), current);
         enqueue(tally->first);
+        matching.insert(budget->name());
       }
     }
+    if (matching.size() < 2 || (current && pod != current)) continue;
+    event(
+        *pod, "Warning", "MultiplePodDisruptionBudgets",
+        fmt::format(
+            "The pod cannot be evicted: several PodDisruptionBudgets select it, such as {} and {}",
+            *matching.begin(), *matching.rbegin()));
   }
 }
 
@@ -106,62 +117,48 @@ Result<std::shared_ptr<BudgetTally>> DisruptionController::tally_of(
   return tally;
 }
 
-// spec.replicas of `owner`, or of its Deployment. Nullopt if it is not in a cache.
-std::optional<std::int64_t> DisruptionController::cached_replicas(
-    const std::string& ns, metav1::OwnerReference owner) const {
-  const auto replicas_in = [&](const auto& cache) -> std::optional<std::int64_t> {
-    const auto found = cache.get(ns, owner.name());
-    if (!found || found->uid() != owner.uid()) return std::nullopt;
-    return replicas_or_default(found->spec());
-  };
-  if (owner.kind() == "ReplicationController") return replicas_in(replication_controllers_);
-  if (owner.kind() == "StatefulSet") return replicas_in(stateful_sets_);
-  if (owner.kind() == "Deployment") return replicas_in(deployments_);
-  if (owner.kind() != "ReplicaSet") return std::nullopt;
-  const std::optional<std::int64_t> replicas = replicas_in(replica_sets_);
-  const auto set = replica_sets_.get(ns, owner.name());
-  const metav1::OwnerReference parent = api::controller_of(*set);
-  return replicas && parent.kind() == "Deployment" ? cached_replicas(ns, parent) : replicas;
+// Null if the owner does not exist.
+Task<Result<ObjectPtr>> DisruptionController::read_scale(std::string ns,
+                                                         metav1::OwnerReference owner) const {
+  SKIFF_CO_TRY(const Ref ref, mapper_.find(owner.api_version(), owner.kind()));
+  const api::Resource* built_in = api::find_resource(ref.group, ref.version, ref.resource);
+  if (!built_in || built_in->subresource("scale")) {
+    const auto scale = co_await context_.client->get(ref.at(ns, owner.name()).sub("scale"));
+    if (scale) co_return (*scale)->uid() == owner.uid() ? *scale : ObjectPtr();
+    const Error& error = scale.error();
+    if (error.code != Code::not_found) co_return error;
+    if (error.details && !error.details->name.empty()) co_return ObjectPtr();
+  }
+  co_return Error{Code::not_found,
+                  fmt::format("{}{}{} does not implement the scale subresource", ref.resource,
+                              ref.group.empty() ? "" : ".", ref.group)};
 }
 
-// Returns the owners that determine the replica count of `pods`, by UID.
-OwnersByUid DisruptionController::owners_of(policyv1::PodDisruptionBudget budget,
-                                            const BudgetTally& pods) const {
-  OwnersByUid owners;
-  for (const auto& [key, counted] : pods.owners()) {
-    metav1::OwnerReference owner = *counted.reference;
-    // Both ReplicaSets of a rollout lead to one Deployment, which counts once.
-    const auto set =
-        owner.kind() == "ReplicaSet" ? replica_sets_.get(budget.ns(), owner.name()) : nullptr;
-    if (const auto parent = api::controller_of(*set); parent.kind() == "Deployment") owner = parent;
-    owners.try_emplace(owner.uid(), owner);
-  }
-  if (!pods.unmanaged().empty()) {
-    event(
-        budget, "Warning", "UnmanagedPods",
-        "Pods selected by this PodDisruptionBudget have no controller and do not count, such as: " +
-            *pods.unmanaged().rbegin());
-  }
-  return owners;
-}
-
-// Sums the owners' desired replicas. Custom resources are read through their scale subresource.
+// Sums the owners' desired replicas.
 Task<Result<std::int64_t>> DisruptionController::expected_scale(std::string ns,
-                                                                OwnersByUid owners) const {
+                                                                const BudgetTally* pods) const {
   std::int64_t sum = 0;
-  for (const auto& [uid, reference] : owners) {
-    const metav1::OwnerReference owner = *reference;
-    if (const auto desired = cached_replicas(ns, owner)) {
-      sum += *desired;
+  std::set<std::string> counted;  // both ReplicaSets of a rollout lead to one Deployment
+  const auto count = [&](auto owner) {
+    if (owner && counted.insert(owner->uid()).second) sum += replicas_or_default(owner->spec());
+    return static_cast<bool>(owner);
+  };
+  // Only the reconcile of this PDB changes the tally.
+  for (const auto& entry : pods->owners()) {
+    const metav1::OwnerReference owner = *entry.second.reference;
+    const auto set = cached_owner(replica_sets_, ns, owner);
+    if (count(cached_owner(deployments_, ns, api::controller_of(*set))) || count(set) ||
+        count(cached_owner(stateful_sets_, ns, owner)) ||
+        count(cached_owner(replication_controllers_, ns, owner))) {
       continue;
     }
-    SKIFF_CO_TRY(Ref ref, mapper_.find(owner.api_version(), owner.kind()));
-    ref = ref.at(ns, owner.name()).sub("scale");
-    const auto scale = co_await context_.client->get(ref);
-    if (!scale)
-      co_return annotate(scale.error(),
-                         "failed to get the scale of " + owner.kind() + " " + owner.name());
-    sum += api::autoscalingv1::Scale((*scale)->root()).spec().replicas();
+    SKIFF_CO_TRY(const ObjectPtr scale, co_await read_scale(ns, owner));
+    if (!scale) {
+      co_return Error{Code::not_found, fmt::format("found no controllers for pod \"{}\"",
+                                                   pods->pod_of(owner.uid()))};
+    }
+    if (counted.insert(owner.uid()).second)
+      sum += api::autoscalingv1::Scale(scale->root()).spec().replicas();
   }
   co_return sum;
 }
@@ -169,22 +166,29 @@ Task<Result<std::int64_t>> DisruptionController::expected_scale(std::string ns,
 Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   Outcome outcome;
   const BudgetPtr budget = budgets_.get(key);
-  if (!budget || budget->deleting()) co_return outcome;
+  if (!budget) co_return outcome;
   SKIFF_CO_TRY(const std::shared_ptr<BudgetTally> selected, tally_of(*budget));
   co_await selected->catch_up(&scan_counter_);
   if (selected->pods() == 0) event(*budget, "Normal", "NoPods", "No matching pods found");
   Result<std::int64_t> scale = 0;
-  if (needs_scale(*budget)) {
-    scale = co_await expected_scale(key.ns, owners_of(*budget, *selected));
+  if (needs_scale(*budget)) scale = co_await expected_scale(key.ns, selected.get());
+  if (!scale) {
+    event(*budget, "Warning", "CalculateExpectedPodCountFailed",
+          "Failed to calculate the number of expected pods: " + scale.error().message);
+  } else if (needs_scale(*budget) && !selected->unmanaged().empty()) {
+    event(*budget, "Warning", "UnmanagedPods",
+          "Selected pods have no controller and do not count, such as " +
+              *selected->unmanaged().rbegin());
   }
-  if (!scale) event(*budget, "Warning", "CalculateExpectedPodCountFailed", scale.error().message);
-  // Allow no evictions while the expected pod count is unknown.
-  BudgetPlan plan = plan_budget(*budget, *selected, scale ? *scale : 0, now());
-  outcome.requeue_after = scale ? plan.requeue_after : kScaleRetryDelay;
-  if (*plan.status == budget->status()) co_return outcome;
-  Document next(*budget);
-  next.edit().set_status(std::move(plan.status));
-  SKIFF_CO_CHECK(co_await budgets_.update(std::move(next), &outcome, "status"));
+  BudgetPlan plan = plan_budget(*budget, *selected, scale, now());
+  outcome.requeue_after = plan.requeue_after;
+  SKIFF_CO_CHECK(co_await budgets_.store_status(budget, std::move(plan.status), &outcome));
+  for (const std::string& name : plan.not_deleted) {
+    if (const PodPtr pod = pods_.get(key.ns, name))
+      event(
+          *pod, "Warning", "NotDeleted",
+          fmt::format("PodDisruptionBudget {} granted an eviction that did not happen", key.name));
+  }
   co_return outcome;
 }
 

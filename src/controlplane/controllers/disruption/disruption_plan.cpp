@@ -5,23 +5,30 @@ namespace {
 
 // An eviction that was granted and did not happen is forgotten after this.
 constexpr Duration kDeletionTimeout = 2min;
+constexpr Duration kScaleRetryDelay = 30s;
 
-// Removes the evictions that have taken effect or timed out from status.disruptedPods. Returns the
-// time until the next one times out.
-std::optional<Duration> prune_disrupted_pods(Editor<policyv1::PodDisruptionBudgetStatus> status,
-                                             api::MapView<std::string> disrupted,
-                                             const BudgetTally& pods, WallTime now) {
-  std::optional<Duration> next;
-  status.clear_disrupted_pods();
+// Removes the evictions that have taken effect or timed out from status.disruptedPods.
+void prune_disrupted_pods(BudgetPlan& plan, api::MapView<std::string> disrupted,
+                          const BudgetTally& pods, WallTime now) {
+  plan.status.edit().clear_disrupted_pods();
   for (const auto [name, time] : disrupted) {
-    const auto granted = time_of(time);
-    if (!pods.is_active(std::string(name)) || !granted) continue;
-    const Duration left = *granted + kDeletionTimeout - now;
-    if (left <= Duration{}) continue;
-    status.disrupted_pods().set(name, time);
-    next = std::min(next.value_or(left), left);
+    if (!pods.is_active(std::string(name))) continue;
+    const Duration left = time_of(time).value_or(WallTime{}) + kDeletionTimeout - now;
+    if (left <= Duration{}) {
+      plan.not_deleted.emplace_back(name);
+      continue;
+    }
+    plan.status.edit().disrupted_pods().set(name, time);
+    plan.requeue_after = std::min(plan.requeue_after.value_or(left), left);
   }
-  return next;
+}
+
+void set_allowed(Editor<policyv1::PodDisruptionBudgetStatus> status, std::int64_t allowed,
+                 std::string_view reason, std::string_view message, WallTime now) {
+  status.set_disruptions_allowed(allowed);
+  set_observed_condition(status,
+                         {"DisruptionAllowed", allowed > 0 ? "True" : "False", reason, message},
+                         status.view().observed_generation(), now);
 }
 
 // status.expectedPods and status.desiredHealthy.
@@ -39,7 +46,7 @@ PodCounts required_counts(policyv1::PodDisruptionBudgetSpec spec, std::int64_t p
   }
   const Value& minimum = spec.min_available();
   if (minimum.is_string()) return {scale, int_or_percent(minimum, scale, true, 0)};
-  return {pods, minimum.is_null() ? 1 : minimum.as_int()};
+  return {minimum.is_null() ? 0 : pods, minimum.as_int()};
 }
 
 }  // namespace
@@ -85,17 +92,29 @@ bool BudgetTally::is_active(const std::string& name) const {
   return pod != pods_.end() && pod->second.active;
 }
 
+std::string BudgetTally::pod_of(const std::string& owner_uid) const {
+  for (const auto& [name, pod] : pods_) {
+    if (pod.owner && (*pod.owner)->second.reference->uid() == owner_uid) return name;
+  }
+  return "";
+}
+
 bool needs_scale(policyv1::PodDisruptionBudget budget) {
   return budget.spec().has_max_unavailable() || budget.spec().min_available().is_string();
 }
 
 BudgetPlan plan_budget(policyv1::PodDisruptionBudget budget, const BudgetTally& pods,
-                       std::int64_t scale, WallTime now) {
+                       const Result<std::int64_t>& scale, WallTime now) {
   BudgetPlan plan;
   plan.status = Document(budget.status());
   const auto status = plan.status.edit();
-  plan.requeue_after = prune_disrupted_pods(status, budget.status().disrupted_pods(), pods, now);
-  const PodCounts required = required_counts(budget.spec(), pods.pods(), scale);
+  if (!scale) {
+    set_allowed(status, 0, "SyncFailed", scale.error().message, now);
+    plan.requeue_after = kScaleRetryDelay;
+    return plan;
+  }
+  prune_disrupted_pods(plan, budget.status().disrupted_pods(), pods, now);
+  const PodCounts required = required_counts(budget.spec(), pods.pods(), *scale);
   std::int64_t healthy = pods.healthy();
   for (const auto [name, time] : plan.status->disrupted_pods()) {
     if (pods.is_healthy(std::string(name))) --healthy;
@@ -105,22 +124,8 @@ BudgetPlan plan_budget(policyv1::PodDisruptionBudget budget, const BudgetTally& 
   status.set_current_healthy(healthy)
       .set_desired_healthy(required.healthy)
       .set_expected_pods(required.expected)
-      .set_disruptions_allowed(allowed)
       .set_observed_generation(budget.generation());
-  Document<metav1::Condition> condition;
-  condition.edit()
-      .set_type("DisruptionAllowed")
-      .set_status(allowed > 0 ? "True" : "False")
-      .set_last_transition_time(format_time(now))
-      .set_reason(allowed > 0 ? "SufficientPods" : "InsufficientPods")
-      .set_message("")
-      .set_observed_generation(omit_empty(budget.generation()));
-  const metav1::Condition current = api::find_condition(*plan.status, "DisruptionAllowed");
-  if (current.status() == condition->status() && current.reason() == condition->reason() &&
-      current.observed_generation() == budget.generation()) {
-    return plan;
-  }
-  set_condition(status, std::move(condition));
+  set_allowed(status, allowed, allowed > 0 ? "SufficientPods" : "InsufficientPods", "", now);
   return plan;
 }
 

@@ -39,6 +39,8 @@ class BudgetTally final : public PodTally {
   bool is_healthy(const std::string& name) const;
   bool is_active(const std::string& name) const;
   const Owners& owners() const { return owners_; }
+  // The name of the first pod with this controller, or "".
+  std::string pod_of(const std::string& owner_uid) const;
   // The names of the pods without a controller.
   const std::set<std::string>& unmanaged() const { return unmanaged_; }
 
@@ -62,11 +64,13 @@ bool needs_scale(policyv1::PodDisruptionBudget budget);
 
 struct BudgetPlan {
   Document<policyv1::PodDisruptionBudgetStatus> status;
-  std::optional<Duration> requeue_after;  // when an eviction that never happened is forgotten
+  std::optional<Duration> requeue_after;
+  std::vector<std::string> not_deleted;  // pods whose eviction was granted and has timed out
 };
 
-// `scale`: the sum of the desired replicas of the owners of `pods`.
+// `scale`: the sum of the desired replicas of the owners of `pods`. If it is unknown, the counts
+// stay and no eviction is allowed.
 BudgetPlan plan_budget(policyv1::PodDisruptionBudget budget, const BudgetTally& pods,
-                       std::int64_t scale, WallTime now);
+                       const Result<std::int64_t>& scale, WallTime now);
 
 }  // namespace skiff::controllers

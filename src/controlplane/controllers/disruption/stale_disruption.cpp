@@ -32,7 +32,8 @@ class StaleDisruptionController final : public LoopController {
       co_return outcome;
     }
     Document status(pod->status());
-    set_condition(status.edit(), {"DisruptionTarget", "False", "", ""}, now());
+    set_observed_condition(status.edit(), {"DisruptionTarget", "False", "", ""}, pod->generation(),
+                           now());
     SKIFF_CO_CHECK(co_await pods_.store_status(pod, std::move(status), &outcome));
     co_return outcome;
   }

@@ -135,7 +135,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
   if (defer_namespace_deletion(call, options, doc, plan)) return {};
   const Graceful graceful = start_grace(call, strategy, options, doc);
   if (graceful == Graceful::pending) {
-    plan.response = plan.replaces;
+    defer_deletion(call, std::move(doc), plan);  // an eviction has added its condition
     return {};
   }
   set_collector_finalizers(strategy, options.propagation_policy, doc);

@@ -91,6 +91,7 @@ std::string refusal_cause(PodDisruptionBudget budget) {
 
 // Takes one disruption from the budget.
 Result<void> charge_budget(Core& core, const ItemPtr& item, const std::string& pod, Plan& plan) {
+  static const api::Resource* budgets = api::find_resource("policy", "v1", "poddisruptionbudgets");
   api::Document<PodDisruptionBudget> budget(object_of(item)->root());
   if (budget->status().observed_generation() < budget->generation()) {
     return disruption_refused(
@@ -99,16 +100,25 @@ Result<void> charge_budget(Core& core, const ItemPtr& item, const std::string& p
   }
   const std::int64_t allowed = budget->status().disruptions_allowed();
   if (allowed < 0) {
-    return errors::forbidden(pods_resource(), pod, "pdb disruptions allowed is negative");
+    return errors::forbidden(*budgets, budget->name(), "pdb disruptions allowed is negative");
   }
   if (budget->status().disrupted_pods().size() > kMaxDisruptedPods) {
-    return errors::forbidden(pods_resource(), pod,
+    return errors::forbidden(*budgets, budget->name(),
                              "DisruptedPods map too big - too many evictions not confirmed by "
                              "PDB controller");
   }
   if (allowed == 0) return disruption_refused(refusal_cause(*budget), 0);
   budget.edit().status().set_disruptions_allowed(allowed - 1).disrupted_pods().set(pod, core.now());
-  static const api::Resource* budgets = api::find_resource("policy", "v1", "poddisruptionbudgets");
+  if (allowed == 1) {
+    api::Document<api::metav1::Condition> condition;
+    condition.edit()
+        .set_type("DisruptionAllowed")
+        .set_status("False")
+        .set_reason("InsufficientPods");
+    condition.edit().set_message("").set_last_transition_time(core.now());
+    condition.edit().set_observed_generation(budget->status().observed_generation());
+    api::set_condition(budget.edit().status(), std::move(condition));
+  }
   plan.dependencies.puts.push_back(put_op(*budgets, *item, budget.json()));
   return {};
 }

@@ -153,17 +153,15 @@ TEST_CASE("a ReplicaSet keeps nothing about the pods of a Job with the same name
   CHECK(c.counter("skiff_controller_examined_objects_total", "controller") == 0);
 }
 
-TEST_CASE("a terminating PodDisruptionBudget collects no changes") {
+TEST_CASE("a terminating PodDisruptionBudget still counts its pods") {
   OneController c("disruption");
   c.create(kBudget, "{metadata: {finalizers: [a.test/b]}, spec: {minAvailable: 1, selector: {}}}");
   c.start();
   c.remove(kBudget);
   c.settle();
-  const double before = c.counter("workqueue_adds_total", "name");
-  REQUIRE(before > 0);
   c.create_pod(kPods.at("a", "p"));
   c.settle();
-  CHECK(c.counter("workqueue_adds_total", "name") == before);
+  CHECK((*c.api.find(kBudget))["status"]["currentHealthy"].as_int() == 1);
 }
 
 TEST_CASE("a quarantined pod no longer counts once it is deleted") {
