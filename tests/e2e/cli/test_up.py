@@ -193,8 +193,8 @@ def test_nodes_are_added(user):
     user.skiff("kubectl config use-context skiff-other")
 
 
-# 44 seconds are longer than the grace period for a node's heartbeat.
-@pytest.mark.parametrize("seconds", [0, pytest.param(44, marks=pytest.mark.full)])
+# 54 seconds are longer than the grace period for a node's heartbeat.
+@pytest.mark.parametrize("seconds", [0, pytest.param(54, marks=pytest.mark.full)])
 def test_a_pause_is_no_node_failure(user, api, seconds):
     user.skiff("pause other")
     assert " paused " in user.skiff("ls").stdout

@@ -46,7 +46,7 @@ struct Options {
   // The client identity for APIService availability checks. If unset, they are disabled.
   std::function<http::TlsIdentity()> front_proxy;
   // A node becomes Unknown if neither its Lease nor its status is renewed within this period.
-  Duration node_grace = 40s;
+  Duration node_grace = 50s;
   // Finished pods beyond this number are deleted, oldest first. 0: never.
   std::size_t terminated_pods = 12'500;
   // How the HPA reads metrics, and how often. It must read as

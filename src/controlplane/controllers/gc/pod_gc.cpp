@@ -24,6 +24,13 @@ bool counts_as_finished(const PodPtr& pod) {
   return pod && api::is_pod_terminal(*pod) && !pod->deleting();
 }
 
+// Evicted pods are deleted first, and then the oldest.
+using FinishedPodRank = std::tuple<bool, WallTime, NamespacedName>;
+FinishedPodRank finished_pod_rank(corev1::Pod pod) {
+  const bool evicted = pod.status().phase() == "Failed" && pod.status().reason() == "Evicted";
+  return {!evicted, created_at(pod), pod.key()};
+}
+
 class PodGcController final : public LoopController {
  public:
   PodGcController(Context context, std::size_t limit)
@@ -42,19 +49,19 @@ class PodGcController final : public LoopController {
  private:
   void pod_changed(const PodPtr& previous, const PodPtr& current);
   Task<Result<Outcome>> delete_excess_finished();
-  Task<Result<Outcome>> force_delete(PodPtr pod, std::string reason, std::string message);
+  Task<Result<Outcome>> force_delete(PodPtr pod, bool node_is_gone);
 
   std::size_t limit_;
   CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   ScanCounter scan_counter_{context_.env, "podgc"};
-  std::set<std::pair<WallTime, NamespacedName>> finished_;  // by creation time
+  std::set<FinishedPodRank> finished_;
 };
 
 void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current) {
-  if (counts_as_finished(previous)) finished_.erase({created_at(*previous), previous->key()});
+  if (counts_as_finished(previous)) finished_.erase(finished_pod_rank(*previous));
   if (!current) return;
-  if (counts_as_finished(current)) finished_.emplace(created_at(*current), current->key());
+  if (counts_as_finished(current)) finished_.insert(finished_pod_rank(*current));
   if (limit_ > 0 && finished_.size() > limit_) enqueue(kFinishedPodsKey);
   const std::string& node = current->spec().node_name();
   if (node.empty()) {
@@ -70,41 +77,33 @@ void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current)
 }
 
 Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
-  if (key == kFinishedPodsKey) {
-    auto outcome = co_await delete_excess_finished();
-    co_return outcome;
-  }
+  if (key == kFinishedPodsKey) co_return co_await delete_excess_finished();
   const PodPtr pod = pods_.get(key);
-  if (!pod) co_return Outcome{};
-  const std::string node = pod->spec().node_name();
-  std::string reason;
-  std::string message;
-  bool must_delete = false;
-  if (node.empty()) {
-    must_delete = pod->deleting();
-  } else if (const auto known = nodes_.get("", node)) {
-    must_delete = pod->deleting() && out_of_service(*known);
-  } else {
+  const NamespacedName node_key{"", pod->spec().node_name()};
+  Ptr<corev1::Node> node = nodes_.get(node_key);
+  if (!node && !node_key.name.empty()) {
     // The cache may be stale, so confirm with a live read before deleting.
-    SKIFF_CO_TRY(const Ptr<corev1::Node> live, co_await get_live(nodes_, NamespacedName{"", node}));
-    must_delete = !live;
-    reason = "DeletionByPodGC";
-    message = "PodGC: node no longer exists";
+    SKIFF_CO_TRY(node, co_await get_live(nodes_, node_key));
+    if (!node) co_return co_await force_delete(pod, true);
   }
-  if (!must_delete) co_return Outcome{};
-  auto done = co_await force_delete(pod, std::move(reason), std::move(message));
-  co_return done;
+  if (!pod->deleting() || (node && !out_of_service(*node))) co_return Outcome{};
+  co_return co_await force_delete(pod, false);
 }
 
 // No kubelet will confirm the pod's termination, so it is marked as failed and deleted at once.
-Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, std::string reason,
-                                                    std::string message) {
+Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, bool node_is_gone) {
   Outcome outcome;
   const auto pods = pods_.uncached();
-  Document status = disrupted_status(*pod, reason, message, true, now());
-  if (*status != pod->status()) {
-    const auto marked = co_await pods.update_status(pod, std::move(status));
-    if (!marked && marked.error().code != Code::not_found) co_return marked.error();
+  if (!api::is_pod_terminal(*pod)) {
+    Document status(pod->status());
+    status.edit().set_phase("Failed").set_observed_generation(omit_empty(pod->generation()));
+    if (node_is_gone) {
+      set_observed_condition(
+          status.edit(),
+          {"DisruptionTarget", "True", "DeletionByPodGC", "PodGC: node no longer exists"},
+          pod->generation(), now());
+    }
+    SKIFF_CO_CHECK(co_await pods_.store_status(pod, std::move(status), &outcome));
   }
   client::DeleteOptions options;
   options.grace_period_seconds = 0;
@@ -114,12 +113,12 @@ Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, std::string reas
   co_return outcome;
 }
 
-// Deletes the oldest finished pods until `limit_` are left.
+// Deletes finished pods until `limit_` are left.
 Task<Result<Outcome>> PodGcController::delete_excess_finished() {
   Outcome outcome;
   std::vector<PodPtr> finished;
   for (auto at = finished_.begin(); finished_.size() > limit_ + finished.size();) {
-    PodPtr pod = pods_.get(at->second);
+    PodPtr pod = pods_.get(std::get<NamespacedName>(*at));
     // The events of a quarantined pod are skipped.
     if (!counts_as_finished(pod)) {
       at = finished_.erase(at);

@@ -122,7 +122,7 @@ void NodeIpamController::node_changed(const Ptr<corev1::Node>& previous,
                {{"node", node->name()}, {"other_node", first->name()}});
   }
   // The pods of a virtual node need no routable addresses.
-  if (current->spec().pod_cidrs().empty() && has_kubelet(*current) &&
+  if (current->spec().pod_cidrs().empty() && has_kubelet(*current) && !current->deleting() &&
       !wellknown::is_virtual(current->json())) {
     pending_.insert(current->name());
   } else {

@@ -1,10 +1,11 @@
 // The node lifecycle controller: marks nodes without heartbeats as Unknown, maps conditions to
-// taints, and marks pods on NotReady nodes as not ready.
+// taints, and marks pods on unreachable nodes as not ready.
 #include "controller.hpp"
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
 #include "skiff/api/views/coordination.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -16,15 +17,19 @@ constexpr Duration kSlowEvictionDelay = 100s;  // in a large zone that is failin
 constexpr std::size_t kLargeZone = 50;
 
 std::string zone_of(corev1::Node node) {
-  return node.labels()["topology.kubernetes.io/region"] + "/" +
-         node.labels()["topology.kubernetes.io/zone"];
+  const auto label = [&](const std::string& name) {
+    const std::string deprecated = "failure-domain.beta.kubernetes.io/" + name;
+    return node.labels()[node.labels().contains(deprecated) ? deprecated
+                                                            : "topology.kubernetes.io/" + name];
+  };
+  return label("region") + "/" + label("zone");
 }
 
-// Detects a status update from the kubelet. Only this controller sets Unknown.
+// Detects a status update from the kubelet. Only this controller sets Unknown, and other programs,
+// which may outlive the kubelet, set other conditions.
 bool is_heartbeat(corev1::Node previous, corev1::Node current) {
-  if (!previous.is_set()) return true;
-  return node_readiness(current) != "Unknown" &&
-         previous.status().conditions() != current.status().conditions();
+  return node_readiness(current) != "Unknown" && api::find_condition(previous.status(), "Ready") !=
+                                                     api::find_condition(current.status(), "Ready");
 }
 
 class NodeLifecycleController final : public LoopController {
@@ -50,10 +55,10 @@ class NodeLifecycleController final : public LoopController {
   struct Health {
     TimePoint last_heartbeat{};
     TimePoint extended{};  // the value that allow_for_stall() last gave `last_heartbeat`
-    bool pods_marked_not_ready = false;  // since the node was last ready
+    bool pods_marked_not_ready = false;  // since the node was last reachable
     // The state currently counted in zones_.
     std::string zone;
-    bool ready = false;
+    std::optional<bool> ready;  // unset if the node does not count
   };
   struct Zone {
     std::size_t ready = 0;
@@ -100,7 +105,7 @@ void NodeLifecycleController::node_changed(const Ptr<corev1::Node>& previous,
   if (added || is_heartbeat(*previous, *current)) {
     health->second.last_heartbeat = context_.env.clock->now();
   }
-  if (added && !previous) {
+  if (!previous) {
     event(*current, "Normal", "RegisteredNode",
           "Node " + current->name() + " event: Registered Node " + current->name() +
               " in Controller");
@@ -111,9 +116,12 @@ void NodeLifecycleController::node_changed(const Ptr<corev1::Node>& previous,
 // Eviction depends on the health of the whole zone. Counts are updated incrementally, and waiting
 // nodes are requeued when the zone's state changes.
 void NodeLifecycleController::update_zone_counts(Health& health, const Ptr<corev1::Node>& node) {
-  const bool ready = node_readiness(*node) == "True";
-  const std::string name = node ? zone_of(*node) : "";
-  if (node && name == health.zone && ready == health.ready) return;
+  std::optional<bool> ready;
+  if (node && !node->labels().contains("node.kubernetes.io/exclude-disruption"))
+    ready = api::is_ready(*node);
+  const std::string name = zone_of(*node);
+  if (name == health.zone && ready == health.ready) return;
+  if (name != health.zone) leave_eviction_queue(node->name());
   const bool was_full_disruption = full_disruption();
   std::set<std::string> changed;
   const auto add = [&](const std::string& zone_name, bool counts_as_ready, std::size_t n) {
@@ -122,13 +130,16 @@ void NodeLifecycleController::update_zone_counts(Health& health, const Ptr<corev
     (counts_as_ready ? zone.ready : zone.not_ready) += n;
     if (zone.state() != before) changed.insert(zone_name);
   };
-  if (!health.zone.empty()) add(health.zone, health.ready, static_cast<std::size_t>(-1));
-  if (node) add(name, ready, 1);
+  if (health.ready.has_value()) add(health.zone, *health.ready, static_cast<std::size_t>(-1));
+  if (ready.has_value()) add(name, *ready, 1);
   health.zone = name;
   health.ready = ready;
   const bool affects_all_zones = was_full_disruption != full_disruption();
   if (affects_all_zones && !was_full_disruption) {
     for (const auto& entry : health_) enqueue({"", entry.first});  // to remove NoExecute taints
+  }
+  if (affects_all_zones && was_full_disruption) {
+    for (auto& entry : health_) entry.second.last_heartbeat = context_.env.clock->now();
   }
   for (const auto& [zone_name, zone] : zones_) {
     if (affects_all_zones || changed.contains(zone_name)) wake_first(zone);
@@ -137,7 +148,8 @@ void NodeLifecycleController::update_zone_counts(Health& health, const Ptr<corev
 
 // If no node is ready, the control plane itself is probably partitioned.
 bool NodeLifecycleController::full_disruption() const {
-  return std::ranges::none_of(zones_, [](const auto& zone) { return zone.second.ready > 0; });
+  return std::ranges::none_of(zones_, [](const auto& zone) { return zone.second.ready > 0; }) &&
+         std::ranges::any_of(zones_, [](const auto& zone) { return zone.second.not_ready > 0; });
 }
 
 void NodeLifecycleController::wake_first(const Zone& zone) {
@@ -182,15 +194,14 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   const bool has_heartbeats = !wellknown::is_virtual(node->json());
   if (node_readiness(*node) == "True") allow_for_stall(health->second);
   if (has_heartbeats) outcome.requeue_after = time_left(*node, health->second);
-  if (has_heartbeats && !outcome.requeue_after) {
+  if (has_heartbeats && !outcome.requeue_after && node_readiness(*node) != "Unknown") {
     SKIFF_CO_TRY(node, co_await mark_unknown(node, &outcome));
   }
-  const std::string ready = node_readiness(*node);
-  const bool up = ready == "True" || ready.empty();
   // The node may have been removed while its status was written.
   const auto latest_health = health_.find(key.name);
   if (latest_health == health_.end()) co_return outcome;
-  if (up) {
+  // A kubelet that reports Ready=False still reports the readiness of its pods.
+  if (node_readiness(*node) != "Unknown") {
     latest_health->second.pods_marked_not_ready = false;
   } else if (!latest_health->second.pods_marked_not_ready) {
     SKIFF_CO_CHECK(co_await mark_pods_not_ready(node));
@@ -209,10 +220,13 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   }
   Document spec = tainted_spec(*node, evict, now());
   if (full_disruption()) remove_eviction_taints(spec);
-  const auto present = node->spec().taints();
-  if (spec->taints() == present || (spec->taints().empty() && present.empty())) co_return outcome;
   Document next(*node);
-  next.edit().set_spec(std::move(spec));
+  if (spec->taints() != node->spec().taints()) next.edit().set_spec(std::move(spec));
+  for (const char* label : {"kubernetes.io/os", "kubernetes.io/arch"}) {
+    if (node->labels().contains(label))
+      next.edit().metadata().labels().set(fmt::format("beta.{}", label), node->labels()[label]);
+  }
+  if (*next == *node) co_return outcome;
   const auto written = co_await nodes_.update(std::move(next), &outcome);
   if (!written && written.error().code != Code::not_found) outcome.retry = written.error();
   co_return outcome;
@@ -220,33 +234,29 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
 
 Task<Result<Ptr<corev1::Node>>> NodeLifecycleController::mark_unknown(Ptr<corev1::Node> node,
                                                                       Outcome* outcome) {
-  Document status = unknown_status(*node, now());
-  if (*status == node->status()) co_return node;
+  const bool was_ready = api::is_ready(*node);
   Document next(*node);
-  next.edit().set_status(std::move(status));
+  next.edit().set_status(unknown_status(*node, now()));
   SKIFF_CO_TRY(node, co_await nodes_.update(std::move(next), outcome, "status"));
   log::warn("controllers", "node stopped sending heartbeats", {{"node", node->name()}});
-  event(*node, "Normal", "NodeNotReady", "Node " + node->name() + " status is now: NodeNotReady");
+  if (was_ready)
+    event(*node, "Normal", "NodeNotReady", "Node " + node->name() + " status is now: NodeNotReady");
   co_return node;
 }
 
 Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(Ptr<corev1::Node> node) {
   std::vector<Write> writes;
   for (const auto& pod : pods_.by_index(kPodsByNode, node->name())) {
-    if (!api::is_ready(*pod)) continue;
     Document ready(api::find_condition(pod->status(), "Ready"));
+    if (!ready->is_set() || ready->status() == "False") continue;
     ready.edit().set_status("False").set_last_transition_time(format_time(now()));
     Document next(*pod);
     set_condition(next.edit().status(), std::move(ready));
-    Write write;
-    write.type = Write::Type::update;
-    write.ref = pods_.ref().at(pod->key()).sub("status");
-    write.object = std::move(next).release();
-    writes.push_back(std::move(write));
+    writes.push_back(update_write(pods_.ref(), std::move(next)));
+    writes.back().ref.subresource = "status";
     event(*pod, "Warning", "NodeNotReady", "Node is not ready");
   }
-  if (writes.empty()) co_return Result<void>{};
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (const auto& result : results) {
     if (!result && result.error().code != Code::not_found) co_return result.error();
   }

@@ -30,8 +30,9 @@ auto is_taint(std::string_view key, TaintEffect::Constant effect) {
   return [=](corev1::Taint taint) { return taint.key() == key && taint.effect() == effect; };
 }
 
-bool has_eviction_taint(corev1::Node node, std::string_view key) {
-  return std::ranges::any_of(node.spec().taints(), is_taint(key, TaintEffect::kNoExecute));
+bool has_eviction_taint(corev1::Node node) {
+  return std::ranges::any_of(node.spec().taints(), is_taint(kNotReady, TaintEffect::kNoExecute)) ||
+         std::ranges::any_of(node.spec().taints(), is_taint(kUnreachable, TaintEffect::kNoExecute));
 }
 
 }  // namespace
@@ -63,8 +64,7 @@ Document<corev1::NodeStatus> unknown_status(corev1::Node node, WallTime now) {
 
 bool wants_eviction_taint(corev1::Node node) {
   const std::string& ready = node_readiness(node);
-  if (ready != "False" && ready != "Unknown") return false;
-  return !has_eviction_taint(node, ready == "False" ? kNotReady : kUnreachable);
+  return (ready == "False" || ready == "Unknown") && !has_eviction_taint(node);
 }
 
 Document<corev1::NodeSpec> tainted_spec(corev1::Node node, bool evict, WallTime now) {
@@ -83,7 +83,7 @@ Document<corev1::NodeSpec> tainted_spec(corev1::Node node, bool evict, WallTime 
   }
   set_taint(kUnschedulable, TaintEffect::kNoSchedule, node.spec().unschedulable());
   // A node that turns from not ready to unreachable keeps being evicted without a new permit.
-  evict = evict || has_eviction_taint(node, kNotReady) || has_eviction_taint(node, kUnreachable);
+  evict = evict || has_eviction_taint(node);
   set_taint(kNotReady, TaintEffect::kNoExecute, evict && node_readiness(node) == "False");
   set_taint(kUnreachable, TaintEffect::kNoExecute, evict && node_readiness(node) == "Unknown");
   return spec;
@@ -102,32 +102,19 @@ ZoneState zone_state(std::size_t ready, std::size_t not_ready) {
   return ZoneState::normal;
 }
 
-std::optional<Eviction> plan_eviction(corev1::Pod pod, ListView<corev1::Taint> taints) {
-  bool any = false;
+std::optional<Duration> eviction_delay(corev1::Pod pod, ListView<corev1::Taint> taints) {
   std::optional<std::int64_t> seconds;
   for (const corev1::Taint taint : taints) {
     if (taint.effect() != TaintEffect::kNoExecute) continue;
-    any = true;
     const corev1::Toleration used = pod.spec().tolerations().find_if(
         [&](corev1::Toleration t) { return api::tolerates(t.json(), taint.json()); });
-    if (!used.is_set()) return Eviction{};
+    if (!used.is_set()) return Duration{};
     if (!used.has_toleration_seconds()) continue;
     const std::int64_t bounded = std::max<std::int64_t>(0, used.toleration_seconds());
     seconds = std::min(seconds.value_or(bounded), bounded);
   }
-  if (!any) return std::nullopt;
-  if (!seconds) return Eviction{.never = true};
-  return Eviction{.after = clamped_seconds(*seconds)};
-}
-
-Document<corev1::PodStatus> disrupted_status(corev1::Pod pod, std::string_view reason,
-                                             std::string_view message, bool failed, WallTime now) {
-  Document status(pod.status());
-  if (failed && !api::is_pod_terminal(pod)) status.edit().set_phase("Failed");
-  if (!reason.empty()) {
-    set_condition(status.edit(), {"DisruptionTarget", "True", reason, message}, now);
-  }
-  return status;
+  if (!seconds) return std::nullopt;
+  return clamped_seconds(*seconds);
 }
 
 }  // namespace skiff::controllers

@@ -28,23 +28,14 @@ Document<corev1::NodeStatus> unknown_status(corev1::Node node, WallTime now);
 Document<corev1::NodeSpec> tainted_spec(corev1::Node node, bool evict, WallTime now);
 // Removes the NoExecute taints that tainted_spec() adds.
 void remove_eviction_taints(Document<corev1::NodeSpec>& spec);
-// Whether the node should have a NoExecute taint and lacks it.
+// Whether the node should have a NoExecute taint and has neither of the two.
 bool wants_eviction_taint(corev1::Node node);
 
 // The disruption state of a zone.
 enum class ZoneState : std::uint8_t { normal, partial, full };
 ZoneState zone_state(std::size_t ready, std::size_t not_ready);
 
-struct Eviction {
-  bool never = false;
-  Duration after{};  // since the taints were first seen for the pod
-};
-// When a pod has to leave a node with these taints; nullopt without a NoExecute taint.
-std::optional<Eviction> plan_eviction(corev1::Pod pod, ListView<corev1::Taint> taints);
-
-// The pod's status with a DisruptionTarget condition (KEP-3329), unless `reason` is empty. With
-// `failed`, a pod that has not finished gets the phase Failed.
-Document<corev1::PodStatus> disrupted_status(corev1::Pod pod, std::string_view reason,
-                                             std::string_view message, bool failed, WallTime now);
+// How long a pod may stay on a node with these taints; nullopt for no limit.
+std::optional<Duration> eviction_delay(corev1::Pod pod, ListView<corev1::Taint> taints);
 
 }  // namespace skiff::controllers

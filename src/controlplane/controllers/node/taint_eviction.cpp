@@ -36,49 +36,45 @@ class TaintEvictionController final : public LoopController {
       return !same && !spec.node_name().empty() &&
              !evicting_taints(*nodes_.get("", spec.node_name()))->empty();
     });
-    on_delete(pods_, [this](corev1::Pod pod) { tainted_pods_.erase(pod.key()); });
+    on_delete(pods_, [this](corev1::Pod pod) { cancel(pod); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  struct TaintObservation {
-    std::string uid;
-    TimePoint since;
-  };
+  void cancel(corev1::Pod pod) {
+    if (waiting_since_.erase(pod.uid()) == 0) return;
+    event(pod, "Normal", "TaintManagerEviction",
+          "Cancelling deletion of Pod " + pod.key().to_string());
+  }
 
   CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
-  std::map<NamespacedName, TaintObservation> tainted_pods_;
+  std::map<std::string, TimePoint> waiting_since_;  // by the UID of a pod with a limited toleration
 };
 
 Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
   Outcome outcome;
   const auto pod = pods_.get(key);
   const auto node = nodes_.get("", pod->spec().node_name());
-  std::optional<Eviction> plan;
-  if (node && !pod->deleting()) plan = plan_eviction(*pod, *evicting_taints(*node));
-  if (!plan || plan->never) {
-    const bool was_waiting = tainted_pods_.erase(key) > 0 && pod && !pod->deleting();
-    if (was_waiting) {
-      event(*pod, "Normal", "TaintManagerEviction",
-            "Cancelling deletion of Pod " + key.to_string());
-    }
+  constexpr const char* kReason = "DeletionByTaintManager";
+  if (pod->deleting() && api::find_condition(pod->status(), "DisruptionTarget").reason() == kReason)
     co_return outcome;
-  }
+  const std::optional<Duration> delay = eviction_delay(*pod, *evicting_taints(*node));
+  if (!delay || *delay == Duration{}) cancel(*pod);
+  if (!delay) co_return outcome;
   const TimePoint current_time = context_.env.clock->now();
-  TaintObservation& observed = tainted_pods_[key];
-  if (observed.uid != pod->uid()) observed = {pod->uid(), current_time};
-  const Duration left = observed.since + plan->after - current_time;
-  if (left > Duration{}) {
-    outcome.requeue_after = left;
+  const TimePoint since = waiting_since_.try_emplace(pod->uid(), current_time).first->second;
+  if (current_time - since < *delay) {
+    outcome.requeue_after = *delay - (current_time - since);
     co_return outcome;
   }
+  waiting_since_.erase(pod->uid());  // so that the deletion is not reported as a cancellation
   event(*pod, "Normal", "TaintManagerEviction", "Marking for deletion Pod " + key.to_string());
-  auto evicted =
-      co_await evict_tainted_pod(pods_, pod, "DeletionByTaintManager",
-                                 "Taint manager: deleting due to NoExecute taint", now());
-  if (evicted) tainted_pods_.erase(key);
+  auto evicted = co_await evict_tainted_pod(
+      pods_, pod, kReason, "Taint manager: deleting due to NoExecute taint", now());
+  if (!evicted && *delay > Duration{} && pods_.get(key)->uid() == pod->uid())
+    waiting_since_[pod->uid()] = since;
   co_return evicted;
 }
 
@@ -86,11 +82,12 @@ Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
 
 Task<Result<Outcome>> evict_tainted_pod(CachedResource<corev1::Pod> pods, Ptr<corev1::Pod> pod,
                                         const char* reason, const char* message, WallTime now) {
-  Document status = disrupted_status(*pod, reason, message, false, now);
-  const auto marked = co_await pods.uncached().update_status(pod, std::move(status));
-  if (!marked && marked.error().code != Code::not_found) co_return marked.error();
   Outcome outcome;
-  SKIFF_CO_CHECK(co_await pods.remove(pod, &outcome));
+  Document status(pod->status());
+  set_observed_condition(status.edit(), {"DisruptionTarget", "True", reason, message},
+                         pod->generation(), now);
+  SKIFF_CO_CHECK(co_await pods.store_status(pod, std::move(status), &outcome));
+  if (!pod->deleting()) SKIFF_CO_CHECK(co_await pods.remove(pod, &outcome));
   co_return outcome;
 }
 

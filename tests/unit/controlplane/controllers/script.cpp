@@ -110,6 +110,7 @@ class World {
     controllers::Options options;
     options.ca_pem = "CA";
     options.terminated_pods = 3;
+    options.node_grace = 40s;
     options.cluster_cidr = "10.42.0.0/22";  // four nodes
     // Its defaults would be the first writes everywhere.
     options.disabled = {"flowcontrol"};

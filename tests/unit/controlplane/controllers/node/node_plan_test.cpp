@@ -102,13 +102,11 @@ TEST_CASE("tolerations determine when a pod is evicted") {
     INFO(row.tolerations);
     Value pod;
     pod.member("spec").set("tolerations", json(row.tolerations));
-    const auto eviction = plan_eviction(corev1::Pod(pod), ListView<corev1::Taint>(taints));
-    REQUIRE(eviction);
-    CHECK(eviction->never == (row.seconds < 0));
-    if (row.seconds >= 0) CHECK(eviction->after == std::chrono::seconds(row.seconds));
+    const auto eviction = eviction_delay(corev1::Pod(pod), ListView<corev1::Taint>(taints));
+    CHECK(eviction.value_or(-1s) == std::chrono::seconds(row.seconds));
   }
   const ListDocument<corev1::Taint> no_schedule(json(R"([{"key":"c","effect":"NoSchedule"}])"));
-  CHECK_FALSE(plan_eviction(api::absent<corev1::Pod>(), *no_schedule));
+  CHECK_FALSE(eviction_delay(api::absent<corev1::Pod>(), *no_schedule));
 }
 
 }  // namespace node_plan_test
