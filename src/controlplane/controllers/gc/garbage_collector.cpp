@@ -125,6 +125,7 @@ class GarbageCollector final : public LoopController {
     void list_failed(const Error& error) override;
     void changes(std::span<const client::WatchEvent> events) override;
     void on_progress(std::int64_t) override {}
+    void observe(const ObjectPtr& object) const;
 
     GarbageCollector* collector;
     std::uint16_t resource;
@@ -184,6 +185,7 @@ class GarbageCollector final : public LoopController {
   Signal sinks_changed_;
   ScanCounter scan_counter_;
   OwnerGraph graph_;
+  std::set<std::string> unresolved_;  // the UIDs of objects with an owner of an unknown kind
 };
 
 // A fast check on the raw JSON, so that objects without owners are never parsed. Inside string
@@ -194,12 +196,17 @@ bool may_need_graph_node(const api::Object& object) {
          json.find("\"deletionTimestamp\"") != std::string_view::npos;
 }
 
+void GarbageCollector::Sink::observe(const ObjectPtr& object) const {
+  // An object that is in the graph may have lost its last owner.
+  if (!may_need_graph_node(*object) && !(synced && collector->graph_.has_any(resource))) return;
+  collector->enqueue_candidates(
+      collector->graph_.put(GraphNode::from(resource, *AnyObject(object))));
+}
+
 void GarbageCollector::Sink::list_page(std::vector<ObjectPtr> objects) {
   for (const ObjectPtr& object : objects) {
     if (synced) present.insert(object->uid());
-    if (!may_need_graph_node(*object)) continue;
-    collector->enqueue_candidates(
-        collector->graph_.put(GraphNode::from(resource, *AnyObject(object))));
+    observe(object);
   }
 }
 
@@ -224,12 +231,11 @@ void GarbageCollector::Sink::list_failed(const Error& error) {
 
 void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events) {
   for (const client::WatchEvent& event : events) {
-    const api::Object& object = *event.object;
     if (event.type == client::WatchEvent::Type::deleted) {
-      collector->enqueue_candidates(collector->graph_.erase(object.uid()));
-    } else if (may_need_graph_node(object) || collector->graph_.has_any(resource)) {
-      collector->enqueue_candidates(
-          collector->graph_.put(GraphNode::from(resource, *AnyObject(event.object))));
+      collector->enqueue_candidates(collector->graph_.erase(event.object->uid()));
+      collector->unresolved_.erase(event.object->uid());
+    } else {
+      observe(event.object);
     }
   }
 }
@@ -259,6 +265,7 @@ void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin
   sink->origin = origin;
   sink->started = context_.env.clock->now();
   ++sink->generation;
+  for (const std::string& uid : std::exchange(unresolved_, {})) enqueue({"", uid});
   sinks_changed_.notify_all();
   if (origin == Origin::aggregated)
     group_->spawn("sync timeout of " + custom.ref.resource, mark_overdue_after_timeout(sink));
@@ -407,12 +414,15 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
   for (const auto reference : object->metadata().owner_references()) {
     const std::string uid = reference.uid();
     const std::optional<std::uint16_t> resource = resource_of(reference);
-    // Keep the object if the owner's kind is unknown, or if a cluster-scoped object has a
-    // namespaced owner.
-    if (!resource || (resources_[*resource].namespaced && !namespaced)) {
-      owners.solid.push_back(uid);
-      continue;
+    const GraphNode* seen = graph_.find(uid);
+    const bool is_invalid = resource && resources_[*resource].namespaced && !namespaced;
+    if (is_invalid || (seen && !seen->key.ns.empty() && seen->key.ns != object->ns())) {
+      event(*object, "Warning", "OwnerRefInvalidNamespace",
+            fmt::format("The owner {} {} does not exist in namespace \"{}\"", reference.kind(),
+                        reference.name(), object->ns()));
     }
+    if (!resource) unresolved_.insert(object->uid());
+    if (!resource || is_invalid) co_return Owners();  // nothing is decided without all owners
     NamespacedName key{resources_[*resource].namespaced ? object->ns() : "", reference.name()};
     SKIFF_CO_TRY(const AnyObject owner, co_await get_live(*resource, std::move(key), uid));
     if (!owner) {
@@ -421,7 +431,7 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
       owners.dangling.push_back(uid);
       continue;
     }
-    graph_.mark_verified(uid, *resource);
+    graph_.mark_verified(uid, *resource, owner_location(object->ns(), reference));
     if (GraphNode::from(*resource, *owner).foreground) {
       owners.waiting.push_back(uid);
     } else {
@@ -473,9 +483,7 @@ Task<Result<void>> GarbageCollector::unblock_and_delete(std::uint16_t resource, 
       if (reference.view().block_owner_deletion()) reference.set_block_owner_deletion(false);
     }
   });
-  SKIFF_CO_CHECK(co_await std::move(request));
-  const NamespacedName key = object->key();
-  SKIFF_CO_TRY(const AnyObject latest, co_await objects.get(key));
+  SKIFF_CO_TRY(const AnyObject latest, co_await std::move(request));
   co_return co_await delete_object(resource, latest, "Foreground");
 }
 

@@ -7,6 +7,7 @@
 #include "skiff/api/schema.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -24,7 +25,7 @@ constexpr Duration kContentDeletionDelay = 5s;
 constexpr Backoff kRecheckBackoff(500ms, 30s);
 
 bool needs_finalizing(corev1::Namespace ns) {
-  return ns.deleting() && ns.spec().finalizers().contains(kFinalizer);
+  return ns.deleting() && !ns.spec().finalizers().empty();
 }
 
 class NamespaceController final : public LoopController {
@@ -56,8 +57,7 @@ class NamespaceController final : public LoopController {
   Task<void> add_aggregated(std::vector<ContentResource>* contents, RemainingContent* remaining);
   Task<Result<void>> delete_content(Ref ref, RemainingContent* remaining);
   Task<Result<void>> count_remaining(Ref ref, RemainingContent* remaining);
-  Task<Result<void>> delete_objects(Ref ref, std::vector<ObjectPtr> items,
-                                    RemainingContent* remaining);
+  Task<Result<void>> delete_objects(Ref ref, std::vector<ObjectPtr> items);
   Task<Result<void>> finalize(NamespacePtr ns);
 
   CachedResource<corev1::Namespace> namespaces_ = resource<corev1::Namespace>();
@@ -115,12 +115,13 @@ Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::stri
         Ref{content.group, content.version, content.plural, ns, "", ""}, &remaining);
     // A CRD and all its objects may be deleted at any time.
     if (!done && done.error().code != Code::not_found) {
-      remaining.failure = done.error().message;
+      remaining.failures.push_back(done.error().message);
       log::warn("controllers", "failed to delete namespace content",
                 {{"namespace", ns}, {"resource", content.plural}, {"error", done.error()}});
     }
     if (is_pods && (!done || !remaining.instances.empty())) break;
   }
+  std::ranges::sort(remaining.failures);
   co_return remaining;
 }
 
@@ -152,15 +153,17 @@ Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent
   client::ListOptions options;
   options.limit = kPageSize;
   bool any = false;
+  Result<void> deleted;  // one object that is refused does not keep the others
   do {
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
     any = any || !page.items.empty();
     options.continue_token = std::move(page.continue_token);
     if (scan_counter_.examine(page.items.size())) co_await yield();
-    SKIFF_CO_CHECK(co_await delete_objects(ref, std::move(page.items), remaining));
+    const Result<void> result = co_await delete_objects(ref, std::move(page.items));
+    if (deleted) deleted = result;
   } while (!options.continue_token.empty());
-  if (any) co_return co_await count_remaining(std::move(ref), remaining);
-  co_return Result<void>{};
+  if (any) SKIFF_CO_CHECK(co_await count_remaining(std::move(ref), remaining));
+  co_return deleted;
 }
 
 Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingContent* remaining) {
@@ -180,24 +183,25 @@ Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingConten
   co_return Result<void>{};
 }
 
-Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<ObjectPtr> items,
-                                                       RemainingContent* remaining) {
+Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<ObjectPtr> items) {
   std::vector<Write> writes;
   for (const ObjectPtr& object : items) {
-    if (object->deleting()) continue;
-    writes.push_back(delete_write(ref, api::ObjectView(object->root())));
+    const api::ObjectView item(object->root());
+    // Deleting it again ends a wait for dependents, which may be in a cycle or outside.
+    const bool waits = item.has_finalizer("foregroundDeletion") || item.has_finalizer("orphan");
+    if (item.deleting() && !waits) continue;
+    writes.push_back(delete_write(ref, item));
     writes.back().delete_options.propagation_policy = "Background";
   }
-  if (writes.empty()) co_return Result<void>{};
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (const auto& result : results) {
-    if (result || result.error().code == Code::not_found) continue;
-    remaining->failure = result.error().message;
+    if (!result && result.error().code != Code::not_found) co_return result.error();
   }
   co_return Result<void>{};
 }
 
 Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
+  if (!ns->spec().finalizers().contains(kFinalizer)) co_return Result<void>{};
   Document next(*ns);
   // The list stays even if it becomes empty.
   next.edit().spec().finalizers().reset();
@@ -210,17 +214,11 @@ Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
 }
 
 // "pods. has 2 resource instances, configmaps. has 1 resource instances"
-std::string join_counts(const std::map<std::string, std::int64_t>& counts, std::string_view between,
-                        std::string_view after) {
-  std::string out;
-  for (const auto& [name, count] : counts) {
-    if (!out.empty()) out += ", ";
-    out += name;
-    out += between;
-    out += fmt::to_string(count);
-    out += after;
-  }
-  return out;
+std::string join_counts(const std::map<std::string, std::int64_t>& counts, std::string_view word) {
+  std::vector<std::string> parts;
+  for (const auto& [name, count] : counts)
+    parts.push_back(fmt::format("{} {} {} resource instances", name, word, count));
+  return join(parts, ", ");
 }
 
 }  // namespace
@@ -265,20 +263,20 @@ Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
   }
   add_condition("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
                 "All legacy kube types successfully parsed");
-  if (remaining.failure.empty()) {
+  if (remaining.failures.empty()) {
     add_condition("NamespaceDeletionContentFailure", false, "ContentDeleted",
                   "All content successfully deleted, may be waiting on finalization");
   } else {
     add_condition("NamespaceDeletionContentFailure", true, "ContentDeletionFailed",
-                  "Failed to delete all resource types, 1 remaining: " + remaining.failure);
+                  fmt::format("Failed to delete all resource types, {} remaining: {}",
+                              remaining.failures.size(), join(remaining.failures, ", ")));
   }
   if (remaining.instances.empty()) {
     add_condition("NamespaceContentRemaining", false, "ContentRemoved",
                   "All content successfully removed");
   } else {
     add_condition("NamespaceContentRemaining", true, "SomeResourcesRemain",
-                  "Some resources are remaining: " +
-                      join_counts(remaining.instances, " has ", " resource instances"));
+                  "Some resources are remaining: " + join_counts(remaining.instances, "has"));
   }
   if (remaining.finalizers.empty()) {
     add_condition("NamespaceFinalizersRemaining", false, "ContentHasNoFinalizers",
@@ -286,7 +284,7 @@ Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
   } else {
     add_condition("NamespaceFinalizersRemaining", true, "SomeFinalizersRemain",
                   "Some content in the namespace has finalizers remaining: " +
-                      join_counts(remaining.finalizers, " in ", " resource instances"));
+                      join_counts(remaining.finalizers, "in"));
   }
   return status;
 }

@@ -13,9 +13,9 @@ namespace skiff::controllers {
 struct RemainingContent {
   std::map<std::string, std::int64_t> instances;   // "pods." -> how many
   std::map<std::string, std::int64_t> finalizers;  // finalizer -> how many objects have it
-  std::string failure;                             // why something could not be deleted
+  std::vector<std::string> failures;      // one for each resource that could not be deleted
   std::vector<std::string> undiscovered;  // group-versions whose discovery failed: "example.com/v1"
-  bool empty() const { return instances.empty() && failure.empty() && undiscovered.empty(); }
+  bool empty() const { return instances.empty() && failures.empty() && undiscovered.empty(); }
 };
 
 // The five conditions of a Terminating namespace.

@@ -3,7 +3,13 @@
 #include <algorithm>
 #include <map>
 
+#include "skiff/lib/base/fnv.hpp"
+
 namespace skiff::controllers {
+
+std::uint32_t owner_location(const std::string& ns, api::metav1::OwnerReference owner) {
+  return (fnv1a_32(ns) * 31 + fnv1a_32(owner.kind())) * 31 + fnv1a_32(owner.name());
+}
 
 GraphNode GraphNode::from(std::uint16_t resource, api::metav1::PartialObjectMetadata object) {
   GraphNode node;
@@ -11,7 +17,8 @@ GraphNode GraphNode::from(std::uint16_t resource, api::metav1::PartialObjectMeta
   node.resource = resource;
   node.key = object.key();
   for (const auto owner : object.metadata().owner_references()) {
-    node.owners.push_back({owner.uid(), owner.block_owner_deletion()});
+    node.owners.push_back(
+        {owner.uid(), owner.block_owner_deletion(), owner_location(object.ns(), owner)});
   }
   node.deleting = object.deleting();
   node.foreground = node.deleting && object.has_finalizer("foregroundDeletion");
@@ -48,9 +55,12 @@ std::vector<const GraphNode*> OwnerGraph::blocking_dependents(const std::string&
   return out;
 }
 
-void OwnerGraph::mark_verified(const std::string& owner, std::uint16_t resource) {
+void OwnerGraph::mark_verified(const std::string& owner, std::uint16_t resource,
+                               std::uint32_t location) {
   const auto it = owners_.find(owner);
-  if (it != owners_.end()) it->second.verified_resource = resource;
+  if (it == owners_.end()) return;
+  it->second.verified_resource = resource;
+  it->second.verified_location = location;
 }
 
 void OwnerGraph::mark_unverified(const std::string& owner) {
@@ -75,7 +85,8 @@ void OwnerGraph::link(const GraphNode& node, const OwnerEdge& owner, GcCandidate
   const GraphNode* seen = find(owner.uid);
   const bool waits = seen != nullptr && seen->foreground;
   // The owner's existence has not been verified, or it is in foreground deletion.
-  if (!entry.verified_resource || waits) out.push_back({node.uid});
+  if (!entry.verified_resource || entry.verified_location != owner.location || waits)
+    out.push_back({node.uid});
 }
 
 void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, GcCandidates& out) {

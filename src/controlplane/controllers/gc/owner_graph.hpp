@@ -20,9 +20,13 @@ namespace skiff::controllers {
 
 struct OwnerEdge {
   std::string uid;
-  bool blocks = false;  // blockOwnerDeletion
-  bool operator==(const OwnerEdge&) const = default;
+  bool blocks = false;         // blockOwnerDeletion
+  std::uint32_t location = 0;  // see owner_location()
 };
+
+// A hash of where a dependent in `ns` looks for its owner. A UID that was found in one place says
+// nothing about a reference to it with another kind or name, or from another namespace.
+std::uint32_t owner_location(const std::string& ns, api::metav1::OwnerReference owner);
 
 struct GraphNode {
   std::string uid;
@@ -62,7 +66,7 @@ class OwnerGraph {
 
   // Records that the API confirmed the owner's existence, so its dependents need no recheck until
   // it is erased.
-  void mark_verified(const std::string& owner, std::uint16_t resource);
+  void mark_verified(const std::string& owner, std::uint16_t resource, std::uint32_t location);
   void mark_unverified(const std::string& owner);
 
   std::size_t size() const noexcept { return nodes_.size(); }
@@ -72,6 +76,7 @@ class OwnerGraph {
   struct Owner {
     std::set<std::string> dependents;
     std::optional<std::uint16_t> verified_resource;
+    std::uint32_t verified_location = 0;
   };
   void link(const GraphNode& node, const OwnerEdge& owner, GcCandidates& out);
   void unlink(const std::string& dependent, const std::string& owner, GcCandidates& out);

@@ -34,6 +34,56 @@ TEST_CASE("an owner is found after its kind is recreated with another plural") {
   CHECK(server.find(dependent));
 }
 
+TEST_CASE("dependents are examined again when their owners can be") {
+  using namespace client::resources;
+  test::Loop loop;
+  test::FakeClient server(loop.env);
+  const test::Manager manager(loop, server, {"garbagecollector"});
+  const auto create = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(server.create_now(at, api::parse_yaml(text).value()).has_value());
+    loop.run(1s);
+  };
+  const auto add_dependent = [&](const char* ns, const std::string& type) {
+    create(kSecrets.in(ns),
+           "metadata: {name: d, ownerReferences: [{name: o, uid: u1, blockOwnerDeletion: true, " +
+               type + "}]}");
+    return kSecrets.at(ns, "d");
+  };
+  create(kConfigMaps.in("a"), "metadata: {name: o, uid: u1}");
+  const client::Ref valid = add_dependent("a", "apiVersion: v0, kind: ConfigMap");
+
+  SECTION("a verified owner does not count in another namespace") {
+    CHECK_FALSE(server.find(add_dependent("b", "apiVersion: v1, kind: ConfigMap")));
+    CHECK(server.find(valid));
+  }
+  SECTION("the version in a reference need not be served") {
+    REQUIRE(server.remove_now(kConfigMaps.at("a", "o")).has_value());
+    loop.run(1s);
+    CHECK_FALSE(server.find(valid));
+  }
+  SECTION("the owner's kind is defined later") {
+    const client::Ref early = add_dependent("b", "apiVersion: a.test/v1, kind: Ship");
+    CHECK(server.find(early));
+    create(kCustomResourceDefinitions, R"(
+metadata: {name: ships.a.test}
+spec: {names: {plural: ships, kind: Ship}, group: a.test, versions: [{name: v1, served: true}]}
+status: {conditions: [{type: Established, status: 'True'}]})");
+    CHECK_FALSE(server.find(early));
+  }
+  SECTION("only a relist shows that the last reference was removed") {
+    server.watches_are_silent = true;
+    REQUIRE(server.patch_now(valid, api::parse_yaml("metadata: {ownerReferences: null}").value())
+                .has_value());
+    server.watches_are_silent = false;
+    server.break_watches({Code::expired, "injected"}, true);
+    client::DeleteOptions options;
+    options.propagation_policy = "Foreground";
+    REQUIRE(server.remove_now(kConfigMaps.at("a", "o"), options).has_value());
+    loop.run(1min);
+    CHECK_FALSE(server.find(kConfigMaps.at("a", "o")));
+  }
+}
+
 TEST_CASE("a kind that cannot be listed stops neither garbage collection nor other quotas") {
   using namespace client::resources;
   test::Loop loop;

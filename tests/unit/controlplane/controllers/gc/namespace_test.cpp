@@ -68,6 +68,31 @@ TEST_CASE("a terminating namespace keeps its other objects while its pods cannot
   CHECK(api::is_condition_true(ns->root(), "NamespaceDeletionContentFailure"));
 }
 
+TEST_CASE("each resource that a namespace cannot delete is reported") {
+  test::Loop loop;
+  test::FakeClient api(loop.env);
+  const Value object =
+      api::parse_yaml("{metadata: {name: a}, spec: {finalizers: [a.test/b]}}").value();
+  for (const Ref& kind :
+       {resources::kNamespaces, resources::kSecrets.in("a"), resources::kConfigMaps.in("a")}) {
+    REQUIRE(api.create_now(kind, object).has_value());
+  }
+  client::DeleteOptions options;
+  options.propagation_policy = "Foreground";  // so that it has to be deleted again
+  REQUIRE(api.remove_now(resources::kSecrets.at("a", "a"), options).has_value());
+  REQUIRE(api.remove_now(resources::kNamespaces.at("", "a")).has_value());
+  api.check_admission = [](std::string_view verb, const Ref& ref) -> std::optional<Error> {
+    if (verb != "remove") return std::nullopt;
+    return Error{Code::forbidden, ref.resource};
+  };
+  const test::Manager manager(loop, api, {"namespace"});
+  loop.run(6s);
+  const ObjectPtr ns = api.find(resources::kNamespaces.at("", "a"));
+  CHECK(api::find_condition((*ns)["status"], "NamespaceDeletionContentFailure")["message"]
+            .as_string() ==
+        "Failed to delete all resource types, 2 remaining: configmaps, secrets");
+}
+
 TEST_CASE("a terminating namespace is not listed again for each pod that ends") {
   constexpr int kPods = 1000;
   test::Loop loop;

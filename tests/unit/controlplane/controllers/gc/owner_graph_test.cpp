@@ -27,7 +27,7 @@ GcCandidates of(std::initializer_list<const char*> uids) {
 TEST_CASE("dependents of an unknown owner are kept until the owner is verified") {
   OwnerGraph graph;
   CHECK(graph.put(node("pod1", {{"set"}})) == of({"pod1"}));
-  graph.mark_verified("set", 1);
+  graph.mark_verified("set", 1, 0);
   CHECK(graph.put(node("pod2", {{"set"}})).empty());
   CHECK(graph.put(node("pod2", {{"set"}})).empty());
   CHECK(graph.erase("set") == of({"pod1", "pod2"}));
@@ -56,6 +56,8 @@ TEST_CASE("a foreground deletion is rechecked whenever a dependent is deleted") 
   CHECK(graph.dependents("set").size() == 2);
   CHECK(graph.put(node("pod1", {{"set", false}})) == of({"set"}));
   CHECK(graph.erase("pod2") == of({"set"}));
+  graph.mark_verified("set", 1, 0);
+  CHECK(graph.put(node("late", {{"set", true}})) == of({"late"}));
 }
 
 TEST_CASE("orphan deletion is distinguished from cascading deletion") {
@@ -75,8 +77,8 @@ TEST_CASE("a relist detects deletions that the watch missed") {
   pod1.resource = pod2.resource = 7;
   (void)graph.put(pod1);
   (void)graph.put(pod2);
-  graph.mark_verified("set1", 3);
-  graph.mark_verified("set2", 3);
+  graph.mark_verified("set1", 3, 0);
+  graph.mark_verified("set2", 3, 0);
   CHECK(graph.replace(3, {"set2"}) == of({"pod1"}));
   // Every relist rechecks the dependents of owners that are not known to exist.
   CHECK(graph.replace(7, {"pod1"}) == of({"pod1"}));
