@@ -41,6 +41,8 @@ class QuotaTally {
   explicit QuotaTally(Value spec);
 
   const Value& spec() const noexcept { return spec_; }
+  // Scopes select pods or PVCs, so such a quota does not count the devices of ResourceClaims.
+  bool has_scopes() const;
   // The API resources that the quota limits. Changes to others need not be reported.
   const std::set<GroupResource>& group_resources() const noexcept { return group_resources_; }
 

@@ -9,6 +9,7 @@
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {
@@ -191,6 +192,7 @@ bool in_all_scopes(const GroupResource& group_resource, const Value& object,
 std::optional<GroupResource> quota_group_resource(std::string_view resource) {
   if (resource.starts_with(kCount)) {
     resource.remove_prefix(kCount.size());
+    if (resource == "events" || resource == "events.events.k8s.io") return std::nullopt;
     const std::size_t dot = resource.find('.');
     if (dot == std::string_view::npos) return GroupResource{"", std::string(resource)};
     return GroupResource{std::string(resource.substr(dot + 1)),
@@ -273,6 +275,11 @@ QuotaTally::QuotaTally(Value spec) : spec_(std::move(spec)) {
     group_resources_.insert(std::move(*group_resource));
     used_.emplace(m.name, Quantity());
   }
+}
+
+bool QuotaTally::has_scopes() const {
+  const corev1::ResourceQuotaSpec spec(spec_);
+  return !spec.scopes().empty() || !spec.scope_selector().match_expressions().empty();
 }
 
 ResourceList QuotaTally::usage_of(const GroupResource& group_resource, const Value& object) const {
@@ -367,21 +374,17 @@ std::string QuotaTally::missing_constraints(const Value& pod) const {
     if (limit) what.remove_prefix(kLimits.size());
     if (what.starts_with(kRequests)) what.remove_prefix(kRequests.size());
     if (what != "cpu" && what != "memory") continue;
-    std::set<std::string> missing;
+    std::vector<std::string> missing;
     for (const auto list : {spec.containers(), spec.init_containers()}) {
       for (const auto c : list) {
         if (!(limit ? c.resources().limits() : c.resources().requests()).contains(what)) {
-          missing.insert(c.name());
+          missing.push_back(c.name());
         }
       }
     }
     if (missing.empty()) continue;
-    out += (out.empty() ? "" : "; ") + name + " for: ";
-    bool first = true;
-    for (const std::string& container : missing) {
-      if (!std::exchange(first, false)) out += ',';
-      out += container;
-    }
+    std::ranges::sort(missing);
+    out += fmt::format("{}{} for: {}", out.empty() ? "" : "; ", name, join(missing, ","));
   }
   return out;
 }

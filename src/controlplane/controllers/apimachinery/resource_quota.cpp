@@ -198,7 +198,7 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   std::erase_if(used, [&](const auto& entry) {
     return !sources_.contains(api::quota_group_resource(entry.first).value_or(GroupResource()));
   });
-  add_claimed_devices(key.ns, used);
+  if (!tally.has_scopes()) add_claimed_devices(key.ns, used);
   Document<corev1::ResourceQuotaStatus> status;
   if (!quota->spec().hard().empty()) status.edit().set_hard(quota->spec().hard());
   if (!used.empty()) status.edit().set_used(Document<api::MapView<Value>>(api::to_value(used)));

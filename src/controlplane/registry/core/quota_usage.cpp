@@ -49,6 +49,13 @@ std::string format_amounts(const ResourceList& amounts, const ResourceList& name
   return out;
 }
 
+// Whether a pod is new, or enters the scope Terminating.
+bool enters_quotas(const QuotaRequest& request) {
+  return request.old == nullptr ||
+         corev1::Pod(request.doc).spec().has_active_deadline_seconds() !=
+             corev1::Pod(*request.old).spec().has_active_deadline_seconds();
+}
+
 Result<void> check_specified(const QuotaRequest& request, const std::string& quota,
                              const api::QuotaTally& tally) {
   const std::string missing_constraints = tally.missing_constraints(request.doc);
@@ -202,6 +209,7 @@ ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
   ResourceList used;
   if (other == nullptr) return used;
   const Account& account = other->accounts.at(quota);
+  if (account.has_scopes()) return used;
   for (const auto& [name, ignored] : pods->accounts.at(quota).used()) {
     if (!api::is_extended_quota(name)) continue;
     if (added.contains(name)) requested[name] = added.at(name);
@@ -224,7 +232,8 @@ Result<void> QuotaUsage::charge(Call& call, const QuotaRequest& request,
   increment.tolerance = kWholeLimit;
   for (auto& [name, account] : usage.accounts) {
     account.release_stuck_pods(core.env.clock->wall());
-    if (request.resource.is("", "pods") && request.old == nullptr) {
+    if (request.resource.is("", "pods") &&
+        (enters_quotas(request) || call.target.subresource == "resize")) {
       SKIFF_CHECK(check_specified(request, name, account));
     }
     ResourceList requested = account.increase(usage.group_resource, request.old, &request.doc);

@@ -132,6 +132,23 @@ TEST_CASE("CPU quotas apply to pods") {
         "pods \"b\" is forbidden: exceeded quota: q, requested: cpu=500m, used: cpu=600m, limited: "
         "cpu=1");
 
+  // Neither a new scope nor a resize evades the demand for limits.
+  const auto demand = [&](const std::string& name, const std::string& scope) {
+    return error_of(f.create(kResourceQuotas.in("default"),
+                             R"({"metadata":{"name":")" + name +
+                                 R"("},"spec":{"hard":{"limits.cpu":"9"},"scopes":[")" + scope +
+                                 R"("]}})"));
+  };
+  const client::Ref a = kPods.at("default", "a");
+  REQUIRE(demand("timed", "Terminating") == "");
+  CHECK(error_of(patch(f, a, parse(R"({"spec":{"activeDeadlineSeconds":9}})")))
+            .ends_with("timed: must specify limits.cpu for: c"));
+  REQUIRE(demand("other", "NotTerminating") == "");
+  CHECK(error_of(patch(f, a, parse(R"({"metadata":{"labels":{"a":"b"}}})"))) == "");
+  CHECK(error_of(patch(f, a.sub("resize"), parse(pod("a", R"({"requests":{"cpu":"700m"}})"))))
+            .ends_with("other: must specify limits.cpu for: c"));
+  REQUIRE(error_of(remove(f, kResourceQuotas.at("default", "other"))) == "");
+
   // A pod that has ended uses nothing.
   const Value ended = parse(R"({"status":{"phase":"Succeeded"}})");
   const client::Ref status = kPods.at("default", "a").sub("status");
