@@ -39,11 +39,6 @@ struct Draft {
   ListView<Endpoint> kept = api::absent<ListView<Endpoint>>();  // precede `planned`
 };
 
-bool has_same_metadata(EndpointSlice slice, EndpointSlice prototype) {
-  return slice.labels() == prototype.labels() &&
-         slice.metadata().owner_references() == prototype.metadata().owner_references();
-}
-
 // Returns a slice without metadata.
 Document<EndpointSlice> make_slice(const EndpointGroup& group, ListView<Endpoint> kept,
                                    std::span<const Endpoint> added) {
@@ -69,11 +64,14 @@ void fill(Draft& draft, EndpointRefs& left) {
 class EndpointPlanner {
  public:
   EndpointPlanner(const SliceInput& input, ScanCounter* scan_counter)
-      : prototype_(*input.prototype), changed_(input.changed), scan_counter_(scan_counter) {
+      : prototype_(*input.prototype),
+        sets_annotations_(input.sets_annotations),
+        changed_(input.changed),
+        scan_counter_(scan_counter) {
     for (const Ptr<EndpointSlice>& slice : input.existing) {
       if (slice->deleting()) continue;
       const std::string key = group_key(slice->address_type().str(), slice->ports());
-      drafts_[key].push_back({slice, !has_same_metadata(*slice, prototype_)});
+      drafts_[key].push_back({slice, !has_same_metadata(*slice)});
     }
   }
 
@@ -153,6 +151,12 @@ class EndpointPlanner {
   }
 
  private:
+  bool has_same_metadata(EndpointSlice slice) const {
+    return slice.labels() == prototype_.labels() &&
+           (!sets_annotations_ || slice.annotations() == prototype_.annotations()) &&
+           slice.metadata().owner_references() == prototype_.metadata().owner_references();
+  }
+
   // Updates the draft's desired endpoints, which it takes from `desired`, and drops the others.
   // Returns how many it examined.
   std::size_t refresh_endpoints(Draft& draft, std::map<std::string, Endpoint>& desired) const {
@@ -209,6 +213,7 @@ class EndpointPlanner {
         .metadata()
         .set_labels(prototype_.labels())
         .set_owner_references(prototype_.metadata().owner_references());
+    if (sets_annotations_) next.edit().metadata().set_annotations(if_set(prototype_.annotations()));
     out_.update.push_back(std::move(next));
   }
 
@@ -229,6 +234,7 @@ class EndpointPlanner {
   }
 
   EndpointSlice prototype_;
+  bool sets_annotations_;
   const std::optional<ChangedPods>& changed_;
   ScanCounter* scan_counter_;
   std::map<std::string, std::vector<Draft>> drafts_;

@@ -50,7 +50,8 @@ std::string_view protocol_or_tcp(corev1::Protocol protocol);
 // Resolves a Service's target ports on this pod, omitting those that the pod lacks.
 SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod);
 
-using ZoneOf = std::function<std::string(const std::string& node)>;
+// The zone of a pod's node, which may be "", or nullopt to leave the pod out.
+using ZoneOf = std::function<std::optional<std::string>(corev1::Pod pod)>;
 // The endpoints of those `pods` that `service` selects.
 Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service,
                                                     std::vector<Ptr<corev1::Pod>> pods,
@@ -80,6 +81,7 @@ struct SliceInput {
   // Address families that get an empty slice when they would have none.
   std::vector<std::string> placeholders;
   std::optional<ChangedPods> changed;
+  bool sets_annotations = false;  // existing slices also get those of the prototype
 };
 
 Task<SliceChanges> plan_slices(SliceInput input, ScanCounter* scan_counter);

@@ -3,6 +3,7 @@
 
 #include "network/endpoint_plan.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -33,13 +34,21 @@ std::int64_t target_port(corev1::ServicePort port, const NamedPorts& named) {
   return found != named.end() ? found->second : 0;
 }
 
+// Only IPv6 addresses have several valid spellings.
+std::string canonical_address(const std::string& ip) {
+  if (family_of(ip) == "IPv4") return ip;
+  const auto parsed = netlink::IpAddress::parse(ip);
+  return parsed ? parsed->to_string() : ip;
+}
+
 // The pod's address of a family; "" if it has none.
 std::string pod_ip(corev1::Pod pod, std::string_view family) {
   for (const corev1::PodIP entry : pod.status().pod_ips()) {
-    if (!entry.ip().empty() && family_of(entry.ip()) == family) return entry.ip();
+    if (!entry.ip().empty() && family_of(entry.ip()) == family)
+      return canonical_address(entry.ip());
   }
   const std::string& primary = pod.status().pod_ip();
-  return family_of(primary) == family ? primary : "";
+  return family_of(primary) == family ? canonical_address(primary) : "";
 }
 
 // The host name that DNS serves for the pod under this Service.
@@ -66,7 +75,7 @@ void add_hints(Editor<discoveryv1::Endpoint> endpoint, corev1::TrafficDistributi
 }
 
 Document<discoveryv1::Endpoint> endpoint_of(corev1::Service service, corev1::Pod pod,
-                                            const std::string& ip, const ZoneOf& zone_of) {
+                                            const std::string& ip, const std::string& zone) {
   const bool serving = api::is_ready(pod);
   const bool ready = service.spec().publish_not_ready_addresses() || (serving && !pod.deleting());
   Document<discoveryv1::Endpoint> out;
@@ -74,9 +83,7 @@ Document<discoveryv1::Endpoint> endpoint_of(corev1::Service service, corev1::Pod
   endpoint.addresses().add(ip);
   endpoint.conditions().set_ready(ready).set_serving(serving).set_terminating(pod.deleting());
   refer_to_pod(endpoint.set_hostname(endpoint_hostname(service, pod)).target_ref(), pod);
-  if (const std::string& node = pod.spec().node_name(); !node.empty()) {
-    endpoint.set_node_name(node).set_zone(omit_empty(zone_of(node)));
-  }
+  endpoint.set_node_name(omit_empty(pod.spec().node_name())).set_zone(omit_empty(zone));
   if (ready) add_hints(endpoint, service.spec().traffic_distribution());
   return out;
 }
@@ -134,7 +141,7 @@ void mirror(corev1::EndpointSubset subset, bool ready,
       group->ports = std::move(ports);
     }
     const auto endpoint = group->endpoints.emplace_back().edit();
-    endpoint.addresses().add(address.ip());
+    endpoint.addresses().add(canonical_address(address.ip()));
     endpoint.conditions().set_ready(ready);
     endpoint.set_hostname(omit_empty(address.hostname()));
     if (address.has_node_name()) endpoint.set_node_name(address.node_name());
@@ -150,7 +157,7 @@ bool is_headless(corev1::Service service) {
 }
 
 bool has_managed_endpoints(corev1::Service service) {
-  return !service.deleting() && !service.spec().selector().empty() &&
+  return !service.spec().selector().empty() &&
          service.spec().type() != corev1::ServiceType::kExternalName;
 }
 
@@ -184,6 +191,8 @@ Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service
       if (!selector.matches(pod->labels().json()) || api::is_pod_terminal(*pod)) continue;
       const std::string ip = pod_ip(*pod, family);
       if (ip.empty()) continue;
+      const std::optional<std::string> zone = zone_of(*pod);
+      if (!zone) continue;
       const PortLists::List* list = lists.of(*pod);
       EndpointGroup*& group = by_list[list];
       if (group == nullptr) {
@@ -191,7 +200,7 @@ Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service
         group->address_type = family;
         group->ports = list->second;
       }
-      group->endpoints.push_back(endpoint_of(*service, *pod, ip, zone_of));
+      group->endpoints.push_back(endpoint_of(*service, *pod, ip, *zone));
     }
   }
   std::vector<EndpointGroup> out;
@@ -201,8 +210,8 @@ Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service
 
 std::vector<EndpointGroup> mirrored_groups(corev1::Endpoints endpoints) {
   std::map<std::string, EndpointGroup> groups;
-  for (const corev1::EndpointSubset subset : endpoints.subsets()) {
-    for (const bool ready : {true, false}) mirror(subset, ready, groups);
+  for (const bool ready : {true, false}) {  // an address that is both is not ready
+    for (const corev1::EndpointSubset subset : endpoints.subsets()) mirror(subset, ready, groups);
   }
   std::vector<EndpointGroup> out;
   for (auto& [key, group] : groups) out.push_back(std::move(group));

@@ -43,18 +43,15 @@ std::string write_id(EndpointSlice slice, bool deleted) {
   return slice.uid() + " " + (deleted ? "deleted" : slice.resource_version());
 }
 
-// A slice of `owner` without endpoints. It has the owner's labels, except the reserved ones.
-Document<EndpointSlice> slice_prototype(api::ObjectView owner, const char* manager, bool headless) {
+// A slice of `owner` without endpoints, with the owner's labels.
+Document<EndpointSlice> slice_prototype(api::ObjectView owner, const char* manager) {
   Document<EndpointSlice> slice;
   const auto metadata = slice.edit().metadata();
   metadata.set_generate_name(owner.name() + "-").set_namespace(owner.ns());
   metadata.owner_references().add(controller_reference(owner));
   const auto labels = metadata.set_labels(if_set(owner.labels())).labels();
-  labels.erase(kHeadless);
-  labels.erase("endpoints.kubernetes.io/managed-by");
   labels.set(kServiceName, owner.name());
   labels.set(kManagedBy, manager);
-  if (headless) labels.set(kHeadless, "");
   return slice;
 }
 
@@ -91,13 +88,25 @@ class SliceWriter : public LoopController {
     return slices_.by_index(kSlicesByServiceAndManager, slices_key(key.ns, key.name, manager_));
   }
 
+  SliceInput input_for(api::ObjectView owner) const {
+    SliceInput input;
+    input.existing = existing(owner.key());
+    // Slices that the deletion has orphaned are not adopted again.
+    if (owner.deleting())
+      std::erase_if(input.existing, [&](const auto& s) { return !controlled_by(*s, owner.uid()); });
+    input.prototype = slice_prototype(owner, manager_);
+    return input;
+  }
+
   struct Applied {
     Outcome outcome;
     std::set<std::string> write_ids;
     bool complete = true;  // the slices are now as planned
   };
 
-  Task<Applied> apply(SliceChanges changes) {
+  Task<Applied> apply(api::ObjectView owner, SliceChanges changes) {
+    // A foreground deletion would never end if its slices were replaced.
+    if (owner.deleting()) changes.create.clear();
     std::vector<Write> writes;
     for (Document<EndpointSlice>& slice : changes.create) {
       writes.push_back(create_write(slices_.ref(), std::move(slice)));
@@ -110,7 +119,7 @@ class SliceWriter : public LoopController {
       writes.push_back(delete_write(slices_.ref(), *slice));
     }
     Applied applied;
-    applied.complete = !changes.truncated;
+    applied.complete = !changes.truncated && !owner.deleting();
     for (std::size_t i = 0; i < writes.size();) {
       std::vector<Write> batch = next_batch(writes, i);
       const auto results = co_await context_.client->batch(std::move(batch));
@@ -176,13 +185,14 @@ class EndpointSliceController final : public SliceWriter {
     if (const auto entry = trigger_times_.extract(key)) trigger = entry.mapped();
     auto before = pending_.extract(key);
     const auto service = service_pods_.services().get(key);
+    if (!service) hinted_.erase(key);
     // The garbage collector deletes the slices of a deleted Service.
     if (!has_managed_endpoints(*service)) co_return Outcome{};
     // Everything is read before the first suspension, and later changes go into a new entry.
     pending_.try_emplace(key);
-    SliceInput input;
-    input.existing = existing(key);
-    input.prototype = slice_prototype(*service, kManager, is_headless(*service));
+    SliceInput input = input_for(*service);
+    input.prototype.edit().metadata().labels().erase(kHeadless);
+    if (is_headless(*service)) input.prototype.edit().metadata().labels().set(kHeadless, "");
     input.placeholders = api::to_vector(service->spec().ip_families());
     std::vector<Ptr<corev1::Pod>> pods;
     // Zone hints depend on all endpoints.
@@ -192,13 +202,21 @@ class EndpointSliceController final : public SliceWriter {
     } else {
       pods = service_pods_.candidates(key);
     }
-    ZoneOf zone_of = [this](const std::string& node) { return zone_in(nodes_.get("", node)); };
+    std::string failure;
+    ZoneOf zone_of = [&](corev1::Pod pod) -> std::optional<std::string> {
+      const auto node = nodes_.get("", pod.spec().node_name());
+      if (node || service->spec().publish_not_ready_addresses()) return zone_in(node);
+      failure = fmt::format("the node of pod {} does not exist", pod.name());
+      return std::nullopt;
+    };
     input.desired =
         co_await endpoint_groups_of(service, std::move(pods), std::move(zone_of), &scan_counter_);
-    if (uses_topology_mode(*service)) add_zone_hints(*service, input.desired);
+    add_zone_hints(*service, input.desired);
     SliceChanges changes = co_await plan_slices(std::move(input), &scan_counter_);
     set_trigger_time(changes, trigger);
-    Applied applied = co_await apply(std::move(changes));
+    Applied applied = co_await apply(*service, std::move(changes));
+    if (applied.outcome.retry) failure = applied.outcome.retry->message;
+    if (!failure.empty()) event(*service, "Warning", "FailedToUpdateEndpointSlices", failure);
     if (trigger && applied.outcome.retry) trigger_times_[key] = *trigger;
     if (const auto next = pending_.find(key); next != pending_.end()) {
       next->second.plan_applied = applied.complete;
@@ -259,7 +277,7 @@ class EndpointSliceController final : public SliceWriter {
       enqueue(service_pods_.services().by_index(kTopologyMode, kTopologyMode),
               batch_period(nodes_.size()));
     }
-    if (zone_in(previous) == zone_in(current)) return;
+    if (previous && current && zone_in(previous) == zone_in(current)) return;
     const std::string& node = (current ? current : previous)->name();
     for (const auto& pod : service_pods_.pods().by_index(kPodsByNode, node)) {
       for (const NamespacedName& service : service_pods_.services_of(*pod)) {
@@ -276,9 +294,18 @@ class EndpointSliceController final : public SliceWriter {
            previous.status().allocatable() != current.status().allocatable();
   }
 
-  void add_zone_hints(corev1::Service service, std::vector<EndpointGroup>& groups) const {
-    const std::string reason = assign_zone_hints(groups, cpu_by_zone(nodes_.list()));
-    if (!reason.empty()) event(service, "Warning", "TopologyAwareHintsDisabled", reason);
+  void add_zone_hints(corev1::Service service, std::vector<EndpointGroup>& groups) {
+    const bool had_hints = hinted_.contains(service.key());
+    if (!had_hints && !uses_topology_mode(service)) return;
+    const std::string reason = uses_topology_mode(service)
+                                   ? assign_zone_hints(groups, cpu_by_zone(nodes_.list()))
+                                   : "the topology mode is no longer Auto";
+    set_member(hinted_, service.key(), reason.empty());
+    if (!reason.empty()) {
+      event(service, "Warning", "TopologyAwareHintsDisabled", reason);
+    } else if (!had_hints) {
+      event(service, "Normal", "TopologyAwareHintsEnabled", "the endpoints are assigned to zones");
+    }
   }
 
   ServicePods service_pods_{*this, [this](const NamespacedName& service, corev1::Pod pod) {
@@ -290,6 +317,7 @@ class EndpointSliceController final : public SliceWriter {
   std::map<NamespacedName, WallTime>
       trigger_times_;  // each queued Service's oldest unwritten change
   std::map<NamespacedName, Pending> pending_;
+  std::set<NamespacedName> hinted_;  // Services whose topology mode is in effect
 };
 
 class MirroringController final : public SliceWriter {
@@ -303,23 +331,26 @@ class MirroringController final : public SliceWriter {
     const auto endpoints = endpoints_.get(key);
     SliceChanges changes;
     if (endpoints && should_mirror(*endpoints)) {
-      SliceInput input;
+      SliceInput input = input_for(*endpoints);
       input.desired = mirrored_groups(*endpoints);
-      input.existing = existing(key);
-      input.prototype = slice_prototype(*endpoints, kMirroringManager, false);
+      input.sets_annotations = true;
+      const auto metadata = input.prototype.edit().metadata();
+      if (!endpoints->annotations().empty()) metadata.set_annotations(endpoints->annotations());
+      metadata.annotations().erase(kTriggerTime);
+      metadata.annotations().erase("kubectl.kubernetes.io/last-applied-configuration");
       changes = co_await plan_slices(std::move(input), &scan_counter_);
     } else {
       for (auto& slice : existing(key)) {
         if (!slice->deleting()) changes.remove.push_back(std::move(slice));
       }
     }
-    Applied applied = co_await apply(std::move(changes));
+    Applied applied = co_await apply(*endpoints, std::move(changes));
     co_return std::move(applied.outcome);
   }
 
  private:
   bool should_mirror(corev1::Endpoints endpoints) const {
-    if (endpoints.deleting() || endpoints.labels()[kSkipMirror] == "true" ||
+    if (endpoints.labels()[kSkipMirror] == "true" ||
         endpoints.annotations().contains(kLeaderAnnotation)) {
       return false;
     }

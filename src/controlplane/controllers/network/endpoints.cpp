@@ -15,7 +15,7 @@ bool is_managed(corev1::Endpoints endpoints) {
 }
 
 // The pods that have an address for one version of a Service. The Endpoints object has the first
-// kMaxAddresses by name.
+// kMaxAddresses by name, the ready ones before the others.
 class AddressTally final : public PodTally {
  public:
   AddressTally(Ptr<corev1::Service> service, std::vector<PodPtr> initial)
@@ -26,12 +26,16 @@ class AddressTally final : public PodTally {
   void set(const std::string& name, const PodPtr& pod) override {
     const bool has_address =
         pod && selector_.matches(pod->labels().json()) && !subset_address(*service_, *pod).empty();
-    if (has_address) {
-      names_.insert(name);
-    } else if (names_.erase(name) == 0) {
-      return;
+    for (const bool unready : {false, true}) {
+      const Rank rank{unready, name};
+      if (has_address &&
+          unready != (service_->spec().publish_not_ready_addresses() || api::is_ready(*pod))) {
+        names_.insert(rank);
+      } else if (names_.erase(rank) == 0) {
+        continue;
+      }
+      if (!first_omitted_ || rank <= *first_omitted_) changed_ = true;
     }
-    if (!first_omitted_ || name <= *first_omitted_) changed_ = true;
   }
 
   // Whether first_pods() or truncated() may differ since first_pods() was last called.
@@ -43,12 +47,12 @@ class AddressTally final : public PodTally {
     changed_ = false;
     first_omitted_.reset();
     std::vector<Ptr<corev1::Pod>> pods;
-    for (const std::string& name : names_) {
+    for (const Rank& rank : names_) {
       if (pods.size() == kMaxAddresses) {
-        first_omitted_ = name;
+        first_omitted_ = rank;
         break;
       }
-      if (auto pod = cache.get(service_->ns(), name)) pods.push_back(std::move(pod));
+      if (auto pod = cache.get(service_->ns(), rank.second)) pods.push_back(std::move(pod));
     }
     return pods;
   }
@@ -59,8 +63,9 @@ class AddressTally final : public PodTally {
  private:
   Ptr<corev1::Service> service_;
   api::LabelSelector selector_;
-  std::set<std::string> names_;
-  std::optional<std::string> first_omitted_;
+  using Rank = std::pair<bool, std::string>;  // whether a pod is not ready, and its name
+  std::set<Rank> names_;
+  std::optional<Rank> first_omitted_;
   bool changed_ = true;
 };
 
@@ -157,12 +162,16 @@ Task<Result<Outcome>> EndpointsController::sync(Ptr<corev1::Service> service) {
     tally->written_version = present->resource_version();
     co_return outcome;
   }
+  Document<corev1::Endpoints> subject;
+  subject.edit().set_metadata(next->metadata());
   auto write = present ? endpoints_.update(std::move(next), &outcome)
                        : endpoints_.create(std::move(next), &outcome);
   const auto written = co_await std::move(write);
   if (written) {
     tally->written_version = (*written)->resource_version();
   } else if (!namespace_terminating(written.error())) {
+    event(*subject, "Warning", present ? "FailedToUpdateEndpoint" : "FailedToCreateEndpoint",
+          written.error().message);
     co_return written.error();
   }
   co_return outcome;

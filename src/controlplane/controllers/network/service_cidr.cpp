@@ -18,7 +18,7 @@ class ServiceCidrController final : public LoopController {
     };
     watches<ServiceCIDR>(terminating);
     watches<IPAddress>(terminating, when::created_or_deleted);
-    on_delete(ranges_, [this](ServiceCIDR range) { deletable_since_.erase(range.uid()); });
+    on_delete(ranges_, [this](ServiceCIDR range) { deleting_since_.erase(range.uid()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -46,6 +46,9 @@ class ServiceCidrController final : public LoopController {
   Task<Result<Outcome>> finalize(Ptr<ServiceCIDR> range) {
     Outcome outcome;
     if (!range->has_finalizer(kServiceCidrFinalizer)) co_return outcome;
+    // Not from deletionTimestamp, which is in the future if the clock has been set back since.
+    const TimePoint current = context_.env.clock->now();
+    const TimePoint since = deleting_since_.try_emplace(range->uid(), current).first->second;
     if (!can_delete(*range, ranges_.list(), addresses_.list())) {
       SKIFF_CO_CHECK(
           co_await set_ready(range, "False", "Terminating",
@@ -54,9 +57,6 @@ class ServiceCidrController final : public LoopController {
                              &outcome));
       co_return outcome;
     }
-    // Not from deletionTimestamp, which is in the future if the clock has been set back since.
-    const TimePoint current = context_.env.clock->now();
-    const TimePoint since = deletable_since_.try_emplace(range->uid(), current).first->second;
     const Duration left = since + kDeletionGracePeriod - current;
     if (left > Duration::zero()) {
       outcome.requeue_after = left;
@@ -68,7 +68,7 @@ class ServiceCidrController final : public LoopController {
 
   CachedResource<ServiceCIDR> ranges_ = reconciles<ServiceCIDR>();
   CachedResource<IPAddress> addresses_ = resource<IPAddress>();
-  std::map<std::string, TimePoint> deletable_since_;  // by UID
+  std::map<std::string, TimePoint> deleting_since_;  // by UID
 };
 
 }  // namespace

@@ -12,11 +12,8 @@ namespace {
 using EndpointEditor = Editor<discoveryv1::Endpoint>;
 
 struct ZoneShare {
-  double desired = 0;  // number of endpoints in proportion to the CPU
-  std::size_t minimum = 0;
+  double surplus = 0;  // endpoints beyond its share of the CPU; 0 for a zone without CPU
   std::vector<EndpointEditor> endpoints;
-
-  double surplus() const { return static_cast<double>(endpoints.size()) - desired; }
 };
 
 std::string assign_family(const std::vector<EndpointEditor>& ready,
@@ -26,29 +23,33 @@ std::string assign_family(const std::vector<EndpointEditor>& ready,
   double total = 0;
   for (const auto& [zone, millicores] : cpu) total += static_cast<double>(millicores);
   std::map<std::string, ZoneShare> zones;
-  std::size_t required = 0;
+  const auto count = static_cast<double>(ready.size());
+  double required = 0;
   for (const auto& [zone, millicores] : cpu) {
-    ZoneShare& share = zones[zone];
-    share.desired = static_cast<double>(ready.size()) * static_cast<double>(millicores) / total;
-    share.minimum = static_cast<std::size_t>(std::ceil(share.desired / kMaxOverload));
-    required += share.minimum;
+    const double desired = static_cast<double>(millicores) / total * count;
+    const double minimum = std::ceil(desired * (1 / kMaxOverload));
+    zones[zone].surplus = -std::max(desired, minimum);
+    required += minimum;
   }
-  if (required > ready.size()) return "there are too few endpoints to serve each zone's share";
+  if (required > count) return "there are too few endpoints to serve each zone's share";
   for (const EndpointEditor endpoint : ready) {
     const std::string& zone = endpoint.view().zone();
     if (zone.empty()) return "an endpoint has no zone";
     zones[zone].endpoints.push_back(endpoint);
+    if (cpu.contains(zone)) ++zones[zone].surplus;
   }
-  for (auto& [name, receiver] : zones) {
-    while (receiver.endpoints.size() < receiver.minimum) {
-      ZoneShare* donor = nullptr;  // one exists, because the minimums fit
-      for (auto& [other, share] : zones) {
-        if (share.endpoints.size() <= share.minimum) continue;
-        if (donor == nullptr || share.surplus() > donor->surplus()) donor = &share;
-      }
-      receiver.endpoints.push_back(donor->endpoints.back());
-      donor->endpoints.pop_back();
-    }
+  for (;;) {
+    const auto extremes = std::ranges::minmax_element(
+        zones, {}, [](const auto& zone) { return zone.second.surplus; });
+    ZoneShare &receiver = extremes.min->second, &donor = extremes.max->second;
+    // A move must take neither zone further from its share, and one must be off by an endpoint.
+    if (std::min(donor.surplus, -receiver.surplus) < 0.5 ||
+        std::max(donor.surplus, -receiver.surplus) < 1)
+      break;
+    receiver.endpoints.push_back(donor.endpoints.back());
+    donor.endpoints.pop_back();
+    ++receiver.surplus;
+    --donor.surplus;
   }
   for (const auto& [zone, share] : zones) {
     for (const EndpointEditor endpoint : share.endpoints) {
@@ -92,7 +93,7 @@ std::string assign_zone_hints(std::vector<EndpointGroup>& groups,
       if (endpoint->conditions().ready()) ready[group.address_type].push_back(endpoint.edit());
     }
   }
-  std::string reason;
+  std::string reason = ready.empty() ? "no endpoint is ready" : "";
   for (auto& [type, endpoints] : ready) {
     // A fixed order keeps the assignment stable between reconciles.
     std::ranges::sort(endpoints, [](EndpointEditor a, EndpointEditor b) {

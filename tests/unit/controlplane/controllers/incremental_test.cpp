@@ -207,7 +207,10 @@ void check_counts(Workload& w) {
     const Value& root = pod->root();
     const bool ready = api::is_ready(root);
     if (selector.matches(pod->labels()) && ready && !pod->deleting()) ++healthy;
-    if (pod->labels()["app"].as_string() == "web" && !api::is_pod_terminal(root)) {
+    const bool is_reachable =
+        (*w.api.find(kService))["spec"]["publishNotReadyAddresses"].as_bool() ||
+        w.api.find(resources::kNodes.at("", root["spec"]["nodeName"].as_string()));
+    if (is_reachable && pod->labels()["app"].as_string() == "web" && !api::is_pod_terminal(root)) {
       for (const Value& ip : root["status"]["podIPs"].items()) {
         endpoints.insert(fmt::format("{} {} {}", pod->uid(), ip["ip"].as_string(), ready));
       }
@@ -285,6 +288,9 @@ TEST_CASE("the work for a changed pod does not depend on the number of pods") {
 
   examined = examined_after([&] { w.set_ready(*pods.front(), false); });
   CHECK(examined["endpoints"] == 1 + 1000);
+  const ObjectPtr truncated = w.api.find(resources::kEndpoints.at("a", "web"));
+  for (const Value& subset : (*truncated)["subsets"].items())
+    CHECK_FALSE(subset.has("notReadyAddresses"));
 
   examined = examined_after([&] {
     const Value node = yaml("metadata: {name: new, labels: {topology.kubernetes.io/zone: z0}}");

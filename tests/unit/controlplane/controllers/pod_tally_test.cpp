@@ -170,9 +170,10 @@ TEST_CASE("a quarantined pod no longer counts once it is deleted") {
   OneController c(name);
   const std::string owner = reference("ReplicaSet", "web", c.create_set(2)->uid());
   c.create(kBudget, "spec: {minAvailable: 1, selector: {}}");
-  c.create(resources::kServices.at("a", "web"),
-           "{apiVersion: v1, kind: Service, spec: {selector: {app: web}, clusterIP: 10.43.0.9, "
-           "ipFamilies: [IPv4], ports: [{port: 80, targetPort: 80}]}}");
+  c.create(
+      resources::kServices.at("a", "web"),
+      "{apiVersion: v1, kind: Service, spec: {selector: {app: web}, clusterIP: 10.43.0.9, "
+      "publishNotReadyAddresses: true, ipFamilies: [IPv4], ports: [{port: 80, targetPort: 80}]}}");
   c.quarantine("v1/pods", *c.create_pod(kPods.at("a", "bad"), owner));
   c.create_pod(kPods.at("a", "good"), owner, "10.0.0.2");
   const auto ready = [&]() -> std::int64_t {

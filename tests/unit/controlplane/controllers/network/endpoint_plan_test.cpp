@@ -2,6 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "network/topology_hints.hpp"
 #include "support/loop.hpp"
 
 namespace endpoint_plan_test {
@@ -151,6 +152,14 @@ TEST_CASE("changed labels reach every slice") {
                                                 slice("s2", group(100, 120))};
   f.member("metadata").member("labels").set("new", "label");
   CHECK(plan(one(group(0, 120)), present, f, kV4).update.size() == 2);
+}
+
+TEST_CASE("zone hints approach each zone's share, not only its minimum") {
+  std::vector<EndpointGroup> groups = one(group(0, 24));
+  for (auto& e : groups[0].endpoints) e.edit().set_zone("a");
+  REQUIRE(assign_zone_hints(groups, {{"a", 1000}, {"b", 1000}}) == "");
+  const auto serves_b = [](const auto& e) { return e->hints().for_zones()[0].name() == "b"; };
+  CHECK(std::ranges::count_if(groups[0].endpoints, serves_b) == 12);
 }
 
 TEST_CASE("ports are looked up by name and protocol, in sidecars too") {
