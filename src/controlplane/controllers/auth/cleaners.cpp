@@ -13,14 +13,19 @@ constexpr std::chrono::hours kPendingTtl{24};
 // A CertificateSigningRequest is kept for an hour after a decision, or for a day if it is still
 // pending or unsigned.
 std::optional<WallTime> expires_at(Csr request) {
-  WallTime end = created_at(request) + kPendingTtl;
+  constexpr std::chrono::seconds kRounding{1};  // timestamps are rounded down
+  if (request.status().conditions().empty()) return created_at(request) + kPendingTtl + kRounding;
+  std::optional<WallTime> first;
   for (const auto c : request.status().conditions()) {
     const auto since =
         time_of(c.last_update_time().empty() ? c.last_transition_time() : c.last_update_time());
+    if (!since || (c.type() != "Approved" && c.type() != "Denied" && c.type() != "Failed"))
+      continue;
     const bool waits = c.type() == "Approved" && request.status().certificate().empty();
-    if (since) end = *since + (waits ? kPendingTtl : kDecidedTtl);
+    const WallTime end = *since + (waits ? kPendingTtl : kDecidedTtl) + kRounding;
+    first = std::min(first.value_or(end), end);
   }
-  return end + 1s;  // timestamps are rounded down
+  return first;
 }
 
 // KEP-4317.

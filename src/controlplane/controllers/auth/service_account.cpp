@@ -8,9 +8,9 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kDefaultServiceAccount = "default";
 constexpr const char* kConfigMap = "kube-root-ca.crt";
 constexpr const char* kCaKey = "ca.crt";
+constexpr const char* kCaDescription = "kubernetes.io/description";
 
 // Races that a later cache update resolves, and terminating namespaces.
 bool is_expected(const Error& error) {
@@ -52,12 +52,6 @@ class PerNamespace : public LoopController {
   CachedResource<T> objects_ = resource<T>("", "metadata.name=" + object_name_);
 };
 
-class ServiceAccountController final : public PerNamespace<corev1::ServiceAccount> {
- public:
-  explicit ServiceAccountController(Context context)
-      : PerNamespace(context, "serviceaccount", kDefaultServiceAccount) {}
-};
-
 class RootCaController final : public PerNamespace<corev1::ConfigMap> {
  public:
   RootCaController(Context context, std::string ca_pem)
@@ -66,12 +60,12 @@ class RootCaController final : public PerNamespace<corev1::ConfigMap> {
 
  private:
   bool is_up_to_date(corev1::ConfigMap map) const override {
-    return map.data().size() == 1 && map.data()[kCaKey] == ca_pem_;
+    return map.data().size() == 1 && map.data()[kCaKey] == ca_pem_ &&
+           !map.annotations()[kCaDescription].empty();
   }
   void set_content(Editor<corev1::ConfigMap> map) const override {
     map.metadata().annotations().set(
-        "kubernetes.io/description",
-        "The CA certificates that pods verify the API server's certificate with.");
+        kCaDescription, "The CA certificates that pods verify the API server's certificate with.");
     map.clear_data();
     map.data().set(kCaKey, ca_pem_);
   }
@@ -82,7 +76,8 @@ class RootCaController final : public PerNamespace<corev1::ConfigMap> {
 }  // namespace
 
 std::unique_ptr<Controller> make_service_account(Context context, const Options&) {
-  return std::make_unique<ServiceAccountController>(context);
+  return std::make_unique<PerNamespace<corev1::ServiceAccount>>(context, "serviceaccount",
+                                                                "default");
 }
 
 std::unique_ptr<Controller> make_root_ca_publisher(Context context, const Options& options) {

@@ -18,6 +18,11 @@ constexpr const char* kTokenKey = "token";
 // while that exists.
 constexpr std::int64_t kHundredYears = std::int64_t{100} * 365 * 24 * 3600;
 
+bool is_token_of(corev1::Secret secret, corev1::ServiceAccount account) {
+  const std::string& uid = secret.annotations()[kAccountUidAnnotation];
+  return account.is_set() && (uid.empty() || uid == account.uid());
+}
+
 class TokenController final : public LoopController {
  public:
   TokenController(Context context, std::string ca_pem)
@@ -29,15 +34,20 @@ class TokenController final : public LoopController {
       return secrets_.by_index(kAccountNameAnnotation, account.key().to_string());
     };
     watches<corev1::ServiceAccount>(tokens_of, when::deleted);
+    on_delete(secrets_, [this](corev1::Secret secret) {
+      const auto account = accounts_.get(secret.ns(), secret.annotations()[kAccountNameAnnotation]);
+      if (is_token_of(secret, *account)) deleted_[secret.key()] = account->name();
+    });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const auto secret = secrets_.get(key);
-    if (!secret || secret->deleting()) co_return outcome;
-    const std::string& uid = secret->annotations()[kAccountUidAnnotation];
+    if (!secret) co_return co_await remove_reference(key);
+    deleted_.erase(key);
+    if (secret->deleting()) co_return outcome;
     SKIFF_CO_TRY(const auto account, co_await account_of(secret));
-    if (!account || (!uid.empty() && uid != account->uid())) {
+    if (!is_token_of(*secret, *account)) {
       SKIFF_CO_CHECK(co_await secrets_.remove(secret, &outcome));
       co_return outcome;
     }
@@ -56,12 +66,22 @@ class TokenController final : public LoopController {
   }
 
  private:
+  // Removes a deleted Secret from the `secrets` of its ServiceAccount.
+  Task<Result<Outcome>> remove_reference(NamespacedName key) {
+    Outcome outcome;
+    Document account(*accounts_.get(key.ns, deleted_[key]));
+    if (account.edit().secrets().erase_if([&](auto secret) { return secret.name() == key.name; }))
+      SKIFF_CO_CHECK(co_await accounts_.update(std::move(account), &outcome));
+    deleted_.erase(key);
+    co_return outcome;
+  }
+
   // Returns null if the ServiceAccount does not exist. A cache miss is confirmed with a live read,
   // because it causes the Secret to be deleted.
   Task<Result<Ptr<corev1::ServiceAccount>>> account_of(Ptr<corev1::Secret> secret) {
     const NamespacedName key{secret->ns(), secret->annotations()[kAccountNameAnnotation]};
     const auto cached = accounts_.get(key);
-    if (cached || key.name.empty()) co_return cached;
+    if (is_token_of(*secret, *cached) || key.name.empty()) co_return cached;
     co_return co_await get_live(accounts_, key);
   }
 
@@ -86,6 +106,7 @@ class TokenController final : public LoopController {
   }
 
   std::string ca_pem_;
+  std::map<NamespacedName, std::string> deleted_;  // the ServiceAccounts of deleted Secrets
   CachedResource<corev1::Secret> secrets_ =
       reconciles(resource<corev1::Secret>("", std::string("type=") + kType));
   CachedResource<corev1::ServiceAccount> accounts_ = resource<corev1::ServiceAccount>();

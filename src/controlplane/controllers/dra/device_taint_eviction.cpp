@@ -80,7 +80,10 @@ class DeviceTaintEviction final : public LoopController {
     if (api::feature_enabled("DRADeviceTaintRules")) watch_rules();
     watches<ResourceSlice>(
         [this](auto slice) { return consumers_of(claims_.by_index(kByPool, pool_key(slice))); },
-        when::differs(evicting_device_taints));
+        when::changed([](ResourceSlice slice) {
+          // Only the slices of a pool's newest generation count.
+          return std::pair(slice.spec().pool().generation(), evicting_device_taints(slice));
+        }));
     on_change(claims_, [this](const auto& previous, const auto& current) {
       enqueue(consumers_of({previous}));
       if (current && claim_eviction_time(*current)) enqueue(consumers_of({current}));
@@ -209,11 +212,9 @@ Task<Result<Outcome>> DeviceTaintEviction::report_progress(NamespacedName key) {
         "Pods that the effect NoExecute would have evicted when this rule last changed: {}.", pods);
   }
   Document status(rule->status());
-  set_condition(status.edit(), {kType, evicts && pods > 0 ? "True" : "False", reason, message},
-                now());
-  for (const auto condition : status.edit().conditions().items()) {
-    if (condition.view().type() == kType) condition.set_observed_generation(rule->generation());
-  }
+  set_observed_condition(status.edit(),
+                         {kType, evicts && pods > 0 ? "True" : "False", reason, message},
+                         rule->generation(), now());
   SKIFF_CO_CHECK(co_await rules_->store_status(rule, std::move(status), &outcome));
   co_return outcome;
 }

@@ -155,13 +155,14 @@ ResourceClaimPlan plan_claim(ResourceClaim claim, const std::set<std::string>& d
   const bool any_done = std::ranges::any_of(claim.status().reserved_for(), is_done);
   const bool unused = std::ranges::all_of(claim.status().reserved_for(), is_done);
   // Deallocate when the last consumer is removed, so that the next can run on any node. An
-  // allocation that has not been used yet is kept.
-  if (any_done || (unused && claim.deleting() && claim.status().has_allocation())) {
+  // allocation that has not been used yet is kept, and so is one that the scheduler did not make.
+  const bool releases = unused && claim.has_finalizer(kResourceClaimFinalizer);
+  if (any_done || (releases && claim.deleting() && claim.status().has_allocation())) {
     const auto status = plan.status.emplace(claim.status()).edit();
     status.reserved_for().erase_if(is_done);
-    if (unused) status.clear_allocation();
+    if (releases) status.clear_allocation();
   }
-  plan.remove_finalizer = unused && (any_done || claim.deleting());
+  plan.remove_finalizer = releases && (any_done || claim.deleting());
   const metav1::OwnerReference reference = owning_pod(claim);
   plan.remove = unused && !claim.deleting() && owner.is_set() && reference.is_set() &&
                 (owner.uid() != reference.uid() || pod_done(owner));

@@ -463,7 +463,7 @@ system:controller:runtime-class-controller
   create node.k8s.io runtimeclasses
 system:controller:service-account-token-controller
   delete,get,list,update,watch core secrets
-  get,list,watch core serviceaccounts
+  get,list,update,watch core serviceaccounts
   create core serviceaccounts/token
   create,patch,update core,events.k8s.io events
 system:controller:service-address-controller
