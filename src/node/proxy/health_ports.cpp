@@ -1,5 +1,6 @@
 #include "health_ports.hpp"
 
+#include "healthz.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/http/server.hpp"
@@ -8,8 +9,12 @@ namespace skiff::proxy {
 
 class HealthPorts::Port final : public http::Handler {
  public:
-  Port(Env env, const std::string& address, api::NamespacedName service, std::uint16_t port)
-      : port_(port), service_(std::move(service)), server_(env, *this, options(address, port)) {}
+  Port(Env env, const Healthz& proxy, const std::string& address, api::NamespacedName service,
+       std::uint16_t port)
+      : proxy_(proxy),
+        port_(port),
+        service_(std::move(service)),
+        server_(env, *this, options(address, port)) {}
 
   Result<void> listen() { return server_.listen(); }
   Task<void> stop() { return server_.stop(Duration(0)); }
@@ -20,10 +25,11 @@ class HealthPorts::Port final : public http::Handler {
     api::Value body = api::Value::object(
         {{"service", api::Value::object({{"namespace", service_.ns}, {"name", service_.name}})},
          {"localEndpoints", local_endpoints_},
-         {"serviceProxyHealthy", true}});
-    http::Response response =
-        http::Response::text(local_endpoints_ > 0 ? 200 : 503, api::to_json(body));
+         {"serviceProxyHealthy", proxy_.is_healthy()}});
+    http::Response response = http::Response::text(
+        local_endpoints_ > 0 && proxy_.is_healthy() ? 200 : 503, api::to_json(body));
     response.headers.set("Content-Type", "application/json");
+    response.headers.set("X-Content-Type-Options", "nosniff");
     response.headers.set("X-Load-Balancing-Endpoint-Weight", fmt::to_string(local_endpoints_));
     exchange.respond(std::move(response));
     co_return;
@@ -38,13 +44,15 @@ class HealthPorts::Port final : public http::Handler {
     return o;
   }
 
+  const Healthz& proxy_;
   std::uint16_t port_;
   api::NamespacedName service_;
   std::size_t local_endpoints_ = 0;
   http::Server server_;
 };
 
-HealthPorts::HealthPorts(Env env, bool v6) : env_(env), wildcard_(v6 ? "::" : "0.0.0.0") {}
+HealthPorts::HealthPorts(Env env, const Healthz& proxy, bool v6)
+    : env_(env), proxy_(proxy), wildcard_(v6 ? "::" : "0.0.0.0") {}
 HealthPorts::~HealthPorts() = default;
 
 Task<void> HealthPorts::sync(HealthMap wanted,
@@ -69,7 +77,7 @@ Task<void> HealthPorts::sync(HealthMap wanted,
   for (const auto& [key, health] : listeners) {
     auto& port = ports_[key];
     if (!port) {
-      auto created = std::make_unique<Port>(env_, key.second, key.first, health.port);
+      auto created = std::make_unique<Port>(env_, proxy_, key.second, key.first, health.port);
       if (const auto open = created->listen(); !open) {
         log::warn("proxy", "failed to open the health check NodePort of a Service",
                   {{"service", key.first.to_string()}, {"error", open.error()}});

@@ -32,9 +32,12 @@ Task<void> Healthz::stop() {
 }
 
 void Healthz::record_sync(bool succeeded) {
-  healthy_ = succeeded;
+  healthy_until_ =
+      succeeded ? TimePoint::max() : std::min<TimePoint>(healthy_until_, env_.clock->now() + 1min);
   if (succeeded) last_updated_ = env_.clock->wall();
 }
+
+bool Healthz::is_healthy() const { return env_.clock->now() < healthy_until_; }
 
 void Healthz::set_node(api::corev1::Node node) {
   eligible_ = !node.deleting();
@@ -53,13 +56,14 @@ Task<void> Healthz::handle(http::Request request, http::Exchange& exchange) {
     exchange.respond(http::Response::text(404, "404 page not found\n"));
     co_return;
   }
-  const bool ok = healthy_ && (is_livez || eligible_);
+  const bool ok = is_healthy() && (is_livez || eligible_);
   api::Value body = api::Value::object({{"lastUpdated", format_time(last_updated_)},
                                         {"currentTime", format_time(env_.clock->wall())},
-                                        {"healthy", ok}});
+                                        {"healthy", is_healthy()}});
   if (!is_livez) body.set("nodeEligible", eligible_);
   http::Response response = http::Response::text(ok ? 200 : 503, api::to_json(body));
   response.headers.set("Content-Type", "application/json");
+  response.headers.set("X-Content-Type-Options", "nosniff");
   exchange.respond(std::move(response));
 }
 

@@ -1,6 +1,6 @@
 // kube-proxy's health endpoints, which external load balancers use to select nodes (KEP-3836).
 //
-// /livez returns 200 if the last sync succeeded, else 503. /healthz also fails while the Node is
+// /livez returns 200 while is_healthy(), else 503. /healthz also fails while the Node is
 // being deleted, so that load balancers drain it. With the standard health port, the status port on
 // 127.0.0.1 is open too, where programs on the node read /proxyMode.
 #pragma once
@@ -22,6 +22,8 @@ class Healthz final : public http::Handler {
   void listen();
   Task<void> stop();
   void record_sync(bool succeeded);
+  // True from the first successful sync on, unless syncs have been failing for a minute.
+  bool is_healthy() const;
   void set_node(api::corev1::Node node);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
@@ -35,7 +37,8 @@ class Healthz final : public http::Handler {
   const char* mode_;
   std::vector<std::unique_ptr<http::Server>> servers_;
   WallTime last_updated_{};
-  bool healthy_ = false, eligible_ = true;
+  TimePoint healthy_until_ = TimePoint::min();
+  bool eligible_ = true;
 };
 
 }  // namespace skiff::proxy

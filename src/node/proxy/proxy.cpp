@@ -100,9 +100,9 @@ struct Proxy::State {
         slices(factory),
         pods(factory, on_node(options.node_name)),
         node(factory, with_name(options.node_name)),
-        health(e, options.cluster_cidr.of(true) != nullptr),
         healthz(e, options.health_address, options.health_port,
                 options.userspace ? "userspace" : "nftables"),
+        health(e, healthz, options.cluster_cidr.of(true) != nullptr),
         tables(tables_for(options)),
         watcher(e),
         latency(e),
@@ -121,8 +121,8 @@ struct Proxy::State {
   TypedInformer<Pod> pods;   // on this node
   TypedInformer<Node> node;  // only this node
   OwnerTracker owners{env, options, services, slices, pods};
-  HealthPorts health;
   Healthz healthz;
+  HealthPorts health;
   std::vector<Table> tables;  // one per IP family
   nft::RulesetWatcher watcher;
   ProgrammingLatency latency;

@@ -47,9 +47,13 @@ std::set<Target> Table::targets(const Port& port) {
   return all;
 }
 
-void Table::record_udp(Port& port) {
+void Table::record_udp(Port& port, const std::vector<Endpoint>& endpoints) {
   if (port.spec.protocol != Protocol::udp) return;
   UdpFrontends now{{{port.spec.cluster_ip, port.spec.port}}, port.spec.node_port, targets(port)};
+  // An endpoint that gets no new flows keeps its old ones for as long as it serves.
+  for (const Endpoint& e : endpoints) {
+    if (e.serving) now.live.insert(e.target);
+  }
   for (const auto& a : port.spec.external_ips) now.frontends.insert({a, port.spec.port});
   for (const auto& a : port.spec.load_balancer_ips) now.frontends.insert({a, port.spec.port});
   const UdpFrontends before = std::exchange(port.udp, now);
@@ -89,7 +93,7 @@ void Table::remove_port(const std::string& id) {
   endpoints_ -= it->second.cluster.targets.size() + it->second.local.targets.size();
   it->second.cluster.targets.clear();
   it->second.local.targets.clear();
-  record_udp(it->second);
+  record_udp(it->second, std::vector<Endpoint>());
   ports_.erase(it);
   ruleset_.set(id, {});
 }
@@ -107,7 +111,7 @@ void Table::update_port(Port& port, const SlicePorts& slices) {
   port.local.targets =
       reorder_targets(port.local.targets, port.spec.uses_local() ? backends.local : none);
   endpoints_ += port.cluster.targets.size() + port.local.targets.size();
-  record_udp(port);
+  record_udp(port, endpoints);
   if (port.spec.is_apiserver() && !port.cluster.targets.empty()) {
     apiserver_ = ApiServerPort{{port.spec.cluster_ip, port.spec.port}, targets(port)};
   }

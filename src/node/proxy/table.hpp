@@ -72,7 +72,7 @@ class Table {
   void update_health(const api::NamespacedName& key, const std::vector<std::string>& ids);
   void update_port(Port& port, const SlicePorts& slices);
   void remove_port(const std::string& id);
-  void record_udp(Port& port);
+  void record_udp(Port& port, const std::vector<Endpoint>& endpoints);
   void record_udp(const PodPort& port, bool live);
   static std::set<Target> targets(const Port& port);
 

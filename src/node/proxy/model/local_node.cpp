@@ -48,6 +48,18 @@ void add_translated_ips(const LocalNode& node, ServicePort& port) {
   }
 }
 
+// A connection from the node to one of its own addresses has that address as its source.
+void allow_own_sources(const LocalNode& node, ServicePort& port) {
+  const auto has_node = [&](const Prefix& range) {
+    return std::ranges::any_of(node.internal_ips, [&](const auto& a) { return range.contains(a); });
+  };
+  if (std::ranges::none_of(port.source_ranges, has_node)) return;
+  for (const IpAddress& a : port.load_balancer_ips) {
+    if (is_own(node, a))
+      port.source_ranges.push_back({a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)});
+  }
+}
+
 }  // namespace
 
 LocalNode LocalNode::with(corev1::Node node) const {
@@ -78,6 +90,7 @@ bool LocalNode::serves(const HostPort& port) const {
 
 bool LocalNode::adapt(ServicePort& port, const SlicePorts& slices) const {
   add_translated_ips(*this, port);
+  allow_own_sources(*this, port);
   const std::pair number(port.protocol, port.port);
   const auto taken_on_node = [&](const IpAddress& a) {
     return is_own(*this, a) &&

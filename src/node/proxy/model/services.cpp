@@ -121,9 +121,9 @@ std::optional<Endpoint> endpoint_of(discoveryv1::Endpoint endpoint, const Servic
   const auto conditions = endpoint.conditions();
   Endpoint e;
   e.target = {*address, port};
-  // Absent means ready; absent serving follows ready (discovery.k8s.io/v1 EndpointConditions).
+  // Absent means ready and serving (discovery.k8s.io/v1 EndpointConditions).
   e.ready = !conditions.has_ready() || conditions.ready();
-  e.serving = conditions.has_serving() ? conditions.serving() : e.ready;
+  e.serving = !conditions.has_serving() || conditions.serving();
   e.terminating = conditions.terminating();
   e.local = !topology.node.empty() && endpoint.node_name() == topology.node;
   for (const auto zone : endpoint.hints().for_zones()) e.zone_hints.push_back(zone.name());
@@ -163,9 +163,10 @@ std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& sl
         e->ready = true;
         return {std::move(*e)};
       }
-      // While an endpoint moves between slices it is in both; prefer the ready entry.
+      // An address is listed twice while it moves between slices, or passes to a new pod.
+      const auto rank = [](const Endpoint& of) { return std::pair(!of.terminating, of.ready); };
       const auto [it, inserted] = found.try_emplace(e->target, *e);
-      if (!inserted && e->ready && !it->second.ready) it->second = std::move(*e);
+      if (!inserted && rank(*e) > rank(it->second)) it->second = std::move(*e);
     }
   }
   std::vector<Endpoint> endpoints;

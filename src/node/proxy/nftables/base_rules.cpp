@@ -196,6 +196,8 @@ void write_guards(nft::Batch& batch, const IpHeader& ip) {
   only_new(firewall);
   load_frontend(firewall, ip).verdict_map("firewalled", kKey);
   batch.add_rule("firewall", firewall);
+  batch.add_chain("firewall-output", BaseChain{"filter", Hook::output, kPriorityFirewall});
+  batch.add_rule("firewall-output", firewall);
   if (ip.v6) return;
   batch.add_chain("localnet", BaseChain{"filter", Hook::prerouting, nft::kPriorityRaw});
   Rule guard;

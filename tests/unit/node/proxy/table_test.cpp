@@ -191,6 +191,13 @@ TEST_CASE("UDP flows are stale when their endpoint is gone") {
   table.take_udp_changes();
   table.update({"d", "s1"}, *s, {*two});
   CHECK(table.take_udp_changes().empty());
+  const api::Document<discoveryv1::EndpointSlice> draining(*api::parse_yaml(R"(
+addressType: IPv4
+ports: [{port: 8080, protocol: UDP}]
+endpoints: [{addresses: [10.42.0.2], conditions: {ready: false, terminating: true}}])"));
+  table.update({"d", "s1"}, *s, {*one, *draining});
+  CHECK(table.endpoints() == 1);
+  CHECK(table.take_udp_changes().empty());
   table.update({"d", "s1"}, *s, {*one});
   const auto udp = table.take_udp_changes();
   REQUIRE(udp.size() == 1);
