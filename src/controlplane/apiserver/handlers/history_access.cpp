@@ -53,9 +53,12 @@ Task<Result<bool>> HistoryAccess::allows(const Context* c, store::Revision revis
   }
   if (revision >= registry_.store().revision()) co_return true;
   Attributes a = attributes_of(*c);
-  // Like upstream's watch cache, resume from any age if the collection has been idle.
-  store::Range range = a.verb == "watch" ? registry::key_range(target_of(*c)) : store::Range();
-  SKIFF_CO_TRY(const bool recent, co_await changed_only_recently(std::move(range), revision));
+  Result<bool> is_recent = co_await changed_only_recently(store::Range(), revision);
+  if (a.verb == "watch" && !(is_recent && *is_recent)) {
+    // Like upstream's watch cache, resume from any age if the collection has been idle.
+    is_recent = co_await changed_only_recently(registry::key_range(target_of(*c)), revision);
+  }
+  SKIFF_CO_TRY(const bool recent, std::move(is_recent));
   SKIFF_CO_TRY(const store::Revision predecessors_end,
                co_await end_of_predecessors(a.ns, revision));
   if (recent && predecessors_end == 0) co_return true;
