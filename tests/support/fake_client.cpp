@@ -138,6 +138,10 @@ ObjectPtr FakeClient::find(const Ref& ref) const {
 }
 
 Result<ObjectPtr> FakeClient::current(const Ref& ref) const {
+  if (ref.subresource == "scale") {
+    const api::Resource* kind = api::find_resource(ref.group, ref.version, ref.resource);
+    if (kind && !kind->subresource("scale")) return Error{Code::not_found, "no such subresource"};
+  }
   ObjectPtr found = find(ref);
   if (!found) return missing(ref);
   return found;

@@ -56,6 +56,8 @@ api::Document<Node> new_node(const std::string& name, std::int64_t number, const
   labels.set("kubernetes.io/hostname", name);
   labels.set("kubernetes.io/os", "linux");
   labels.set("kubernetes.io/arch", "amd64");
+  labels.set("beta.kubernetes.io/os", "linux");
+  labels.set("beta.kubernetes.io/arch", "amd64");
   labels.set(kCreatedAtStart, "true");
   labels.set(kSimulatedNode, "true");
   labels.set("topology.kubernetes.io/region", "sim");

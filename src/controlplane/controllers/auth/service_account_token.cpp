@@ -55,7 +55,7 @@ class TokenController final : public LoopController {
     next.edit().metadata().annotations().set(kAccountUidAnnotation, account->uid());
     const auto data = next.edit().data();
     data.set("ca.crt", base64_encode(ca_pem_));
-    data.set(kNamespaceKey, base64_encode(key.ns));
+    if (secret->data()[kNamespaceKey].empty()) data.set(kNamespaceKey, base64_encode(key.ns));
     if (secret->data()[kTokenKey].empty()) {
       SKIFF_CO_TRY(const std::string token, co_await request_token(account, secret));
       data.set(kTokenKey, base64_encode(token));

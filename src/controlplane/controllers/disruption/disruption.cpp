@@ -4,7 +4,6 @@
 #include "disruption/disruption_plan.hpp"
 #include "kinds.hpp"
 #include "pod_index.hpp"
-#include "skiff/api/schema.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/autoscaling.hpp"
 
@@ -121,14 +120,11 @@ Result<std::shared_ptr<BudgetTally>> DisruptionController::tally_of(
 Task<Result<ObjectPtr>> DisruptionController::read_scale(std::string ns,
                                                          metav1::OwnerReference owner) const {
   SKIFF_CO_TRY(const Ref ref, mapper_.find(owner.api_version(), owner.kind()));
-  const api::Resource* built_in = api::find_resource(ref.group, ref.version, ref.resource);
-  if (!built_in || built_in->subresource("scale")) {
-    const auto scale = co_await context_.client->get(ref.at(ns, owner.name()).sub("scale"));
-    if (scale) co_return (*scale)->uid() == owner.uid() ? *scale : ObjectPtr();
-    const Error& error = scale.error();
-    if (error.code != Code::not_found) co_return error;
-    if (error.details && !error.details->name.empty()) co_return ObjectPtr();
-  }
+  const auto scale = co_await context_.client->get(ref.at(ns, owner.name()).sub("scale"));
+  if (scale) co_return (*scale)->uid() == owner.uid() ? *scale : ObjectPtr();
+  const Error& error = scale.error();
+  if (error.code != Code::not_found) co_return error;
+  if (error.details && !error.details->name.empty()) co_return ObjectPtr();
   co_return Error{Code::not_found,
                   fmt::format("{}{}{} does not implement the scale subresource", ref.resource,
                               ref.group.empty() ? "" : ".", ref.group)};
@@ -182,6 +178,7 @@ Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   }
   BudgetPlan plan = plan_budget(*budget, *selected, scale, now());
   outcome.requeue_after = plan.requeue_after;
+  outcome.pending = plan.status->current_healthy() < plan.status->expected_pods();
   SKIFF_CO_CHECK(co_await budgets_.store_status(budget, std::move(plan.status), &outcome));
   for (const std::string& name : plan.not_deleted) {
     if (const PodPtr pod = pods_.get(key.ns, name))

@@ -219,7 +219,7 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
       *pod, [&](const std::string& name) { return claims_.get(key.ns, name); },
       [&](const std::string& name) { return templates_.get(key.ns, name); },
       claims_.by_index(kClaimsByPod, pod->uid()));
-  // The pod is requeued when the template is created.
+  outcome.pending = !plan.no_template.empty();
   for (const auto& [entry, claim_template] : plan.no_template) {
     report_error(*pod, entry,
                  "resource claim template \"" + claim_template +
@@ -325,6 +325,7 @@ Task<Result<Outcome>> ResourceClaimController::reconcile(NamespacedName key) {
     if (!pod || pod->uid() != consumer.uid() || pod_done(*pod)) done.insert(consumer.uid());
   }
   ResourceClaimPlan plan = plan_claim(*claim, done, *pods_.get(key.ns, owning_pod(*claim).name()));
+  outcome.pending = claim->deleting();
   if (plan.status) {
     Document next(*claim);
     next.edit().set_status(std::move(*plan.status));

@@ -335,12 +335,14 @@ Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
   const GraphNode* node = graph_.find(key.name);
   if (node == nullptr) co_return Outcome{};
   GraphNode copy = *node;
+  Outcome outcome;
+  outcome.pending = copy.foreground;
   if (key.ns == kOrphan) {
     SKIFF_CO_CHECK(co_await orphan_dependents(std::move(copy)));
   } else {
     SKIFF_CO_CHECK(co_await attempt_to_delete(std::move(copy)));
   }
-  co_return Outcome{};
+  co_return outcome;
 }
 
 Task<Result<AnyObject>> GarbageCollector::get_live(std::uint16_t resource, NamespacedName key,

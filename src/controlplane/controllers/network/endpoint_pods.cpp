@@ -3,7 +3,7 @@
 
 #include "network/endpoint_plan.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -37,7 +37,7 @@ std::int64_t target_port(corev1::ServicePort port, const NamedPorts& named) {
 // Only IPv6 addresses have several valid spellings.
 std::string canonical_address(const std::string& ip) {
   if (family_of(ip) == "IPv4") return ip;
-  const auto parsed = netlink::IpAddress::parse(ip);
+  const auto parsed = IpAddress::parse(ip);
   return parsed ? parsed->to_string() : ip;
 }
 

@@ -50,6 +50,7 @@ class ServiceCidrController final : public LoopController {
     const TimePoint current = context_.env.clock->now();
     const TimePoint since = deleting_since_.try_emplace(range->uid(), current).first->second;
     if (!can_delete(*range, ranges_.list(), addresses_.list())) {
+      outcome.pending = true;
       SKIFF_CO_CHECK(
           co_await set_ready(range, "False", "Terminating",
                              "There are still IPAddresses referencing the ServiceCIDR, please "

@@ -43,14 +43,18 @@ class TaintEvictionController final : public LoopController {
 
  private:
   void cancel(corev1::Pod pod) {
-    if (waiting_since_.erase(pod.uid()) == 0) return;
+    if (waiting_.erase(pod.uid()) == 0) return;
     event(pod, "Normal", "TaintManagerEviction",
           "Cancelling deletion of Pod " + pod.key().to_string());
   }
 
   CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
-  std::map<std::string, TimePoint> waiting_since_;  // by the UID of a pod with a limited toleration
+  struct Wait {
+    TimePoint since;
+    Duration limit;
+  };
+  std::map<std::string, Wait> waiting_;  // by the UID of a pod with a limited toleration
 };
 
 Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
@@ -64,17 +68,19 @@ Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
   if (!delay || *delay == Duration{}) cancel(*pod);
   if (!delay) co_return outcome;
   const TimePoint current_time = context_.env.clock->now();
-  const TimePoint since = waiting_since_.try_emplace(pod->uid(), current_time).first->second;
-  if (current_time - since < *delay) {
-    outcome.requeue_after = *delay - (current_time - since);
+  Wait& entry = waiting_.try_emplace(pod->uid(), Wait{current_time, *delay}).first->second;
+  entry.limit = std::min(entry.limit, *delay);  // a scheduled eviction cannot be postponed
+  const Wait wait = entry;
+  if (const Duration left = wait.limit - (current_time - wait.since); left > Duration{}) {
+    outcome.requeue_after = left;
     co_return outcome;
   }
-  waiting_since_.erase(pod->uid());  // so that the deletion is not reported as a cancellation
+  waiting_.erase(pod->uid());  // so that the deletion is not reported as a cancellation
   event(*pod, "Normal", "TaintManagerEviction", "Marking for deletion Pod " + key.to_string());
   auto evicted = co_await evict_tainted_pod(
       pods_, pod, kReason, "Taint manager: deleting due to NoExecute taint", now());
   if (!evicted && *delay > Duration{} && pods_.get(key)->uid() == pod->uid())
-    waiting_since_[pod->uid()] = since;
+    waiting_[pod->uid()] = wait;
   co_return evicted;
 }
 

@@ -168,6 +168,9 @@ Task<Result<bool>> collect_from_log(const Core* core, const Selection* selection
 }
 
 Result<ItemPtr> get_response(const Target& target, const Result<ItemPtr>& item) {
+  // Requests of the built-in controllers do not pass the router.
+  if (target.subresource == "scale" && !target.resource->subresource("scale"))
+    return Error{Code::not_found, "the server could not find the requested resource"};
   if (!item) {
     if (item.error().code != Code::not_found) return item.error();
     return errors::not_found(*target.resource, target.name);

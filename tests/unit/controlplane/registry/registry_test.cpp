@@ -214,6 +214,13 @@ TEST_CASE("a watch list ends its initial events with a bookmark") {
   CHECK(registry::object_of(later)->resource_version() == std::to_string(f.store->revision()));
 }
 
+TEST_CASE("a kind without a scale has none for the built-in clients either") {
+  Fixture f;
+  const client::Ref ns = client::resources::kNamespaces.at("", "default");
+  REQUIRE(f.run(f.client->get(ns)).has_value());
+  CHECK_FALSE(f.run(f.client->get(ns.sub("scale"))).has_value());
+}
+
 TEST_CASE("a compacted continue token returns 410 with a new token") {
   Fixture f;
   for (const char* name : {"a", "b", "c"}) {
