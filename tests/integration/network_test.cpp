@@ -334,6 +334,7 @@ TEST_CASE("external traffic policies and source ranges", "[services]") {
   }
   SECTION("source ranges guard the balancer's address") {
     CHECK(lab::send_request(outside, "198.51.100.9", 80, 300).error == ETIMEDOUT);
+    CHECK(lab::send_request(c.home, "198.51.100.9", 80, 300).name.empty());
     c.put_service(
         "web",
         "type: LoadBalancer, clusterIP: 10.43.0.10, ports: [{port: 80, nodePort: 30080}], "

@@ -95,6 +95,10 @@ status: {loadBalancer: {ingress: [{ip: 192.0.2.9}, {ip: 192.0.2.10, ipMode: Prox
   CHECK(p.internal_local);
   CHECK(p.external_local);
   CHECK(p.source_ranges.size() == 1);
+  const auto v6 = service_ports(*yaml("spec: {clusterIP: 'fd00::1', loadBalancerSourceRanges: "
+                                      "[192.0.2.0/24], ports: [{port: 80}]}"),
+                                true);
+  CHECK((v6.at(0).limits_sources && v6.at(0).source_ranges.empty()));
   CHECK(p.uses_cluster());  // for pods and the node itself
   CHECK(p.uses_local());
 }
