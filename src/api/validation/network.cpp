@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "skiff/api/views/networking.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -178,8 +179,11 @@ void check_service_cidr(const Subject& s) {
   if (cidrs.empty()) s.errors.required("spec.cidrs", "at least one CIDR required");
   if (cidrs.size() > 2)
     s.errors.invalid("spec.cidrs", cidrs.json(), "may only hold up to 2 values");
-  for (const auto& [here, cidr] : elements("spec.cidrs", cidrs))
+  for (const auto& [here, cidr] : elements("spec.cidrs", cidrs)) {
     check_text(s.errors, here, cidr, network_errors);
+    if (const auto range = Prefix::parse(cidr); range && range->to_string() != cidr)
+      s.errors.invalid(here, cidr, "must be in canonical form (\"" + range->to_string() + "\")");
+  }
   const auto is_ipv6 = [&](std::size_t i) { return cidrs[i].find(':') != std::string::npos; };
   if (cidrs.size() == 2 && is_ipv6(0) == is_ipv6(1))
     s.errors.invalid("spec.cidrs", cidrs.json(),

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -241,6 +242,9 @@ void check_csi_node(const Subject& s) {
     if (old != before.end() && (old->second.node_id() != driver.node_id() ||
                                 !std::ranges::equal(old->second.topology_keys(), keys)))
       s.errors.invalid(here, driver.json(), "only allocatable may change");
+    if (old != before.end() && !feature_enabled("MutableCSINodeAllocatableCount") &&
+        old->second.allocatable().json() != driver.allocatable().json())
+      s.errors.invalid(here, driver.json(), std::string(kImmutable));
   }
 }
 

@@ -226,6 +226,12 @@ def baseline_allows(api, sysctl, version):
     return api.request("POST", f"/api/v1/namespaces/{name}/pods", body).status == 201
 
 
+def can_change_volume_limit(api):
+    driver = {"name": "a.io", "nodeID": "n"}
+    path = create(api, "storage.k8s.io/v1/csinodes", "limited", spec={"drivers": [driver]})
+    return bool(send(api, "PATCH", path, {"spec": {"drivers": [{**driver, "allocatable": {"count": 1}}]}}))
+
+
 def csi_node_has_status(api):
     path = create(api, "storage.k8s.io/v1/csinodes", "n", spec={"drivers": []})
     spec = {"drivers": [{"name": "a.io", "nodeID": "n"}]}
@@ -241,6 +247,7 @@ BEHAVIORS = {
     "DRAResourceClaimGranularStatusAuthorization": (reserving_needs_a_permission, 36),
     "DeploymentReplicaSetTerminatingReplicas": (counts_terminating_replicas, 35),
     "InPlacePodVerticalScalingInitContainers": (can_resize_init_container, 36),
+    "MutableCSINodeAllocatableCount": (can_change_volume_limit, 35),
     "MutablePodResourcesForSuspendedJobs": (can_resize_suspended_job, 36),
     "MutableSchedulingDirectivesForSuspendedJobs": (can_move_job_that_has_run, 36),
     "PodTopologyLabelsAdmission": (binding_copies_the_zone, 35),

@@ -70,6 +70,7 @@ class ServiceAccountTokens final : public registry::TokenIssuer {
   Result<Verified> verify(std::string_view token, const std::vector<std::string>& audiences) const;
 
   const std::string& issuer() const noexcept;
+  const std::vector<std::string>& audiences() const noexcept;  // the server's own
   // The JWS algorithms of all verification keys, each once.
   std::vector<std::string> algorithms() const;
   // JSON Web Key Set of all verification keys (OpenID Connect discovery).

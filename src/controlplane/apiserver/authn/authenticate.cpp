@@ -192,12 +192,20 @@ Result<UserPtr> Authenticator::from_token(std::string_view token) {
 
 Result<UserPtr> Authenticator::check_token(std::string_view token,
                                            std::vector<std::string>& audiences) {
-  if (audiences.empty()) return from_token(token);
-  if (!tokens_) return unauthorized();
-  SKIFF_TRY(ServiceAccountTokens::Verified verified, tokens_->verify(token, audiences));
-  SKIFF_CHECK(check_objects_exist(verified, token));
-  audiences = verified.audiences;
-  return UserPtr(std::make_shared<const User>(std::move(verified.user)));
+  const std::vector<std::string> wanted = std::exchange(audiences, {});
+  if (!tokens_) return wanted.empty() ? from_token(token) : Result<UserPtr>(unauthorized());
+  for (const std::string& own : tokens_->audiences()) {
+    if (wanted.empty() || std::ranges::count(wanted, own) > 0) audiences.push_back(own);
+  }
+  auto verified = tokens_->verify(token, wanted);
+  if (!verified) {
+    // Only a token that names no audiences is valid for all of the server's.
+    if (audiences.empty() || tokens_->verify(token, {})) return verified.error();
+    return from_token(token);
+  }
+  SKIFF_CHECK(check_objects_exist(*verified, token));
+  audiences = verified->audiences;
+  return UserPtr(std::make_shared<const User>(std::move(verified->user)));
 }
 
 bool Authenticator::may_be_valid_elsewhere(std::string_view token) {

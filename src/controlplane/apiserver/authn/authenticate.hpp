@@ -23,7 +23,8 @@ class Authenticator {
   // Returns null if there are no credentials. Fails with unauthorized if they are invalid.
   Result<UserPtr> authenticate(const http::Request& request);
 
-  // Authenticates a token for a TokenReview. Reduces `audiences` to those that the token has.
+  // Authenticates a token for a TokenReview. Reduces `audiences` (empty: the server's own) to those
+  // that the token has, or on failure to the server's own.
   Result<UserPtr> check_token(std::string_view token, std::vector<std::string>& audiences);
 
   // Whether a token that was just rejected was signed by this cluster, and may be valid for a

@@ -96,6 +96,10 @@ ServiceAccountTokens::~ServiceAccountTokens() = default;
 
 const std::string& ServiceAccountTokens::issuer() const noexcept { return state_->options.issuer; }
 
+const std::vector<std::string>& ServiceAccountTokens::audiences() const noexcept {
+  return state_->options.audiences;
+}
+
 Result<registry::IssuedToken> ServiceAccountTokens::issue(
     const registry::ServiceAccountClaims& claims) {
   const WallTime now = state_->env.clock->wall();

@@ -80,12 +80,10 @@ Result<Value> delete_options_in_query(const http::Query& q) {
   return document;
 }
 
-Result<registry::DeleteOptions> delete_options(const http::Request& request) {
+Result<Value> delete_options(const http::Request& request) {
+  if (request.body.empty()) return delete_options_in_query(request.query);
   std::vector<std::string> duplicates;
-  SKIFF_TRY(const Value document, request.body.empty()
-                                      ? delete_options_in_query(request.query)
-                                      : parse_body(request, "DeleteOptions", &duplicates));
-  return registry::parse_delete_options(document);
+  return parse_body(request, "DeleteOptions", &duplicates);
 }
 
 Result<api::PatchType> patch_type(const http::Request& request) {
@@ -272,8 +270,12 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   registry::WriteContext context;
   SKIFF_CO_TRY(context, write_context(*c, "DeleteOptions"));
   registry::DeleteOptions options;
+  bool may_answer_accepted = false;  // as upstream, only for `orphanDependents: false`
   Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
-    SKIFF_TRY(options, delete_options(c->request));
+    SKIFF_TRY(const Value document, delete_options(c->request));
+    SKIFF_TRY(options, registry::parse_delete_options(document));
+    const api::metav1::DeleteOptions given(document);
+    may_answer_accepted = given.has_orphan_dependents() && !given.orphan_dependents();
     return {};
   });
   SKIFF_CO_CHECK(co_await std::move(parsing));
@@ -283,7 +285,10 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
         co_await registry_.remove(std::move(target), std::move(options), std::move(context));
     if (!written) co_return written.error();
     if (written->returns_status) co_return removed_status(*c->resource, written->item);
-    co_return co_await respond(c, std::move(*written));
+    const bool accepted = may_answer_accepted && !written->removed;
+    Result<http::Response> response = co_await respond(c, std::move(*written));
+    if (response && accepted) response->status = 202;
+    co_return response;
   }
   registry::ListOptions list_options;
   SKIFF_CO_TRY(list_options, read_options(c->request.query));

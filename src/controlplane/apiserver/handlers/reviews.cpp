@@ -115,7 +115,8 @@ Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   auto user = authenticator_.check_token(token, audiences);
   if (!user && access_ && access_->state().uses_remote_auth()) {
     // External tokens are validated only for this API server, not for other audiences.
-    if (audiences.empty()) user = co_await access_->state().authenticate(token);
+    if (spec.audiences().empty() || !audiences.empty())
+      user = co_await access_->state().authenticate(token);
   }
   const auto review = api::edit<authenticationv1::TokenReview>(doc);
   review.clear_status();

@@ -227,7 +227,8 @@ class PodTopologyLabels final : public AdmissionPlugin {
   Result<void> mutate(const AdmissionRequest& request) override {
     Value& doc = *request.object;
     if (is_for_binding(request)) {
-      copy_topology(core_, api::corev1::Binding(doc).target().name(), doc);
+      const auto target = api::corev1::Binding(doc).target();
+      if (target.kind() == "Node") copy_topology(core_, target.name(), doc);
     } else if (!request.old) {
       copy_topology(core_, api::corev1::Pod(doc).spec().node_name(), doc);
     }
