@@ -62,14 +62,14 @@ class Kubelet::Impl {
         network_(network),
         objects_(env, client),
         drivers_(env, client, options_),
-        csi_(env, client, objects_, drivers_, options_),
+        events_(env, client, "kubelet", options_.node_name),
+        csi_(env, client, objects_, drivers_, events_, options_),
         devices_(env, options_),
         dra_(env, client, options_),
         pod_resources_(env, devices_, dra_, [this] { return all_pods(); }),
         plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
         volumes_(env, client, objects_, options_),
         local_volumes_(env, client, options_),
-        events_(env, client, "kubelet", options_.node_name),
         puller_(env, client, images, objects_, events_, options_),
         statuses_(env, client),
         node_(env, client, runtime, images, events_, options_),
@@ -539,6 +539,7 @@ class Kubelet::Impl {
   network::PodNetwork* network_;
   ObjectCache objects_;
   CsiDrivers drivers_;
+  client::EventRecorder events_;
   CsiVolumes csi_;
   DeviceManager devices_;
   DraManager dra_;
@@ -546,7 +547,6 @@ class Kubelet::Impl {
   PluginWatcher plugins_;
   VolumeManager volumes_;
   LocalVolumes local_volumes_;
-  client::EventRecorder events_;
   ImagePuller puller_;
   StatusWriter statuses_;
   NodeReporter node_;

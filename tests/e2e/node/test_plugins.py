@@ -166,6 +166,7 @@ def test_block_and_inline_volumes_reach_containers(api, driver):
     fields = {"volumeDevices": [{"name": "v", "devicePath": "/dev/claimed"}], "securityContext": PRIVILEGED}
     start_pods(api, user_of("raw", "privileged", container={**fields, "volumeMounts": []}))
     api.exec("privileged", "ls", "/dev/claimed", "/dev/kmsg")
+    assert [call["volume_context"] for call in driver.calls("stage", handle="vol-raw")] == [{"colour": "blue"}]
 
 
 def test_read_only_volume_is_read_only_for_every_pod(api, driver):

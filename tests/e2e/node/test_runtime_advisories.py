@@ -140,10 +140,11 @@ def test_mount_target_race(node, canary):
 def test_fs_group_race(node, canary):
     """The class of CVE-2017-1002102 and CVE-2021-32760: the kubelet changes files in a volume that a pod can modify."""
     with swapping(node, canary) as volume:
-        node.api.create(*volume_and_claim("v", local(volume)))
         for group in 1, 2, 3:
+            name = f"v{group}"  # a volume keeps its group while an earlier pod still has it
+            node.api.create(*volume_and_claim(name, local(volume)))
             spec = {"securityContext": {"fsGroup": group}}
-            assert node.run_script(BUSYBOX, "busybox stat -c %g /v", {"/v": claimed("v")}, spec) == str(group)
+            assert node.run_script(BUSYBOX, "busybox stat -c %g /v", {"/v": claimed(name)}, spec) == str(group)
 
 
 def test_leaked_descriptors(node, canary, target):

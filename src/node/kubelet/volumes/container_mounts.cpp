@@ -99,6 +99,9 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
   std::vector<corev1::HostPathVolumeSource> host_paths;
   for (const corev1::Volume volume : pod->spec().volumes()) {
     const Result<ReadyVolume> ready = find_ready(pod->uid(), volume.name());
+    auto& groups = container->security.supplemental_groups;
+    if (ready && ready->group && std::ranges::count(groups, *ready->group) == 0)
+      groups.push_back(*ready->group);
     if (!ready ||
         std::ranges::count(container->mounts, ready->path, &runtime::Mount::host_path) == 0)
       continue;

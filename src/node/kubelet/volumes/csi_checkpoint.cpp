@@ -8,6 +8,7 @@
 
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -61,9 +62,10 @@ std::optional<CsiCheckpoint> read_checkpoint(const fs::path& directory, const st
 
 // Sets the group of `name` and everything below it, and grants it read and write access, and search
 // access for directories. Another pod may be swapping entries for symlinks, so each is opened once
-// and changed through its descriptor. `path` is for error messages.
+// and changed through its descriptor. `path` is for error messages. A change that is refused, as by
+// an NFS server that squashes root, does not keep the pod from starting; `refused` gets its errno.
 Result<void> chown_tree(int parent, const std::string& name, const std::string& path, gid_t group,
-                        int depth) {
+                        int depth, int& refused) {
   constexpr int kMaxDepth = 512;  // each level holds a descriptor
   if (depth > kMaxDepth) return errno_error(ENAMETOOLONG, "chown " + path);
   const UniqueFd fd(
@@ -80,14 +82,12 @@ Result<void> chown_tree(int parent, const std::string& name, const std::string& 
   }
   // The entries come first, because the top directory marks completion.
   for (const std::string& child : names) {
-    SKIFF_CHECK(chown_tree(fd.get(), child, path + "/" + child, group, depth + 1));
+    SKIFF_CHECK(chown_tree(fd.get(), child, path + "/" + child, group, depth + 1, refused));
   }
-  if (::fchownat(fd.get(), "", static_cast<uid_t>(-1), group, AT_EMPTY_PATH) != 0) {
-    return errno_error(errno, "chown " + path);
-  }
+  if (::fchownat(fd.get(), "", static_cast<uid_t>(-1), group, AT_EMPTY_PATH) != 0) refused = errno;
   if (S_ISLNK(status.st_mode)) return {};
-  const mode_t mode = (status.st_mode & 07777U) | (directory ? S_ISGID | 0070U : 0060U);
-  if (::chmod(opened.c_str(), mode) != 0) return errno_error(errno, "chmod " + path);
+  const mode_t mode = (status.st_mode & 07777U) | (directory ? S_ISGID | 0770U : 0660U);
+  if (::chmod(opened.c_str(), mode) != 0) refused = errno;
   return {};
 }
 
@@ -155,9 +155,14 @@ Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool al
   struct stat top {};
   if (::stat(path.c_str(), &top) != 0) return errno_error(errno, "stat " + path);
   const bool matches = static_cast<std::int64_t>(top.st_gid) == group &&
-                       (top.st_mode & (S_ISGID | 0070U)) == (S_ISGID | 0070U);
+                       (top.st_mode & (S_ISGID | 0770U)) == (S_ISGID | 0770U);
   if (matches && !always) return {};
-  return chown_tree(AT_FDCWD, path, path, static_cast<gid_t>(group), 0);
+  int refused = 0;
+  SKIFF_CHECK(chown_tree(AT_FDCWD, path, path, static_cast<gid_t>(group), 0, refused));
+  if (refused != 0)
+    log::warn("kubelet", "failed to apply fsGroup to some files",
+              {{"error", errno_error(refused, path)}});
+  return {};
 }
 
 }  // namespace skiff::kubelet

@@ -20,7 +20,8 @@ Document<storagev1::CSINodeDriver> csi_node_entry(const std::string& name,
   const auto editor = entry.edit().set_name(name).set_node_id(info.node_id);
   editor.topology_keys().reset();
   for (const auto& [key, value] : info.topology) editor.topology_keys().add(key);
-  if (info.max_volumes > 0) editor.allocatable().set_count(info.max_volumes);
+  if (info.max_volumes > 0)
+    editor.allocatable().set_count(std::min<std::int64_t>(info.max_volumes, INT32_MAX));
   return entry;
 }
 
@@ -114,7 +115,8 @@ Task<Result<void>> CsiDrivers::remove(std::string name) {
   node_infos_.erase(name);
   if (drivers_.erase(name) == 0) co_return Result<void>();
   log::info("kubelet", "CSI driver unregistered", {{"driver", name}});
-  co_return co_await update_csi_node(name, nullptr);
+  SKIFF_CO_CHECK(co_await update_csi_node(name, nullptr));
+  co_return co_await label_node(&name, nullptr);
 }
 
 Task<Result<void>> CsiDrivers::update_csi_node(std::string name, const CsiNodeInfo* info) {
@@ -125,13 +127,12 @@ Task<Result<void>> CsiDrivers::update_csi_node(std::string name, const CsiNodeIn
     const auto known = co_await csi_nodes.get(key);
     if (!known && known.error().code != Code::not_found) co_return known.error();
     Document<storagev1::CSINode> next;
-    if (known) {
-      next = Document(**known);
-    } else {
-      SKIFF_CO_TRY(const auto node, co_await nodes.get(key));
-      const auto owner = next.edit().metadata().set_name(key.name).owner_references().add();
-      owner.set_api_version("v1").set_kind("Node").set_name(node->name()).set_uid(node->uid());
-    }
+    if (known) next = Document(**known);
+    // The CSINode of an earlier Node of this name would be deleted as garbage.
+    SKIFF_CO_TRY(const auto node, co_await nodes.get(key));
+    const auto owners = next.edit().metadata().set_name(key.name).owner_references();
+    owners.reset();
+    owners.add().set_api_version("v1").set_kind("Node").set_name(node->name()).set_uid(node->uid());
     const auto drivers = next.edit().spec().drivers();
     drivers.erase_if([&](auto driver) { return driver.name() == name; });
     if (drivers.view().empty()) drivers.reset();
@@ -148,14 +149,27 @@ Task<Result<void>> CsiDrivers::update_csi_node(std::string name, const CsiNodeIn
 Task<Result<void>> CsiDrivers::label_node(const std::string* name, const CsiNodeInfo* info) {
   const client::Resource<corev1::Node> nodes(client_);
   const api::NamespacedName node_key{"", options_.node_name};
+  const KeyedMutex::Lock lock = co_await annotating_.lock(node_key.name);
   SKIFF_CO_TRY(const auto node, co_await nodes.get(node_key));
   auto ids = api::parse_json(node->annotations()[kNodeIds]);
   Value node_ids = ids && ids->is_object() ? std::move(*ids) : Value::object();
-  node_ids.set(*name, info->node_id);
   Document<corev1::Node> patch;
   const auto metadata = patch.edit().metadata();
-  metadata.annotations().set(kNodeIds, api::to_json(node_ids));
-  for (const auto& [key, value] : info->topology) metadata.labels().set(key, value);
+  if (info == nullptr) {
+    node_ids.erase(*name);
+  } else {
+    node_ids.set(*name, info->node_id);
+    for (const auto& [key, value] : info->topology) {
+      if (node->labels().contains(key) && node->labels()[key] != value) {
+        co_return invalid(
+            fmt::format("the driver's topology {}={} differs from the node's label", key, value));
+      }
+      metadata.labels().set(key, value);
+    }
+  }
+  // Null in a merge patch removes the annotation.
+  metadata.annotations().json().set(kNodeIds,
+                                    node_ids.empty() ? Value() : Value(api::to_json(node_ids)));
   const auto written = co_await nodes.patch(node_key, api::PatchType::merge, std::move(patch));
   co_return written ? Result<void>() : written.error();
 }

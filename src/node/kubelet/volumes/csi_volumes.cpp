@@ -6,7 +6,9 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/authentication.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/grpc/status.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/layout.hpp"
@@ -34,13 +36,6 @@ api::NamespacedName secret_key(corev1::SecretReference reference, corev1::Pod po
   return {reference.namespace_().empty() ? pod.ns() : reference.namespace_(), reference.name()};
 }
 
-// Whether the kubelet applies the pod's fsGroup to the files of a volume.
-bool applies_fs_group(storagev1::FSGroupPolicy policy, const CsiVolumeCapability& capability) {
-  if (policy == storagev1::FSGroupPolicy::kFile) return true;
-  return policy != storagev1::FSGroupPolicy::kNone &&
-         capability.access_mode.starts_with("ReadWriteOnce") && !capability.fs_type.empty();
-}
-
 // Once this is true, the attach/detach controller does not detach the volume.
 bool is_attached_and_in_use(corev1::Node node, const std::string& key) {
   const std::string name = "kubernetes.io/csi/" + key;
@@ -53,33 +48,58 @@ bool is_attached_and_in_use(corev1::Node node, const std::string& key) {
 
 bool exceeds_attach_limit(const Error& error) { return error.reason == kAttachLimit; }
 
+NodeExpansion plan_node_expansion(corev1::PersistentVolumeClaim claim, api::Quantity volume_size,
+                                  api::Quantity node_size) {
+  const auto status = claim.status();
+  if (api::storage_size(status.capacity()) < volume_size) {
+    // An older resizer sets neither field.
+    const std::string& state = status.allocated_resource_statuses()["storage"];
+    const bool due =
+        state.empty() ? status.allocated_resources().empty() : state.starts_with("Node");
+    return due ? NodeExpansion::first : NodeExpansion::none;
+  }
+  const bool on_each_node =
+      claim.spec().access_modes().contains(corev1::PersistentVolumeAccessMode::kReadWriteMany) &&
+      !claim.annotations().contains("volume.kubernetes.io/node-expansion-not-required");
+  return on_each_node && node_size < volume_size ? NodeExpansion::further : NodeExpansion::none;
+}
+
 struct CsiVolumes::Mount {
   PodPtr pod;
   CsiCheckpoint checkpoint;
   CsiVolume volume;
   bool read_only = false;
   Ptr<storagev1::CSIDriver> csi_driver;  // null if there is none
-  Strings secret_tokens;                 // for serviceAccountTokenInSecrets
+  bool read_write_once = true;           // among its access modes
+  std::string attachment_uid;
+  api::Quantity size;  // to which this node has expanded it
   api::NamespacedName stage_secret;
   api::NamespacedName publish_secret;
   api::NamespacedName expand_secret;
   TimePoint republish_at = TimePoint::max();
   // The latest failed expansion, which is retried with a back-off.
-  Value failed_size;
+  api::Quantity failed_size;
   Error expand_error;
   int expand_failures = 0;
   TimePoint expand_after{};
 
+  bool kubelet_applies_fs_group() const {
+    const storagev1::FSGroupPolicy policy = csi_driver->spec().fs_group_policy();
+    if (checkpoint.block || read_only || policy == storagev1::FSGroupPolicy::kNone) return false;
+    return policy == storagev1::FSGroupPolicy::kFile ||
+           (read_write_once && !volume.capability.fs_type.empty());
+  }
   std::string key() const { return checkpoint.key(); }
   std::string id() const { return checkpoint.uid + "/" + checkpoint.name; }
 };
 
 CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
-                       const Options& options)
+                       client::EventRecorder& events, const Options& options)
     : env_(env),
       client_(client),
       objects_(objects),
       drivers_(drivers),
+      events_(events),
       options_(options),
       deferred_(env.executor) {
   for (const CsiCheckpoint& r : read_all_csi_checkpoints(options_.root_dir)) {
@@ -144,6 +164,9 @@ Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, ClaimPtr claim, 
   capability.fs_type = csi.fs_type();
   capability.mount_options = api::to_vector(spec.mount_options());
   capability.access_mode = spec.access_modes()[0].str();
+  mount->read_write_once = std::ranges::any_of(
+      spec.access_modes(), [](auto mode) { return mode.str().starts_with("ReadWriteOnce"); });
+  mount->size = api::storage_size(claim->status().capacity());
   mount->read_only = read_only;
   mount->stage_secret = secret_key(csi.node_stage_secret_ref(), *pod);
   mount->publish_secret = secret_key(csi.node_publish_secret_ref(), *pod);
@@ -171,7 +194,7 @@ Task<Result<std::string>> CsiVolumes::publish_inline(PodPtr pod, corev1::Volume 
   mount->checkpoint.uid = pod->uid();
   mount->checkpoint.name = name;
   mount->checkpoint.driver = csi.driver();
-  mount->checkpoint.handle = "csi-" + pki::sha256_hex(pod->uid() + "/" + name);
+  mount->checkpoint.handle = "csi-" + pki::sha256_hex(pod->uid() + name);
   mount->checkpoint.ephemeral = true;
   mount->volume.handle = mount->checkpoint.handle;
   mount->volume.volume_context = to_strings(csi.volume_attributes());
@@ -189,9 +212,13 @@ Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
   if (!object && object.error().code != Code::not_found) co_return object.error();
   mount->csi_driver = object ? *object : Ptr<storagev1::CSIDriver>();
   const auto modes = mount->csi_driver->spec().volume_lifecycle_modes();
-  if (mount->checkpoint.ephemeral && !modes.contains(storagev1::VolumeLifecycleMode::kEphemeral)) {
-    co_return invalid("volume mode \"Ephemeral\" not supported by driver " + key.name +
-                      " (see its CSIDriver)");
+  using Mode = storagev1::VolumeLifecycleMode;
+  const bool ephemeral = mount->checkpoint.ephemeral;
+  if (ephemeral ? !modes.contains(Mode::kEphemeral)
+                : !modes.empty() && !modes.contains(Mode::kPersistent)) {
+    co_return invalid(
+        fmt::format("volume mode \"{}\" not supported by driver {} (see its CSIDriver)",
+                    ephemeral ? "Ephemeral" : "Persistent", key.name));
   }
   co_return Result<void>();
 }
@@ -233,6 +260,7 @@ Task<Result<void>> CsiVolumes::verify_attached(MountPtr mount) {
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet: " +
                                            "waiting for the Node's status to list it"};
   }
+  mount->attachment_uid = attachment->uid();
   mount->volume.publish_context = to_strings(status.attachment_metadata());
   co_return Result<void>();
 }
@@ -249,7 +277,7 @@ Task<Result<Strings>> CsiVolumes::read_secret(api::NamespacedName key) {
 }
 
 // KEP-2047: tokens of the pod's ServiceAccount, for drivers that act on its behalf.
-Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
+Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount, Strings* destination) {
   const PodPtr pod = mount->pod;
   const auto csi_driver = mount->csi_driver;
   const auto requests = csi_driver->spec().token_requests();
@@ -263,10 +291,7 @@ Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
                  co_await request_token(&client_, pod, audience, seconds));
     tokens.set(audience, response->status().json());
   }
-  Strings& destination = csi_driver->spec().service_account_token_in_secrets()
-                             ? mount->secret_tokens
-                             : mount->volume.volume_context;
-  destination["csi.storage.k8s.io/serviceAccount.tokens"] = api::to_json(tokens);
+  (*destination)["csi.storage.k8s.io/serviceAccount.tokens"] = api::to_json(tokens);
   co_return Result<void>();
 }
 
@@ -297,8 +322,13 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
 Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
   const CsiCheckpoint checkpoint = mount->checkpoint;
   const std::string& root = options_.root_dir;
+  const bool stages =
+      !checkpoint.staging.empty() && std::ranges::none_of(mounted_, [&](const auto& other) {
+        return other.second->checkpoint.staging == checkpoint.staging &&
+               other.second->attachment_uid == mount->attachment_uid;
+      });
   Strings secret;
-  if (!checkpoint.staging.empty()) {
+  if (stages) {
     SKIFF_CO_TRY(secret, co_await read_secret(mount->stage_secret));
   }
   auto write = [&]() -> Result<bool> {
@@ -307,7 +337,7 @@ Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> 
     return std::ranges::count(earlier, checkpoint.name, &CsiCheckpoint::name) == 0;
   };
   SKIFF_CO_TRY(const bool first, co_await env_.blocking->run(std::move(write)));
-  if (checkpoint.staging.empty()) co_return Result<void>();
+  if (!stages) co_return Result<void>();
   const Result<void> staged =
       co_await driver->stage(mount->volume, checkpoint.staging, std::move(secret));
   if (!staged && first && is_final_csi_error(staged.error())) {
@@ -325,30 +355,25 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   const std::int64_t group = fs_group_of(*pod);
   const bool by_driver = group >= 0 && driver->has_capability(CsiCapability::mount_group);
   if (by_driver) mount->volume.capability.mount_group = fmt::to_string(group);
+  SKIFF_CO_CHECK(co_await stage(mount, driver));
+  CsiVolume volume = mount->volume;  // staging is for all pods, and gets nothing of this one
   if (mount->csi_driver->spec().pod_info_on_mount()) {
-    Strings& context = mount->volume.volume_context;
+    Strings& context = volume.volume_context;
     context["csi.storage.k8s.io/pod.name"] = pod->name();
     context["csi.storage.k8s.io/pod.namespace"] = pod->ns();
     context["csi.storage.k8s.io/pod.uid"] = pod->uid();
     context["csi.storage.k8s.io/serviceAccount.name"] = pod->spec().service_account_name();
     context["csi.storage.k8s.io/ephemeral"] = mount->checkpoint.ephemeral ? "true" : "false";
   }
-  SKIFF_CO_CHECK(co_await add_tokens(mount));
-  SKIFF_CO_CHECK(co_await stage(mount, driver));
-  const CsiVolume volume = mount->volume;
   const std::string staging = mount->checkpoint.staging;
   SKIFF_CO_TRY(Strings secret, co_await read_secret(mount->publish_secret));
-  secret.insert(mount->secret_tokens.begin(), mount->secret_tokens.end());
+  const bool in_secrets = mount->csi_driver->spec().service_account_token_in_secrets();
+  SKIFF_CO_CHECK(co_await add_tokens(mount, in_secrets ? &secret : &volume.volume_context));
   const std::string target = mount->checkpoint.target;
   SKIFF_CO_CHECK(
       co_await driver->publish(volume, staging, target, mount->read_only, std::move(secret)));
-  const bool by_kubelet =
-      applies_fs_group(mount->csi_driver->spec().fs_group_policy(), volume.capability);
-  if (group < 0 || by_driver || !by_kubelet || mount->checkpoint.block || mount->read_only) {
-    co_return Result<void>();
-  }
-  const bool always = pod->spec().security_context().fs_group_change_policy() !=
-                      corev1::PodFSGroupChangePolicy::kOnRootMismatch;
+  if (group < 0 || by_driver || !mount->kubelet_applies_fs_group()) co_return Result<void>();
+  const bool always = always_applies_fs_group(*pod);
   co_return co_await ownership_.run(target, kVolumeCallTimeout, [target, group, always] {
     return apply_fs_group(target, group, always);
   });
@@ -364,52 +389,72 @@ bool is_infeasible(const Error& error) {
 
 }  // namespace
 
-// If the PV is larger than the PVC's reported capacity, has the driver expand the file system.
 Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume) {
   const Value& desired_size = volume->spec().capacity()["storage"];
-  const auto size = api::Quantity::parse(desired_size.as_string());
-  const auto current = api::Quantity::parse(claim->status().capacity()["storage"].as_string());
-  if (!size || !current || !(*current < *size)) co_return Result<void>();
+  const api::Quantity size = api::storage_size(volume->spec().capacity());
+  const NodeExpansion needed = plan_node_expansion(*claim, size, mount->size);
+  if (needed == NodeExpansion::none) co_return Result<void>();
+  const auto event = [&](const char* type, const char* reason, const char* result,
+                         const std::string& detail) {
+    const std::string message = fmt::format("MountVolume.NodeExpandVolume {} for volume \"{}\" {}",
+                                            result, volume->name(), detail);
+    events_.event(*mount->pod, type, reason, message);
+    events_.event(*claim, type, reason, message);
+  };
+  if (mount->read_only) {
+    if (std::exchange(mount->size, size) != size)
+      event("Warning", "FileSystemResizeFailed", "failed", "requested read-only file system");
+    co_return Result<void>();
+  }
+  const bool reports = needed == NodeExpansion::first;
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->checkpoint.driver));
-  if (!driver->has_capability(CsiCapability::expand)) {
-    co_return co_await report_expansion(claim, "", "", desired_size);
-  }
-  const bool repeats = mount->failed_size == desired_size;
-  if (!repeats) {
-    mount->expand_failures = 0;
-    SKIFF_CO_CHECK(co_await report_expansion(claim, "NodeResizeInProgress", "", Value()));
-  }
-  if (!repeats || env_.clock->now() >= mount->expand_after) {
+  if (driver->has_capability(CsiCapability::expand)) {
+    const bool repeats = mount->failed_size == size;
+    if (repeats && env_.clock->now() < mount->expand_after)
+      co_return co_await report_failed_expansion(mount, claim, false);
+    if (!repeats) mount->expand_failures = 0;
+    if (!repeats && reports)
+      SKIFF_CO_CHECK(co_await report_expansion(claim, "NodeResizeInProgress", "", Value()));
     SKIFF_CO_TRY(Strings secret, co_await read_secret(mount->expand_secret));
     const Result<std::int64_t> grown =
         co_await driver->expand(mount->volume, mount->checkpoint.staging, mount->checkpoint.target,
-                                size->value(), std::move(secret));
-    if (grown) {
-      co_return co_await report_expansion(claim, "", "", desired_size);
+                                size.value(), std::move(secret));
+    if (!grown) {
+      mount->failed_size = size;
+      mount->expand_error = grown.error();
+      mount->expand_after =
+          env_.clock->now() + (is_infeasible(grown.error())
+                                   ? kInfeasibleRetry
+                                   : set_up_retry_delay(mount->expand_failures++));
+      co_return co_await report_failed_expansion(mount, claim, !repeats);
     }
-    mount->failed_size = desired_size;
-    mount->expand_error = grown.error();
-    mount->expand_after = env_.clock->now() + (is_infeasible(grown.error())
-                                                   ? kInfeasibleRetry
-                                                   : set_up_retry_delay(mount->expand_failures++));
+    event("Normal", "FileSystemResizeSuccessful", "succeeded", options_.node_name);
   }
-  // The resizer applies a changed request only to an infeasible expansion, and may set the state
-  // back to pending at any time. So the failure is also reported between attempts.
+  mount->size = size;
+  if (reports) SKIFF_CO_CHECK(co_await report_expansion(claim, "", "", desired_size));
+  co_return Result<void>();
+}
+
+// The resizer applies a changed request only to an infeasible expansion, and may set the state
+// back to pending at any time. So the failure is also reported between attempts.
+Task<Result<void>> CsiVolumes::report_failed_expansion(MountPtr mount, ClaimPtr claim,
+                                                       bool is_new) {
   const Error error = annotate(mount->expand_error, "NodeExpandVolume failed");
   const bool final = is_final_csi_error(mount->expand_error);
-  const auto requested =
-      api::Quantity::parse(claim->spec().resources().requests()["storage"].as_string());
-  const bool withdrawn = final && requested && *requested < *size;
-  const std::string state = is_infeasible(mount->expand_error) || withdrawn
-                                ? "NodeResizeInfeasible"
-                                : "NodeResizeInProgress";
-  const std::string& reported_state = claim->status().allocated_resource_statuses()["storage"];
+  const bool withdrawn =
+      final && api::storage_size(claim->spec().resources().requests()) < mount->failed_size;
+  const bool infeasible = is_infeasible(mount->expand_error) || withdrawn;
+  const std::string state = infeasible ? "NodeResizeInfeasible" : "NodeResizeInProgress";
   std::string message = final ? error.message : "";
-  const auto condition = api::find_condition(claim->status(), "NodeResizeError");
-  const bool outdated = reported_state != state || condition.message() != message;
-  if (!repeats || (outdated && !reported_state.starts_with("Controller"))) {
-    SKIFF_CO_CHECK(co_await report_expansion(claim, state, std::move(message), desired_size));
-  }
+  const auto status = claim->status();
+  const bool outdated = is_new || status.allocated_resource_statuses()["storage"] != state ||
+                        api::find_condition(status, "NodeResizeError").message() != message;
+  if (outdated && api::storage_size(status.capacity()) < mount->failed_size)
+    SKIFF_CO_CHECK(co_await report_expansion(claim, state, std::move(message), Value()));
+  // Trying again soon would not help, so the pod gets the volume as it is.
+  if (is_infeasible(mount->expand_error) ||
+      mount->expand_error.reason == grpc::status::kFailedPrecondition)
+    co_return Result<void>();
   co_return error;
 }
 
@@ -500,12 +545,12 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
 Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
   const std::string key = mount->key();
   const KeyedMutex::Lock lock = co_await busy_.lock(key);
+  mounted_.erase(mount->id());  // even after a failure, it may no longer be staged
   const Result<void> unpublished = co_await unmount(mount);
   if (!unpublished) {
     co_return annotate(unpublished.error(), "UnmountVolume.TearDown failed for volume \"" +
                                                 mount->checkpoint.name + "\" ");
   }
-  mounted_.erase(mount->id());
   co_return Result<void>();
 }
 
@@ -533,6 +578,8 @@ TimePoint CsiVolumes::next_renewal(const std::string& uid) const {
   for (auto it = mounted_.lower_bound(uid + "/"); it != mounted_.end(); ++it) {
     if (!it->first.starts_with(uid + "/")) break;
     soonest = std::min(soonest, it->second->republish_at);
+    if (it->second->expand_after > env_.clock->now())
+      soonest = std::min(soonest, it->second->expand_after);
     if (options_.upstream_cluster && !it->second->checkpoint.ephemeral) {
       soonest = std::min(soonest, env_.clock->now() + kClaimPollPeriod);
     }

@@ -15,7 +15,9 @@
 #include <string>
 
 #include "common/object_cache.hpp"
+#include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/client/typed_informer.hpp"
+#include "skiff/api/quantity.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "volumes/csi_checkpoint.hpp"
@@ -51,6 +53,7 @@ class CsiDrivers {
  private:
   // Sets the entry of a driver in the CSINode, or removes it if `info` is null.
   Task<Result<void>> update_csi_node(std::string name, const CsiNodeInfo* info);
+  // The same for the Node's annotation. Topology labels stay.
   Task<Result<void>> label_node(const std::string* name, const CsiNodeInfo* info);
   Task<Result<void>> publish(std::string name, CsiNodeInfo info);
   Task<void> retry_publication();
@@ -63,6 +66,7 @@ class CsiDrivers {
   std::map<std::string, CsiNodeInfo> unpublished_;  // registered while no server was reachable
   client::Informer informer_;
   client::TypedInformer<api::storagev1::CSIDriver> csi_driver_objects_{informer_};
+  KeyedMutex annotating_{env_.executor};  // all drivers share one annotation
   Signal changed_;
 };
 
@@ -70,13 +74,22 @@ class CsiDrivers {
 // pod must fail, so that its controller creates one that can go to another node.
 bool exceeds_attach_limit(const Error& error);
 
+enum class NodeExpansion : std::uint8_t {
+  none,
+  first,    // the PVC waits for a node to expand the volume and report it
+  further,  // another node has done that
+};
+// `node_size` is the size that the volume had on this node so far.
+NodeExpansion plan_node_expansion(corev1::PersistentVolumeClaim claim, api::Quantity volume_size,
+                                  api::Quantity node_size);
+
 class CsiVolumes {
  public:
   using ClaimPtr = Ptr<corev1::PersistentVolumeClaim>;
   using VolumePtr = Ptr<corev1::PersistentVolume>;
 
   CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
-             const Options& options);
+             client::EventRecorder& events, const Options& options);
 
   // Publishes `volume`, to which the pod's `claim` is bound, and returns its directory or device.
   // If already published, checks for expansion.
@@ -122,11 +135,12 @@ class CsiVolumes {
   Task<Result<void>> unpublish(MountPtr mount);
   Task<Result<void>> unmount(MountPtr mount);
   Task<Result<void>> expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume);
+  Task<Result<void>> report_failed_expansion(MountPtr mount, ClaimPtr claim, bool is_new);
   // Sets status.allocatedResourceStatuses, and the NodeResizeError condition if there is an
   // `error`. Without a `state`, reports that the claim now has the size `capacity`.
   Task<Result<void>> report_expansion(ClaimPtr claim, std::string state, std::string error,
                                       Value capacity);
-  Task<Result<void>> add_tokens(MountPtr mount);
+  Task<Result<void>> add_tokens(MountPtr mount, Strings* destination);
   // Empty if `key` has no name.
   Task<Result<Strings>> read_secret(api::NamespacedName key);
   void assign_paths(Mount& mount) const;
@@ -135,6 +149,7 @@ class CsiVolumes {
   client::Client& client_;
   ObjectCache& objects_;
   CsiDrivers& drivers_;
+  client::EventRecorder& events_;
   const Options& options_;
   std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
   // Pod UID and "DRIVER^HANDLE", from when the pod starts to wait for the attachment.

@@ -20,11 +20,14 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The size is the pod's memory limit, or sizeLimit if that is smaller.
-std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source) {
+// The size is the least of the pod's memory limit, sizeLimit and the node's allocatable memory.
+std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source,
+                          const std::string& allocatable) {
   std::int64_t size = pod_resources(pod).memory_limit_bytes;
-  const auto limit = api::Quantity::parse(source.size_limit().as_string_or("0"));
-  if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
+  for (const std::string& text : {source.size_limit().as_string(), allocatable}) {
+    const auto limit = api::Quantity::parse(text);
+    if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
+  }
   return size > 0 ? fmt::format("size={}", size) : "";
 }
 
@@ -32,12 +35,13 @@ std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source) 
 Result<std::string> hugetlbfs_options(corev1::Pod pod, std::string_view medium) {
   constexpr std::string_view kResource = "hugepages-";
   next_token(medium, '-');
+  const auto wanted = api::Quantity::parse(medium);
   std::vector<std::string> candidates;
   for (const auto& [name, amount] : api::pod_requests(pod.json())) {
     if (!name.starts_with(kResource)) continue;
     const std::string size = name.substr(kResource.size());
     const auto page = api::Quantity::parse(size);
-    if (!page || (!medium.empty() && medium != size)) continue;
+    if (!page || (!medium.empty() && (!wanted || *wanted != *page))) continue;
     candidates.push_back(
         fmt::format("mode=0777,pagesize={},size={}", page->value(), amount.value()));
   }
@@ -127,6 +131,11 @@ std::int64_t fs_group_of(corev1::Pod pod) {
   return context.has_fs_group() ? context.fs_group() : -1;
 }
 
+bool always_applies_fs_group(corev1::Pod pod) {
+  return pod.spec().security_context().fs_group_change_policy() !=
+         corev1::PodFSGroupChangePolicy::kOnRootMismatch;
+}
+
 Result<void> link_volume(const std::string& path, const std::string& directory) {
   if (path.starts_with(directory)) return {};
   std::error_code ec;
@@ -152,7 +161,8 @@ Result<void> make_directory(const std::string& path, int mode, std::int64_t grou
 }
 
 Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
-                            corev1::EmptyDirVolumeSource source) {
+                            corev1::EmptyDirVolumeSource source,
+                            const std::string& allocatable_memory) {
   const std::string& medium = source.medium();
   const int mode = medium == "Memory" ? 01777 : 0777;
   // Containers may change the mode and the group later.
@@ -161,9 +171,13 @@ Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
   const bool huge = medium.starts_with("HugePages");
   if (!huge && medium != "Memory") return invalid("unknown storage medium \"" + medium + '"');
   SKIFF_TRY(const std::string options,
-            huge ? hugetlbfs_options(pod, medium) : tmpfs_options(pod, source));
+            huge ? hugetlbfs_options(pod, medium) : tmpfs_options(pod, source, allocatable_memory));
   const std::string type = huge ? "hugetlbfs" : "tmpfs";
-  if (::mount(type.c_str(), path.c_str(), type.c_str(), 0, options.c_str()) != 0) {
+  const auto mount_with = [&](const std::string& all) {
+    return ::mount(type.c_str(), path.c_str(), type.c_str(), 0, all.c_str()) == 0;
+  };
+  // noswap needs Linux 6.4, and is refused in a user namespace.
+  if ((huge || !mount_with("noswap," + options)) && !mount_with(options)) {
     return errno_error(errno, "mount " + type + " on " + path);
   }
   return make_directory(path, mode, fs_group_of(pod));

@@ -51,6 +51,8 @@ struct VolumeUse {
   std::set<std::string> devices;
 };
 std::int64_t fs_group_of(corev1::Pod pod);  // -1: none
+// Whether its fsGroupChangePolicy is Always, the default.
+bool always_applies_fs_group(corev1::Pod pod);
 
 // The following functions block.
 
@@ -59,7 +61,8 @@ Result<void> link_volume(const std::string& path, const std::string& directory);
 // `group` gets full access and is inherited by new files; -1 leaves the group unchanged.
 Result<void> make_directory(const std::string& path, int mode, std::int64_t group);
 Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
-                            corev1::EmptyDirVolumeSource source);
+                            corev1::EmptyDirVolumeSource source,
+                            const std::string& allocatable_memory);
 // Also creates the path if its type says so.
 Result<void> ensure_host_path(corev1::HostPathVolumeSource source);
 

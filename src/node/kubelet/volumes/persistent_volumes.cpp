@@ -28,17 +28,12 @@ namespace {
 
 constexpr Duration kMeasureTimeout = 5s;  // half of Prometheus' default scrape timeout
 
-// With `make`, a missing path becomes a directory that everyone can write to.
-Result<void> ensure_path(const std::string& path, bool make) {
+// A missing path becomes a directory with `mode`, and is an error without one.
+Result<void> ensure_path(const std::string& path, std::optional<int> mode) {
   std::error_code ec;
-  const bool exists = std::filesystem::exists(path, ec);
-  if (!exists && !make) return invalid("path \"" + path + "\" does not exist");
-  if (!exists) {
-    std::filesystem::create_directories(path, ec);
-    if (ec) return errno_error(ec.value(), "mkdir " + path);
-    if (::chmod(path.c_str(), 0777) != 0) return errno_error(errno, "chmod " + path);
-  }
-  return {};
+  if (std::filesystem::exists(path, ec)) return {};
+  if (!mode) return invalid("path \"" + path + "\" does not exist");
+  return make_directory(path, *mode, -1);
 }
 
 // From now on, a missing directory means that data is lost.
@@ -77,10 +72,12 @@ Result<void> format_if_empty(const std::string& device, const std::string& type,
   return run_command({"mkfs." + type, device});
 }
 
-// Returns the canonical path of the block device at `path`, or "" if it is something else.
+// Returns the canonical path of the block device at `path`, or "" if it is a directory.
 Result<std::string> find_disk(const std::string& path) {
   std::error_code ec;
-  if (!std::filesystem::is_block_file(path, ec)) return std::string();
+  if (std::filesystem::is_directory(path, ec)) return std::string();
+  if (!std::filesystem::is_block_file(path, ec))
+    return invalid(path + " is neither a directory nor a block device");
   std::string device = std::filesystem::canonical(path, ec);
   if (ec) return errno_error(ec.value(), "failed to resolve " + path);
   return device;
@@ -89,17 +86,16 @@ Result<std::string> find_disk(const std::string& path) {
 Result<void> mount_with_options(const std::string& source, std::string options,
                                 corev1::PersistentVolumeSpec spec, const std::string& at) {
   if (is_mounted(at)) return {};
-  SKIFF_CHECK(ensure_path(at, true));
+  SKIFF_CHECK(ensure_path(at, 0777));
   for (const std::string& option : spec.mount_options()) options += "," + option;
   return run_command({"mount", "-o", options, source, at});
 }
 
-// Mounts the `local` volume at `path` on `pod_path` and applies the pod's fsGroup. Returns the path
-// for containers: `pod_path` for a disk or with mount options, and otherwise `path`.
-Result<std::string> mount_local(corev1::Pod pod, corev1::PersistentVolumeSpec spec,
-                                std::string path, const std::string& disk,
-                                const std::string& pod_path, bool read_only) {
-  std::error_code ec;
+// Mounts the `local` volume at `path` on `pod_path`. Returns the path for containers:
+// `pod_path` for a disk or with mount options, and otherwise `path`.
+Result<std::string> mount_local(corev1::PersistentVolumeSpec spec, std::string path,
+                                const std::string& disk, const std::string& pod_path,
+                                bool read_only) {
   if (!disk.empty()) {
     // The kernel refuses "ro" while another pod has the disk mounted for writing.
     if (!read_only || !mount_with_options(disk, "ro", spec, pod_path)) {
@@ -112,16 +108,12 @@ Result<std::string> mount_local(corev1::Pod pod, corev1::PersistentVolumeSpec sp
   } else if (!is_mounted(pod_path)) {
     // For backup tools, which look for volumes in the pod's directory. Containers do not depend on
     // this mount, because a restarted kubelet may be in another mount namespace.
-    SKIFF_CHECK(ensure_path(pod_path, true));
+    SKIFF_CHECK(ensure_path(pod_path, 0777));
     if (::mount(path.c_str(), pod_path.c_str(), nullptr, MS_BIND, nullptr) != 0) {
       log::warn("kubelet", "failed to mount a local volume in the pod's directory",
                 {{"error", errno_error(errno, pod_path)}});
     }
   }
-  // Skip running pods: databases, for example, depend on their file permissions.
-  if (read_only || pod.status().phase() == "Running") return path;
-  const std::int64_t group = fs_group_of(pod);
-  if (group >= 0) SKIFF_CHECK(apply_fs_group(std::filesystem::canonical(path, ec), group, false));
   return path;
 }
 
@@ -228,10 +220,26 @@ Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod, VolumePtr volu
     };
     SKIFF_CO_CHECK(co_await isolated("format " + disk, std::move(format)));
   }
-  co_return co_await isolated(
-      pod->uid() + " local " + volume->name(), [pod, volume, path, disk, pod_path, read_only] {
-        return mount_local(*pod, volume->spec(), path.str(), disk, pod_path, read_only);
-      });
+  // Files that are in use stay as they are: databases, for example, depend on their permissions.
+  const bool in_use = pod->status().phase() == "Running" || is_set_up(volume->uid());
+  const std::int64_t group = read_only || in_use ? -1 : fs_group_of(*pod);
+  const bool always = always_applies_fs_group(*pod) && !is_provisioned(*volume);
+  auto work = [=]() -> Result<std::string> {
+    SKIFF_TRY(std::string mounted,
+              mount_local(volume->spec(), path.str(), disk, pod_path, read_only));
+    if (group >= 0) SKIFF_CHECK(apply_fs_group(mounted, group, always));
+    return mounted;
+  };
+  co_return co_await isolated(pod->uid() + " local " + volume->name(), std::move(work));
+}
+
+bool VolumeManager::is_set_up(const std::string& volume_uid) const {
+  for (const auto& [pod, volumes] : ready_) {
+    for (const auto& [name, volume] : volumes) {
+      if (volume.volume_uid == volume_uid) return true;
+    }
+  }
+  return false;
 }
 
 Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
@@ -241,7 +249,8 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
   const api::NamespacedName claim_key{pod->ns(), api::pvc_name(*pod, pod_volume)};
   SKIFF_CO_TRY(const auto claim, co_await claims.get(claim_key));
   // A pod that runs keeps its claim, and needs its other volumes refreshed.
-  if (pod->status().phase() != "Running" && claim->deleting()) {
+  if (pod->status().phase() != "Running" && claim->deleting() &&
+      !claim->has_finalizer("kubernetes.io/pvc-protection")) {
     co_return invalid("can't start pod because PVC " + claim_key.to_string() + " is being deleted");
   }
   const api::NamespacedName volume_key{"", claim->spec().volume_name()};
@@ -287,6 +296,10 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
   ready.read_only = read_only || pod_volume.persistent_volume_claim().read_only();
   ready.block = block;
   ready.volume_uid = volume->uid();
+  if (const auto gid =
+          parse_integer<std::int64_t>(volume->annotations()["pv.beta.kubernetes.io/gid"]);
+      gid && *gid >= 0)
+    ready.group = *gid;
   co_return ready;
 }
 
@@ -295,6 +308,8 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
                                                                            bool read_only) {
   const auto spec = volume->spec();
   const bool local = spec.has_local();
+  if (!local && !spec.mount_options().empty())
+    co_return invalid("mount options are not supported for this volume type");
   SKIFF_CO_TRY(const CString path, host_volume_path(options_, *volume));
   const corev1::HostPathType type = spec.host_path().type();
   const bool block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
@@ -308,11 +323,12 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
         fmt::format("waiting for {} to create the directory of volume {}", owner, volume->name()));
   }
   const bool creates = type == corev1::HostPathType::kDirectoryOrCreate || (!local && type.empty());
-  const bool make = !block && (unused || creates);
+  std::optional<int> mode;
+  if (!block && (unused || creates)) mode = provisioned ? 0777 : 0755;
   auto work = [=, storage = options_.storage_dir]() -> Result<Requirement> {
     if (own) SKIFF_CHECK(restore_volume(storage, *volume));
-    SKIFF_CHECK(ensure_path(path.str(), make));
     if (!local && !provisioned) SKIFF_CHECK(ensure_host_path(volume->spec().host_path()));
+    SKIFF_CHECK(ensure_path(path.str(), mode));
     if (local && is_mounted(path.str())) return Requirement::is_mount_point;
     return creates ? Requirement::none : Requirement::exists;
   };

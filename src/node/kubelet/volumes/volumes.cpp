@@ -118,7 +118,12 @@ struct VolumeManager::Content {
     }
     if (!namespace_turn && !small.spend(file.content.size() + kFileOverhead))
       return unavailable("a large volume must wait for its turn");
-    files[path] = std::move(file);
+    // Files are compared by their names on disk. With "./a", every refresh would look like a
+    // change.
+    const std::string normal = fs::path(path).lexically_normal();
+    if (normal.starts_with('/') || normal.starts_with(".."))
+      return invalid("invalid path: " + path);
+    files[normal] = std::move(file);
     return {};
   }
   Budget* bytes;
@@ -226,8 +231,10 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_one(
   ready = from_spec(*pod, volume);
   if (type == VolumeType::empty_dir) {
     // A container can mount a file system there.
-    auto make = [path = ready.path, pod, volume] {
-      return make_empty_dir(path, *pod, volume.empty_dir());
+    const auto& node = sources->node_allocatable;
+    auto make = [path = ready.path, pod, volume,
+                 memory = node.contains("memory") ? node.at("memory") : ""] {
+      return make_empty_dir(path, *pod, volume.empty_dir(), memory);
     };
     SKIFF_CO_CHECK(co_await isolated(pod->uid() + " emptyDir " + ready.path, std::move(make)));
   } else if (type == VolumeType::host_path) {
@@ -388,8 +395,9 @@ Task<Result<void>> VolumeManager::add_object(PodPtr pod, ObjectSource source, Co
   for (const corev1::KeyToPath item : source.items) {
     if (!map.data().contains(item.key()) && !map.binary_data().contains(item.key())) {
       if (source.optional) continue;
-      co_return invalid("references non-existent " + std::string(secret ? "secret" : "config") +
-                        " key: " + item.key());
+      co_return invalid(fmt::format("{}references non-existent {} key: {}",
+                                    secret ? "" : "configmap ", secret ? "secret" : "config",
+                                    item.key()));
     }
     SKIFF_CO_CHECK(add(item.key(), item.path(), content->mode_of(item)));
   }

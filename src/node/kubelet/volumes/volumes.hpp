@@ -90,7 +90,8 @@ class VolumeManager {
   using Lock = KeyedMutex::Lock;
   Task<Lock> lock(const std::string& uid) { return pod_locks_.lock(uid); }
   // Checks that the sources of one container's mounts are still there, because the runtime would
-  // create them empty, and applies prepare_nested_mounts(). Requires the lock.
+  // create them empty, and applies prepare_nested_mounts(). Adds the groups that PersistentVolumes
+  // grant. Requires the lock.
   Task<Result<void>> prepare_mounts(PodPtr pod, runtime::ContainerConfig* container);
   // The container's block devices among these volumes.
   Result<std::vector<runtime::Device>> devices(corev1::Pod pod, corev1::Container container) const;
@@ -125,9 +126,10 @@ class VolumeManager {
     std::string path;
     Requirement requirement = Requirement::none;
     bool read_only = false;
-    bool block = false;             // `path` is a device for volumeDevices
-    bool creates_sub_paths = true;  // false if not even the kubelet may write to `path`
-    std::string volume_uid;         // of its PersistentVolume
+    bool block = false;                 // `path` is a device for volumeDevices
+    bool creates_sub_paths = true;      // false if not even the kubelet may write to `path`
+    std::string volume_uid;             // of its PersistentVolume
+    std::optional<std::int64_t> group;  // for all containers of the pod
   };
   using VolumePtr = Ptr<corev1::PersistentVolume>;
   struct Token {
@@ -151,6 +153,8 @@ class VolumeManager {
   // Mounts a volume of the type `local`, formatting an empty disk first. Returns its directory.
   Task<Result<std::string>> set_up_local(PodPtr pod, VolumePtr volume, CString path,
                                          bool read_only);
+  // Whether any pod has the PersistentVolume with this UID.
+  bool is_set_up(const std::string& volume_uid) const;
   Task<Result<DiskUsage>> measure(std::string uid, std::string path);
   Task<void> measure_into(std::string uid, std::string path, DiskUsage* out);
   // Runs `function` on a thread of its own. Calls that change a pod's directory have a `key` that

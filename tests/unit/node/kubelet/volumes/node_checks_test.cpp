@@ -7,6 +7,7 @@
 #include "pod/container_files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "unit/node/kubelet/pod/worker_fixture.hpp"
+#include "volumes/csi_volumes.hpp"
 #include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet::node_checks_test {
@@ -125,7 +126,7 @@ TEST_CASE("node checks: a volume's mode and access") {
   }
   CheckingNode by_option(kClaim);
   by_option.bind("mountOptions: [ro], ");
-  CHECK(by_option.started().mounts[0].read_only);
+  CHECK(by_option.refuses("mount options are not supported"));
 
   CheckingNode mounted(kClaim);
   mounted.bind("volumeMode: Block, ");
@@ -133,6 +134,58 @@ TEST_CASE("node checks: a volume's mode and access") {
   CheckingNode mapped(kClaim, kDevice);
   mapped.bind("");
   CHECK(mapped.refuses("has volumeMode Filesystem, but is specified in volumeDevices"));
+}
+
+TEST_CASE("volumes: a PersistentVolume grants its group") {
+  CheckingNode node(kClaim);
+  node.bind("", "annotations: {pv.beta.kubernetes.io/gid: '77'}, ");
+  CHECK(node.started().security.supplemental_groups == std::vector<std::int64_t>{77});
+}
+
+TEST_CASE("volumes: a claim that is being deleted is mounted only while it is protected") {
+  for (const std::string finalizer : {"kubernetes.io/pvc-protection", "a.test/other"}) {
+    CheckingNode node(kClaim);
+    node.bind("");
+    const client::Ref claim = resources::kPersistentVolumeClaims.at("default", "c");
+    REQUIRE(
+        node.api.patch_now(claim, yaml("metadata: {finalizers: [" + finalizer + "]}")).has_value());
+    REQUIRE(node.api.remove_now(claim).has_value());
+    CHECK(node.refuses("is being deleted") == (finalizer == "a.test/other"));
+  }
+}
+
+TEST_CASE("volumes: an item's path is normalized, and stays in the volume") {
+  const std::string items = "downwardAPI: {items: [{fieldRef: {fieldPath: metadata.name}, path: ";
+  CHECK(CheckingNode(items + "a/../../b}]}").refuses("invalid path"));
+  CheckingNode node(items + "./a}]}");
+  const std::string data = node.started().mounts[0].host_path + "/..data";
+  const fs::path before = fs::read_symlink(data);
+  REQUIRE(node.await(node.volumes.set_up(node.worker->pod(), {})).has_value());
+  CHECK(fs::read_symlink(data) == before);
+}
+
+TEST_CASE("volumes: fsGroup gives the owner access too") {
+  const CheckingNode node(kClaim);
+  const std::string path = node.directory.path + "/files";
+  REQUIRE(make_directory(path, 0500, -1).has_value());
+  REQUIRE(apply_fs_group(path, ::getegid(), false).has_value());
+  CHECK(fs::status(path).permissions() == fs::perms(02770));
+}
+
+TEST_CASE(
+    "volumes: a node expands a volume after the resizer, and a shared one after other nodes") {
+  const auto expansion = [](const std::string& text) {
+    const Value claim = yaml(text);
+    return plan_node_expansion(corev1::PersistentVolumeClaim(claim),
+                               api::Quantity::parse("2").value(), api::Quantity());
+  };
+  const std::string state = "status: {allocatedResourceStatuses: {storage: ";
+  CHECK(expansion("{}") == NodeExpansion::first);
+  CHECK(expansion(state + "NodeResizePending}}") == NodeExpansion::first);
+  CHECK(expansion(state + "ControllerResizeInProgress}}") == NodeExpansion::none);
+  const std::string grown = "{status: {capacity: {storage: '2'}}, spec: {accessModes: ";
+  CHECK(expansion(grown + "[ReadWriteOnce]}}") == NodeExpansion::none);
+  CHECK(expansion(grown + "[ReadWriteMany]}}") == NodeExpansion::further);
 }
 
 TEST_CASE("node checks: a running pod keeps its claim and its port when the kubelet restarts") {
