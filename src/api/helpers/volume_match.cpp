@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::api {
@@ -47,20 +48,54 @@ Quantity storage_size(MapView<Value> resources) {
   return size ? *size : Quantity();
 }
 
-bool volume_satisfies_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim) {
-  const auto volume_spec = volume.spec();
-  const auto claim_spec = claim.spec();
+NamespacedName claim_key(corev1::PersistentVolume volume) {
+  const corev1::ObjectReference claim = volume.spec().claim_ref();
+  return {claim.namespace_(), claim.name()};
+}
+
+bool prebound_to(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim) {
+  const corev1::ObjectReference ref = volume.spec().claim_ref();
+  return ref.name() == claim.name() && ref.namespace_() == claim.ns() &&
+         (ref.uid().empty() || ref.uid() == claim.uid());
+}
+
+Document<corev1::PersistentVolume> bound_volume(corev1::PersistentVolume volume,
+                                                corev1::PersistentVolumeClaim claim) {
+  Document out(volume);
+  if (!volume.spec().has_claim_ref()) {
+    out.edit().metadata().annotations().set(kBoundByController, "yes");
+  }
+  Document<corev1::ObjectReference> ref;
+  ref.edit()
+      .set_api_version(corev1::PersistentVolumeClaim::kResource.api_version)
+      .set_kind(corev1::PersistentVolumeClaim::kResource.kind)
+      .set_namespace(claim.ns())
+      .set_name(claim.name())
+      .set_uid(claim.uid())
+      .set_resource_version(claim.resource_version());
+  out.edit().spec().set_claim_ref(std::move(ref));
+  return out;
+}
+
+std::string_view volume_mismatch(corev1::PersistentVolume volume,
+                                 corev1::PersistentVolumeClaim claim) {
+  const auto offered = volume.spec();
+  const auto wanted = claim.spec();
   const auto mode = [](auto spec) { return spec.volume_mode().json().as_string_or("Filesystem"); };
-  return mode(volume_spec) == mode(claim_spec) &&
-         volume_spec.volume_attributes_class_name() == claim_spec.volume_attributes_class_name() &&
-         has_access_modes(volume_spec, claim_spec) &&
-         storage_size(volume_spec.capacity()) >= storage_size(claim_spec.resources().requests());
+  if (storage_size(offered.capacity()) < storage_size(wanted.resources().requests()))
+    return "requested PV is too small";
+  if (!offered.has_claim_ref() && storage_class_of(volume) != storage_class_of(claim))
+    return "storageClassName does not match";
+  if (offered.volume_attributes_class_name() != wanted.volume_attributes_class_name())
+    return "volumeAttributesClassName does not match";
+  if (mode(offered) != mode(wanted)) return "incompatible volumeMode";
+  return has_access_modes(offered, wanted) ? "" : "incompatible accessMode";
 }
 
 bool volume_matches_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim) {
-  return storage_class_of(volume) == storage_class_of(claim) &&
-         volume_satisfies_claim(volume, claim) &&
-         matches_selector(volume.labels(), claim.spec().selector());
+  if (volume.deleting() || !volume_mismatch(volume, claim).empty()) return false;
+  if (volume.spec().has_claim_ref()) return prebound_to(volume, claim);
+  return matches_selector(volume.labels(), claim.spec().selector());
 }
 
 }  // namespace skiff::api

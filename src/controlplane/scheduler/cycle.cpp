@@ -1,8 +1,10 @@
 #include "cycle.hpp"
 
+#include <fmt/format.h>
+
 namespace skiff::scheduler {
 namespace {
-constexpr const char* kNotPinnedNode = "node(s) didn't match Pod's node affinity/selector";
+constexpr const char* kNotPinnedNode = "node(s) didn't satisfy plugin(s) [NodeAffinity]";
 constexpr std::size_t kMaxTemplates = 16;  // each is updated when a pod is added or removed
 }  // namespace
 
@@ -141,6 +143,13 @@ SchedulingCycle::FilterResult SchedulingCycle::filter_result_for(std::size_t pos
 FilterOutcome SchedulingCycle::find_nodes_that_fit(std::uint64_t tie_breaker) {
   FilterOutcome out;
   const auto& nodes = snapshot_.nodes();
+  for (const FilterPlugin* plugin : framework_.filter_plugins_) {
+    const std::string reason = plugin->pre_filter_rejection(state_);
+    if (reason.empty() || nodes.empty()) continue;
+    out.retry_on = plugin->events_to_register();
+    out.message = fmt::format("0/{} nodes are available: {}.", nodes.size(), reason);
+    return out;
+  }
   // Returns false if the remaining nodes need not be filtered.
   const auto filter_node = [&](std::size_t position) {
     const FilterResult result = filter_result_for(position);
@@ -177,10 +186,12 @@ FilterOutcome SchedulingCycle::find_nodes_that_fit(std::uint64_t tie_breaker) {
   }
   for (const Rejection& rejection : rejections_) {
     if (rejection.nodes == 0) continue;
-    const ClusterEvents retry_on =
-        framework_.filter_plugins_[rejection.filter]->events_to_register();
+    const FilterPlugin& plugin = *framework_.filter_plugins_[rejection.filter];
+    const ClusterEvents retry_on = plugin.events_to_register();
     if (rejection.status.code == StatusCode::error) {
-      return {{}, {}, {{rejection.status.reasons.front(), nodes.size()}}, retry_on};
+      const std::string message = fmt::format("running \"{}\" filter plugin: {}", plugin.name(),
+                                              rejection.status.message());
+      return {{}, {}, {}, retry_on, message, true};
     }
     out.retry_on |= retry_on;
     for (const std::string& reason : rejection.status.reasons)
@@ -218,6 +229,13 @@ std::vector<std::int64_t> SchedulingCycle::prioritize_nodes(const std::vector<No
   return out;
 }
 
+ScheduleResult SchedulingCycle::unschedulable(FilterOutcome found) const {
+  if (found.message.empty())
+    found.message = unschedulable_message(snapshot_.nodes().size(), found.reasons);
+  return {nullptr, found.message, std::move(found.preemption_nodes), found.retry_on,
+          {},      found.error};
+}
+
 ScheduleResult SchedulingCycle::schedule_pod(std::uint64_t tie_breaker) {
   // The nominated node, on which pods were preempted for this one.
   NodeInfo* nominated =
@@ -226,10 +244,7 @@ ScheduleResult SchedulingCycle::schedule_pod(std::uint64_t tie_breaker) {
     return {nominated, {}, {}};
   }
   FilterOutcome found = find_nodes_that_fit(tie_breaker);
-  if (found.feasible.empty()) {
-    return {nullptr, unschedulable_message(snapshot_.nodes().size(), found.reasons),
-            std::move(found.preemption_nodes), found.retry_on};
-  }
+  if (found.feasible.empty()) return unschedulable(std::move(found));
   if (found.feasible.size() == 1) return {found.feasible.front(), {}, {}};
   return {found.feasible[select_host(prioritize_nodes(found.feasible), tie_breaker)], {}, {}};
 }

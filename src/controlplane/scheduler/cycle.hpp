@@ -16,6 +16,8 @@ struct FilterOutcome {
   std::vector<NodeInfo*> preemption_nodes;     // where preemption might help
   std::map<std::string, std::size_t> reasons;  // reason -> number of nodes
   ClusterEvents retry_on = 0;
+  std::string message = {};  // if set, replaces `reasons`
+  bool error = false;        // a filter has failed
 };
 
 // Refers to the framework, the pod and the snapshot. Invalid after a snapshot change that was not
@@ -32,6 +34,7 @@ class SchedulingCycle {
   ScheduleResult schedule_pod(std::uint64_t tie_breaker);
   // The phases of schedule_pod(), for calling extenders in between.
   FilterOutcome find_nodes_that_fit(std::uint64_t tie_breaker);
+  ScheduleResult unschedulable(FilterOutcome found) const;
   // Returns the sum of the weighted scores for each node.
   std::vector<std::int64_t> prioritize_nodes(const std::vector<NodeInfo*>& nodes);
 

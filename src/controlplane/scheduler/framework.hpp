@@ -26,6 +26,7 @@ struct ScheduleResult {
   ClusterEvents retry_on = cluster_event::all;
   // Set if extenders were called. Preemption is then limited to these candidates.
   std::optional<VictimsByNode> extender_candidates = {};
+  bool error = false;  // a filter has failed
 };
 
 // "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) were unschedulable."

@@ -169,7 +169,10 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
   uid = pod.uid();
   node_name = spec.node_name();
   scheduler_name = spec.scheduler_name();
-  controller_uid = api::controller_of(pod).uid();
+  const auto controller = api::controller_of(pod);
+  for (const char* kind : {"ReplicaSet", "ReplicationController", "StatefulSet"}) {
+    if (controller.kind() == kind) controller_uid = controller.uid();
+  }
   priority = spec.priority();
   can_preempt = spec.preemption_policy() != corev1::PreemptionPolicy::kNever;
   nominated_node = pod.status().nominated_node_name();

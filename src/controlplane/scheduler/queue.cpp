@@ -1,9 +1,9 @@
 #include "queue.hpp"
 
+#include "skiff/api/client/reconcile.hpp"
+
 namespace skiff::scheduler {
 namespace {
-
-constexpr Duration kMaxUnschedulableTime = std::chrono::minutes(5);
 
 bool has(ClusterEvents events, std::size_t kind) { return (events >> kind & 1U) != 0; }
 
@@ -74,6 +74,7 @@ void SchedulingQueue::add_or_update(PodInfoPtr pod) {
   }
   Entry& e = it->second;
   const bool same = same_for_scheduling(*e.pod, *pod);
+  if (!same) e.events_at_resync.reset();
   if (e.sub_queue == SubQueue::active) active_queue_.erase(&e);
   e.pod = std::move(pod);
   if (e.sub_queue == SubQueue::active) {
@@ -112,7 +113,8 @@ std::optional<SchedulingQueue::Elapsed> SchedulingQueue::elapsed(const std::stri
   const auto it = entries_.find(uid);
   if (it == entries_.end() || it->second.sub_queue != SubQueue::in_flight) return std::nullopt;
   const TimePoint now = env_.clock->now();
-  return Elapsed{now - it->second.popped_at, now - *it->second.first_popped_at};
+  return Elapsed{now - it->second.popped_at, now - *it->second.first_popped_at,
+                 now - it->second.volumes_since.value_or(now)};
 }
 
 void SchedulingQueue::done(const std::string& uid) {
@@ -127,30 +129,54 @@ bool SchedulingQueue::missed_event(const Entry& e, ClusterEvents retry_on) const
   return false;
 }
 
-SchedulingQueue::Entry* SchedulingQueue::fail_attempt(const std::string& uid) {
+SchedulingQueue::Entry* SchedulingQueue::end_attempt(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end() || it->second.sub_queue != SubQueue::in_flight) return nullptr;
   Entry& e = it->second;
-  e.backoff_expiry = env_.clock->now() + backoff_.after(++e.attempts);
+  e.arrival = arrivals_++;
+  e.events_at_resync.reset();
   return &e;
 }
 
+bool SchedulingQueue::is_resync(const std::string& uid) const {
+  const auto it = entries_.find(uid);
+  return it != entries_.end() && it->second.events_at_resync == event_count_;
+}
+
 void SchedulingQueue::retry_after_backoff(const std::string& uid) {
-  if (Entry* e = fail_attempt(uid)) activate_or_back_off(*e);
+  Entry* e = end_attempt(uid);
+  if (e == nullptr) return;
+  e->volumes_since.reset();
+  e->backoff_expiry = env_.clock->now() + backoff_.after(++e->errors);
+  activate_or_back_off(*e);
 }
 
 void SchedulingQueue::add_unschedulable(const std::string& uid, ClusterEvents retry_on) {
-  Entry* failed = fail_attempt(uid);
-  if (failed == nullptr) return;
-  Entry& e = *failed;
+  Entry* e = end_attempt(uid);
+  if (e == nullptr) return;
+  e->volumes_since.reset();
+  e->errors = 0;
+  e->backoff_expiry = env_.clock->now() + backoff_.after(++e->rejections);
   // Without a hint, retry on any cluster event.
-  if (retry_on == 0) retry_on = cluster_event::all;
+  wait_for_event(*e, retry_on != 0 ? retry_on : cluster_event::all);
+}
+
+void SchedulingQueue::wait_for_volumes(const std::string& uid) {
+  Entry* e = end_attempt(uid);
+  if (e == nullptr) return;
+  if (!e->volumes_since) e->volumes_since = env_.clock->now();
+  e->backoff_expiry = env_.clock->now() + backoff_.after(1);
+  wait_for_event(*e, cluster_event::storage | cluster_event::node_deleted);
+}
+
+void SchedulingQueue::wait_for_event(Entry& e, ClusterEvents retry_on) {
+  const std::string& uid = e.pod->uid;
   if (e.requeue || missed_event(e, retry_on)) {
     activate_or_back_off(e);
     return;
   }
   e.sub_queue = SubQueue::unschedulable;
-  schedule_retry(e, std::max(e.backoff_expiry, env_.clock->now() + kMaxUnschedulableTime));
+  schedule_retry(e, std::max(e.backoff_expiry, env_.clock->now() + client::kResyncInterval));
   e.retry_on = retry_on;
   for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
     if (has(retry_on, kind)) unschedulable_pods_[kind].insert(uid);
@@ -203,7 +229,9 @@ void SchedulingQueue::requeue_pod(const std::string& uid) {
 void SchedulingQueue::activate_due() {
   const TimePoint now = env_.clock->now();
   while (!retries_.empty() && retries_.begin()->first <= now) {
-    activate(entries_.at(retries_.begin()->second));
+    Entry& e = entries_.at(retries_.begin()->second);
+    if (e.sub_queue == SubQueue::unschedulable) e.events_at_resync = event_count_;
+    activate(e);
   }
 }
 

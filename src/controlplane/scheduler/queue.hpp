@@ -39,6 +39,10 @@ class SchedulingQueue {
   void add_unschedulable(const std::string& uid, ClusterEvents retry_on = cluster_event::all);
   // For a transient error: the pod waits for its backoff only.
   void retry_after_backoff(const std::string& uid);
+  // The pod has a node and waits for its PVCs. That is no failure, so its backoff does not grow.
+  void wait_for_volumes(const std::string& uid);
+  // Whether nothing but the end of those five minutes has led to the pod's current attempt.
+  bool is_resync(const std::string& uid) const;
 
   // Requeues the pods that this cluster event may help, filtered by `may_fit` if set. The cost is
   // proportional to the number of pods that wait for the event.
@@ -55,6 +59,7 @@ class SchedulingQueue {
   struct Elapsed {
     Duration attempt;  // since the pod was last popped
     Duration total;    // since it was first popped
+    Duration volumes;  // since it began to wait for its volumes
   };
   // Returns nullopt unless the pod is in flight.
   std::optional<Elapsed> elapsed(const std::string& uid) const;
@@ -67,7 +72,10 @@ class SchedulingQueue {
   struct Entry {
     PodInfoPtr pod;
     SubQueue sub_queue = SubQueue::active;
-    int attempts = 0;
+    int rejections = 0;
+    int errors = 0;  // since the last rejection
+    std::optional<TimePoint> volumes_since;
+    std::optional<std::uint64_t> events_at_resync;
     TimePoint backoff_expiry{};
     TimePoint retry_at{};  // backoff, unschedulable: its time in retries_
     TimePoint popped_at{};
@@ -83,8 +91,9 @@ class SchedulingQueue {
   };
   using ActiveQueue = std::set<Entry*, Order>;
   static constexpr std::size_t kEventKinds = 10;  // bits of ClusterEvents
-  // Starts the backoff of a pod that is in flight. Returns null for other pods.
-  Entry* fail_attempt(const std::string& uid);
+  // Puts a pod that is in flight behind the others of its priority. Returns null for other pods.
+  Entry* end_attempt(const std::string& uid);
+  void wait_for_event(Entry& e, ClusterEvents retry_on);
   void leave_sub_queue(Entry& e);
   void activate(Entry& e);
   void schedule_retry(Entry& e, TimePoint at);

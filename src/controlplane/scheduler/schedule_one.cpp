@@ -52,20 +52,9 @@ Task<Result<ScheduleResult>> Scheduler::Impl::schedule_with_extenders(ProfileSta
                                                                       PodInfoPtr pod,
                                                                       std::uint64_t tie_breaker) {
   std::vector<ExtenderNode> candidates;
-  ScheduleResult result;
-  std::map<std::string, std::size_t> reasons;
-  {
-    SchedulingCycle& cycle = profile->cycles->cycle_for(pod);
-    FilterOutcome found = cycle.find_nodes_that_fit(tie_breaker);
-    for (const NodeInfo* node : found.feasible) {
-      candidates.push_back({node->name, nodes_.get("", node->name)});
-    }
-    reasons = std::move(found.reasons);
-    if (candidates.empty()) {
-      result.preemption_nodes = std::move(found.preemption_nodes);
-      result.retry_on = found.retry_on;
-    }
-  }
+  FilterOutcome found = profile->cycles->cycle_for(pod).find_nodes_that_fit(tie_breaker);
+  for (const NodeInfo* node : found.feasible)
+    candidates.push_back({node->name, nodes_.get("", node->name)});
   std::map<std::string, std::int64_t> extender_scores;
   for (const auto& extender : extenders_) {
     if (!extender->is_interested(*pod) || candidates.empty()) continue;
@@ -73,7 +62,7 @@ Task<Result<ScheduleResult>> Scheduler::Impl::schedule_with_extenders(ProfileSta
     std::erase_if(candidates, [&](const ExtenderNode& candidate) {
       return std::ranges::find(filtered.nodes, candidate.name) == filtered.nodes.end();
     });
-    for (const auto& [reason, count] : filtered.reasons) reasons[reason] += count;
+    for (const auto& [reason, count] : filtered.reasons) found.reasons[reason] += count;
   }
   for (const auto& extender : extenders_) {
     if (!extender->is_interested(*pod)) continue;
@@ -88,9 +77,13 @@ Task<Result<ScheduleResult>> Scheduler::Impl::schedule_with_extenders(ProfileSta
       feasible.push_back(node);
   }
   if (feasible.empty()) {
-    result.message = unschedulable_message(snapshot_.nodes().size(), reasons);
-    co_return co_await preempt_with_extenders(profile, pod, std::move(result));
+    if (!found.feasible.empty()) found.retry_on = cluster_event::all;
+    found.preemption_nodes = cycle.find_nodes_that_fit(tie_breaker).preemption_nodes;
+    co_return co_await preempt_with_extenders(profile, pod, cycle.unschedulable(std::move(found)));
   }
+  ScheduleResult result;
+  result.node = snapshot_.find(pod->nominated_node);
+  if (std::ranges::count(feasible, result.node) > 0) co_return result;
   std::vector<std::int64_t> totals = cycle.prioritize_nodes(feasible);
   for (std::size_t i = 0; i < feasible.size(); ++i) totals[i] += extender_scores[feasible[i]->name];
   result.node = feasible[select_host(totals, tie_breaker)];
@@ -100,7 +93,8 @@ Task<Result<ScheduleResult>> Scheduler::Impl::schedule_with_extenders(ProfileSta
 Task<Result<ScheduleResult>> Scheduler::Impl::preempt_with_extenders(ProfileState* profile,
                                                                      PodInfoPtr pod,
                                                                      ScheduleResult result) {
-  if (!profile->framework.uses_default_preemption() || !pod->can_preempt || waits_for_victims(*pod))
+  if (!profile->framework.uses_default_preemption() || !pod->can_preempt ||
+      waits_for_victims(*pod, result))
     co_return result;
   VictimsByNode candidates = preemption_candidates(
       profile->cycles->cycle_for(pod), result.preemption_nodes, budgets_, env_.random->next());
@@ -121,7 +115,10 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
     // A pod that waits for volumes stays assumed until its next attempt, because they may tie it to
     // this node.
     snapshot_.assume_pod(pod, node);
-    if (defer_until_volumes_bound(pod, node, batch)) return;
+    if (defer_until_volumes_bound(pod, *result.node, batch)) return;
+    // No event tells when an extender would answer differently.
+    if (queue_.is_resync(pod->uid) && !uses_extenders(*pod))
+      client::report_missed_wake_up(env_, "scheduler", pod->key);
     if (binds_individually(profile, *pod)) {
       // Reserve runs now, so that the next pod is not given the same resources.
       for (BindingCyclePlugin* plugin : profile.framework.binding_plugins(*pod))
@@ -132,7 +129,7 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
     }
     return;
   }
-  count_failure(unschedulable_, pod->uid);
+  if (result.error) return reject(pod, {result.message, "", true}, result.retry_on, batch);
   if (devices_.needs_devices(*pod)) {
     if (auto write = devices_.deallocation_write(*pod, snapshot_)) batch.add(std::move(*write), {});
   }
@@ -140,27 +137,33 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
   const std::string nominated = preempt(profile, pod, result, message, batch);
   // A nominated pod also waits for its victims to be deleted.
   if (!nominated.empty()) result.retry_on |= cluster_event::pod_deleted;
-  profile.events->event(*pod->object, "Warning", "FailedScheduling", message);
-  if (marked_unschedulable(*pod, message, nominated)) {
-    queue_.add_unschedulable(pod->uid, result.retry_on);
-    return;
-  }
-  batch.add(unschedulable_patch(*pod, message, nominated, env_.clock->wall()),
-            {WritePurpose::Action::rejection, pod, "", result.retry_on});
+  reject(pod, {message, nominated}, result.retry_on, batch);
 }
 
-// Sets the selected node on WaitForFirstConsumer PVCs. Returns true if the pod has to wait until
-// they are bound.
-bool Scheduler::Impl::defer_until_volumes_bound(const PodInfoPtr& pod, const std::string& node,
+// Reserves volumes for WaitForFirstConsumer PVCs. Returns true if the pod has to wait until they
+// are bound.
+bool Scheduler::Impl::defer_until_volumes_bound(const PodInfoPtr& pod, const NodeInfo& node,
                                                 Batch& batch) {
+  constexpr Duration kBindTimeout = std::chrono::minutes(10);
   if (pod->pvc_names.empty()) return false;
   const PodVolumeClaims claims = storage_.claims_of(*pod);
-  if (claims.all_bound()) return false;
-  for (const auto& claim : claims.unbound_claims) {
-    batch.add(selected_node_patch(*claim, node),
-              {WritePurpose::Action::rejection, pod, "", cluster_event::storage});
+  if (claims.all_bound) return false;
+  if (const auto elapsed = queue_.elapsed(pod->uid); elapsed && elapsed->volumes >= kBindTimeout) {
+    const Error timeout{Code::timeout, "binding volumes: context deadline exceeded"};
+    fail(*pod, annotate(timeout, kVolumeBindingStep), batch);
+    return true;
   }
-  if (claims.unbound_claims.empty()) queue_.add_unschedulable(pod->uid, cluster_event::storage);
+  announce_node(*pod, node.name, batch);
+  std::vector<client::Write> writes = storage_.reserve(claims, node);
+  if (writes.empty()) {
+    queue_.wait_for_volumes(pod->uid);
+  } else if (queue_.is_resync(pod->uid) && !uses_extenders(*pod)) {
+    client::report_missed_wake_up(env_, "scheduler", pod->key);
+  }
+  for (client::Write& update : writes) {
+    const std::string uid = api::ObjectView(update.object).uid();
+    batch.add(std::move(update), {WritePurpose::Action::reservation, pod, uid});
+  }
   return true;
 }
 
@@ -177,7 +180,7 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
     message += " preemption: not eligible due to preemptionPolicy=Never.";
     return "";
   }
-  if (waits_for_victims(*pod)) {
+  if (waits_for_victims(*pod, result)) {
     message += " preemption: not eligible due to a terminating pod on the nominated node.";
     return pod->nominated_node;
   }
@@ -193,9 +196,15 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
   }
   const std::string& node = preemption.node->name;
   for (const PodInfoPtr& victim : preemption.victims) {
-    snapshot_.mark_victim(victim->uid);
-    batch.add(disruption_target_patch(*victim, profile.name, env_.clock->wall()), {});
-    batch.add(delete_write(*victim), {WritePurpose::Action::preemption, victim, ""});
+    if (queue_.contains(victim->uid) && !queue_.elapsed(victim->uid)) {
+      // It only waits for its volumes, so it loses its node and is not deleted.
+      release_node(victim->uid);
+      queue_.requeue_pod(victim->uid);
+    } else {
+      snapshot_.mark_victim(victim->uid);
+      batch.add(disruption_target_patch(*victim, profile.name, env_.clock->wall()), {});
+      batch.add(delete_write(*victim), {WritePurpose::Action::preemption, victim, ""});
+    }
     profile.events->event(*victim->object, "Normal", "Preempted",
                           "Preempted by pod " + pod->uid + " on node " + node);
   }
@@ -204,17 +213,17 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
   for (const PodInfoPtr& other : others) {
     if (other->priority >= pod->priority) continue;
     snapshot_.delete_nominated_pod(other->uid);
-    batch.add(clear_nomination_patch(*other), {});
+    batch.add(nomination_patch(*other, ""), {});
     queue_.requeue_pod(other->uid);
   }
   snapshot_.add_nominated_pod(pod, node);
   return node;
 }
 
-// Returns true if the pod's preemption victims are still terminating.
-bool Scheduler::Impl::waits_for_victims(const PodInfo& pod) const {
+// Returns true if the pod's preemption victims are still terminating on a node that it can use.
+bool Scheduler::Impl::waits_for_victims(const PodInfo& pod, const ScheduleResult& result) const {
   const NodeInfo* node = pod.nominated_node.empty() ? nullptr : snapshot_.find(pod.nominated_node);
-  return node != nullptr &&
+  return node != nullptr && std::ranges::count(result.preemption_nodes, node) > 0 &&
          std::any_of(node->pods.begin(), node->pods.end(), [&](const PodInfoPtr& other) {
            return other->priority < pod.priority && was_preempted(*other) &&
                   snapshot_.is_terminating(*other);

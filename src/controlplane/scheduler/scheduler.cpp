@@ -37,6 +37,12 @@ ClusterEvents events_of(corev1::Node old, corev1::Node now) {
 
 bool is_assigned(const Ptr<corev1::Pod>& pod) { return !pod->spec().node_name().empty(); }
 
+// The node on which the pod holds resources, or "".
+std::string_view occupied_node(corev1::Pod pod) {
+  if (!pod.spec().node_name().empty() || pod.deleting()) return pod.spec().node_name();
+  return pod.status().nominated_node_name();
+}
+
 // Excludes extender-managed resources from the node fit check.
 void ignore_extender_resources(const std::vector<ExtenderOptions>& extenders, Profile& profile) {
   for (const ExtenderOptions& extender : extenders) {
@@ -212,18 +218,14 @@ ProfileState* Scheduler::Impl::profile_state_of(const std::string& scheduler_nam
 }
 
 void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>& now) {
+  if (!occupied_node(*old).empty() && occupied_node(*old) != occupied_node(*now))
+    queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
   if (!now) {
-    const bool had_node = is_assigned(old) || snapshot_.is_assumed_pod(old->uid()) ||
-                          !old->status().nominated_node_name().empty();
     queue_.remove(old->uid());
+    release_node(old->uid());
     snapshot_.remove_pod(old->uid());
     snapshot_.unmark_victim(old->uid());
-    if (had_node) queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
     return;
-  }
-  if (old && old->uid() != now->uid()) {
-    on_pod(old, nullptr);
-    return on_pod(nullptr, now);
   }
   auto pod = std::make_shared<const PodInfo>(now);
   const bool pending = pod->node_name.empty() && !pod->terminal && !pod->deleting;
@@ -239,10 +241,9 @@ void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>
                        api::pod_requests(old->json()) != api::pod_requests(now->json()));
   const bool added_or_relabeled =
       !was_assigned || old->labels() != now->labels() || old->deleting() != now->deleting();
-  const bool abandoned = pod->node_name.empty() && snapshot_.is_assumed_pod(pod->uid);
-  if (abandoned) snapshot_.forget_pod(pod->uid);
+  if (snapshot_.assumed_node_of(pod->uid) != pod->node_name) release_node(pod->uid);
   snapshot_.set_pod(std::move(pod));
-  if (ended || resized || abandoned) {
+  if (ended || resized) {
     queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
   } else if (added_or_relabeled) {
     queue_.move_to_active_or_backoff(cluster_event::pod_added);
@@ -304,15 +305,12 @@ Task<void> Scheduler::Impl::run() {
         } else if (result) {
           handle_result(*profile, pod, std::move(*result), batch);
         } else {
-          count_failure(failed_, pod->uid);
-          profile->events->event(*pod->object, "Warning", "FailedScheduling",
-                                 result.error().message);
-          queue_.retry_after_backoff(pod->uid);
+          fail(*pod, result.error(), batch);
         }
       } catch (...) {
         const Error error = contain_exception(env_, "scheduler", pod->key.to_string());
         profile->cycles->cluster_changed();  // a cached cycle may be partly updated
-        finish_binding(pod, "", error);
+        fail(*pod, error, batch);
       }
       devices_.end_attempt();
       if (!assumed_node.empty() && snapshot_.assumed_node_of(pod->uid) != assumed_node)

@@ -13,6 +13,8 @@
 
 namespace skiff::scheduler {
 
+inline constexpr const char* kVolumeBindingStep = "running PreBind plugin \"VolumeBinding\"";
+
 // An instantiated profile.
 struct ProfileState {
   std::string name;  // the schedulerName of its pods
@@ -31,10 +33,10 @@ class Scheduler::Impl {
  private:
   // Why a write is in a batch, which determines what is done with its result.
   struct WritePurpose {
-    enum class Action : std::uint8_t { binding, rejection, preemption, none };
+    enum class Action : std::uint8_t { binding, reservation, rejection, preemption, none };
     Action action = Action::none;
     PodInfoPtr pod;                               // for a preemption, the victim
-    std::string node;                             // for a binding
+    std::string target;                           // a binding's node, or the UID that is reserved
     ClusterEvents retry_on = cluster_event::all;  // for a rejection
   };
   struct Batch {
@@ -81,10 +83,10 @@ class Scheduler::Impl {
                                                       ScheduleResult result);
   void handle_result(ProfileState& profile, const PodInfoPtr& pod, ScheduleResult result,
                      Batch& batch);
-  bool defer_until_volumes_bound(const PodInfoPtr& pod, const std::string& node, Batch& batch);
+  bool defer_until_volumes_bound(const PodInfoPtr& pod, const NodeInfo& node, Batch& batch);
   std::string preempt(ProfileState& profile, const PodInfoPtr& pod, const ScheduleResult& result,
                       std::string& message, Batch& batch);
-  bool waits_for_victims(const PodInfo& pod) const;
+  bool waits_for_victims(const PodInfo& pod, const ScheduleResult& result) const;
 
   // binding.cpp
   Task<void> write(Batch batch);
@@ -92,8 +94,17 @@ class Scheduler::Impl {
   Task<void> bind_individually(ProfileState* profile, PodInfoPtr pod, std::string node);
   Task<Result<void>> run_bind_plugins(std::vector<BindingCyclePlugin*> binding_plugins,
                                       PodInfoPtr pod, std::string node);
-  void handle_write_result(const WritePurpose& purpose, const Result<api::ObjectPtr>& result);
-  void finish_binding(const PodInfoPtr& pod, const std::string& node, const Result<void>& result);
+  // These add their writes to `batch`.
+  void handle_write_result(const WritePurpose& purpose, const Result<api::ObjectPtr>& result,
+                           Batch& batch);
+  void announce_node(const PodInfo& pod, const std::string& node, Batch& batch) const;
+  // The pod waits for one of `retry_on`.
+  void reject(const PodInfoPtr& pod, const NotScheduled& why, ClusterEvents retry_on, Batch& batch);
+  // The pod waits for its backoff only.
+  void fail(const PodInfo& pod, const Error& error, Batch& batch);
+  void finish_binding(const PodInfo& pod, const std::string& node);
+  // Gives an assumed pod's resources to the other pods.
+  void release_node(const std::string& uid);
 
   Env env_;
   client::Client& client_;

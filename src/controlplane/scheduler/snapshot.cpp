@@ -8,8 +8,6 @@ namespace skiff::scheduler {
 using api::Value;
 
 namespace {
-constexpr const char* kZone = "topology.kubernetes.io/zone";
-
 template <class Key>
 void add_to(std::unordered_map<Key, std::size_t>& counts, const Key& key, int delta) {
   std::size_t& n = counts[key];
@@ -118,7 +116,6 @@ void Snapshot::set_node(corev1::Node node) {
 
 void Snapshot::count_node(const NodeInfo& node, int delta) {
   for (const auto& [image, size] : node.images) add_to(image_nodes_, image, delta);
-  if (const std::string* zone = node.label(kZone)) add_to(zones_, *zone, delta);
 }
 
 void Snapshot::remove_node(const std::string& name) {

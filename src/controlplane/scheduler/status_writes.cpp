@@ -63,23 +63,27 @@ client::Write binding_write(const PodInfo& pod, const std::string& node) {
   return w;
 }
 
-bool marked_unschedulable(const PodInfo& pod, const std::string& message,
-                          const std::string& nominated_node) {
+std::optional<client::Write> not_scheduled_patch(const PodInfo& pod, const NotScheduled& why,
+                                                 WallTime now) {
+  const char* reason = why.error ? "SchedulerError" : "Unschedulable";
   const corev1::PodCondition c = condition_of(pod, "PodScheduled");
-  return c.status() == "False" && c.reason() == "Unschedulable" && c.message() == message &&
-         pod.nominated_node == nominated_node;
-}
-
-client::Write unschedulable_patch(const PodInfo& pod, const std::string& message,
-                                  const std::string& nominated_node, WallTime now) {
-  client::Write w = condition_patch(pod, {"PodScheduled", "False", "Unschedulable", message}, now);
-  if (nominated_node != pod.nominated_node) set_nominated_node(w, nominated_node);
+  if (c.status() == "False" && c.reason() == reason && c.message() == why.message &&
+      c.observed_generation() == pod.object->generation() &&
+      pod.nominated_node == why.nominated_node) {
+    return std::nullopt;
+  }
+  client::Write w = condition_patch(pod, {"PodScheduled", "False", reason, why.message}, now);
+  set_nominated_node(w, why.nominated_node);
+  // A binding whose response was lost may have succeeded.
+  if (why.error)
+    api::edit<corev1::Pod>(w.object).metadata().set_resource_version(
+        pod.object->resource_version());
   return w;
 }
 
-client::Write clear_nomination_patch(const PodInfo& pod) {
+client::Write nomination_patch(const PodInfo& pod, const std::string& node) {
   client::Write w = status_patch(pod);
-  set_nominated_node(w, "");
+  set_nominated_node(w, node);
   return w;
 }
 

@@ -9,14 +9,17 @@ namespace skiff::scheduler {
 
 client::Write binding_write(const PodInfo& pod, const std::string& node);
 
-// Marks the pod unschedulable and sets its nominated node ("" for none).
-client::Write unschedulable_patch(const PodInfo& pod, const std::string& message,
-                                  const std::string& nominated_node, WallTime now);
-// Returns true if that patch would change nothing.
-bool marked_unschedulable(const PodInfo& pod, const std::string& message,
-                          const std::string& nominated_node);
-// Clears the pod's nominated node.
-client::Write clear_nomination_patch(const PodInfo& pod);
+// Why a pod has no node yet.
+struct NotScheduled {
+  std::string message;
+  std::string nominated_node;  // "" for none
+  bool error = false;          // the reason is SchedulerError instead of Unschedulable
+};
+// Nullopt if the pod's status says so already.
+std::optional<client::Write> not_scheduled_patch(const PodInfo& pod, const NotScheduled& why,
+                                                 WallTime now);
+// An empty `node` clears the nomination.
+client::Write nomination_patch(const PodInfo& pod, const std::string& node);
 
 // The writes that preempt a victim: first the condition, then the deletion.
 client::Write disruption_target_patch(const PodInfo& pod, const std::string& scheduler,

@@ -220,7 +220,7 @@ class Diagnosis {
       if (auto found = check_container(pod, c, false)) return found;
     }
     const auto scheduled = api::find_condition(status, "PodScheduled");
-    if (scheduled.reason() == "Unschedulable") {
+    if (scheduled.reason() == "Unschedulable" || scheduled.reason() == "SchedulerError") {
       const std::string& message = scheduled.message();
       return Symptom{"Unschedulable",
                      "is unschedulable: " + message.substr(0, message.find(" preemption: ")),

@@ -1,6 +1,7 @@
 #include "restore_volumes.hpp"
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 
 namespace skiff::history {
@@ -10,7 +11,6 @@ using api::Value;
 using api::corev1::PersistentVolume;
 using api::corev1::PersistentVolumeClaim;
 
-constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
 constexpr const char* kStorageProvisioner = "volume.kubernetes.io/storage-provisioner";
 
 bool recreates_claim(const RestoreStep& step) {
@@ -38,7 +38,7 @@ Task<Result<client::ObjectPtr>> wait_for_reclaim(Session* s, std::string name) {
 Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   const PersistentVolumeClaim claim(step->before);
   const std::string& volume = claim.spec().volume_name();
-  const std::string& node = claim.metadata().annotations()[kSelectedNode];
+  const std::string& node = claim.metadata().annotations()[api::kSelectedNode];
   if (claim.metadata().annotations()[kStorageProvisioner] != wellknown::local_path::kProvisioner) {
     co_return "volume " + volume + " was deleted";
   }
@@ -55,7 +55,7 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   }
   const auto annotations =
       api::edit<PersistentVolumeClaim>(step->document).metadata().annotations();
-  annotations.set(kSelectedNode, node);
+  annotations.set(api::kSelectedNode, node);
   annotations.set(wellknown::local_path::kRestoreFrom, volume);
   co_return std::string();
 }

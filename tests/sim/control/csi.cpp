@@ -36,7 +36,8 @@ Task<void> advance(client::Client* client, api::ObjectPtr attachment, Disks* dis
   client::Ref ref = kAttachments.at(attachment->key());
   Value change;
   if (attachment->deleting()) {
-    if (disk.node == node && disk.staged) {
+    monitor->poll();
+    if (disk.node == node && disk.staged && !monitor->may_force_detach(attachment->uid())) {
       monitor->violation("detach: a disk was detached from " + node + " while it was mounted");
     }
     if (disk.node == node) disk = Disk();

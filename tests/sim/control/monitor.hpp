@@ -33,6 +33,9 @@ class Monitor {
 
   bool was_orphaned(const std::string& workload) const { return orphaned_.contains(workload); }
 
+  // Whether the node was not ready when this VolumeAttachment was deleted.
+  bool may_force_detach(const std::string& uid) const { return detaches_.at(uid); }
+
   // Leases, Events and the expiry of certificate requests do not count as writes.
   TimePoint last_write_time() const noexcept { return last_write_time_; }
   const std::string& last_write() const noexcept { return last_write_; }
@@ -57,6 +60,8 @@ class Monitor {
   std::map<std::string, PodHistory> pods_;   // by UID
   std::map<std::string, std::string> jobs_;  // the final condition, by UID
   std::set<std::string> orphaned_;           // workloads deleted without their dependents
+  std::map<std::string, bool> ready_;        // by node
+  std::map<std::string, bool> detaches_;     // may_force_detach()
   std::vector<std::string> violations_;
   TimePoint last_write_time_{};
   std::string last_write_;

@@ -153,6 +153,8 @@ class QueueSortPlugin : public virtual Plugin {
 
 class FilterPlugin : public virtual Plugin {
  public:
+  // The reason for which filter() would reject every node, or "". It becomes the pod's only reason.
+  virtual std::string pre_filter_rejection(const CycleState&) const { return ""; }
   virtual Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const = 0;
 };
 

@@ -71,7 +71,7 @@ struct PodInfo {
   std::string uid;
   std::string node_name;
   std::string scheduler_name;
-  std::string controller_uid;  // "" without a controller
+  std::string controller_uid;  // "" unless that kind's pods are spread by default
   std::int64_t priority = 0;
   bool can_preempt = true;     // preemptionPolicy allows preempting other pods
   std::string nominated_node;  // status.nominatedNodeName

@@ -126,7 +126,6 @@ class Snapshot {
   // Returns the merged selectors of all Services that match the pod; empty if none does.
   api::LabelSelector service_selector_of(const PodInfo& pod) const;
   const PodCountsByNode& pod_counts_of_controller(const std::string& controller_uid) const;
-  std::size_t zone_count() const noexcept { return zones_.size(); }
 
   const std::vector<NodeInfo*>& nodes() const noexcept { return nodes_; }
   NodeInfo* find(const std::string& name) const;
@@ -155,7 +154,6 @@ class Snapshot {
   std::set<std::string, std::less<>> dra_resources_;
   std::map<std::string, api::Value> namespaces_;
   std::unordered_map<std::string, std::size_t> image_nodes_;
-  std::unordered_map<std::string, std::size_t> zones_;                   // zone -> number of nodes
   std::unordered_map<std::string, PodCountsByNode> pods_by_controller_;  // by the controller's uid
   std::map<api::NamespacedName, api::LabelSelector> services_;
   std::size_t pods_with_affinity_ = 0;

@@ -5,11 +5,14 @@
 // The Node orders detaching and mounting. The controller first removes a volume from
 // status.volumesAttached, on the condition that the Node has not changed since it was seen not to
 // use the volume. The kubelet mounts only if the Node lists the volume as both in use and attached.
+// The exceptions are a node that is out of service, and one that is not ready after
+// kMaxUnmountWait.
 #include "live_read.hpp"
 #include "objects.hpp"
 #include "pod_index.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "storage/attachment_plan.hpp"
 #include "storage/ephemeral_volume.hpp"
 #include "storage/volume_plan.hpp"
@@ -19,80 +22,173 @@ namespace {
 
 constexpr const char* kByNode = "attachment-node";
 constexpr const char* kByVolume = "attachment-volume";
-constexpr const char* kAttachPodsByClaim = "attach-claim";
-constexpr Duration kMultiAttachRetry = 2s;  // retry interval while attached to another node
+constexpr const char* kByUniqueName = "driver and handle";
+constexpr const char* kManagedAttach = "volumes.kubernetes.io/controller-managed-attach-detach";
+constexpr Duration kAttachmentCacheRecheck = 1s;
+constexpr Duration kMaxUnmountWait = 6min;
 
 using Attachments = std::vector<Ptr<VolumeAttachment>>;
 
+// A node that an administrator has declared out of service uses none.
 std::set<std::string> volumes_in_use(corev1::Node node) {
   std::set<std::string> names;
+  for (const corev1::Taint taint : node.spec().taints()) {
+    if (taint.key() == "node.kubernetes.io/out-of-service") return names;
+  }
   for (const std::string& name : node.status().volumes_in_use()) names.insert(name);
   return names;
+}
+
+// The names of pods in other namespaces are not revealed.
+std::string multi_attach_cause(corev1::Pod pod, const std::vector<PodPtr>& holders) {
+  if (holders.empty()) return "exclusively attached to one node and can't be attached to another";
+  std::vector<std::string> names, parts;
+  for (const PodPtr& holder : holders) {
+    if (holder->ns() == pod.ns()) names.push_back(holder->name());
+  }
+  if (!names.empty()) parts.push_back("pod(s) " + join(names, ", "));
+  if (const std::size_t others = holders.size() - names.size(); others > 0)
+    parts.push_back(fmt::format("{} pod(s) in different namespaces", others));
+  return "used by " + join(parts, " and ");
 }
 
 class AttachDetachController final : public LoopController {
  public:
   explicit AttachDetachController(Context context) : LoopController(context, "attachdetach") {
     index_by_node(pods_);
-    pods_.add_index(kAttachPodsByClaim, pvc_keys);
+    pods_.add_index(kPodsByPvc, pvc_keys);
     attachments_.add_index(kByNode,
                            [](VolumeAttachment a) { return std::vector{a.spec().node_name()}; });
     attachments_.add_index(kByVolume, [](VolumeAttachment a) {
       return std::vector{a.spec().source().persistent_volume_name()};
     });
+    volumes_.add_index(kByUniqueName, [](Pv volume) -> std::vector<std::string> {
+      if (const auto csi = attachable(volume)) return {csi->unique_name()};
+      return {};
+    });
     // The key is a node.
     reconciles<corev1::Node>(when::changed([](corev1::Node node) {
-      return std::pair(node.status().volumes_in_use(), node.status().volumes_attached());
+      return std::tuple(volumes_in_use(node), node.status().volumes_attached(), api::is_ready(node),
+                        node.annotations().contains(kManagedAttach));
     }));
+    on_delete(nodes_,
+              [this](corev1::Node node) { waits_[node.name()].in_use = volumes_in_use(node); });
+    on_change(attachments_, [this](const auto& previous, const auto& current) {
+      if (previous) on_attachment(*previous, *current);
+    });
     const auto node_of = [](auto object) { return NamespacedName{"", object.spec().node_name()}; };
     watches<VolumeAttachment>(node_of);
     watches<corev1::Pod>(node_of, [](corev1::Pod previous, corev1::Pod current) {
-      const bool changed = api::is_pod_terminal(previous) != api::is_pod_terminal(current) ||
+      const bool changed = needs_no_volumes(previous) != needs_no_volumes(current) ||
                            previous.spec().node_name() != current.spec().node_name();
       return changed && !pvc_keys(current.is_set() ? current : previous).empty();
     });
     const auto nodes_using = [this, node_of](const NamespacedName& claim) {
       Keys nodes;
-      for (const auto& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string()))
+      for (const auto& pod : pods_.by_index(kPodsByPvc, claim.to_string()))
         nodes.push_back(node_of(*pod));
       return nodes;
     };
-    watches<Pvc>([=](Pvc claim) { return nodes_using(claim.key()); }, when::created_or_updated);
+    watches<Pvc>([=](Pvc claim) { return nodes_using(claim.key()); });
     // The PV may reach the cache after its claim and the claim's pods.
-    watches<Pv>([=](Pv pv) { return nodes_using(claim_key(pv)); }, when::created_or_updated);
+    watches<Pv>([=](Pv pv) { return nodes_using(claim_key(pv)); });
+    on_change(volumes_, [this, node_of](const Ptr<Pv>& previous, const Ptr<Pv>& current) {
+      for (const auto& a : attachments_.by_index(kByVolume, (current ? current : previous)->name()))
+        enqueue(node_of(*a));
+    });
     // attachRequired changes when a CSIDriver is created or deleted.
     watches(drivers_, [this](auto) { return nodes_.all(); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const auto node = nodes_.get(key);
-    const Attachments present = attachments_.by_index(kByNode, key.name);
-    const std::vector<Attachable> desired = node ? desired_on(key.name) : std::vector<Attachable>();
-    const AttachmentPlan plan = plan_attachments(key.name, desired, present, volumes_in_use(*node));
-    for (const Attachable& volume : plan.attach) {
-      if (report_multi_attach(volume, key.name)) {
-        outcome.requeue_after = kMultiAttachRetry;
-        continue;
-      }
-      const auto created =
-          co_await attachments_.create(make_attachment(volume, key.name), &outcome);
-      if (!created && created.error().code != Code::already_exists) co_return created.error();
-    }
-    if (node || !plan.detach.empty()) {
-      SKIFF_CO_CHECK(co_await update_node_status(key, present, plan.detach, &outcome));
-    }
-    for (const auto& old : plan.detach) {
-      SKIFF_CO_CHECK(co_await attachments_.remove(old, &outcome));
-    }
+    const Result<void> done = co_await sync_node(std::move(key), &outcome);
+    if (!done) outcome.retry = done.error();
     co_return outcome;
   }
 
  private:
+  Task<Result<void>> sync_node(NamespacedName key, Outcome* outcome) {
+    std::erase_if(attaching_, [&](const auto& entry) { return entry.second == key.name; });
+    const auto node = nodes_.get(key);
+    const Attachments present = attachments_.by_index(kByNode, key.name);
+    AttachmentPlan plan = plan_attachments(key.name, desired_on(key.name), present,
+                                           node ? volumes_in_use(*node) : waits_[key.name].in_use);
+    const Attachments forced = overdue(key.name, plan.mounted, outcome);
+    if (node ? plan.mounted.empty() : present.empty()) waits_.erase(key.name);
+    if (!node->annotations().contains(kManagedAttach)) plan.attach.clear();
+    outcome->pending = !plan.attach.empty() || !plan.mounted.empty() ||
+                       present.size() != node->status().volumes_attached().size();
+    for (const Attachable& volume : plan.attach) {
+      if (volume.exclusive && report_multi_attach(volume, key.name)) continue;
+      if (volume.exclusive && !attaching_.emplace(volume.unique_name(), key.name).second) {
+        outcome->requeue_after = kAttachmentCacheRecheck;
+        continue;
+      }
+      const auto created = co_await attachments_.create(make_attachment(volume, key.name), outcome);
+      if (!created && created.error().code != Code::already_exists)
+        outcome->retry = created.error();
+    }
+    plan.detach.insert(plan.detach.end(), forced.begin(), forced.end());
+    SKIFF_CO_CHECK(co_await update_node_status(key, present, plan.detach, forced, outcome));
+    for (const auto& old : plan.detach) SKIFF_CO_CHECK(co_await attachments_.remove(old, outcome));
+    co_return Result<void>();
+  }
+
+  // Records since when no pod has needed the `mounted` volumes. Returns those to detach by force.
+  Attachments overdue(const std::string& node, const Attachments& mounted, Outcome* outcome) {
+    const TimePoint current = context_.env.clock->now();
+    std::map<std::string, TimePoint>& since = waits_[node].since;
+    const auto earlier = std::exchange(since, {});
+    Attachments out;
+    for (const auto& a : mounted) {
+      since[a->uid()] = earlier.contains(a->uid()) ? earlier.at(a->uid()) : current;
+      if (api::is_ready(*nodes_.get("", node))) continue;
+      const Duration left = since[a->uid()] + kMaxUnmountWait - current;
+      if (left <= Duration{}) {
+        out.push_back(a);
+      } else {
+        outcome->requeue_after = std::min(outcome->requeue_after.value_or(left), left);
+      }
+    }
+    return out;
+  }
+
+  // The pods that need the volume. Several PersistentVolumes can name it.
+  std::vector<PodPtr> users_of(const Attachable& volume) const {
+    std::vector<PodPtr> out;
+    for (const Ptr<Pv>& pv : volumes_.by_index(kByUniqueName, volume.unique_name())) {
+      for (const PodPtr& pod : pods_.by_index(kPodsByPvc, claim_key(*pv).to_string())) {
+        if (!needs_no_volumes(*pod)) out.push_back(pod);
+      }
+    }
+    return out;
+  }
+
+  void on_attachment(VolumeAttachment previous, VolumeAttachment current) {
+    const auto volume =
+        attachable(*volumes_.get("", previous.spec().source().persistent_volume_name()));
+    if (!volume) return;
+    const auto error = current.status().attach_error();
+    for (const PodPtr& pod : users_of(*volume)) {
+      const std::string& node = pod->spec().node_name();
+      if (!current.is_set() && volume->exclusive) enqueue(NamespacedName{"", node});
+      if (node != previous.spec().node_name()) continue;
+      if (current.status().attached() && !previous.status().attached()) {
+        event(*pod, "Normal", "SuccessfulAttachVolume",
+              fmt::format("AttachVolume.Attach succeeded for volume \"{}\" ", volume->volume));
+      } else if (error.is_set() && error != previous.status().attach_error()) {
+        event(*pod, "Warning", "FailedAttachVolume",
+              fmt::format("AttachVolume.Attach failed for volume \"{}\" : {}", volume->volume,
+                          error.message()));
+      }
+    }
+  }
+
   std::vector<Attachable> desired_on(const std::string& node) const {
     std::vector<Attachable> out;
     for (const auto& pod : pods_.by_index(kPodsByNode, node)) {
-      if (api::is_pod_terminal(*pod)) continue;
+      if (needs_no_volumes(*pod)) continue;
       for (const std::string& claim_name : api::pvc_names(*pod)) {
         const Ptr<Pvc> claim = claims_.get(pod->ns(), claim_name);
         if (!claim || !mounts_pvc(*pod, *claim)) continue;
@@ -112,28 +208,35 @@ class AttachDetachController final : public LoopController {
 
   // Returns true, and warns the pods, if a single-node volume is still attached to another node.
   bool report_multi_attach(const Attachable& volume, const std::string& node) const {
-    if (!volume.exclusive) return false;
-    const auto is_here = [&](const auto& a) { return a->spec().node_name() == node; };
-    if (std::ranges::all_of(attachments_.by_index(kByVolume, volume.volume), is_here)) return false;
-    const NamespacedName claim = claim_key(*volumes_.get("", volume.volume));
-    for (const auto& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string())) {
-      if (pod->spec().node_name() != node) continue;
+    std::set<std::string> elsewhere;
+    for (const Ptr<Pv>& pv : volumes_.by_index(kByUniqueName, volume.unique_name())) {
+      for (const auto& a : attachments_.by_index(kByVolume, pv->name()))
+        elsewhere.insert(a->spec().node_name());
+    }
+    elsewhere.erase(node);
+    if (elsewhere.empty()) return false;
+    std::vector<PodPtr> waiting, holders;
+    for (const PodPtr& pod : users_of(volume)) {
+      if (pod->spec().node_name() == node) waiting.push_back(pod);
+      if (elsewhere.contains(pod->spec().node_name())) holders.push_back(pod);
+    }
+    for (const PodPtr& pod : waiting) {
       event(*pod, "Warning", "FailedAttachVolume",
-            "Multi-Attach error for volume \"" + volume.volume +
-                "\" Volume is already exclusively attached to one node and can't be attached to "
-                "another");
+            fmt::format("Multi-Attach error for volume \"{}\" Volume is already {}", volume.volume,
+                        multi_attach_cause(*pod, holders)));
     }
     return true;
   }
 
   // Sets Node.status.volumesAttached. If this succeeds, the node cannot mount any of `detach`.
   Task<Result<void>> update_node_status(NamespacedName key, Attachments present, Attachments detach,
-                                        Outcome* outcome) {
+                                        Attachments forced, Outcome* outcome) {
     Ptr<corev1::Node> node = nodes_.get(key);
     if (!detach.empty()) {
       // The caches may not show yet that a new pod on this node uses the volume.
       SKIFF_CO_TRY(node, co_await get_live(nodes_, key));
-      if (plan_attachments(key.name, {}, detach, volumes_in_use(*node)).detach != detach) {
+      const AttachmentPlan live = plan_attachments(key.name, {}, detach, volumes_in_use(*node));
+      if (!live.mounted.empty() && (live.mounted != forced || api::is_ready(*node))) {
         co_return Error{Code::conflict, "the node has started to use the volume again"};
       }
     }
@@ -157,6 +260,13 @@ class AttachDetachController final : public LoopController {
     co_return Result<void>();
   }
 
+  struct UnmountWait {
+    std::map<std::string, TimePoint> since;  // by the attachment's UID
+    std::set<std::string> in_use;            // of a deleted Node, whose machine may still run
+  };
+  std::map<std::string, UnmountWait> waits_;  // by node
+  // The nodes of exclusive volumes whose new attachment the cache may lack, by unique name.
+  std::map<std::string, std::string> attaching_;
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   CachedResource<Pvc> claims_ = resource<Pvc>();
   CachedResource<Pv> volumes_ = resource<Pv>();

@@ -65,9 +65,8 @@ AttachmentPlan plan_attachments(const std::string& node, std::span<const Attacha
     mounted.insert(attachment_name(volume, node));
   }
   for (const auto& a : present) {
-    const bool keep = names.contains(a->name()) || mounted.contains(a->name()) || a->deleting() ||
-                      !is_managed_name(a->name());
-    if (!keep) out.detach.push_back(a);
+    if (names.contains(a->name()) || a->deleting() || !is_managed_name(a->name())) continue;
+    (mounted.contains(a->name()) ? out.mounted : out.detach).push_back(a);
   }
   return out;
 }

@@ -35,9 +35,10 @@ Document<VolumeAttachment> make_attachment(const Attachable& volume, const std::
 struct AttachmentPlan {
   std::vector<Attachable> attach;
   std::vector<Ptr<VolumeAttachment>> detach;
+  std::vector<Ptr<VolumeAttachment>> mounted;  // no pod needs them, but they are in use
 };
 // `desired`: volumes of the node's pods. `present`: its VolumeAttachments. `in_use`: volumes that
-// it reports as mounted, which must not be detached.
+// it reports as mounted.
 AttachmentPlan plan_attachments(const std::string& node, std::span<const Attachable> desired,
                                 std::span<const Ptr<VolumeAttachment>> present,
                                 const std::set<std::string>& in_use);

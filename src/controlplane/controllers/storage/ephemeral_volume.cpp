@@ -21,30 +21,34 @@ Document<Pvc> ephemeral_claim(corev1::Pod pod, corev1::Volume volume) {
 class EphemeralVolumeController final : public LoopController {
  public:
   explicit EphemeralVolumeController(Context context)
-      : LoopController(context, "ephemeral-volume") {}
+      : LoopController(context, "ephemeral-volume") {
+    pods_.add_index(kPodsByPvc, pvc_keys);
+    const auto users = [this](Pvc pvc) {
+      return pods_.by_index(kPodsByPvc, pvc.key().to_string());
+    };
+    watches<Pvc>(users, when::deleted);
+  }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const auto pod = pods_.get(key);
-    if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) co_return outcome;
+    if (!pod || pod->deleting()) co_return outcome;
     for (const corev1::Volume volume : pod->spec().volumes()) {
       if (!volume.ephemeral().has_volume_claim_template()) continue;
       const std::string name = api::pvc_name(*pod, volume);
       if (const auto present = claims_.get(key.ns, name)) {
         if (controlled_by(*present, pod->uid())) continue;
-        const std::string reason = "PVC " + present->key().to_string() +
-                                   " was not created for pod " + key.to_string() +
-                                   " (pod is not owner)";
-        event(*pod, "Warning", "FailedBinding", "ephemeral volume: " + reason);
-        outcome.retry = Error{Code::conflict, reason};
-        continue;
+        outcome.retry = Error{Code::conflict,
+                              fmt::format("PVC {} was not created for pod {} (pod is not owner)",
+                                          present->key().to_string(), key.to_string())};
+      } else {
+        const auto created = co_await claims_.create(ephemeral_claim(*pod, volume), &outcome);
+        if (created || namespace_terminating(created.error())) continue;
+        outcome.retry = annotate(created.error(), "create PVC " + name);
       }
-      const auto created = co_await claims_.create(ephemeral_claim(*pod, volume), &outcome);
-      if (!created && !namespace_terminating(created.error())) {
-        event(*pod, "Warning", "FailedBinding",
-              "ephemeral volume: create PVC " + name + ": " + created.error().message);
-        outcome.retry = created.error();
-      }
+      event(*pod, "Warning", "FailedBinding",
+            fmt::format("ephemeral volume {}: {}", volume.name(), outcome.retry->message));
+      break;
     }
     co_return outcome;
   }
@@ -56,10 +60,22 @@ class EphemeralVolumeController final : public LoopController {
   }
 
   CachedResource<corev1::Pod> pods_ = reconciles<corev1::Pod>(when::becomes(has_ephemeral_volume));
-  CachedResource<Pvc> claims_ = owns<Pvc>(pods_, when::deleted);  // to recreate them
+  CachedResource<Pvc> claims_ = resource<Pvc>();
 };
 
 }  // namespace
+
+bool needs_no_volumes(corev1::Pod pod) {
+  if (api::is_pod_terminal(pod)) return true;
+  const auto stopped = [](auto statuses) {
+    return std::ranges::all_of(statuses, [](corev1::ContainerStatus container) {
+      return container.state().has_terminated() || container.state().has_waiting();
+    });
+  };
+  const auto status = pod.status();
+  return pod.deleting() && stopped(status.init_container_statuses()) &&
+         stopped(status.container_statuses()) && stopped(status.ephemeral_container_statuses());
+}
 
 std::vector<std::string> pvc_keys(corev1::Pod pod) {
   std::vector<std::string> keys = api::pvc_names(pod);

@@ -10,6 +10,8 @@
 namespace skiff::controllers {
 namespace {
 
+constexpr const char* kWaitingByNode = "local-path: unbound claims by selected node";
+
 bool is_local_path(Pv volume) { return volume.annotations()[kProvisionedBy] == kLocalPath; }
 
 // Gives the status of the volume's claim the condition DataMissing, or removes it.
@@ -35,6 +37,13 @@ class LocalPathProvisioner final : public LoopController {
       return all_where(volumes_, [&](Pv pv) { return pv.labels()[kLocalNode] == node.name(); });
     };
     watches<corev1::Node>(volumes_on, when::deleted);
+    claims_.add_index(kWaitingByNode, [](Pvc claim) -> std::vector<std::string> {
+      if (!claim.spec().volume_name().empty()) return {};
+      return {claim.annotations()[kSelectedNode]};
+    });
+    watches<corev1::Node>(
+        [this](auto node) { return claims_.by_index(kWaitingByNode, node.name()); },
+        when::changed([](auto node) { return node.annotations()[kLocalDirectory]; }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -55,6 +64,13 @@ class LocalPathProvisioner final : public LoopController {
     const auto storage_class = classes_.get("", api::storage_class_of(*claim));
     if (!storage_class) co_return Error{Code::not_found, "the PVC's StorageClass no longer exists"};
     const auto node = nodes_.get("", claim->annotations()[kSelectedNode]);
+    if (!node && claim->annotations().contains(kSelectedNode)) {
+      Document next(*claim);  // this makes the scheduler choose another node
+      next.edit().metadata().annotations().erase(kSelectedNode);
+      SKIFF_CO_CHECK(co_await claims_.update(std::move(next), &outcome));
+      co_return outcome;
+    }
+    outcome.pending = true;
     Result<Document<Pv>> volume =
         Error{Code::invalid,
               "local-path volumes are created on the first pod's node; the "
@@ -118,6 +134,7 @@ class LocalPathProvisioner final : public LoopController {
   Task<Result<Outcome>> remove_finalizer(Ptr<Pv> volume) {
     Outcome outcome;
     const std::string& node = volume->labels()[kLocalNode];
+    outcome.pending = volume->has_finalizer(kLocalFinalizer);
     if (node.empty() || nodes_.get("", node)) co_return outcome;
     SKIFF_CO_CHECK(co_await volumes_.remove_finalizer(volume, kLocalFinalizer, &outcome));
     co_return outcome;

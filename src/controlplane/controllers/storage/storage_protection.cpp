@@ -1,7 +1,8 @@
 // Storage object in use protection: a PVC used by a pod, a bound PV, and a VolumeAttributesClass
 // used by either are not removed while in use. The API adds a finalizer on creation, and these
-// controllers remove it.
+// controllers remove it, or put it back if it is removed earlier.
 #include "objects.hpp"
+#include "skiff/api/client/reflector.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -11,7 +12,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kPodsByClaim = "claim";
+constexpr Duration kPodCacheRecheck = 5s;
 constexpr const char* kByAttributesClass = "attributes class";
 
 // The kubelet has stopped the pod, or it was deleted by force: only finalizers keep it.
@@ -34,25 +35,31 @@ class ProtectionController : public LoopController {
  public:
   ProtectionController(Context context, const char* name, const char* finalizer)
       : LoopController(context, name), finalizer_(finalizer) {
-    reconciles<T>(when::matches([this](T object) { return is_deletion_candidate(object); }));
+    reconciles<T>(when::matches([this](T object) { return needs_change(object); }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const Ptr<T> object = objects_.get(key);
-    if (!is_deletion_candidate(*object) || in_use(*object)) co_return outcome;
-    SKIFF_CO_CHECK(co_await objects_.remove_finalizer(object, finalizer_, &outcome));
+    if (!needs_change(*object)) co_return outcome;
+    if (!object->deleting()) {
+      SKIFF_CO_CHECK(co_await objects_.add_finalizer(object, finalizer_, &outcome));
+    } else if (in_use(*object)) {
+      outcome.pending = true;
+    } else {
+      SKIFF_CO_CHECK(co_await objects_.remove_finalizer(object, finalizer_, &outcome));
+    }
     co_return outcome;
   }
 
  protected:
   const CachedResource<T>& objects() const { return objects_; }
+  bool needs_change(T object) const {
+    return object.is_set() && object.deleting() == object.has_finalizer(finalizer_);
+  }
 
  private:
   virtual bool in_use(T object) const = 0;
-  bool is_deletion_candidate(T object) const {
-    return object.deleting() && object.has_finalizer(finalizer_);
-  }
 
   const char* finalizer_;
   CachedResource<T> objects_ = resource<T>();
@@ -63,23 +70,29 @@ class PvcProtection final : public ProtectionController<Pvc> {
   explicit PvcProtection(Context context)
       : ProtectionController(context, "persistentvolumeclaim-protection",
                              "kubernetes.io/pvc-protection") {
-    pods_.add_index(kPodsByClaim, pvc_keys);
+    pods_.add_index(kPodsByPvc, pvc_keys);
     const auto claims = [](corev1::Pod pod) { return keys_of(pod.ns(), api::pvc_names(pod)); };
     watches<corev1::Pod>(claims, [](auto, auto pod) { return !pod.is_set() || is_shut_down(pod); });
     if (!reports_use_) return;
     reconciles<Pvc>();
-    watches<corev1::Pod>(claims, when::changed([](auto pod) { return api::is_pod_terminal(pod); }));
+    watches<corev1::Pod>(claims, when::changed(needs_no_volumes));
   }
 
   // KEP-5541: the condition Unused says since when no pod has referred to a bound PVC.
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     const Ptr<Pvc> claim = objects().get(key);
-    if (!reports_use_ || claim->deleting() || !is_bound(*claim)) {
+    if (claim->deleting() && needs_change(*claim) && !in_use(*claim)) {
+      SKIFF_CO_TRY(const bool listed, co_await is_used_by_uncached_pod(claim));
+      Outcome later;
+      later.requeue_after = kPodCacheRecheck;
+      if (listed) co_return later;
+    }
+    if (!reports_use_ || claim->deleting() || needs_change(*claim) || !is_bound(*claim)) {
       co_return co_await ProtectionController::reconcile(key);
     }
     const bool used = std::ranges::any_of(
-        pods_.by_index(kPodsByClaim, key.to_string()),
-        [&](const auto& pod) { return !api::is_pod_terminal(*pod) && mounts_pvc(*pod, *claim); });
+        pods_.by_index(kPodsByPvc, key.to_string()),
+        [&](const auto& pod) { return !needs_no_volumes(*pod) && mounts_pvc(*pod, *claim); });
     Document status(claim->status());
     set_condition(status.edit(),
                   {"Unused", used ? "False" : "True", used ? "PodUsingPVC" : "NoPodsUsingPVC",
@@ -93,10 +106,29 @@ class PvcProtection final : public ProtectionController<Pvc> {
  private:
   static bool is_bound(Pvc claim) { return claim.status().phase() == "Bound"; }
   bool in_use(Pvc claim) const override {
-    return std::ranges::any_of(pods_.by_index(kPodsByClaim, claim.key().to_string()),
+    return std::ranges::any_of(pods_.by_index(kPodsByPvc, claim.key().to_string()),
                                [&](const auto& pod) { return uses(*pod, claim); });
   }
 
+  Task<Result<bool>> is_used_by_uncached_pod(Ptr<Pvc> claim) {
+    // One list serves all claims that were deleted before it.
+    if (last_list_.ns == claim->ns() &&
+        last_list_.revision >= client::revision_of(*claim.object()) &&
+        pods_.untyped().reached(last_list_.newest_pod)) {
+      co_return false;
+    }
+    SKIFF_CO_TRY(const auto list, co_await pods_.uncached().list(claim->ns()));
+    last_list_ = {claim->ns(), client::parse_revision(list.resource_version), 0};
+    for (const PodPtr& pod : list.items)
+      last_list_.newest_pod = std::max(last_list_.newest_pod, client::revision_of(*pod.object()));
+    co_return std::ranges::any_of(list.items,
+                                  [&](const PodPtr& pod) { return uses(*pod, *claim); });
+  }
+
+  struct {
+    std::string ns;
+    std::int64_t revision, newest_pod;
+  } last_list_{};
   const bool reports_use_ = api::feature_enabled("PersistentVolumeClaimUnusedSinceTime");
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
 };

@@ -2,8 +2,10 @@
 // dynamic provisioning, and updates volumes whose PVC was deleted.
 #include "live_read.hpp"
 #include "pod_tally.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/default_class.hpp"
-#include "skiff/api/volume_match.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "storage/ephemeral_volume.hpp"
 #include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
@@ -14,26 +16,34 @@ using api::storagev1::StorageClass;
 constexpr const char* kByClass = "class";
 constexpr const char* kByClaim = "claim";
 constexpr const char* kByRequestedVolume = "requested volume";
-constexpr const char* kNoProvisioner = "kubernetes.io/no-provisioner";
-// Only for claims that wait. A bound one depends on nothing but its volume, which is watched.
-constexpr Duration kClaimResync = 15s;
+// Most pods are scheduled sooner, and their claims need no Event about them.
+constexpr Duration kWaitingPodDelay = 15s;
 constexpr Duration kClaimCacheRecheck = 5s;
 
 std::vector<std::string> claim_of(Pv volume) { return {claim_key(volume).to_string()}; }
 
-// Whether a PVC may have the unclaimed volume that it names. Its selector does not apply.
-bool may_bind_by_name(Pv volume, Pvc claim) {
-  if (claim.annotations().contains(kBindCompleted)) return true;
-  return !volume.deleting() && api::storage_class_of(volume) == api::storage_class_of(claim) &&
-         api::volume_satisfies_claim(volume, claim);
+// Why a PVC may not have the unclaimed volume that it names, or "". Its selector does not apply.
+std::string named_volume_mismatch(Pv volume, Pvc claim) {
+  if (claim.annotations().contains(kBindCompleted)) return "";
+  if (volume.deleting())
+    return fmt::format("the volume is marked for deletion \"{}\"", volume.name());
+  return std::string(api::volume_mismatch(volume, claim));
+}
+
+bool starts_expansion(Pvc previous, Pvc current) {
+  const auto request = [](Pvc pvc) { return api::storage_size(pvc.spec().resources().requests()); };
+  return current.status().phase() == "Bound" && request(current) > request(previous) &&
+         request(current) > api::storage_size(current.status().capacity());
 }
 
 // Why the reclaim policy of a released volume cannot be carried out, or "".
 std::string reclaim_failure(Pv volume) {
   using Policy = corev1::PersistentVolumeReclaimPolicy;
   const Policy policy = volume.spec().persistent_volume_reclaim_policy();
+  if (!volume.annotations()["pv.kubernetes.io/migrated-to"].empty()) return "";
   if (policy == Policy::kRecycle) return "the reclaim policy Recycle is not supported";
-  const bool has_deleter = volume.spec().has_csi() || volume.annotations().contains(kProvisionedBy);
+  const std::string& by = volume.annotations()[kProvisionedBy];
+  const bool has_deleter = by.empty() ? volume.spec().has_csi() : !by.starts_with("kubernetes.io/");
   return policy == Policy::kDelete && !has_deleter ? "the volume has no provisioner to delete it"
                                                    : "";
 }
@@ -65,13 +75,27 @@ class PvcBinder final : public LoopController {
       if (claim.spec().volume_name().empty()) return {};
       return {claim.spec().volume_name()};
     });
-    // A changed volume requeues the claims that name it or could use it.
+    pods_.add_index(kPodsByPvc, pvc_keys);
     on_change(volumes_, [this](const auto& previous, const auto& current) {
-      const Pv volume = current ? *current : *previous;
-      chosen_.erase(volume.name());
-      enqueue(claims_.by_index(kByRequestedVolume, volume.name()));
-      if (volume.spec().has_claim_ref()) return enqueue(claim_key(volume));
-      if (current) enqueue(claims_.by_index(kByClass, api::storage_class_of(volume)));
+      chosen_.erase(previous->name());
+      enqueue_claims_for(current ? *current : *previous);
+    });
+    on_change(claims_, [this](const Ptr<Pvc>& previous, const Ptr<Pvc>& current) {
+      const Ptr<Pv> volume = volumes_.get("", previous->spec().volume_name());
+      if (!current && volume) enqueue_claims_for(*volume);
+      if (starts_expansion(*previous, *current) &&
+          current->annotations()[kProvisioner] != kLocalPath) {
+        event(*current, "Normal", "ExternalExpanding",
+              "waiting for an external controller to expand this PVC");
+      }
+    });
+    on_change(pods_, [this](const PodPtr& previous, const PodPtr& pod) {
+      if (previous || !pod->spec().node_name().empty()) return;
+      for (const std::string& name : api::pvc_names(*pod)) {
+        const Ptr<Pvc> claim = claims_.get(pod->ns(), name);
+        if (claim->spec().volume_name().empty() && is_delayed(*claim))
+          enqueue(claim, kWaitingPodDelay);
+      }
     });
     watches<StorageClass>([this](auto c) { return claims_.by_index(kByClass, c.name()); });
     watches<StorageClass>([this](auto) { return claims_.by_index(kByClass, ""); });  // a default
@@ -80,17 +104,29 @@ class PvcBinder final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  // Those that name the volume or could use it.
+  void enqueue_claims_for(Pv volume) {
+    enqueue(claims_.by_index(kByRequestedVolume, volume.name()));
+    if (volume.spec().has_claim_ref()) return enqueue(claim_key(volume));
+    enqueue(claims_.by_index(kByClass, api::storage_class_of(volume)));
+  }
+  // The scheduler chooses the volume of such a claim.
+  bool is_delayed(Pvc claim) const {
+    return classes_.get("", api::storage_class_of(claim))->volume_binding_mode() ==
+           api::storagev1::VolumeBindingMode::kWaitForFirstConsumer;
+  }
+  void report_waiting(Pvc claim) const;
   bool is_in_use(Pv volume) const;
   Task<Result<void>> sync_named_volume(Ptr<Pvc> claim, Outcome* outcome);
   Task<Result<void>> sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcome);
-  Task<Result<void>> reschedule(Ptr<Pvc> claim, Outcome* outcome);
+  Task<Result<void>> request_provisioning(Ptr<Pvc> claim, Outcome* outcome);
   Task<Result<void>> bind(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome);
   Task<Result<void>> mark_lost(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome);
 
   CachedResource<Pvc> claims_ = reconciles<Pvc>();
   CachedResource<Pv> volumes_ = resource<Pv>();
   CachedResource<StorageClass> classes_ = resource<StorageClass>();
-  CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
+  CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   ScanCounter scan_counter_{context_.env, "persistentvolume-binder"};
   // The volumes that are being bound, until the cache shows that. Otherwise concurrent reconciles
   // would all choose the same one.
@@ -100,15 +136,14 @@ class PvcBinder final : public LoopController {
 Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   Outcome outcome;
   const Ptr<Pvc> claim = claims_.get(key);
-  if (!claim || claim->deleting()) co_return outcome;
+  if (!claim) co_return outcome;
   Result<void> done;
   if (claim->spec().volume_name().empty() && !claim->annotations().contains(kBindCompleted)) {
     done = co_await sync_unbound_claim(claim, &outcome);
   } else {
     done = co_await sync_named_volume(claim, &outcome);
   }
-  if (claim->status().phase() != "Bound" && outcome.empty()) outcome.requeue_after = kClaimResync;
-  if (!done && outcome.empty()) co_return done.error();
+  outcome.pending = claim->status().phase() != "Bound";
   if (!done) outcome.retry = done.error();
   co_return outcome;
 }
@@ -125,11 +160,10 @@ Task<Result<void>> PvcBinder::sync_named_volume(Ptr<Pvc> claim, Outcome* outcome
   const bool is_bound = claim->status().phase() == "Bound";
   const bool unclaimed =
       volume && !volume->spec().has_claim_ref() && (is_bound || !is_in_use(*volume));
-  if (unclaimed && !may_bind_by_name(*volume, *claim)) {
+  const std::string mismatch = unclaimed ? named_volume_mismatch(*volume, *claim) : "";
+  if (!mismatch.empty()) {
     event(*claim, "Warning", "VolumeMismatch",
-          "failed to bind volume " + name +
-              ": it is being deleted, is too small, or differs in storageClassName, "
-              "volumeAttributesClassName, volumeMode or accessModes");
+          fmt::format("Cannot bind to requested volume \"{}\": {}", name, mismatch));
   } else if (unclaimed || (volume && prebound_to(*volume, *claim))) {
     if (is_bound && volume->spec().claim_ref().uid().empty()) {
       // Binding it to a claim that only the cache still has would release it.
@@ -141,32 +175,26 @@ Task<Result<void>> PvcBinder::sync_named_volume(Ptr<Pvc> claim, Outcome* outcome
   } else if (claim->annotations().contains(kBindCompleted)) {
     co_return co_await mark_lost(claim, volume, outcome);
   } else if (volume) {
-    event(*claim, "Warning", "FailedBinding", "volume " + name + " is bound to another claim");
+    event(*claim, "Warning", "FailedBinding",
+          fmt::format("volume \"{}\" already bound to a different claim.", name));
   }
   co_return Result<void>();
 }
 
 Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcome) {
   const std::string class_name = api::storage_class_of(*claim);
-  const auto storage_class = classes_.get("", class_name);
-  const std::string& selected = claim->annotations()[kSelectedNode];
-  const auto node = nodes_.get("", selected);
-  if (!selected.empty() && !node) co_return co_await reschedule(claim, outcome);
   std::vector<Ptr<Pv>> candidates = volumes_.by_index(kByClaim, claim->key().to_string());
   std::vector<Ptr<Pv>> contended;
-  const bool delayed = storage_class->volume_binding_mode() ==
-                       api::storagev1::VolumeBindingMode::kWaitForFirstConsumer;
-  const bool waits = delayed && !node;
-  if (!waits) {
+  if (!is_delayed(*claim)) {
     for (Ptr<Pv>& v : volumes_.by_index(kByClass, class_name)) {
       if (is_in_use(*v)) continue;
       (chosen_.contains(v->name()) ? contended : candidates).push_back(std::move(v));
     }
   }
   scan_counter_.examine(candidates.size());
-  Ptr<Pv> volume = best_volume(*claim, candidates, *node);
+  Ptr<Pv> volume = best_volume(*claim, candidates);
   // The other binding may fail. If it succeeds, this one is retried after a conflict.
-  if (!volume) volume = best_volume(*claim, contended, *node);
+  if (!volume) volume = best_volume(*claim, contended);
   if (volume) co_return co_await bind(claim, volume, outcome);
   if (api::takes_default_class(*claim)) {
     const std::string name =
@@ -178,22 +206,41 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
       co_return Result<void>();
     }
   }
-  if (waits) {
-    event(*claim, "Normal", "WaitForFirstConsumer",
-          "waiting for first consumer to be created before binding");
-    co_return Result<void>();
-  }
-  if (!class_name.empty() && !storage_class) {
-    event(*claim, "Warning", "ProvisioningFailed",
-          "storageclass.storage.k8s.io \"" + class_name + "\" not found");
-    co_return Result<void>();
-  }
-  const std::string& provisioner = storage_class->provisioner();
-  if (provisioner.empty() || provisioner == kNoProvisioner) {
-    // The scheduler does not reserve volumes, so another PVC may have taken the one that it saw.
-    if (delayed) co_return co_await reschedule(claim, outcome);
+  if (is_delayed(*claim) && !claim->annotations().contains(kSelectedNode)) {
+    report_waiting(*claim);
+  } else if (class_name.empty()) {
     event(*claim, "Normal", "FailedBinding",
           "no persistent volumes available for this claim and no storage class is set");
+  } else {
+    co_return co_await request_provisioning(claim, outcome);
+  }
+  co_return Result<void>();
+}
+
+void PvcBinder::report_waiting(Pvc claim) const {
+  constexpr std::size_t kMaxNames = 100;
+  std::vector<std::string> names;
+  for (const PodPtr& pod : pods_.by_index(kPodsByPvc, claim.key().to_string())) {
+    if (names.size() == kMaxNames) break;
+    if (pod->spec().node_name().empty() && !needs_no_volumes(*pod)) names.push_back(pod->name());
+  }
+  if (names.empty()) {
+    return event(claim, "Normal", "WaitForFirstConsumer",
+                 "waiting for first consumer to be created before binding");
+  }
+  event(claim, "Normal", "WaitForPodScheduled",
+        fmt::format("waiting for pod{} {} to be scheduled", names.size() > 1 ? "s" : "",
+                    join(names, ",")));
+}
+
+Task<Result<void>> PvcBinder::request_provisioning(Ptr<Pvc> claim, Outcome* outcome) {
+  const std::string name = api::storage_class_of(*claim);
+  const auto storage_class = classes_.get("", name);
+  const std::string& provisioner = storage_class->provisioner();
+  if (!storage_class || provisioner.starts_with("kubernetes.io/")) {
+    event(*claim, "Warning", "ProvisioningFailed",
+          storage_class ? "no volume plugin matched name: " + provisioner
+                        : fmt::format("storageclass.storage.k8s.io \"{}\" not found", name));
     co_return Result<void>();
   }
   // This annotation triggers provisioners, including the built-in one.
@@ -208,14 +255,6 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
   event(*claim, "Normal", "ExternalProvisioning",
         "Waiting for a volume to be created either by the external provisioner '" + provisioner +
             "' or manually by the system administrator.");
-  co_return Result<void>();
-}
-
-// The node that was chosen is gone or has no volume left: the scheduler chooses another.
-Task<Result<void>> PvcBinder::reschedule(Ptr<Pvc> claim, Outcome* outcome) {
-  Document next(*claim);
-  next.edit().metadata().annotations().erase(kSelectedNode);
-  SKIFF_CO_CHECK(co_await claims_.update(std::move(next), outcome));
   co_return Result<void>();
 }
 
@@ -248,10 +287,11 @@ Task<Result<void>> PvcBinder::mark_lost(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome*
   SKIFF_CO_CHECK(co_await claims_.update(std::move(next), outcome, "status"));
   if (volume) {
     event(*claim, "Warning", "ClaimMisbound",
-          "volume " + volume->name() + " is bound to another claim");
+          "Two claims are bound to the same volume, this one is bound incorrectly");
   } else {
     event(*claim, "Warning", "ClaimLost",
-          "Bound claim has lost its PersistentVolume. Data on the volume is lost!");
+          fmt::format("Bound claim has lost {} PersistentVolume. Data on the volume is lost!",
+                      claim->spec().volume_name().empty() ? "reference to" : "its"));
   }
   co_return Result<void>();
 }
@@ -305,10 +345,18 @@ class PersistentVolumeController final : public LoopController {
     const std::string released = phase == "Failed" ? phase : "Released";
     if (is_surplus(*volume)) co_return released;
     if (const Ptr<Pvc> cached = claims_.get(claim); cached->uid() == uid) {
-      const bool binds =
-          !cached->spec().volume_name().empty() || api::volume_satisfies_claim(*volume, *cached);
-      if (!binds) co_return phase;
-      co_return std::string("Bound");
+      if (!cached->spec().volume_name().empty() || api::volume_matches_claim(*volume, *cached))
+        co_return std::string("Bound");
+      if (volume->spec().volume_mode().str() != cached->spec().volume_mode().str()) {
+        const std::string message = fmt::format(
+            "Cannot bind PersistentVolume \"{}\" to PersistentVolumeClaim \"{}\": incompatible "
+            "volumeMode",
+            volume->name(), claim.name);
+        event(*volume, "Warning", "VolumeMismatch", message);
+        event(*cached, "Warning", "VolumeMismatch", message);
+      }
+      outcome->pending = true;
+      co_return phase;
     }
     if (phase == released || claim.ns.empty() || claim.name.empty()) co_return released;
     // A released volume may be deleted, so the cache is not enough: it may lack a new claim.

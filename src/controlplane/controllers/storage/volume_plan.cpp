@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "skiff/api/helpers/scheduling.hpp"
-#include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
@@ -39,59 +37,23 @@ void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::
 
 }  // namespace
 
-api::NamespacedName claim_key(Pv volume) {
-  const corev1::ObjectReference claim = volume.spec().claim_ref();
-  return {claim.namespace_(), claim.name()};
-}
-
-bool prebound_to(Pv volume, Pvc claim) {
-  const corev1::ObjectReference ref = volume.spec().claim_ref();
-  return ref.name() == claim.name() && ref.namespace_() == claim.ns() &&
-         (ref.uid().empty() || ref.uid() == claim.uid());
-}
-
 bool has_other_volume(Pvc claim, Pv volume) {
   return !claim.spec().volume_name().empty() && claim.spec().volume_name() != volume.name();
 }
 
-Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node node) {
-  const auto modes = [&](auto spec) { return node.is_set() ? 0 : spec.access_modes().size(); };
+Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes) {
+  const auto modes = [](auto spec) { return spec.access_modes().size(); };
   const auto rank = [&](Pv volume) { return std::pair(modes(volume.spec()), capacity_of(volume)); };
   const std::pair requested(modes(claim.spec()),
                             api::storage_size(claim.spec().resources().requests()));
   Ptr<Pv> best;
   for (const Ptr<Pv>& volume : volumes) {
-    if (volume->deleting()) continue;
-    if (volume->spec().has_claim_ref()) {
-      if (prebound_to(*volume, claim) && api::volume_satisfies_claim(*volume, claim)) return volume;
-      continue;
-    }
     if (!api::volume_matches_claim(*volume, claim)) continue;
-    if (node.is_set() &&
-        !api::volume_allows_node(volume->json(), node.labels().json(), node.name())) {
-      continue;
-    }
+    if (volume->spec().has_claim_ref()) return volume;
     if (rank(*volume) == requested) return volume;  // no better one satisfies the PVC
     if (!best || rank(*volume) < rank(*best)) best = volume;
   }
   return best;
-}
-
-Document<Pv> bound_volume(Pv volume, Pvc claim) {
-  Document out(volume);
-  if (!volume.spec().has_claim_ref()) {
-    out.edit().metadata().annotations().set(kBoundByController, "yes");
-  }
-  Document<corev1::ObjectReference> ref;
-  ref.edit()
-      .set_api_version(Pvc::kResource.api_version)
-      .set_kind(Pvc::kResource.kind)
-      .set_namespace(claim.ns())
-      .set_name(claim.name())
-      .set_uid(claim.uid())
-      .set_resource_version(claim.resource_version());
-  out.edit().spec().set_claim_ref(std::move(ref));
-  return out;
 }
 
 Document<Pvc> bound_claim(Pvc claim, const std::string& volume) {

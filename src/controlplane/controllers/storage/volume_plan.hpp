@@ -9,12 +9,15 @@
 #include "api_types.hpp"
 #include "objects.hpp"
 #include "skiff/api/views/storage.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 
 namespace skiff::controllers {
 
 using Pv = corev1::PersistentVolume;
 using Pvc = corev1::PersistentVolumeClaim;
+using api::bound_volume, api::claim_key, api::prebound_to;
+using api::kBindCompleted, api::kBoundByController, api::kSelectedNode;
 
 // The provisioner that is built in: a directory on the node where the first pod runs.
 inline constexpr const char* kLocalPath = "skiff.io/local-path";
@@ -24,26 +27,17 @@ inline constexpr const char* kLocalFinalizer = "skiff.io/local-path";
 // The Node annotation that names the parent directory of these volumes.
 inline constexpr const char* kLocalDirectory = "skiff.io/local-path";
 
-inline constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
 inline constexpr const char* kProvisioner = "volume.kubernetes.io/storage-provisioner";
-inline constexpr const char* kBindCompleted = "pv.kubernetes.io/bind-completed";
-inline constexpr const char* kBoundByController = "pv.kubernetes.io/bound-by-controller";
 inline constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 
-// The key of the PVC that the PV names; empty if it names none.
-api::NamespacedName claim_key(Pv volume);
-// Returns true if the PV is pre-bound to this PVC by name and, if set, UID.
-bool prebound_to(Pv volume, Pvc claim);
 // Whether the PVC names another volume than this one.
 bool has_other_volume(Pvc claim, Pv volume);
 
 // Of the PVs that satisfy the PVC, returns one that is pre-bound to it, else the smallest available
-// one, else null. Pre-bound PVs must come first in `volumes`. `node` is the pod's node. If it is
-// unset, topology is ignored, and few access modes count before a small size.
-Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node node);
+// one, else null. Pre-bound PVs must come first in `volumes`. Few access modes count before size.
+Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes);
 
-// The two halves of a binding, and the status of a PVC that has this volume.
-Document<Pv> bound_volume(Pv volume, Pvc claim);
+// The PVC with its half of the binding, and its status once it has this volume.
 Document<Pvc> bound_claim(Pvc claim, const std::string& volume);
 Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume);
 

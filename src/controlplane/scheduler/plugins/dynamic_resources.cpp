@@ -17,6 +17,11 @@ void DynamicResources::pre_filter(CycleState& cycle, const PodInfo& pod, const S
   cycle.write(slot_, std::move(state));
 }
 
+std::string DynamicResources::pre_filter_rejection(const CycleState& cycle) const {
+  const auto* state = cycle.read<State>(slot_);
+  return state != nullptr ? state->attempt->claims().unschedulable_reason : "";
+}
+
 Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
                                 const NodeInfo& node) const {
   const auto* state = cycle.read<State>(slot_);

@@ -23,6 +23,7 @@ class DynamicResources final : public PreEnqueuePlugin,
   }
   Status pre_enqueue(const PodInfo&) const override;
   void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
+  std::string pre_filter_rejection(const CycleState&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;

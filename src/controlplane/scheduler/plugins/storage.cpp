@@ -1,5 +1,7 @@
 #include "plugins/storage.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "skiff/api/editors/core.hpp"
@@ -14,9 +16,9 @@ namespace {
 using corev1::PersistentVolume;
 using corev1::PersistentVolumeClaim;
 
-constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
-constexpr const char* kBindCompleted = "pv.kubernetes.io/bind-completed";
-constexpr const char* kUnclaimedByClass = "scheduler: unclaimed volumes by class";
+constexpr const char* kByClaimOrClass = "scheduler: volumes by claim, or else by class";
+constexpr const char* kBoundByVolume = "scheduler: bound claims by volume";
+constexpr const char* kAttachmentsByNode = "scheduler: attachments by node";
 constexpr const char* kCapacityByClass = "scheduler: capacities by class";
 
 // A node must match all expressions of one of the allowedTopologies, if there are any.
@@ -36,19 +38,38 @@ bool is_ephemeral_claim(corev1::Pod pod, const std::string& name) {
   });
 }
 
+// Why the pod cannot use its PVC `name`, or "".
+std::string unusable_reason(const PodInfo& pod, const std::string& name,
+                            PersistentVolumeClaim claim) {
+  const bool ephemeral = is_ephemeral_claim(*pod.object, name);
+  const std::string what = fmt::format("persistentvolumeclaim \"{}\"", name);
+  if (!claim.is_set()) {
+    return ephemeral ? "waiting for ephemeral volume controller to create the " + what
+                     : what + " not found";
+  }
+  if (claim.status().phase() == "Lost") {
+    return fmt::format("{} bound to non-existent persistentvolume \"{}\"", what,
+                       claim.spec().volume_name());
+  }
+  if (claim.deleting()) return what + " is being deleted";
+  if (!ephemeral || api::controller_of(claim).uid() == pod.uid) return "";
+  return fmt::format("PVC {} was not created for pod {} (pod is not owner)",
+                     claim.key().to_string(), pod.key.to_string());
+}
+
+template <class T>
+client::Write reservation_write(api::Document<T> object) {
+  client::Write write;
+  write.type = client::Write::Type::update;
+  write.ref = client::ref_of<T>().at(object->key());
+  write.object = std::move(object).release();
+  return write;
+}
+
 }  // namespace
 
 bool volume_fits(PersistentVolume volume, const NodeInfo& node) {
   return api::volume_allows_node(volume.json(), node.labels, node.name);
-}
-
-client::Write selected_node_patch(PersistentVolumeClaim claim, const std::string& node) {
-  client::Write w;
-  w.type = client::Write::Type::patch;
-  w.ref = client::ref_of<PersistentVolumeClaim>().at(claim.key());
-  const auto metadata = api::edit<PersistentVolumeClaim>(w.object).metadata();
-  metadata.set_uid(claim.uid()).annotations().set(kSelectedNode, node);
-  return w;
 }
 
 Storage::Storage(client::InformerFactory& informers,
@@ -58,23 +79,39 @@ Storage::Storage(client::InformerFactory& informers,
       classes_(informers),
       csi_nodes_(informers),
       drivers_(informers),
-      capacities_(informers) {
+      capacities_(informers),
+      attachments_(informers) {
   capacities_.add_index(kCapacityByClass, [](storagev1::CSIStorageCapacity capacity) {
     return std::vector<std::string>{capacity.storage_class_name()};
   });
   capacities_.add_handler([changed](const auto&, const auto& current) {
     if (current) changed("", "");
   });
-  volumes_.add_index(kUnclaimedByClass, [](PersistentVolume volume) {
-    // Only volumes that the binder accepts, or it would reject the selected node again and again.
-    if (volume.spec().has_claim_ref() || volume.deleting()) return std::vector<std::string>();
-    return std::vector<std::string>{api::storage_class_of(volume)};
+  attachments_.add_index(kAttachmentsByNode, [](storagev1::VolumeAttachment attachment) {
+    return std::vector<std::string>{attachment.spec().node_name()};
   });
-  claims_.add_handler([changed](const auto& previous, const auto& current) {
+  attachments_.add_handler([changed](const auto&, const auto& current) {
+    if (!current) changed("", "");
+  });
+  volumes_.add_index(kByClaimOrClass, [](PersistentVolume volume) -> std::vector<std::string> {
+    if (volume.spec().has_claim_ref()) return {api::claim_key(volume).to_string()};
+    return {api::storage_class_of(volume)};
+  });
+  claims_.add_index(kBoundByVolume, [](PersistentVolumeClaim claim) -> std::vector<std::string> {
+    if (claim.status().phase() != "Bound") return {};
+    return {claim.spec().volume_name()};
+  });
+  claims_.add_handler([this, changed](const auto& previous, const auto& current) {
     const PersistentVolumeClaim claim = current ? *current : *previous;
+    unreserve(claim.uid());
     changed(claim.ns(), claim.name());
+    const Ptr<PersistentVolume> volume = volume_of(claim);
+    if (!current && volume && !volume->spec().has_claim_ref()) changed("", "");
   });
-  volumes_.add_handler([changed](const auto& previous, const auto& current) {
+  volumes_.add_handler([this, changed](const auto& previous, const auto& current) {
+    unreserve(previous->uid());
+    const corev1::ObjectReference former = previous->spec().claim_ref();
+    if (former.is_set()) changed(former.namespace_(), former.name());
     if (!current) return;
     const corev1::ObjectReference claim = current->spec().claim_ref();
     // A PV can reach the cache after the PVC that is bound to it.
@@ -94,72 +131,100 @@ Ptr<PersistentVolume> Storage::volume_of(PersistentVolumeClaim claim) const {
   return name.empty() ? nullptr : volumes_.get("", name);
 }
 
-PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
-  PodVolumeClaims out;
-  for (const std::string& name : pod.pvc_names) {
-    const Ptr<PersistentVolumeClaim> claim = claims_.get(pod.key.ns, name);
-    const corev1::PersistentVolumeClaimSpec spec = claim->spec();
-    if (!claim) {
-      out.unschedulable_reason = "persistentvolumeclaim \"" + name + "\" not found";
-    } else if (claim->deleting()) {
-      out.unschedulable_reason = "persistentvolumeclaim \"" + name + "\" is being deleted";
-    } else if (claim->status().phase() == "Lost") {
-      out.unschedulable_reason = "persistentvolumeclaim \"" + name +
-                                 "\" bound to non-existent persistentvolume \"" +
-                                 spec.volume_name() + "\"";
-    } else if (is_ephemeral_claim(*pod.object, name) &&
-               api::controller_of(*claim).uid() != pod.uid) {
-      out.unschedulable_reason = "the pod does not own its ephemeral PVC \"" + name + "\"";
-    }
-    if (!out.unschedulable_reason.empty()) return out;
-    const Ptr<PersistentVolume> volume = volume_of(*claim);
-    if (volume && claim->status().phase() == "Bound") {
-      out.bound_volumes.push_back(volume);
-      continue;
-    }
-    const auto storage_class = classes_.get("", api::storage_class_of(*claim));
-    const std::string& node = claim->annotations()[kSelectedNode];
-    // The PVC's phase is written after its volume name. The pod keeps its node in between.
-    const bool binding = !node.empty() && claim->annotations().contains(kBindCompleted);
-    if (storage_class->volume_binding_mode() !=
-            storagev1::VolumeBindingMode::kWaitForFirstConsumer ||
-        (!spec.volume_name().empty() && !binding)) {
-      out.unschedulable_reason = "pod has unbound immediate PersistentVolumeClaims";
-      return out;
-    }
-    if (node.empty()) {
-      // Several volumes of a pod may name one PVC.
-      if (std::ranges::count(out.unbound_claims, claim) == 0) out.unbound_claims.push_back(claim);
-    } else {
-      out.selected_nodes.push_back(node);
+UnboundClaim Storage::describe_unbound(const Ptr<PersistentVolumeClaim>& claim) const {
+  if (assumed_.contains(claim->uid())) return {claim, nullptr, assumed_.at(claim->uid()), {}};
+  UnboundClaim out{claim, nullptr, claim->annotations()[api::kSelectedNode], {}};
+  if (!out.selected_node.empty()) return out;
+  for (const std::string& key : {claim->key().to_string(), api::storage_class_of(*claim)}) {
+    for (const Ptr<PersistentVolume>& volume : volumes_.by_index(kByClaimOrClass, key)) {
+      const auto assumed = assumed_.find(volume->uid());
+      if (assumed != assumed_.end() && assumed->second != claim->uid()) continue;
+      if (!api::volume_matches_claim(*volume, *claim)) continue;
+      if (assumed != assumed_.end() || volume->spec().has_claim_ref())
+        return {claim, volume, "", {}};
+      // A volume whose claimRef was removed returns to the claim that has its data.
+      if (claims_.count_by_index(kBoundByVolume, volume->name()) == 0)
+        out.candidates.push_back(volume);
     }
   }
-  std::ranges::sort(out.unbound_claims, {}, [](const Ptr<PersistentVolumeClaim>& claim) {
-    return api::storage_size(claim->spec().resources().requests());
+  std::ranges::sort(out.candidates, {}, [](const Ptr<PersistentVolume>& volume) {
+    return api::storage_size(volume->spec().capacity());
   });
   return out;
 }
 
-std::string_view Storage::conflict_reason(PersistentVolumeClaim claim, const NodeInfo& node,
-                                          std::set<std::string>& taken) const {
-  const std::string name = api::storage_class_of(claim);
-  const auto size = [](PersistentVolume v) { return api::storage_size(v.spec().capacity()); };
-  Ptr<PersistentVolume> smallest;
-  for (const Ptr<PersistentVolume>& volume : volumes_.by_index(kUnclaimedByClass, name)) {
-    if (taken.contains(volume->name()) || (smallest && size(*volume) >= size(*smallest))) continue;
-    if (api::volume_matches_claim(*volume, claim) && volume_fits(*volume, node)) smallest = volume;
+PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
+  PodVolumeClaims out;
+  for (const std::string& name : pod.pvc_names) {
+    const Ptr<PersistentVolumeClaim> claim = claims_.get(pod.key.ns, name);
+    if (std::string reason = unusable_reason(pod, name, *claim); !reason.empty()) {
+      out.unschedulable_reason = std::move(reason);
+      return out;
+    }
+    const std::string& volume_name = claim->spec().volume_name();
+    const bool bound = claim->status().phase() == "Bound";
+    if (!bound) out.all_bound = false;
+    const auto storage_class = classes_.get("", api::storage_class_of(*claim));
+    const bool delayed =
+        storage_class->volume_binding_mode() == storagev1::VolumeBindingMode::kWaitForFirstConsumer;
+    if (bound || claim->annotations().contains(api::kBindCompleted)) {
+      out.bound_volumes.push_back(volume_of(*claim));
+      if (!out.bound_volumes.back())
+        out.unschedulable_reason = fmt::format("persistentvolume \"{}\" not found", volume_name);
+    } else if (!delayed || !volume_name.empty()) {
+      out.unschedulable_reason = "pod has unbound immediate PersistentVolumeClaims";
+    } else if (std::ranges::count(out.unbound_claims, claim, &UnboundClaim::claim) == 0) {
+      out.unbound_claims.push_back(describe_unbound(claim));  // several volumes may name one PVC
+    }
   }
-  if (smallest) {
-    taken.insert(smallest->name());
-    return "";
+  std::ranges::sort(out.unbound_claims, {}, [](const UnboundClaim& unbound) {
+    return api::storage_size(unbound.claim->spec().resources().requests());
+  });
+  return out;
+}
+
+Result<std::vector<Ptr<PersistentVolume>>> Storage::find_volumes(const PodVolumeClaims& claims,
+                                                                 const NodeInfo& node) const {
+  constexpr const char* kNoVolume = "node(s) didn't find available persistent volumes to bind";
+  std::vector<Ptr<PersistentVolume>> out;
+  for (const UnboundClaim& unbound : claims.unbound_claims) {
+    const auto found = std::ranges::find_if(unbound.candidates, [&](const auto& volume) {
+      return std::ranges::count(out, volume) == 0 && volume_fits(*volume, node);
+    });
+    out.push_back(found != unbound.candidates.end() ? *found : unbound.reserved_volume);
+    if (unbound.reserved_volume && !volume_fits(*unbound.reserved_volume, node))
+      return unavailable(kNoVolume);
+    // Capacity is not checked again: the claim's own volume may have used it up.
+    if (out.back() || unbound.selected_node == node.name) continue;
+    const auto storage_class = classes_.get("", api::storage_class_of(*unbound.claim));
+    if (!unbound.selected_node.empty() ||
+        storage_class->provisioner() == "kubernetes.io/no-provisioner" ||
+        !allows_topology(*storage_class, node)) {
+      return unavailable(kNoVolume);
+    }
+    if (!has_capacity(*unbound.claim, *storage_class, node))
+      return unavailable("node(s) did not have enough free storage");
   }
-  const auto storage_class = classes_.get("", name);
-  if (!storage_class || storage_class->provisioner() == "kubernetes.io/no-provisioner" ||
-      !allows_topology(*storage_class, node)) {
-    return "node(s) didn't find available persistent volumes to bind";
+  return out;
+}
+
+std::vector<client::Write> Storage::reserve(const PodVolumeClaims& claims, const NodeInfo& node) {
+  std::vector<client::Write> out;
+  const auto volumes = find_volumes(claims, node);
+  for (std::size_t i = 0; volumes && i < volumes->size(); ++i) {
+    const UnboundClaim& unbound = claims.unbound_claims[i];
+    if (unbound.reserved_volume || !unbound.selected_node.empty()) continue;
+    if (const Ptr<PersistentVolume>& volume = (*volumes)[i]) {
+      assumed_[volume->uid()] = unbound.claim->uid();
+      out.push_back(reservation_write(api::bound_volume(*volume, *unbound.claim)));
+    } else {
+      assumed_[unbound.claim->uid()] = node.name;
+      api::Document<PersistentVolumeClaim> next(*unbound.claim);
+      next.edit().metadata().annotations().set(api::kSelectedNode, node.name);
+      out.push_back(reservation_write(std::move(next)));
+    }
   }
-  return has_capacity(claim, *storage_class, node) ? ""
-                                                   : "node(s) did not have enough free storage";
+  return out;
 }
 
 // Only drivers that opt in report their capacity ("Storage Capacity").
@@ -194,6 +259,14 @@ void Storage::add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) cons
     // An unprovisioned volume counts against its provisioner's limit.
     const auto storage_class = classes_.get("", api::storage_class_of(*claim));
     if (storage_class) out.insert({storage_class->provisioner(), claim->key().to_string()});
+  }
+}
+
+void Storage::add_attached_volumes(const std::string& node, std::set<CsiVolume>& out) const {
+  for (const auto& attachment : attachments_.by_index(kAttachmentsByNode, node)) {
+    const auto volume = volumes_.get("", attachment->spec().source().persistent_volume_name());
+    const auto csi = volume->spec().csi();
+    if (csi.is_set()) out.insert({csi.driver(), csi.volume_handle()});
   }
 }
 

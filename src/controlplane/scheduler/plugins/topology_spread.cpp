@@ -14,6 +14,7 @@ constexpr const char* kZone = "topology.kubernetes.io/zone";
 // maxSkew of the default constraints.
 constexpr std::int64_t kHostnameMaxSkew = 3;
 constexpr std::int64_t kZoneMaxSkew = 5;
+constexpr std::int64_t kNotScored = -1;  // the node lacks a topology label
 
 // Matching pods per domain (value of the topology key) for one constraint.
 struct ConstraintCounts {
@@ -41,7 +42,6 @@ struct ConstraintCounts {
   std::vector<bool> eligible;                             // nodes whose pods count, by position
   std::int64_t domains = 0;                               // with such a node
   std::map<std::int64_t, std::int64_t> domains_by_count;  // pod count -> number of domains
-  double weight = 0;
   bool self_match = false;
 };
 
@@ -57,8 +57,6 @@ struct SystemDefaultCounts {
   SpreadConstraint members;
   std::vector<std::int64_t> nodes;  // by position
   DomainCounts zones;
-  double node_weight = 0;
-  double zone_weight = 0;
 };
 
 struct SpreadState final : StateData {
@@ -81,7 +79,7 @@ bool counts_node(const SpreadConstraint& c, const PodInfo& pod, const NodeInfo& 
 bool counts_pod(const SpreadConstraint& c, const PodInfo& pod, const PodInfo& other) {
   if (other.deleting || other.key.ns != pod.key.ns) return false;
   if (!c.controller_uid.empty()) return other.controller_uid == c.controller_uid;
-  return c.selector.matches(other.labels);
+  return !c.selector.empty() && c.selector.matches(other.labels);
 }
 
 std::int64_t matching_pods(const SpreadConstraint& c, const PodInfo& pod, const NodeInfo& node) {
@@ -112,7 +110,6 @@ ConstraintCounts count(const SpreadConstraint& c, const std::vector<SpreadConstr
     }
     out.add(*node, matching_pods(c, pod, *node));
   }
-  out.weight = weight_of(static_cast<std::size_t>(out.domains));
   return out;
 }
 
@@ -128,16 +125,29 @@ std::unique_ptr<SystemDefaultCounts> count_for_system_defaults(const PodInfo& po
   auto out = std::make_unique<SystemDefaultCounts>(members, snapshot);
   if (owned) {
     for (const auto& [node, pods] : snapshot.pod_counts_of_controller(pod.controller_uid)) {
-      if (node->exists()) out->add(*node, pods);
+      if (node->exists() && counts_node(members, pod, *node)) out->add(*node, pods);
     }
   } else {
     for (const NodeInfo* node : snapshot.nodes()) {
-      out->add(*node, matching_pods(members, pod, *node));
+      if (counts_node(members, pod, *node)) out->add(*node, matching_pods(members, pod, *node));
     }
   }
-  out->node_weight = weight_of(snapshot.nodes().size());
-  out->zone_weight = weight_of(snapshot.zone_count());
   return out;
+}
+
+// The number of domains among the nodes that are scored. Nodes without the label form one.
+std::size_t count_domains(const Topology& topology, const std::vector<const NodeInfo*>& nodes,
+                          const std::vector<std::int64_t>& scores) {
+  std::vector<bool> seen(topology.size() + 1);
+  std::size_t domains = 0;
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    const std::size_t domain =
+        std::min<std::size_t>(topology.domain_of(*nodes[i]), topology.size());
+    if (scores[i] == kNotScored || seen[domain]) continue;
+    seen[domain] = true;
+    ++domains;
+  }
+  return domains;
 }
 
 double penalty(std::int64_t pods, double weight, std::int64_t max_skew) {
@@ -176,7 +186,8 @@ void PodTopologySpread::update_with_pod(CycleState& state, const PodInfo& pod, c
     }
   }
   SystemDefaultCounts* system_defaults = spread.system_defaults.get();
-  if (system_defaults != nullptr && counts_pod(system_defaults->members, pod, other))
+  if (system_defaults != nullptr && counts_pod(system_defaults->members, pod, other) &&
+      counts_node(system_defaults->members, pod, node))
     system_defaults->add(node, delta);
 }
 
@@ -215,41 +226,42 @@ std::string PodTopologySpread::advice(const CycleState& state, const PodInfo&,
   return "";
 }
 
-// Lower is better here; normalize_score() reverses the order.
+// The weights depend on all feasible nodes, so normalize_score() computes the scores.
 std::int64_t PodTopologySpread::score(const CycleState& state, const PodInfo&,
                                       const NodeInfo& node) const {
-  const auto* spread = state.read<SpreadState>(slot_);
-  double sum = 0;
-  for (const ConstraintCounts& counts : spread->soft) {
-    if (!counts.pods.covers(node)) return INT64_MAX;
-    sum += penalty(counts.pods.at(node), counts.weight, counts.constraint.max_skew);
-  }
-  if (spread->system_defaults) {
-    const SystemDefaultCounts& system_defaults = *spread->system_defaults;
-    sum += penalty(system_defaults.nodes[node.position], system_defaults.node_weight,
-                   kHostnameMaxSkew);
-    if (system_defaults.zones.covers(node)) {
-      sum += penalty(system_defaults.zones.at(node), system_defaults.zone_weight, kZoneMaxSkew);
-    }
-  }
-  constexpr double kScale = 100;  // scale factor to preserve precision
-  return static_cast<std::int64_t>(sum * kScale);
+  const auto covers = [&](const ConstraintCounts& counts) { return counts.pods.covers(node); };
+  return std::ranges::all_of(state.read<SpreadState>(slot_)->soft, covers) ? 0 : kNotScored;
 }
 
 void PodTopologySpread::normalize_score(const CycleState& state, const PodInfo&,
-                                        const std::vector<const NodeInfo*>&,
+                                        const std::vector<const NodeInfo*>& nodes,
                                         std::vector<std::int64_t>& scores) const {
   const auto* spread = state.read<SpreadState>(slot_);
   if (spread->soft.empty() && !spread->system_defaults) return;  // nothing to score
+  std::vector<double> penalties(nodes.size());
+  const auto add = [&](const DomainCounts& pods, std::int64_t max_skew) {
+    const double weight = weight_of(count_domains(pods.topology(), nodes, scores));
+    for (std::size_t i = 0; i < nodes.size(); ++i) {
+      if (pods.covers(*nodes[i])) penalties[i] += penalty(pods.at(*nodes[i]), weight, max_skew);
+    }
+  };
+  for (const ConstraintCounts& counts : spread->soft) add(counts.pods, counts.constraint.max_skew);
+  if (const SystemDefaultCounts* defaults = spread->system_defaults.get()) {
+    add(defaults->zones, kZoneMaxSkew);
+    const double weight = weight_of(nodes.size());
+    for (std::size_t i = 0; i < nodes.size(); ++i)
+      penalties[i] += penalty(defaults->nodes[nodes[i]->position], weight, kHostnameMaxSkew);
+  }
   std::int64_t min = INT64_MAX;
   std::int64_t max = 0;
-  for (const std::int64_t s : scores) {
-    if (s == INT64_MAX) continue;  // the node lacks a topology label
-    min = std::min(min, s);
-    max = std::max(max, s);
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    if (scores[i] == kNotScored) continue;
+    scores[i] = std::lround(penalties[i]);
+    min = std::min(min, scores[i]);
+    max = std::max(max, scores[i]);
   }
   for (auto& s : scores) {
-    if (s == INT64_MAX) {
+    if (s == kNotScored) {
       s = 0;
     } else {
       s = max == 0 ? kMaxNodeScore : kMaxNodeScore * (max + min - s) / max;

@@ -20,7 +20,11 @@ struct VolumeLimitsState final : StateData {
 };
 
 struct VolumeZoneState final : StateData {
-  std::vector<std::pair<std::string, std::string>> labels;  // volume labels; "__" separates values
+  struct Label {
+    std::string key, fallback_key;
+    std::string values;  // separated by "__"
+  };
+  std::vector<Label> labels;
 };
 
 constexpr std::string_view kZoneLabels[][2] = {
@@ -77,28 +81,25 @@ void VolumeBinding::pre_filter(CycleState& cycle, const PodInfo& pod, const Snap
   cycle.write(slot_, std::move(state));
 }
 
+std::string VolumeBinding::pre_filter_rejection(const CycleState& cycle) const {
+  const auto* state = cycle.read<VolumeBindingState>(slot_);
+  return state != nullptr ? state->claims.unschedulable_reason : "";
+}
+
 Status VolumeBinding::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
   const auto* state = cycle.read<VolumeBindingState>(slot_);
   if (state == nullptr) return Status::success();
   const PodVolumeClaims& claims = state->claims;
   if (!claims.unschedulable_reason.empty())
     return Status::unschedulable_and_unresolvable(claims.unschedulable_reason);
-  for (const std::string& selected : claims.selected_nodes) {
-    if (selected != node.name)
-      return Status::unschedulable_and_unresolvable("node(s) had volume node affinity conflict");
-  }
-  for (const auto& volume : claims.bound_volumes) {
-    if (!volume_fits(*volume, node)) {
-      return Status::unschedulable_and_unresolvable("node(s) had volume node affinity conflict");
-    }
-  }
-  std::set<std::string> taken;
-  for (const auto& claim : claims.unbound_claims) {
-    const std::string_view conflict_reason = storage_.conflict_reason(*claim, node, taken);
-    if (!conflict_reason.empty())
-      return Status::unschedulable_and_unresolvable(std::string(conflict_reason));
-  }
-  return Status::success();
+  Status out;
+  const auto fits = [&](const auto& volume) { return volume_fits(*volume, node); };
+  if (!std::ranges::all_of(claims.bound_volumes, fits))
+    out.reasons.emplace_back("node(s) didn't match PersistentVolume's node affinity");
+  if (const auto found = storage_.find_volumes(claims, node); !found)
+    out.reasons.push_back(found.error().message);
+  if (!out.reasons.empty()) out.code = StatusCode::unschedulable_and_unresolvable;
+  return out;
 }
 
 void VolumeRestrictions::pre_filter(CycleState& cycle, const PodInfo& pod,
@@ -163,15 +164,16 @@ Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
   if (limits.empty()) return Status::success();
   std::set<CsiVolume> attached;
   for (const PodInfoPtr& other : node.pods) storage_.add_csi_volumes(*other, attached);
-  const std::size_t before = attached.size();
-  attached.insert(state->volumes.begin(), state->volumes.end());
-  if (attached.size() == before) return Status::success();  // all are attached already
+  std::set<std::string> growing;  // the drivers of which the pod needs a further volume
+  for (const CsiVolume& volume : state->volumes) {
+    if (attached.insert(volume).second) growing.insert(volume.driver);
+  }
+  storage_.add_attached_volumes(node.name, attached);
   for (const auto& [driver, limit] : limits) {
     const auto of_driver = [&name = driver](const CsiVolume& volume) {
       return volume.driver == name;
     };
-    const bool wanted = std::ranges::any_of(state->volumes, of_driver);
-    if (wanted && std::ranges::count_if(attached, of_driver) > limit) {
+    if (growing.contains(driver) && std::ranges::count_if(attached, of_driver) > limit) {
       return Status::unschedulable("node(s) exceed max volume count");
     }
   }
@@ -184,7 +186,8 @@ void VolumeZone::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapsho
   for (const auto& volume : storage_.claims_of(pod).bound_volumes) {
     const auto labels = volume->labels();
     for (const auto& label : kZoneLabels) {
-      if (labels.contains(label[0])) state->labels.emplace_back(label[1], labels[label[0]]);
+      if (labels.contains(label[0]))
+        state->labels.push_back({std::string(label[0]), std::string(label[1]), labels[label[0]]});
     }
   }
   if (!state->labels.empty()) cycle.write(slot_, std::move(state));
@@ -197,8 +200,8 @@ Status VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInf
   const bool has_zone_label = std::ranges::any_of(
       kZoneLabels, [&](const auto& label) { return node.labels.has(label[0]); });
   if (!has_zone_label) return Status::success();
-  for (const auto& [key, values] : state->labels) {
-    const std::string* node_value = node.label(key);
+  for (const auto& [key, fallback_key, values] : state->labels) {
+    const std::string* node_value = node.label(node.labels.has(key) ? key : fallback_key);
     if (node_value == nullptr || !contains_zone(values, *node_value)) {
       return Status::unschedulable_and_unresolvable("node(s) had no available volume zone");
     }

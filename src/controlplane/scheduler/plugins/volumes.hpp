@@ -11,6 +11,7 @@ class VolumeBinding final : public FilterPlugin {
  public:
   explicit VolumeBinding(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "VolumeBinding"; }
+  std::string pre_filter_rejection(const CycleState&) const override;
   bool should_skip(const CycleState& state, const PodInfo&) const override {
     return !state.contains(slot_);
   }

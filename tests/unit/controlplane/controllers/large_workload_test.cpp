@@ -82,6 +82,21 @@ TEST_CASE("the PVC binder does not examine bound volumes") {
   CHECK(test::examined_objects(c.loop, "persistentvolume-binder") == 1);
 }
 
+TEST_CASE("a pod that the cache lacks still protects its PVC") {
+  Cluster c;
+  c.create(kClaims, "metadata: {name: data}");
+  const test::Manager manager(c.loop, c.api, {"persistentvolumeclaim-protection"});
+  c.loop.run(1s);
+  c.api.watches_are_silent = true;
+  c.create(kPods,
+           "{metadata: {name: p}, spec: {nodeName: node, volumes: [{persistentVolumeClaim: "
+           "{claimName: data}}]}}");
+  c.api.watches_are_silent = false;
+  REQUIRE(c.api.remove_now(kClaims.at("a", "data")).has_value());
+  c.loop.run(20s);
+  CHECK(c.api.find(kClaims.at("a", "data")));
+}
+
 TEST_CASE("a PVC gets its pre-bound volume, or else the smallest that is large enough") {
   Cluster c;
   for (const int size : {1, 10, 2, 3}) {

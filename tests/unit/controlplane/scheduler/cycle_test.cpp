@@ -83,7 +83,8 @@ class RandomCluster {
     api::Value pod = builders::pod_value("p", spec, some_labels());
     if (below(2) == 0) {
       pod.member("metadata")
-          .set("ownerReferences", api::parse_yaml("[{uid: set, controller: true}]").value());
+          .set("ownerReferences",
+               api::parse_yaml("[{kind: ReplicaSet, uid: set, controller: true}]").value());
     }
     return pod;
   }

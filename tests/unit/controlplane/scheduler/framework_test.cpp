@@ -245,6 +245,13 @@ TEST_CASE("topology spread constraints") {
     std::string soft = spread;
     soft.replace(soft.find("DoNotSchedule"), 13, "ScheduleAnyway");
     check_goes_to(c, pod("p", soft + "}]}", "{app: web}"), "b");
+    // Only feasible nodes weigh, and the penalties are rounded: ln 4 to 1, and 2 ln 4 to 3.
+    c.with(node("c", "{zone: three}", "{unschedulable: true}"));
+    c.with(pod("r", "{}", "{app: web}", "a")).with(pod("s", "{}", "{app: web}", "b"));
+    const auto reports = c.framework.explain(*pod("p", soft + "}]}", "{app: web}"), c.snapshot);
+    CHECK(std::ranges::any_of(reports[0].scores, [](const auto& score) {
+      return score.first == "PodTopologySpread" && score.second == 2 * 33;
+    }));
   }
 }
 

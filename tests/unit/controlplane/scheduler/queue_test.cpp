@@ -66,7 +66,16 @@ TEST_CASE("an unschedulable pod is retried after five minutes without an event")
   f.pop();
   f.fail("a");
   f.loop.run(5min);
-  CHECK(f.pop() == "a");
+  f.queue.add_or_update(pod("b"));
+  CHECK(f.pop() == "a b");
+  CHECK(f.queue.is_resync("uid-a"));
+  CHECK_FALSE(f.queue.is_resync("uid-b"));
+  // A pod goes behind those that were tried earlier, and errors have a back-off of their own.
+  f.fail_transiently("b");
+  f.fail_transiently("a");
+  f.loop.run(1s);
+  CHECK(f.pop() == "b a");
+  CHECK_FALSE(f.queue.is_resync("uid-a"));
 }
 
 TEST_CASE("a transient error needs only the back-off") {

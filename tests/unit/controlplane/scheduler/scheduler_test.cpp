@@ -39,6 +39,19 @@ struct Fixture {
   void add_node(const std::string& name, const std::string& labels = "{}") {
     REQUIRE(api.create_now(kNodes.at("", name), builders::node_value(name, labels)).has_value());
   }
+  void add(const client::Ref& at, const std::string& text) {
+    REQUIRE(api.create_now(at, api::parse_yaml(text).value()).has_value());
+  }
+  std::string claim_of(const std::string& volume) {
+    return (*api.find(
+        client::resources::kPersistentVolumes.at("", volume)))["spec"]["claimRef"]["name"]
+        .as_string();
+  }
+  api::Value status_of(const std::string& pod) { return (*api.find(kPods.at("a", pod)))["status"]; }
+  std::string condition(const std::string& pod, const char* field) {
+    const api::Value status = status_of(pod);
+    return status["conditions"][std::size_t{0}][field].as_string();
+  }
   std::string node_of(const std::string& name) {
     return (*api.find(kPods.at("a", name)))["spec"]["nodeName"].as_string();
   }
@@ -144,6 +157,7 @@ TEST_CASE("a failed binding is retried") {
   };
   f.start();
   CHECK(f.node_of("p").empty());
+  CHECK(f.condition("p", "reason") == "SchedulerError");
   broken = false;
   f.loop.run(2s);
   CHECK(f.node_of("p") == "n1");
@@ -212,23 +226,20 @@ TEST_CASE("a higher-priority pod preempts a lower-priority one") {
 TEST_CASE("a pod goes where its volumes can be attached") {
   const client::Ref csi_nodes{"storage.k8s.io", "v1", "csinodes"};
   Fixture f;
-  const auto add = [&](const client::Ref& at, const std::string& text) {
-    REQUIRE(f.api.create_now(at, *api::parse_yaml(text)).has_value());
-  };
   for (const std::string name : {"n1", "n2"}) {
     f.add_node(name, "{topology.kubernetes.io/zone: z" + name.substr(1) + "}");
-    add(csi_nodes.at("", name), "{metadata: {name: " + name +
-                                    "}, spec: {drivers: [{name: disk.test, nodeID: " + name +
-                                    ", allocatable: {count: 1}}]}}");
+    f.add(csi_nodes.at("", name), "{metadata: {name: " + name +
+                                      "}, spec: {drivers: [{name: disk.test, nodeID: " + name +
+                                      ", allocatable: {count: 1}}]}}");
   }
   for (const std::string name : {"a", "b", "c"}) {
-    add(client::resources::kPersistentVolumes.at("", name),
-        "{metadata: {name: " + name +
-            ", labels: {topology.kubernetes.io/zone: z1__z2}}, spec: {claimRef: {name: " + name +
-            "}, csi: {driver: disk.test, volumeHandle: " + name + "}}}");
-    add(client::resources::kPersistentVolumeClaims.at("a", name),
-        "{metadata: {name: " + name + ", namespace: a}, spec: {volumeName: " + name +
-            "}, status: {phase: Bound}}");
+    f.add(client::resources::kPersistentVolumes.at("", name),
+          "{metadata: {name: " + name +
+              ", labels: {topology.kubernetes.io/zone: z1__z2}}, spec: {claimRef: {name: " + name +
+              "}, csi: {driver: disk.test, volumeHandle: " + name + "}}}");
+    f.add(client::resources::kPersistentVolumeClaims.at("a", name),
+          "{metadata: {name: " + name + ", namespace: a}, spec: {volumeName: " + name +
+              "}, status: {phase: Bound}}");
     f.add_pod(name, "{volumes: [{name: d, persistentVolumeClaim: {claimName: " + name + "}}]}");
   }
   f.start();
@@ -240,46 +251,57 @@ TEST_CASE("a pod goes where its volumes can be attached") {
   CHECK(nodes == std::set<std::string>{"", "n1", "n2"});
   CHECK(f.events("FailedScheduling", &message) == 1);
   CHECK(message.find("exceed max volume count") != std::string::npos);
+  // A volume counts until it is detached.
+  const client::Ref attachments{"storage.k8s.io", "v1", "volumeattachments"};
+  f.add(attachments, "{metadata: {name: a}, spec: {source: {persistentVolumeName: a}, nodeName: " +
+                         f.node_of("a") + "}}");
+  client::DeleteOptions now;
+  now.grace_period_seconds = 0;
+  REQUIRE(f.api.remove_now(kPods.at("a", "a"), now).has_value());
+  f.loop.run(20s);
+  CHECK(f.node_of("c").empty());
+  REQUIRE(f.api.remove_now(attachments.at("", "a")).has_value());
+  f.loop.run(1s);
+  CHECK_FALSE(f.node_of("c").empty());
 }
 
 TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") {
   Fixture f;
-  const auto add = [&](const client::Ref& at, const std::string& text) {
-    REQUIRE(f.api.create_now(at, *api::parse_yaml(text)).has_value());
-  };
   const auto storage = [](const char* plural) {
     return client::Ref{"storage.k8s.io", "v1", plural};
   };
   for (const std::string name : {"n1", "n2", "n3"}) f.add_node(name, "{disk: " + name + "}");
-  add(storage("csidrivers").at("", "disk.test"),
-      "{metadata: {name: disk.test}, spec: {storageCapacity: true}}");
-  add(storage("storageclasses").at("", "disks"),
+  f.add(storage("csidrivers").at("", "disk.test"),
+        "{metadata: {name: disk.test}, spec: {storageCapacity: true}}");
+  f.add(
+      storage("storageclasses").at("", "disks"),
       "{metadata: {name: disks}, provisioner: disk.test, volumeBindingMode: WaitForFirstConsumer, "
       "allowedTopologies: [{matchLabelExpressions: [{key: disk, values: [n2, n3]}]}]}");
-  add(storage("storageclasses").at("", "by-hand"),
-      "{metadata: {name: by-hand}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
-      "WaitForFirstConsumer}");
+  f.add(storage("storageclasses").at("", "by-hand"),
+        "{metadata: {name: by-hand}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
+        "WaitForFirstConsumer}");
   const auto room = [&](const std::string& node, const std::string& size) {
-    add(storage("csistoragecapacities").at("a", "room-" + node),
-        "{metadata: {name: room-" + node + ", namespace: a}, storageClassName: disks, capacity: " +
-            size + ", nodeTopology: {matchLabels: {disk: " + node + "}}}");
+    f.add(storage("csistoragecapacities").at("a", "room-" + node),
+          "{metadata: {name: room-" + node +
+              ", namespace: a}, storageClassName: disks, capacity: " + size +
+              ", nodeTopology: {matchLabels: {disk: " + node + "}}}");
   };
   room("n1", "90Gi");  // where the class allows none
   room("n2", "1Gi");
   const auto volume = [&](const std::string& node, const std::string& size) {
-    add(client::resources::kPersistentVolumes.at("", "on-" + node),
-        "{metadata: {name: on-" + node +
-            "}, spec: {storageClassName: by-hand, capacity: {storage: " + size +
-            "}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: disk, "
-            "operator: In, values: [" +
-            node + "]}]}]}}}}");
+    f.add(client::resources::kPersistentVolumes.at("", "on-" + node),
+          "{metadata: {name: on-" + node +
+              "}, spec: {storageClassName: by-hand, capacity: {storage: " + size +
+              "}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: disk, "
+              "operator: In, values: [" +
+              node + "]}]}]}}}}");
   };
   volume("n1", "20Gi");
   volume("n2", "1Gi");
   for (const std::string name : {"disks", "by-hand"}) {
-    add(client::resources::kPersistentVolumeClaims.at("a", name),
-        "{metadata: {name: " + name + ", namespace: a}, spec: {storageClassName: " + name +
-            ", resources: {requests: {storage: 10Gi}}}}");
+    f.add(client::resources::kPersistentVolumeClaims.at("a", name),
+          "{metadata: {name: " + name + ", namespace: a}, spec: {storageClassName: " + name +
+              ", resources: {requests: {storage: 10Gi}}}}");
     f.add_pod(name, "{volumes: [{name: d, persistentVolumeClaim: {claimName: " + name + "}}]}");
   }
   const auto selected_node = [&](const char* claim) {
@@ -288,7 +310,8 @@ TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") 
   };
   f.start();
   f.loop.run(5s);
-  CHECK(selected_node("by-hand") == "n1");
+  CHECK(selected_node("by-hand").empty());
+  CHECK(f.claim_of("on-n1") == "by-hand");
   CHECK(selected_node("disks").empty());
   std::string message;
   CHECK(f.events("FailedScheduling", &message) >= 1);
@@ -298,42 +321,36 @@ TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") 
   CHECK(selected_node("disks") == "n3");
 }
 
-TEST_CASE("no node is selected for a static volume that is being deleted") {
+TEST_CASE("a static volume that is being deleted is not reserved") {
   Fixture f;
-  const auto add = [&](const client::Ref& at, const std::string& text) {
-    REQUIRE(f.api.create_now(at, api::parse_yaml(text).value()).has_value());
-  };
   const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};
   const client::Ref volume = client::resources::kPersistentVolumes.at("", "v");
   const client::Ref claim = client::resources::kPersistentVolumeClaims.at("a", "c");
-  add(classes,
-      "{metadata: {name: static}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
-      "WaitForFirstConsumer}");
-  add(volume, "{metadata: {name: v, finalizers: [a.test/keep]}, spec: {storageClassName: static}}");
+  f.add(classes,
+        "{metadata: {name: static}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
+        "WaitForFirstConsumer}");
+  f.add(volume,
+        "{metadata: {name: v, finalizers: [a.test/keep]}, spec: {storageClassName: static}}");
   REQUIRE(f.api.remove_now(volume).has_value());
-  add(claim, "{metadata: {name: c, namespace: a}, spec: {storageClassName: static}}");
+  f.add(claim, "{metadata: {name: c, namespace: a}, spec: {storageClassName: static}}");
   f.add_node("n1", "{zone: one}");
   f.add_pod("p", "{volumes: [{name: d, persistentVolumeClaim: {claimName: c}}]}");
   f.start();
   f.loop.run(5s);
-  const auto object = f.api.find(claim);
-  CHECK(object->annotations()["volume.kubernetes.io/selected-node"].as_string().empty());
+  CHECK(f.claim_of("v").empty());
 }
 
 TEST_CASE("a node is selected once each PVC has a matching static volume of its own") {
   Fixture f;
-  const auto add = [&](const client::Ref& at, const std::string& text) {
-    REQUIRE(f.api.create_now(at, api::parse_yaml(text).value()).has_value());
-  };
   const client::Ref volumes = client::resources::kPersistentVolumes;
   const client::Ref claims = client::resources::kPersistentVolumeClaims;
-  add({"storage.k8s.io", "v1", "storageclasses"},
-      "{metadata: {name: s}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
-      "WaitForFirstConsumer}");
+  f.add({"storage.k8s.io", "v1", "storageclasses"},
+        "{metadata: {name: s}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
+        "WaitForFirstConsumer}");
   for (const std::string name : {"c", "d"}) {
     const std::string object = "{metadata: {name: " + name + "}, spec: {storageClassName: s";
-    add(volumes, object + "}}");
-    add(claims.in("a"), object + ", selector: {matchLabels: {disk: fast}}}}");
+    f.add(volumes, object + "}}");
+    f.add(claims.in("a"), object + ", selector: {matchLabels: {disk: fast}}}}");
   }
   f.add_node("n1");
   f.add_pod("p",
@@ -345,9 +362,62 @@ TEST_CASE("a node is selected once each PVC has a matching static volume of its 
     const api::Value label = api::parse_yaml("metadata: {labels: {disk: fast}}").value();
     REQUIRE(f.api.patch_now(volumes.at("", volume), label).has_value());
     f.loop.run(1s);
-    const auto claim = f.api.find(claims.at("a", "c"));
-    CHECK(claim->annotations()["volume.kubernetes.io/selected-node"].as_string() == node);
+    CHECK(f.status_of("p")["nominatedNodeName"].as_string() == node);
+    CHECK(f.claim_of("c").empty() == std::string(node).empty());
   }
+}
+
+TEST_CASE("a static volume is reserved for one pod, and is free again if that fails") {
+  Fixture f;
+  f.add({"storage.k8s.io", "v1", "storageclasses"},
+        "{metadata: {name: s}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
+        "WaitForFirstConsumer}");
+  f.add(client::resources::kPersistentVolumes,
+        "{metadata: {name: v}, spec: {storageClassName: s}}");
+  f.add_node("n1");
+  for (const std::string name : {"p", "q"}) {
+    f.add(client::resources::kPersistentVolumeClaims.in("a"),
+          "{metadata: {name: " + name + "}, spec: {storageClassName: s}}");
+    f.add_pod(name, "{volumes: [{name: d, persistentVolumeClaim: {claimName: " + name + "}}]}");
+  }
+  int updates = 0;
+  f.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    if (at.resource == "persistentvolumes" && ++updates == 1) return unavailable("later");
+    return std::nullopt;
+  };
+  f.start();
+  f.loop.run(1min);
+  CHECK(updates == 2);
+  CHECK(f.claim_of("v") == "p");
+  CHECK(f.condition("q", "message").find("didn't find available") != std::string::npos);
+}
+
+TEST_CASE("a reason that is the same for all nodes is not counted") {
+  Fixture f;
+  f.add_node("n1");
+  f.add_pod("p",
+            "{nodeSelector: {a: b}, volumes: [{name: d, persistentVolumeClaim: {claimName: c}}]}");
+  f.start();
+  CHECK(f.condition("p", "message")
+            .starts_with("0/1 nodes are available: persistentvolumeclaim \"c\" not found. "));
+}
+
+TEST_CASE("a nomination that ends frees the node for other pods") {
+  Fixture f;
+  f.add_node("n1");
+  f.add_pod("gated", "{schedulingGates: [{name: x}], " + requesting("{cpu: '2'}").substr(1));
+  const auto nominate = [&](const std::string& node) {
+    const api::Value patch = api::parse_yaml("status: {nominatedNodeName: " + node + "}").value();
+    REQUIRE(f.api.patch_now(kPods.at("a", "gated").sub("status"), patch).has_value());
+    f.loop.run(20s);
+  };
+  f.start();
+  nominate("n1");
+  f.add_pod("p", requesting("{cpu: '2'}"));
+  f.loop.run(20s);
+  CHECK(f.node_of("p").empty());
+  nominate("null");
+  CHECK(f.node_of("p") == "n1");
 }
 
 TEST_CASE("a pod keeps its place while its volume is provisioned") {
@@ -355,9 +425,6 @@ TEST_CASE("a pod keeps its place while its volume is provisioned") {
   const auto yaml = [](const std::string& text) { return api::parse_yaml(text).value(); };
   const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};
   const client::Ref claims = client::resources::kPersistentVolumeClaims.in("a");
-  const auto add = [&](const client::Ref& at, const std::string& text) {
-    REQUIRE(f.api.create_now(at, yaml(text)).has_value());
-  };
   const auto patch = [&](const client::Ref& at, const std::string& text) {
     REQUIRE(f.api.patch_now(at, yaml(text)).has_value());
     f.loop.run(20s);
@@ -366,12 +433,13 @@ TEST_CASE("a pod keeps its place while its volume is provisioned") {
     const auto claim = f.api.find(claims.at("a", name));
     return claim->annotations()["volume.kubernetes.io/selected-node"].as_string();
   };
-  add(classes,
+  f.add(
+      classes,
       "{metadata: {name: disks}, provisioner: disk.test, volumeBindingMode: WaitForFirstConsumer}");
   for (const char* name : {"n1", "n2"}) f.add_node(name, "{zone: one}");
   f.start();
   for (const std::string name : {"p", "q"}) {
-    add(claims, "{metadata: {name: " + name + "}, spec: {storageClassName: disks}}");
+    f.add(claims, "{metadata: {name: " + name + "}, spec: {storageClassName: disks}}");
     f.add_pod(name,
               "{affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
               "[{topologyKey: zone, labelSelector: {matchLabels: {app: db}}}]}}, volumes: [{name: "
@@ -384,14 +452,26 @@ TEST_CASE("a pod keeps its place while its volume is provisioned") {
   REQUIRE_FALSE(selected("p").empty());
   REQUIRE(selected("q").empty());
   SECTION("until it is bound") {
-    add(client::resources::kPersistentVolumes,
-        "{metadata: {name: v}, spec: {claimRef: {namespace: a, name: p}}}");
+    f.add(client::resources::kPersistentVolumes,
+          "{metadata: {name: v}, spec: {claimRef: {namespace: a, name: p}}}");
     patch(claims.at("a", "p"),
           "{metadata: {annotations: {pv.kubernetes.io/bind-completed: 'yes'}}, spec: {volumeName: "
           "v}}");
     patch(claims.at("a", "p").sub("status"), "{status: {phase: Bound}}");
     CHECK_FALSE(f.node_of("p").empty());
     CHECK(selected("q").empty());
+  }
+  SECTION("and reports a timeout") {
+    f.loop.run(11min);
+    CHECK(f.events("FailedScheduling") > 1);
+    CHECK_FALSE(f.condition("p", "reason").empty());
+  }
+  SECTION("until it is preempted, which does not delete it") {
+    f.add_pod("high", "{priority: 9}", "{app: db}");
+    f.loop.run(20s);
+    CHECK_FALSE(f.node_of("high").empty());
+    REQUIRE(f.api.find(kPods.at("a", "p")));
+    CHECK(f.status_of("p")["nominatedNodeName"].is_null());
   }
   SECTION("until it is deleted") {
     REQUIRE(f.api.remove_now(kPods.at("a", "p")).has_value());
@@ -407,16 +487,13 @@ TEST_CASE("a pod keeps its place while its volume is provisioned") {
 
 TEST_CASE("a pod is scheduled only if it owns its ephemeral PVC") {
   Fixture f;
-  const auto add = [&](const client::Ref& at, const std::string& text) {
-    REQUIRE(f.api.create_now(at, *api::parse_yaml(text)).has_value());
-  };
   f.add_node("n1");
-  add(client::resources::kPersistentVolumes, "{metadata: {name: v}}");
+  f.add(client::resources::kPersistentVolumes, "{metadata: {name: v}}");
   for (const std::string name : {"p", "q"}) {
-    add(client::resources::kPersistentVolumeClaims.in("a"),
-        "{metadata: {name: " + name +
-            "-d, ownerReferences: [{uid: uid-p, controller: true}]}, spec: {volumeName: v}, "
-            "status: {phase: Bound}}");
+    f.add(client::resources::kPersistentVolumeClaims.in("a"),
+          "{metadata: {name: " + name +
+              "-d, ownerReferences: [{uid: uid-p, controller: true}]}, spec: {volumeName: v}, "
+              "status: {phase: Bound}}");
     f.add_pod(name, "{volumes: [{name: d, ephemeral: {volumeClaimTemplate: {}}}]}");
   }
   f.start();
