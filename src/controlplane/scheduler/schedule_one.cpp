@@ -32,8 +32,8 @@ Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInf
   const std::shared_ptr<DeviceAttempt> attempt = devices_.begin_attempt(*pod);
   attempt->set_postponing(true);
   for (;;) {
-    if (const NodeInfo* nominated_node = snapshot_.find(pod->nominated_node))
-      attempt->search(*pod, *nominated_node);
+    if (const NodeInfo* node = snapshot_.find(pod->nominated_node); node && node->exists())
+      attempt->search(*pod, *node);
     const FilterOutcome found = profile->cycles->cycle_for(pod).find_nodes_that_fit(tie_breaker);
     if (found.feasible.empty() && pod->can_preempt &&
         profile->framework.uses_default_preemption()) {

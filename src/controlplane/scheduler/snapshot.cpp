@@ -131,15 +131,26 @@ void Snapshot::remove_node(const std::string& name) {
   nodes_[node.position]->position = node.position;
   nodes_.pop_back();
   node.position = NodeInfo::kNoPosition;
-  if (node.pods.empty()) by_name_.erase(it);
+  erase_if_unused(node);
+}
+
+// A pod can be seen before its node.
+NodeInfo& Snapshot::find_or_add(const std::string& name) {
+  auto& info = by_name_[name];
+  if (!info) {
+    info = std::make_unique<NodeInfo>();
+    info->name = name;
+  }
+  return *info;
+}
+
+void Snapshot::erase_if_unused(const NodeInfo& node) {
+  if (!node.exists() && node.pods.empty() && node.nominated_pods.empty())
+    by_name_.erase(by_name_.find(node.name));
 }
 
 void Snapshot::add_pod(PodInfoPtr pod, const std::string& node) {
-  auto& info = by_name_[node];
-  if (!info) {  // a pod can be seen before its node
-    info = std::make_unique<NodeInfo>();
-    info->name = node;
-  }
+  NodeInfo* info = &find_or_add(node);
   pod_node_[pod->uid] = node;
   ++priorities_[pod->priority];
   count_pod(*pod, *info, 1);
@@ -172,7 +183,7 @@ void Snapshot::remove_pod(const std::string& uid) {
       if (--at->second == 0) priorities_.erase(at);
       count_pod(*removed, *node->second, -1);
     }
-    if (node->second->pods.empty() && !node->second->exists()) by_name_.erase(node);
+    erase_if_unused(*node->second);
   }
   pod_node_.erase(it);
 }
@@ -188,8 +199,7 @@ void Snapshot::set_pod(PodInfoPtr pod) {
 
 void Snapshot::add_nominated_pod(PodInfoPtr pod, const std::string& node) {
   delete_nominated_pod(pod->uid);
-  NodeInfo* info = find(node);
-  if (info == nullptr) return;
+  NodeInfo* info = &find_or_add(node);
   nominated_[pod->uid] = node;
   if (!pod->required_anti_affinity_terms.empty()) nominated_with_anti_affinity_.insert(pod->uid);
   info->nominated_pods.push_back(std::move(pod));
@@ -207,6 +217,7 @@ void Snapshot::delete_nominated_pod(const std::string& uid) {
   if (NodeInfo* node = find(at->second)) {
     std::erase_if(node->nominated_pods, [&](const PodInfoPtr& pod) { return pod->uid == uid; });
     nominations_or_victims_changed(node);
+    erase_if_unused(*node);
   }
   nominated_with_anti_affinity_.erase(uid);
   nominated_.erase(at);

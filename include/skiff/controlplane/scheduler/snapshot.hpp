@@ -138,6 +138,8 @@ class Snapshot {
  private:
   void add_pod(PodInfoPtr pod, const std::string& node);
   void count_pod(const PodInfo& pod, const NodeInfo& node, int delta);
+  NodeInfo& find_or_add(const std::string& name);
+  void erase_if_unused(const NodeInfo& node);
   void count_node(const NodeInfo& node, int delta);
   void nominations_or_victims_changed(const NodeInfo* node);
   void cluster_changed();

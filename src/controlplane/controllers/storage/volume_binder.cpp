@@ -48,6 +48,15 @@ std::string reclaim_failure(Pv volume) {
                                                    : "";
 }
 
+Document<corev1::PersistentVolumeClaimStatus> status_without_volume(Pvc claim, const char* phase) {
+  Document next(claim.status());
+  const auto status = next.edit().set_phase(phase);
+  status.clear_access_modes();
+  status.clear_capacity();
+  status.clear_current_volume_attributes_class_name();
+  return next;
+}
+
 // A reservation that a user made stays, without the UID.
 Document<Pv> unbound_volume(Pv volume) {
   Document next(volume);
@@ -143,6 +152,10 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   } else {
     done = co_await sync_named_volume(claim, &outcome);
   }
+  // Removing this annotation is how a Lost claim is made Pending again.
+  if (done && outcome.empty() && !claim->annotations().contains(kBindCompleted) &&
+      claim->status().phase() == "Lost")
+    done = co_await claims_.store_status(claim, status_without_volume(*claim, "Pending"), &outcome);
   outcome.pending = claim->status().phase() != "Bound";
   if (!done) outcome.retry = done.error();
   co_return outcome;
@@ -279,12 +292,8 @@ Task<Result<void>> PvcBinder::bind(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outc
 
 Task<Result<void>> PvcBinder::mark_lost(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome) {
   if (claim->status().phase() == "Lost") co_return Result<void>();
-  Document next(*claim);
-  const auto status = next.edit().status().set_phase("Lost");
-  status.clear_access_modes();
-  status.clear_capacity();
-  status.clear_current_volume_attributes_class_name();
-  SKIFF_CO_CHECK(co_await claims_.update(std::move(next), outcome, "status"));
+  SKIFF_CO_CHECK(
+      co_await claims_.store_status(claim, status_without_volume(*claim, "Lost"), outcome));
   if (volume) {
     event(*claim, "Warning", "ClaimMisbound",
           "Two claims are bound to the same volume, this one is bound incorrectly");

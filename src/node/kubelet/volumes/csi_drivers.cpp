@@ -167,9 +167,9 @@ Task<Result<void>> CsiDrivers::label_node(const std::string* name, const CsiNode
       metadata.labels().set(key, value);
     }
   }
-  // Null in a merge patch removes the annotation.
-  metadata.annotations().json().set(kNodeIds,
-                                    node_ids.empty() ? Value() : Value(api::to_json(node_ids)));
+  Value annotations = Value::object();  // null in a merge patch removes one
+  annotations.set(kNodeIds, node_ids.empty() ? Value() : Value(api::to_json(node_ids)));
+  metadata.set_annotations(api::MapView<std::string>(annotations));
   const auto written = co_await nodes.patch(node_key, api::PatchType::merge, std::move(patch));
   co_return written ? Result<void>() : written.error();
 }

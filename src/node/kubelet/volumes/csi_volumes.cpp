@@ -465,7 +465,8 @@ Task<Result<void>> CsiVolumes::report_expansion(ClaimPtr claim, std::string stat
   status.conditions().reset();
   for (const auto condition : claim->status().conditions()) {
     const std::string& type = condition.type();
-    const bool pending = type == "FileSystemResizePending" || type == "Resizing";
+    const bool pending =
+        type == "FileSystemResizePending" || type == "Resizing" || type == "ControllerResizeError";
     if (type != "NodeResizeError" && !(pending && state.empty()))
       status.conditions().add(condition);
   }

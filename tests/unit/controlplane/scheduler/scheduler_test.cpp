@@ -402,9 +402,8 @@ TEST_CASE("a reason that is the same for all nodes is not counted") {
             .starts_with("0/1 nodes are available: persistentvolumeclaim \"c\" not found. "));
 }
 
-TEST_CASE("a nomination that ends frees the node for other pods") {
+TEST_CASE("a nomination holds resources until it ends, also on a node that comes later") {
   Fixture f;
-  f.add_node("n1");
   f.add_pod("gated", "{schedulingGates: [{name: x}], " + requesting("{cpu: '2'}").substr(1));
   const auto nominate = [&](const std::string& node) {
     const api::Value patch = api::parse_yaml("status: {nominatedNodeName: " + node + "}").value();
@@ -413,6 +412,7 @@ TEST_CASE("a nomination that ends frees the node for other pods") {
   };
   f.start();
   nominate("n1");
+  f.add_node("n1");
   f.add_pod("p", requesting("{cpu: '2'}"));
   f.loop.run(20s);
   CHECK(f.node_of("p").empty());
