@@ -40,13 +40,13 @@ def csi_driver(**spec):
     return manifest("CSIDriver", DRIVER, "storage.k8s.io/v1", spec={"attachRequired": False, **spec})
 
 
-def volume(name, read_only=False, **both):
+def volume(name, read_only=False, secret="key", **both):
     csi = {
         "driver": DRIVER,
         "volumeHandle": f"vol-{name}",
         "readOnly": read_only,
         "volumeAttributes": {"colour": "blue"},
-        "nodeStageSecretRef": {"name": "key", "namespace": "default"},
+        "nodeStageSecretRef": {"name": secret, "namespace": "default"},
     }
     return volume_and_claim(name, {"csi": csi}, **both)
 
@@ -188,8 +188,12 @@ def test_unfinished_attachment_is_removed_with_its_pod_or_once_the_driver_needs_
 
 
 def test_error_of_the_driver_is_reported_and_nothing_is_unstaged(api, driver):
-    api.create(csi_driver(), *volume("missing"), user_of("missing"))
+    api.create(manifest("Secret", "temporary"), namespace="default")
+    api.create(csi_driver(), *volume("missing", secret="temporary"), user_of("missing"))
     api.wait_event("pod", text="rpc error: code = NotFound desc = volume missing: 100% gone")
+    # A retry that the deletion interrupts has an unknown outcome, and is undone. Without the Secret, none gets that far.
+    api.delete("secret", "temporary", namespace="default")
+    api.wait_event("pod", text='"temporary" not found')
     api.delete("pod", "pod")
     assert not driver.calls("unstage", handle="vol-missing")
 
