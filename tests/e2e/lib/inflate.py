@@ -330,9 +330,6 @@ class Inflater:
             self.server.kill()
             self.server.remove()
         self.server = limit_memory(Server().with_users(), MEMORY_LIMIT).start()
-        if SANITIZER:
-            # An Ingress is deleted before the node has listed all its Secrets, which ends the node's right to them.
-            self.server.expected_refusal = r'secrets \\"n\d+\\" is forbidden: User \\"system:node:'
         self.api = self.server.api.as_user("admin").create_namespace(NAMESPACE)
         create_from_yaml(self.api, DEFINITIONS, "widgets.inflate.example.com", WIDGETS)
         self.api.create(

@@ -20,6 +20,8 @@ from manifests import BUSYBOX, busybox_pod
 from networks import Network
 
 API_ONLY = ["--disable", "kubelet,network,proxy,dns,ingress,controllers,scheduler"]
+# A node loses the right to an object as soon as the last pod or Ingress that names it is deleted, which it learns later.
+LATE_READ = r'(list failed|failed to start watch) .*(configmaps|secrets) \\"\S+\\" is forbidden: User \\"system:node:'
 _numbers = itertools.count()
 
 
@@ -113,7 +115,8 @@ class Node:
     def check_rights(self):
         """The components have upstream's roles and must not need more permissions."""
         refused = [line for line in self.log().splitlines() if 'is forbidden: User \\"system:' in line]
-        refused = [line for line in refused if not (self.expected_refusal and re.search(self.expected_refusal, line))]
+        expected = "|".join(filter(None, [LATE_READ, self.expected_refusal]))
+        refused = [line for line in refused if not re.search(expected, line)]
         assert not refused, "a component lacks a permission: " + "\n".join(refused[:3])
 
     def remove(self):
