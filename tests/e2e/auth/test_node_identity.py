@@ -6,7 +6,7 @@ from concurrent import futures
 import pytest
 
 from api import Api
-from clusters import Cluster, http_status, join_at, new_token, status_of
+from clusters import NO_ELECTIONS, Cluster, http_status, join_at, new_token, status_of
 from common import wait_for
 from extensions import admission_rule, bound_policy
 from nodes import Server
@@ -25,7 +25,7 @@ BAD_SERVING_NAMES = f"""DNS:kubernetes DNS:KUBERNETES DNS:*.default.svc DNS:*.ex
 
 @pytest.fixture(scope="module")
 def cluster():
-    a, b, c, _ = cluster = Cluster(*LIGHT, servers="ab", agents="cd")
+    a, b, c, _ = cluster = Cluster(*LIGHT, *NO_ELECTIONS, servers="ab", agents="cd")
     assert (a.ip, b.ip, c.ip) == (A, B, C)
     a.start("--cluster-init", "--tls-san", "API.example.com,*.lb.example.com," + BALANCER)
     b.start(*cluster.join_flags(), "--disable", "kubelet")
@@ -198,7 +198,7 @@ def test_a_removed_servers_name_is_free_and_bindings_survive_a_restart(cluster, 
 @pytest.mark.full
 @pytest.mark.isolated
 def test_a_join_survives_a_deleted_request_and_a_server_restart():
-    server, agent = cluster = Cluster(*LIGHT, servers="a", agents="d")
+    server, agent = cluster = Cluster(*LIGHT, *NO_ELECTIONS, servers="a", agents="d")
     api = server.start("--cluster-init").api
     rule = admission_rule("certificatesigningrequests/approval", "certificates.k8s.io", operations=["UPDATE"])
     api.create(*bound_policy("hold", rule, validations=[{"expression": "false"}]))

@@ -9,7 +9,17 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from clusters import NO_NODE, Cluster, join_at, move_out_as_advised, new_token, wait_for_kubelet, wait_for_status
+from clusters import (
+    FEW_ELECTIONS,
+    NO_ELECTIONS,
+    NO_NODE,
+    Cluster,
+    join_at,
+    move_out_as_advised,
+    new_token,
+    wait_for_kubelet,
+    wait_for_status,
+)
 from common import ROOT, SKIFF, run, wait_for
 from extensions import admission_rule, admission_webhook, webhook_configuration
 from manifests import manifest
@@ -30,7 +40,7 @@ def datastore():
 
 @pytest.fixture
 def cluster(datastore):
-    flags = ["--raft-election-timeout", "1s"] if datastore == "raft" else []
+    flags = FEW_ELECTIONS if datastore == "raft" else []
     a, b, c = cluster = Cluster("--disable", "kubelet,network,proxy,dns,ingress", *flags, datastore=datastore)
     a.start(*first_flags(cluster))
     a.api.create(*(manifest("Secret", name, data=data) for name, data in DATA.items()))
@@ -193,7 +203,7 @@ def test_rotation_replaces_a_first_secret_that_is_stored_meanwhile(api_server):
 
 
 def test_finalizer_does_not_keep_a_token_valid():
-    a, b, _ = cluster = Cluster(*NO_NODE).start()
+    a, b, _ = cluster = Cluster(*NO_NODE, *NO_ELECTIONS).start()
     token = new_token(a)
     path = a.api.path("secret", "bootstrap-token-" + token.rpartition("::")[2][:6], "kube-system")
     a.api.expect(200, "PATCH", path, {"metadata": {"finalizers": ["example.com/keep"]}})

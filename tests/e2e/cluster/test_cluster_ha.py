@@ -8,7 +8,7 @@ import pytest
 
 from api import Api
 from cluster_load import Load
-from clusters import MAPS, NO_NODE, Cluster, join_at, local_status, named, new_token, status_of
+from clusters import FEW_ELECTIONS, MAPS, NO_NODE, Cluster, join_at, local_status, named, new_token, status_of
 from common import run, sh, wait_for
 from manifests import manifest
 
@@ -20,7 +20,7 @@ PASSWORD = {"password": "c3dvcmRmaXNo"}
 @pytest.fixture(scope="module")
 def cluster():
     """It began as a single server."""
-    cluster = Cluster(*NO_NODE, "--service-node-port-range", "30000-30199")
+    cluster = Cluster(*NO_NODE, *FEW_ELECTIONS, "--service-node-port-range", "30000-30199")
     cluster["a"].start().api.create(manifest("Secret", "before", data=PASSWORD), manifest("ConfigMap", "before"))
     cluster["a"].stop()
     return cluster.start()

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import sandbox
-from clusters import PODS, SECRETS, Cluster, create_eventually, named
+from clusters import FEW_ELECTIONS, PODS, SECRETS, Cluster, create_eventually, named
 from common import ROOT, wait_for
 from nodes import Agent, Server
 
@@ -59,7 +59,8 @@ class Secrets:
 
 @pytest.fixture
 def cluster(datastore):
-    return Cluster("--disable", "kubelet,network,proxy,dns,ingress,helm", servers="a", datastore=datastore).start()
+    flags = "--disable", "kubelet,network,proxy,dns,ingress,helm", *(FEW_ELECTIONS if datastore == "raft" else [])
+    return Cluster(*flags, servers="a", datastore=datastore).start()
 
 
 @pytest.fixture

@@ -18,6 +18,9 @@ from slowdown import scaled
 
 BRIDGE, BRIDGE_IP = "ha-bridge", "10.77.0.254"
 NO_NODE = ["--disable", "kubelet,network,proxy"]
+# On a busy machine, a leader can miss the default timeout, and writes fail during the election that follows.
+NO_ELECTIONS = ["--raft-election-timeout", "5s"]  # for clusters that keep their leader
+FEW_ELECTIONS = ["--raft-election-timeout", "1s"]  # a failover is still shorter than a read's wait for a leader
 MAPS = "/api/v1/namespaces/default/configmaps"
 SECRETS = "/api/v1/namespaces/default/secrets"
 PODS = "/api/v1/namespaces/default/pods"

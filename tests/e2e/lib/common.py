@@ -122,8 +122,11 @@ def metric_value(text, name, *labels):
 
 
 def http_get(host, port, path="/", timeout=5):
+    """`timeout` is for connecting, which involves only the kernel. The response needs a process to be scheduled."""
     connection = http.client.HTTPConnection(host, port, timeout=timeout)
     try:
+        connection.connect()
+        connection.sock.settimeout(scaled(max(timeout, TIMEOUT)))
         connection.request("GET", path)
         answer = connection.getresponse()
         return answer.status, answer.read().decode(errors="replace")

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from api import condition
-from clusters import MAPS, NO_NODE, PODS, Cluster, blocked, create_eventually, http_status, named
+from clusters import MAPS, NO_ELECTIONS, NO_NODE, PODS, Cluster, blocked, create_eventually, http_status, named
 from common import wait_for
 from manifests import binding, demo_pod, deployment, manifest
 
@@ -41,7 +41,8 @@ class Checks:
 
     @pytest.fixture(scope="class")
     def cluster(self):
-        cluster = Cluster(*NO_NODE, datastore=self.datastore).start()
+        flags = NO_ELECTIONS if self.datastore == "raft" else []
+        cluster = Cluster(*NO_NODE, *flags, datastore=self.datastore).start()
         cluster["a"].api.create(manifest("Node", "absent"))  # without it, its pods would be garbage collected
         return cluster
 

@@ -11,7 +11,7 @@ import tarfile
 
 import debian
 import sandbox
-from common import http_get, run, wait_for
+from common import TIMEOUT, http_get, run, wait_for
 
 APPLETS = "sh sleep echo cat httpd hostname wget true false env id ls tar stty seq wc test md5sum kill".split()
 
@@ -154,7 +154,7 @@ class Registry:
         return registry
 
     def call(self, method, path, body=None, kind=None):
-        connection = http.client.HTTPConnection(self.host, self.port, timeout=10)
+        connection = http.client.HTTPConnection(self.host, self.port, timeout=TIMEOUT)
         connection.request(method, path, body, {**self.headers, **({"Content-Type": kind} if kind else {})})
         answer = connection.getresponse()
         answer.read()
@@ -203,4 +203,4 @@ class Registry:
 
     def stop(self):
         self.process.terminate()
-        self.process.wait(10)
+        self.process.wait(TIMEOUT)

@@ -197,7 +197,10 @@ def exchange(client, address, data=b"?", timeout=0.3):
     client.settimeout(scaled(timeout))
     try:
         client.sendto(data, address)
-        return client.recv(1000)
+        while True:
+            reply, source = client.recvfrom(1000)
+            if source[1] == address[1]:  # not a late reply to a datagram for another port
+                return reply
     except OSError:
         return None
 

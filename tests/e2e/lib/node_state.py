@@ -26,17 +26,18 @@ def group_name(state):
 
 def shims_of(state):
     """Pids of the shims of the server with this state directory."""
-    found = []
+    parents = {}
     for entry in pathlib.Path("/proc").iterdir():
         if not entry.name.isdigit():
             continue
         try:
             args = (entry / "cmdline").read_bytes().split(b"\0")
+            if len(args) > 2 and args[1] == b"shim" and args[2].startswith(state.encode()):
+                parents[int(entry.name)] = int((entry / "stat").read_text().rpartition(")")[2].split()[1])
         except OSError:
             continue
-        if len(args) > 2 and args[1] == b"shim" and args[2].startswith(state.encode()):
-            found.append(int(entry.name))
-    return found
+    # A shim's child has the same command line until it executes its program.
+    return [pid for pid, parent in parents.items() if parent not in parents]
 
 
 def process_with(*args):
