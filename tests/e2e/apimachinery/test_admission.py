@@ -1,4 +1,5 @@
 """Admission features that operators rely on: webhook reinvocation, audit logging and conversion webhooks."""
+import itertools
 import json
 import socket
 
@@ -145,18 +146,23 @@ def test_a_webhook_sees_the_version_it_asked_for(rope):
 
 
 def test_writing_an_object_again_migrates_it(api, hooks, rope):
+    def is_converted(rope):
+        """By its revision, because controllers may still be reading an earlier one."""
+        seen = [one for review in hooks.requests for one in review["request"].get("objects", []) if "m" in one]
+        return rope["metadata"]["resourceVersion"] in [one["metadata"].get("resourceVersion") for one in seen]
+
+    assert is_converted(rope)
     api.replace(rope)
-    reviews = len(hooks.requests)
-    api.get("example.com/v2/rope", "sheet")
-    assert len(hooks.requests) == reviews, "it is still stored in v1"
+    assert not is_converted(api.get("example.com/v2/rope", "sheet")), "it is still stored in v1"
 
 
 def test_a_watch_after_a_list_reports_listed_objects(api, rope):
     api.replace(rope)
     since = api.get("example.com/v1/ropes", None)["metadata"]["resourceVersion"]
     api.delete("rope", "sheet")
-    events = api.watch("example.com/v1/ropes", timeoutSeconds=1, resourceVersion=since)
-    assert [(event["type"], event["object"]["m"]) for event in events] == [("DELETED", 4)]
+    api.create(manifest("Rope", "last", "example.com/v1", m=0))
+    events = itertools.islice(api.watch("example.com/v1/ropes", resourceVersion=since), 2)
+    assert [(event["type"], event["object"]["m"]) for event in events] == [("DELETED", 4), ("ADDED", 1)]
 
 
 def define_trips(api, *rules, **properties):

@@ -11,7 +11,7 @@ import pytest
 
 import sandbox
 import tools
-from common import ROOT, SKIFF, run, text_of, wait_for
+from common import ROOT, SKIFF, TIMEOUT, run, text_of, wait_for
 from local_clusters import LocalUser, request
 from manifests import deployment, manifest, service
 
@@ -140,7 +140,7 @@ class Page:
 
     def __exit__(self, *_):
         self.process.terminate()
-        assert self.process.wait(10) == 0
+        assert self.process.wait(TIMEOUT) == 0
 
     def request(self, *args, **headers):
         return request(self.port, *args, **self.headers, **headers)

@@ -37,7 +37,7 @@ OBJECTS = "\n---\n".join(
             f"volumeClaimTemplates: [{{metadata: {{name: d}}, {CLAIM}}}]}}",
         ),
         ("batch/v1", "Job", "once", f"spec: {{completions: 0, {JOB}}}"),
-        ("batch/v1", "CronJob", "yearly", f"spec: {{schedule: '@yearly', jobTemplate: {{spec: {{{JOB}}}}}}}"),
+        ("batch/v1", "CronJob", "leap", f"spec: {{schedule: '0 0 29 2 *', jobTemplate: {{spec: {{{JOB}}}}}}}"),
         (
             "networking.k8s.io/v1",
             "Ingress",
@@ -77,7 +77,7 @@ READS = r"""
 -n shop delete -f app/settings.yaml --dry-run=client
 -n shop describe ingress web
 -n shop describe job once
--n shop describe cronjob yearly
+-n shop describe cronjob leap
 -n shop describe ds each
 -n shop describe sts row
 -n shop describe pvc data
@@ -92,7 +92,7 @@ describe clusterrole cluster-admin
 get ns shop kube-system default
 -n shop get cm settings -o jsonpath-file=template.txt
 -n shop get cm settings -o jsonpath --template '{.kind}'
--n shop describe cronjob year
+-n shop describe cronjob le
 -n shop apply -f app -l a=b
 -n shop patch cm settings -p '{"data":{"a":"1"}}'
 -n shop rollout history deploy/web --revision=1
@@ -166,7 +166,7 @@ def output(program, line):
     text = f"{done.stdout}\n{done.stderr}\nexit code {done.returncode}"
     if "rollout" in done.args:  # kubectl leaves the tabs in
         text = re.sub(r"[ \t]+", " ", text)
-    return re.sub(r"(?m)^(diff|---|\+\+\+) .*/|\t\d{4}-.*|\b(\d+m)?\d+s\b", "", text).splitlines()
+    return re.sub(r"(?m)^(diff|---|\+\+\+) .*/|\t\d{4}-.*|\b((\d+m)?\d+s|[2-9]m)\b", "", text).splitlines()
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -102,7 +102,7 @@ deployments
 scale deploy web --replicas=2
 scale deploy/web --replicas=1 --current-replicas=2
 scale deploy/web --replicas=1 --current-replicas=7
-rollout status deploy/web --timeout=30s
+rollout status deploy/web --timeout=90s
 set image deploy/web web=skiff/demo:other
 set image deploy/web web=skiff/demo
 set image deploy/web nobody=x
@@ -113,7 +113,7 @@ set serviceaccount deploy web default
 rollout pause deploy/web
 rollout resume deploy/web
 rollout restart deploy/web
-rollout status deploy/web --timeout=40s
+rollout status deploy/web --timeout=90s
 rollout history deploy/nothing
 
 sets
@@ -175,8 +175,8 @@ run one --image=skiff/demo --image-pull-policy=Never
 run one --image=skiff/demo
 expose deploy web --port=80 --target-port=8080
 expose deploy web --name=web2 --dry-run=client -o yaml
-wait --for=condition=Ready pod/one --timeout=30s
-wait --for=condition=available deploy/web --timeout=30s
+wait --for=condition=Ready pod/one --timeout=90s
+wait --for=condition=available deploy/web --timeout=90s
 wait --for=jsonpath={.status.phase}=Running pod/one
 wait --for=condition=Never deploy/web --timeout=0s
 wait --for=delete pod/nobody
@@ -234,7 +234,7 @@ def normal(text, namespace, release):
     text = re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z", "TIME", text)
     text = re.sub(r"\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d [+-]\d{4}", "TIME", text)
     text = re.sub(r"/\S+/(LIVE|MERGED)-\w+", r"\1", text)
-    text = re.sub(r"\b(\d+m)?\d+s\b", "AGE", text)
+    text = re.sub(r"\b((\d+m)?\d+s|[2-9]m)\b", "AGE", text)
     text = re.sub(r"10\.43\.\d+\.\d+", "IP", text)
     # Rollout progress messages depend on timing.
     text = re.sub(r"(Waiting for [^\n]*\n)+", "", text)

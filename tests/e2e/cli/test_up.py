@@ -66,8 +66,8 @@ UNUSABLE = [
 ]
 
 
-def processes(text):
-    return run("pgrep", "-f", text, ok=False).stdout.split()
+def processes(text, *flags):
+    return run("pgrep", *flags, "-f", text, ok=False).stdout.split()
 
 
 def check_web_answers(user, name):
@@ -222,12 +222,16 @@ def test_a_crashed_server_is_restarted(user, api):
     def containers():
         return [pod["status"]["containerStatuses"][0]["containerID"] for pod in api.wait_list("pod")]
 
+    def new_server():
+        """Its children have the same command line until they execute their programs."""
+        return set(processes(f"server --data-dir {data}", "--oldest")) - crashed
+
     data, before, crashed = user.clusters / "other/node-1", containers(), set()
     for _ in range(2):  # the second time just after its start
-        (pid,) = wait_for("a new server", lambda: set(processes(f"server --data-dir {data}")) - crashed, pause=0.02)
+        (pid,) = wait_for("a new server", new_server, pause=0.02)
         os.kill(int(pid), signal.SIGSEGV)
         crashed.add(pid)
-    wait_for("a third server", lambda: set(processes(f"server --data-dir {data}")) - crashed)
+    wait_for("a third server", new_server)
     wait_for("the agent", lambda: api.attempt("GET", "/api/v1/nodes/node-2/proxy/healthz").status == 200)
     check_web_answers(user, "other")
     assert containers() == before

@@ -253,7 +253,7 @@ def test_pods_reach_the_host(dev, api):
         wait_for(f"{address} to refuse", lambda: "Connection refused" in request(address))
     same_port = f"""import socket
 for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
-    s = socket.socket(); s.setsockopt(1, 2, 1); s.bind(("", 40000)); s.connect(address); s.send(b"GET / HTTP/1.0\\n\\n"); print(s.makefile().read()[-5:])"""
+    s = socket.socket(); s.setsockopt(1, 2, 1); s.bind(("", 20000)); s.connect(address); s.send(b"GET / HTTP/1.0\\n\\n"); print(s.makefile().read()[-5:])"""
     api.create(python_pod("client", "node-2", same_port, hostNetwork=True, restartPolicy="Never"))
     api.wait_phase("client", "Succeeded", "Failed")
     assert api.logs("client") == "a row\na row\n"
@@ -278,10 +278,9 @@ def test_nodes_pull_through_the_hosts_proxy(api, proxy):
 
 def test_status_says_how_to_load_a_missing_image(dev, api):
     api.create(pulling_pod("broken", "node-1", "localhost:5005/missing:1"))
-    wait_for("a diagnosis", lambda: "broken" in dev.skiff("status shop").stdout)
-    output = dev.skiff("status shop").stdout
-    assert "skiff image load --context skiff-shop localhost:5005/missing:1" in output
-    assert "https://127.0.0.1:6443 " in output
+    advice = "skiff image load --context skiff-shop localhost:5005/missing:1"
+    output = wait_for("the advice", lambda: advice in (text := dev.skiff("status shop").stdout) and text)
+    assert "broken" in output and "https://127.0.0.1:6443 " in output
     api.delete("pod", "broken")
 
 

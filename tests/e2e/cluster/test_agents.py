@@ -11,6 +11,7 @@ from api import Api
 from clusters import BRIDGE_IP, Cluster, curl, join_at, new_token, run_web_example, wait_for_kubelet, wait_for_pods
 from common import ROOT, metric_value, wait_for
 from networks import Network
+from pods import log_of
 from x509 import openssl
 
 STORE = """
@@ -81,7 +82,7 @@ def test_join_tokens_expire(server):
 def test_pods_and_logs_work_on_every_node(cluster, server, web):
     assert {pod.node for pod in web} == set("abc")
     for pod in web:
-        wait_for(f"the log of {pod}", lambda: "listening" in server.api.logs(pod.name))
+        wait_for(f"the log of {pod}", lambda: "listening" in log_of(server.api, pod.name))
         for node in cluster:
             wait_for(f"{pod} from {node}", lambda: reaches(node, pod))
 

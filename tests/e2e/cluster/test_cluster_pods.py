@@ -10,6 +10,7 @@ from api import CONNECTION_ERRORS
 from clusters import Cluster, http_status, run_web_example, wait_for_kubelet, wait_for_pods
 from common import TIMEOUT, http_get, wait_for
 from manifests import PORT
+from pods import log_of
 
 NODE_PORT = 30080
 
@@ -114,7 +115,7 @@ def test_pods_see_the_address_of_a_pod_and_other_hosts_that_of_its_node(cluster,
 def test_logs_work_across_nodes(cluster, pods):
     for pod in pods:
         for server in cluster:
-            wait_for(f"the log of {pod} at {server}", lambda: "listening on port" in server.api.logs(pod.name))
+            wait_for(f"the log of {pod} at {server}", lambda: "listening on port" in log_of(server.api, pod.name))
 
 
 def test_services_spread_over_all_pods(cluster, pods):

@@ -65,7 +65,7 @@ def test_a_forward_policy_needs_no_advice(server, works, external):
     wait_for("pod traffic", works)
     wait_equal(lambda: external.get(NODE, 30081), "external")
     for iptables in "iptables-nft", "iptables-legacy":
-        assert sh(f"{iptables} -S FORWARD").count("skiff-pod-network") == 4
+        wait_equal(lambda: sh(f"{iptables} -S FORWARD").count("skiff-pod-network"), 4)
     sh("iptables-legacy -P FORWARD ACCEPT && nft delete table ip filter")
 
 

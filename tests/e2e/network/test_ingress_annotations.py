@@ -278,7 +278,8 @@ def test_connection_limit_and_read_timeout(create):
         held = pool.submit(status, "concurrent", "/hold")
         assert Backend.holding.wait(TIMEOUT)
         assert [status("concurrent"), status("concurrent", source="127.0.0.2")] == [503, 200]
-        assert [status("slow", "/hold"), status("slow", "/stall")] == [504, 502]
+        assert status("slow", "/hold") == 504
+        wait_equal(lambda: status("slow", "/stall"), 502)  # 504 if even the backend's header is late
         Backend.release.set()
         assert held.result() == 200
     wait_equal(lambda: status("concurrent"), 200)

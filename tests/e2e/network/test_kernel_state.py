@@ -6,7 +6,7 @@ import types
 
 import pytest
 
-from common import http_get, sh, wait_equal, wait_for
+from common import TIMEOUT, http_get, sh, wait_equal, wait_for
 from manifests import PORT, network_policy, remote_node, service
 from networks import DUAL_STACK, EXTERNAL, NODE, Network, add_uplink, exchange
 from nodes import Server
@@ -121,7 +121,7 @@ class TestUndisturbed:
         wait_for("an allowed source range", lambda: net.external.get(NODE, 81))
         for address in STICKY, STICKY6:
             wait_for(address, lambda: net.client.get(address, 81))
-            assert len({net.client.get(address, 81, 5) for _ in range(30)}) == 1
+            assert len({net.client.get(address, 81, TIMEOUT) for _ in range(30)}) == 1
 
     def test_nft_lists_every_feature(self):
         assert "Error" not in sh("nft list ruleset 2>&1")
@@ -141,15 +141,15 @@ class TestUndisturbed:
         sender = net.external.udp()
         server.api.apply(udp_service("ClusterIP"))
         wait_for("the cluster IP", lambda: exchange(net.client.udp(), ("10.43.9.3", 90)))
-        assert not exchange(sender, (NODE, 30090)) and not exchange(sender, (NODE, 5001))
-        server.api.apply(udp_service("NodePort", nodePort=30090))
-        wait_for("a new NodePort", lambda: exchange(sender, (NODE, 30090)))
+        assert not exchange(sender, (NODE, 30081)) and not exchange(sender, (NODE, 5001))
+        server.api.apply(udp_service("NodePort", nodePort=30081))
+        wait_for("a new NodePort", lambda: exchange(sender, (NODE, 30081)))
         assert exchange(sender, (NODE, 5001)) is None
         server.run_pods(late=("late", [{"containerPort": PORT, "hostPort": 5001, "protocol": "UDP"}]))
         wait_equal(lambda: exchange(sender, (NODE, 5001)), b"late")
         server.api.delete("pod", "late")
         server.api.apply(udp_service("ClusterIP"))
-        wait_equal(lambda: exchange(sender, (NODE, 30090)), None)
+        wait_equal(lambda: exchange(sender, (NODE, 30081)), None)
 
     def test_own_and_unrelated_changes_cause_no_repair(self, server, net):
         net.host.nft(TRACKING)
@@ -159,14 +159,14 @@ class TestUndisturbed:
 
 def test_flows_that_began_after_a_flush_recover(server, net):
     inside, outside = net.client.udp(), net.external.udp()
-    server.api.apply(udp_service("NodePort", nodePort=30090))
-    wait_for("the NodePort", lambda: exchange(net.external.udp(), (NODE, 30090)))
+    server.api.apply(udp_service("NodePort", nodePort=30081))
+    wait_for("the NodePort", lambda: exchange(net.external.udp(), (NODE, 30081)))
     with server.paused():
         net.host.nft(f"flush ruleset; {TRACKING}")
-        assert not exchange(inside, (EXTERNAL, PORT)) and not exchange(outside, (NODE, 30090))
+        assert not exchange(inside, (EXTERNAL, PORT)) and not exchange(outside, (NODE, 30081))
     wait_until_working(net)
     wait_for("UDP egress that began without rules", lambda: exchange(inside, (EXTERNAL, PORT)))
-    wait_for("a UDP NodePort flow that began without rules", lambda: exchange(outside, (NODE, 30090)))
+    wait_for("a UDP NodePort flow that began without rules", lambda: exchange(outside, (NODE, 30081)))
     server.run_pods(after="other")
 
 

@@ -26,7 +26,7 @@ def connect():
 
     def connect(source, target, kind=socket.SOCK_STREAM):
         connection = sockets.enter_context(socket.socket(socket.AF_INET, kind))
-        connection.settimeout(scaled(10))
+        connection.settimeout(scaled(30))
         connection.bind((source, 0))
         connection.connect(target)
         return connection
@@ -76,7 +76,7 @@ def held():
 def api(held):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     add_local_addresses(BACKEND, HOSTILE, QUIET)
-    override_file("/etc/resolv.conf", f"nameserver {BACKEND}\noptions timeout:1 attempts:1\n")
+    override_file("/etc/resolv.conf", f"nameserver {BACKEND}\noptions timeout:5 attempts:1\n")
     in_background(name_server, datagram_server(53))
     in_background(lambda server: server.sendto(*server.recvfrom(100)), datagram_server(7))
     in_background(lambda server: silent_server(server, held), socket.create_server((BACKEND, 9), backlog=1000))

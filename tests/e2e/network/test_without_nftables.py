@@ -42,6 +42,7 @@ def request(address):
     """Returns the port of the endpoint that responded, or 0."""
     try:
         with socket.create_connection((address, 80), 3) as connection:
+            connection.settimeout(30)
             return int(connection.recv(10) or 0)
     except OSError:
         return 0

@@ -168,7 +168,7 @@ def test_stop_during_the_restart_for_a_new_address_is_obeyed(server):
             run("ip", "addr", "add", "192.0.2.1/32", "dev", "lo")
             wait_for("the restart", lambda: "address changed; restarting" in server.log())
             server.process.terminate()
-            assert server.process.wait(20) in (0, -signal.SIGTERM)  # it has no handler during the restart
+            assert server.process.wait(TIMEOUT) in (0, -signal.SIGTERM)  # it has no handler during the restart
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 
 import debian
 import sandbox
-from common import SKIFF, run, sh, text_of
+from common import SKIFF, run, sh, text_of, wait_for
 from container_differences import check_views, start_server
 from images import entry, layer
 from manifests import BUSYBOX, busybox_pod
@@ -88,7 +88,8 @@ def test_mounts_propagate(api, volume, mode):
 
 def test_executable_of_the_shim_and_null_device_of_the_host_are_read_only(server, api):
     start_pods(api, busybox_pod("pod", container={"command": ["sleep", "1001"]}))
-    shim = text_of(f"/proc/{process_with('sleep', '1001')}/stat").split()[3]
+    pid = wait_for("its process", lambda: process_with("sleep", "1001"))
+    shim = text_of(f"/proc/{pid}/stat").split()[3]
     assert os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY
     script = f"busybox chmod {os.stat('/dev/null').st_mode & 0o777:o} /proc/self/fd/0 2>&1"
     assert "Read-only file system" in server.run_script(BUSYBOX, script)

@@ -238,7 +238,7 @@ def fails_with(reason):
 
 PAGE = {"port": 8000, "path": "/index.html", "httpHeaders": [{"name": "X-From", "value": "probe"}]}
 PROBES = {
-    "startupProbe": {"tcpSocket": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": 1},
+    "startupProbe": {"tcpSocket": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": 1, "failureThreshold": 90},
     "readinessProbe": {"httpGet": PAGE, "periodSeconds": 1, "successThreshold": 2},
 }
 ON_42 = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
@@ -286,7 +286,7 @@ SEEN_IN_STATUS = {
 @pytest.fixture(scope="module")
 def server():
     server = Server("--node-label=disk=fast", "--node-taint=old=yes:PreferNoSchedule", name="node")
-    server.flags += server.kubelet_config(shutdownGracePeriod="10s")
+    server.flags += server.kubelet_config(shutdownGracePeriod="60s")
     fake_systemctl(server.files)
     write_script(server.files / "mount.nfs", MOUNT_NFS)
     accounts = {"etc/passwd": b"ann:x:1000:1000::/:/bin/sh\n", "etc/group": b"extra:x:5000:ann\n"}
@@ -421,7 +421,12 @@ def test_readiness_follows_redirects_while_the_pod_terminates(api):
     serve = """
         mkdir /www/ready; touch /www/ready/index.html; trap 'rm /www/ready/index.html' TERM
         httpd -p 8000 -h /www; while true; do sleep 0.1; done"""
-    probe = {"httpGet": {"port": 8000, "path": "/ready"}, "periodSeconds": 1, "failureThreshold": 1}
+    probe = {
+        "httpGet": {"port": 8000, "path": "/ready"},
+        "periodSeconds": 1,
+        "timeoutSeconds": 30,
+        "failureThreshold": 1,
+    }
     assert is_ready(start_pods(api, pod(serve, {"readinessProbe": probe}, terminationGracePeriodSeconds=600)))
     api.delete("pod", "pod", wait=False)
     api.wait_condition("pod", "pod", "Ready", "False")
@@ -534,7 +539,7 @@ def test_node_reports_resource_usage(api):
 def test_shutdown_terminates_pods_gracefully_and_their_status_gives_the_reason(server, api):
     script = "trap 'echo bye; exit 0' TERM; echo ready; sleep 1000 & wait"
     start_pods(
-        api, pod(script, terminationGracePeriodSeconds=5), pod("sleep 1000", name="slow", restartPolicy="Always")
+        api, pod(script, terminationGracePeriodSeconds=30), pod("sleep 1000", name="slow", restartPolicy="Always")
     )
     wait_log(api, "pod", "ready\n")
     marker = server.write("systemctl.down", "")

@@ -169,8 +169,8 @@ def test_device_taint_rules_keep_pods_away_and_evict_them(api):
     (result,) = api.get("resourceclaim", "c")["status"]["allocation"]["devices"]["results"]
     assert result["device"] == "second"
     api.apply(rule("None", "second"))
-    preview = progress(api.wait("devicetaintrule", "second", progress))
-    assert preview["reason"] == "NoEffect" and preview["message"].endswith(": 1.")
+    preview = api.wait("devicetaintrule", "second", lambda rule: progress(rule)["message"].endswith(": 1."))
+    assert progress(preview)["reason"] == "NoEffect"
     api.apply(rule("NoExecute", "second"))
     api.wait_gone("pod", "user")
     api.wait("devicetaintrule", "second", lambda rule: progress(rule)["reason"] == "Completed")

@@ -127,7 +127,8 @@ def test_output_waits_for_its_reader(server, protocol):
 def test_terminal_passes_its_size_and_control_c(server, protocol):
     terminal = Terminal(server, "exec", "-it", "box", "--", "sh")
     terminal.type("", until="#")
-    terminal.type("stty size; echo $((40+2))\n", until="30 100")
+    # Sizes arrive on a stream of their own.
+    terminal.type("until stty size | busybox grep ^3; do sleep 0.05; done; echo $((40+2))\n", until="30 100")
     terminal.type("", until="42")
     termios.tcsetwinsize(terminal.fd, (50, 120))
     terminal.process.send_signal(signal.SIGWINCH)

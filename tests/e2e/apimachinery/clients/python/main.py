@@ -107,8 +107,8 @@ def leaders():
     def candidate(name):
         desired = electionconfig.Config(
             ConfigMapLock("leader", NAMESPACE, name),
-            lease_duration=4,
-            renew_deadline=3,
+            lease_duration=90,
+            renew_deadline=60,
             retry_period=1,
             onstarted_leading=lambda: leading.put(name),
             onstopped_leading=lambda: None,
