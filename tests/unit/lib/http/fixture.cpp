@@ -193,4 +193,10 @@ Task<std::string> RawClient::read(std::size_t count, Duration timeout) {
   co_return all;
 }
 
+Task<std::string> RawClient::read_through(std::string last) {
+  std::string all;
+  while (!all.ends_with(last) && !ended_) all += co_await read_all(200ms);
+  co_return all;
+}
+
 }  // namespace skiff::http::test

@@ -74,6 +74,8 @@ class RawClient {
   // Reads until `count` bytes, EOF, or `timeout` without data.
   Task<std::string> read(std::size_t count, Duration timeout = 5s);
   Task<std::string> read_all(Duration timeout = 5s) { return read(SIZE_MAX, timeout); }
+  // Reads until the data ends with `last`, and then briefly for anything that follows.
+  Task<std::string> read_through(std::string last);
   bool ended() const { return ended_; }  // the server closed
   void finish() { stream_.shutdown_write(); }
   void close() { stream_.close(); }

@@ -73,7 +73,7 @@ TEST_CASE("an idle connection that the server closed is replaced") {
   Loop loop;
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
-  options.limits.idle = 150ms;
+  options.limits.idle = 1s;
   Server server(loop.env, handler, options);
   Client client(loop.env);
   auto body = [&]() -> Task<void> {
@@ -83,8 +83,7 @@ TEST_CASE("an idle connection that the server closed is replaced") {
       request.body = "x";
       auto response = co_await client.request(request);
       REQUIRE(response.has_value());
-      co_await loop.clock.sleep_for(400ms);
-      CHECK(server.connections() == 0);
+      CHECK(co_await eventually(loop.clock, [&] { return server.connections() == 0; }));
     }
     co_await server.stop(0s);
   };

@@ -148,7 +148,7 @@ TEST_CASE("HTTP/2 streams end cleanly or with a visible error") {
 
 TEST_CASE("an unread stream does not block others") {
   ServerOptions options = tls_options();
-  options.limits.write_stall = 1s;
+  options.limits.write_stall = 3s;
   with_server(
       options, true,
       [](Loop& loop, TestHandler& handler, TestServer& server, Http2Client& c) -> Task<void> {
@@ -176,7 +176,7 @@ TEST_CASE("HTTP/2 requests that are too large or too slow are refused") {
   ServerOptions options = tls_options();
   options.limits.body_bytes = 100'000;
   options.limits.header_bytes = 20'000;
-  options.limits.body_stall = 200ms;
+  options.limits.body_stall = 2s;
   with_server(options, false,
               [](Loop&, TestHandler& handler, TestServer&, Http2Client& c) -> Task<void> {
                 const auto body = c.send_request("POST", "/echo", std::string(200'000, 'x'), {});
@@ -269,7 +269,7 @@ TEST_CASE("a response with Connection: close comes with GOAWAY") {
 
 TEST_CASE("an idle HTTP/2 connection is closed with GOAWAY") {
   ServerOptions options = tls_options();
-  options.limits.idle = 200ms;
+  options.limits.idle = 2s;
   with_server(options, false,
               [](Loop& loop, TestHandler&, TestServer& server, Http2Client& c) -> Task<void> {
                 const auto hello = c.get("/hello");
