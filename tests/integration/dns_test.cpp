@@ -26,7 +26,7 @@ sockaddr_in address_of(const char* text, std::uint16_t port) {
   return a;
 }
 
-bool readable(int fd, int milliseconds = 2000) {
+bool readable(int fd, int milliseconds = lab::kAnswerMilliseconds) {
   pollfd p{fd, POLLIN, 0};
   return ::poll(&p, 1, milliseconds) == 1;
 }

@@ -116,7 +116,10 @@ struct World {
   }
   void settle() {
     world.io.restart();
-    world.io.run_for(std::chrono::milliseconds(60));
+    world.io.poll();  // watch events reach the informers
+    // Returns once all changes of policies are in the kernel.
+    const auto unchanged = api.find(client::resources::kPods.at("d", "d"));
+    REQUIRE(world.run(policies.protect(unchanged, pods.back().address.all())).has_value());
     world.run(proxy.wait_idle());
     INFO(proxy.failure());
     REQUIRE(proxy.failure().empty());

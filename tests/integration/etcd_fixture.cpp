@@ -38,8 +38,9 @@ EtcdProcess::EtcdProcess() {
   std::string name = (std::filesystem::temp_directory_path() / "skiff-etcd-XXXXXX").string();
   REQUIRE(::mkdtemp(name.data()) != nullptr);
   directory_ = name;
-  url_ = "http://127.0.0.1:" + std::to_string(free_port());
-  peer_url_ = "http://127.0.0.1:" + std::to_string(free_port());
+  // Addresses of their own, because a free port can be handed out again before etcd binds it.
+  url_ = "http://127.0.0.2:" + std::to_string(free_port());
+  peer_url_ = "http://127.0.0.3:" + std::to_string(free_port());
 }
 
 EtcdProcess::~EtcdProcess() {

@@ -34,7 +34,13 @@ class EtcdFixture {
  public:
   EtcdFixture();  // skips the test where etcd is not installed
 
-  EtcdOptions options() const { return options_for(etcd.url()); }
+  EtcdOptions options() const {
+    EtcdOptions out = options_for(etcd.url());
+    // A real etcd can stall for seconds on a busy machine.
+    out.request_timeout = std::chrono::seconds(10);
+    out.lease = std::chrono::seconds(5);
+    return out;
+  }
   Server& add() { return add(options()); }
   Server& add(EtcdOptions options);
   // Runs `body` and closes all servers.

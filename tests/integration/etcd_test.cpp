@@ -314,7 +314,7 @@ TEST_CASE("leader election fails over to another server") {
     CHECK((*first)->is_leader());
     TaskGroup group(fixture.loop.env.executor);
     group.spawn("second", stand(second->get(), &won));
-    co_await fixture.loop.clock.sleep_for(5s);  // twice the lease: it is kept alive
+    co_await fixture.loop.clock.sleep_for(2 * fixture.options().lease);  // it is kept alive
     CHECK_FALSE(won);
     CHECK((*first)->is_leader());
     CHECK((*second)->leader() == "one");

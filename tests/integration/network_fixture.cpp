@@ -171,7 +171,7 @@ Answer send_request(const Namespace& from, const std::string& address, std::uint
     response.error = error;
     std::array<char, 256> buffer{};
     while (response.error == 0) {
-      if (!wait_for(fd, POLLIN, milliseconds)) {
+      if (!wait_for(fd, POLLIN, kAnswerMilliseconds)) {
         response.error = ETIMEDOUT;
         break;
       }

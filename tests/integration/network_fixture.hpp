@@ -57,7 +57,9 @@ struct Answer {
   std::string name, client;
   int error = 0;  // errno if there was no answer
 };
-// One TCP connection from inside a namespace. Gives up after `milliseconds`.
+// An answer needs a thread to be scheduled, unlike a handshake.
+inline constexpr int kAnswerMilliseconds = 20'000;
+// One TCP connection from inside a namespace. Gives up connecting after `milliseconds`.
 Answer send_request(const Namespace& from, const std::string& address, std::uint16_t port,
                     int milliseconds = 2000);
 // A socket that keeps its port: what UDP clients such as resolvers do.
@@ -67,7 +69,8 @@ class UdpClient {
   UdpClient(const UdpClient&) = delete;
   UdpClient& operator=(const UdpClient&) = delete;
   ~UdpClient();
-  Answer send_request(const std::string& address, std::uint16_t port, int milliseconds = 500);
+  Answer send_request(const std::string& address, std::uint16_t port,
+                      int milliseconds = kAnswerMilliseconds);
 
  private:
   int fd_ = -1;

@@ -88,7 +88,11 @@ struct PolicyFixture : lab::Node {
   }
   void settle() {
     world.io.restart();
-    world.io.run_for(std::chrono::milliseconds(60));
+    world.io.poll();  // watch events reach the informers
+    // Returns once all changes are in the kernel.
+    const auto unchanged = api.find(client::resources::kPods.at("blue", "d"));
+    REQUIRE(
+        world.run(policies.protect(unchanged, {*IpAddress::parse(pod("d").address)})).has_value());
   }
 
   const Pod& pod(std::string_view name) const {

@@ -146,7 +146,7 @@ void RuntimeFixture::must(Task<Result<void>> task) {
 }
 
 void RuntimeFixture::wait_for(std::function<bool()> condition, const char* what) {
-  for (int i = 0; i < 1000; ++i) {
+  for (int i = 0; i < 6000; ++i) {
     if (condition()) return;
     run(clock_.sleep_for(10ms));
   }

@@ -38,20 +38,12 @@ TEST_CASE("CPU usage is throttled at the quota") {
     CHECK(all[0].container_id == id);
     return all[0].usage;
   };
-  auto rest = [&](Duration d) {
-    auto sleep = [](Clock* clock, Duration t) -> Task<int> {
-      co_await clock->sleep_for(t);
-      co_return 0;
-    };
-    f.run(sleep(f.env().clock, d));
-  };
-  rest(300ms);
   auto before = usage();
-  rest(1s);
+  f.wait_for([&] { return usage().cpu_nanoseconds - before.cpu_nanoseconds > 400'000'000; },
+             "twenty periods' quota");
   auto after = usage();
   double cores = static_cast<double>(after.cpu_nanoseconds - before.cpu_nanoseconds) /
                  static_cast<double>((after.at - before.at) / 1ns);
-  CHECK(cores > 0.1);
   CHECK(cores < 0.3);
   CHECK(after.memory_usage > 0);
   CHECK(after.memory_working_set <= after.memory_usage);

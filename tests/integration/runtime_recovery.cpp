@@ -30,8 +30,10 @@ TEST_CASE("a restarted runtime adopts running containers and collects exit statu
   std::string later = f.start(pod, f.shell("sleep 0.3; exit 5"));
   auto only_created = f.must(f.runtime().create_container(pod, f.shell("exit 6")));
   auto before = *f.runtime().container_status(running);
+  const std::string exiting = "/proc/" + std::to_string(f.runtime().container_status(later)->pid);
+  f.wait_for([&] { return !f.log(running).empty(); }, "the trap");
   f.close();
-  ::usleep(600'000);  // one container exits while the runtime is down
+  f.wait_for([&] { return !test::exists(exiting); }, "an exit while the runtime is down");
   f.open();
   auto after = *f.runtime().container_status(running);
   CHECK(after.state == ContainerState::running);
@@ -41,7 +43,7 @@ TEST_CASE("a restarted runtime adopts running containers and collects exit statu
   CHECK(after.config.labels == before.config.labels);
   CHECK(after.config.env == before.config.env);
   CHECK(f.runtime().container_status(ended)->exit_code == 4);
-  auto unseen = *f.runtime().container_status(later);
+  auto unseen = f.wait_exit(later);
   CHECK(unseen.state == ContainerState::exited);
   CHECK(unseen.exit_code == 5);
   CHECK(unseen.reason == "Error");
@@ -49,8 +51,8 @@ TEST_CASE("a restarted runtime adopts running containers and collects exit statu
   // Everything goes on as before.
   f.must(f.runtime().start_container(only_created));
   CHECK(f.wait_exit(only_created).exit_code == 6);
-  CHECK(f.must(f.runtime().exec_sync(running, {"/bin/echo", "hi"}, 5s)).out == "hi\n");
-  f.must(f.runtime().stop_container(running, 5s));
+  CHECK(f.must(f.runtime().exec_sync(running, {"/bin/echo", "hi"}, 60s)).out == "hi\n");
+  f.must(f.runtime().stop_container(running, 60s));
   CHECK(f.runtime().container_status(running)->exit_code == 3);
   f.must(f.runtime().stop_sandbox(pod));
   f.restart();
@@ -94,14 +96,13 @@ TEST_CASE("kill -9 of skiff leaves containers running") {
     return std::count(text.begin(), text.end(), '\n');
   };
   auto count = lines();
-  ::usleep(1'500'000);
-  CHECK(lines() > count);  // the container kept running and logging
+  f.wait_for([&] { return lines() > count + 15; }, "further output");
   f.open();
   auto now = *f.runtime().container_status(container);
   CHECK(now.state == ContainerState::running);
   CHECK(now.sandbox_id == sandbox);
   CHECK(now.config.labels.at("app") == "victim");
-  auto short_lived = *f.runtime().container_status(second);
+  auto short_lived = f.wait_exit(second);
   CHECK(short_lived.state == ContainerState::exited);
   CHECK(short_lived.exit_code == 42);
   // The output is complete and in order.
@@ -158,7 +159,9 @@ TEST_CASE("a dead shim stops only its own pod") {
   SECTION("while skiff is away") {
     f.close();
     ::kill(shim, SIGKILL);
-    ::usleep(100'000);
+    // An exiting process leaves its namespaces after it has released its files.
+    const std::string mounts = "/proc/" + std::to_string(shim) + "/ns/mnt";
+    f.wait_for([&] { return !test::exists(mounts); }, "the shim's exit");
     f.open();
   }
   auto status = *f.runtime().container_status(id);
@@ -166,10 +169,7 @@ TEST_CASE("a dead shim stops only its own pod") {
   CHECK(status.exit_code == 255);
   CHECK(status.reason == "ContainerStatusUnknown");
   CHECK(f.runtime().sandbox_status(pod)->state == SandboxState::not_ready);
-  CHECK(test::processes_matching(std::string("sleep\0"
-                                             "6666",
-                                             10))
-            .empty());
+  f.wait_for([&] { return test::processes_matching(nap).empty(); }, "the container's end");
   CHECK(f.runtime().container_status(bystander)->state == ContainerState::running);
   f.must(f.runtime().remove_sandbox(pod));
   f.must(f.runtime().remove_sandbox(other));
