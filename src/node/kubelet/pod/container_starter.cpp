@@ -149,7 +149,10 @@ Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
 // it was not allowed to pull.
 Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string name) {
   const auto last = containers_.newest(name);
-  if (!last || last->config.image != find_container(*pod_, name).image()) co_return std::nullopt;
+  const std::string& registry = ctx_.options.default_registry;
+  if (!last || qualified_image(last->config.image, registry) !=
+                   qualified_image(find_container(*pod_, name).image(), registry))
+    co_return std::nullopt;
   const std::string id = last->config.image_id;
   Result<runtime::Image> image = co_await ctx_.puller.find_local(id);
   if (!image) co_return std::nullopt;

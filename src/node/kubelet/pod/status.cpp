@@ -8,6 +8,7 @@
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "spec/container_config.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -138,7 +139,7 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
       .set_image_id("");
   if (const ContainerStatus* newest = s != nullptr ? s : previous) {
     const runtime::ContainerConfig& config = newest->config;
-    out.set_image(config.image)
+    out.set_image(qualified_image(config.image, in.default_registry))
         .set_image_id(config.image_digest.empty() ? config.image_id : config.image_digest)
         .set_container_id(api_container_id(*newest));
     if (newest->user_known) set_user(out, *newest);
@@ -304,7 +305,11 @@ void set_conditions(api::Editor<corev1::PodStatus> status, corev1::Pod pod, cons
   ConditionPatch conditions(status, pod, in.now);
   const bool terminal = api::is_terminal_phase(status.view().phase());
   const bool succeeded = status.view().phase() == "Succeeded";
-  const char* outcome = succeeded ? "PodCompleted" : terminal ? "PodFailed" : "";
+  // A pod that is deleted while it is pending keeps the reasons of that phase.
+  const bool failed =
+      terminal && (!pod.deleting() || in.failure || init_failed(pod, in.observed) ||
+                   std::ranges::all_of(status.view().container_statuses(), has_run));
+  const char* outcome = succeeded ? "PodCompleted" : failed ? "PodFailed" : "";
   conditions.set("PodReadyToStartContainers", in.observed.sandbox_ready && !in.ended);
   if (succeeded) {
     conditions.set("Initialized", true, outcome);

@@ -48,6 +48,7 @@ struct StatusInput {
   ResizeStatus resize;
   std::string host_ip, second_host_ip;  // the second: of the other family, or ""
   std::string pod_ip, second_pod_ip;
+  std::string default_registry;
   WallTime now;
   // When this kubelet admitted the pod; empty if it has not. The pod's own startTime comes first.
   std::optional<WallTime> admitted_at;

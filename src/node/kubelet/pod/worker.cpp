@@ -378,6 +378,7 @@ StatusPatch PodWorker::status(bool ended) const {
   in.pod_ip = sandbox_.ip();
   in.second_pod_ip = sandbox_.second_ip();
   in.now = ctx_.env.clock->wall();
+  in.default_registry = ctx_.options.default_registry;
   in.admitted_at = admitted_at_;
   // An evicted pod stays ready while it stops. A deadline also applies to a pod that is stopping.
   if (ended) in.failure = pod_.lifecycle().failure();

@@ -100,6 +100,11 @@ std::string repository_digest(const runtime::Image& image, const std::string& na
 
 }  // namespace
 
+std::string qualified_image(const std::string& name, const std::string& default_registry) {
+  const auto parsed = runtime::ImageReference::parse(name);
+  return parsed ? runtime::normalize_reference(*parsed, default_registry).to_string() : name;
+}
+
 std::string log_directory_name(corev1::Pod pod) {
   return pod.ns() + "_" + pod.name() + "_" + pod.uid();
 }

@@ -24,6 +24,9 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
                                                   const Environment& environment,
                                                   const Options& options);
 
+// "docker.io/library/nginx:latest" for "nginx". An invalid name is unchanged.
+std::string qualified_image(const std::string& name, const std::string& default_registry);
+
 // NAMESPACE_NAME_UID, below the log directory.
 std::string log_directory_name(corev1::Pod pod);
 // "NAME/ATTEMPT.log", relative to that directory.

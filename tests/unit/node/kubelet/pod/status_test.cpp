@@ -112,7 +112,7 @@ TEST_CASE("a deleted pod gets a terminal phase") {
 }
 
 TEST_CASE("the end of a pod terminates the waiting containers whose turn had come") {
-  const Value pod = builders::pod("{" + kInit + "}");
+  const Value pod = builders::pod("{" + kInit + "}", "{deletionTimestamp: '2026-01-01T00:00:00Z'}");
   for (const std::string seen : {"", "i=0"}) {
     StatusInput in = input(seen);
     in.ended = true;
@@ -120,6 +120,7 @@ TEST_CASE("the end of a pod terminates the waiting containers whose turn had com
     const auto init = status->init_container_statuses()[0], app = status->container_statuses()[0];
     CHECK(init.state().terminated().exit_code() == (seen.empty() ? 137 : 0));
     CHECK(app.state().terminated().reason() == (seen.empty() ? "" : "ContainerStatusUnknown"));
+    CHECK(condition(status.json(), "Ready") == "False ContainersNotReady");
     CHECK(reported_instances(app, in.now).empty());
   }
 }
@@ -130,9 +131,10 @@ TEST_CASE("container statuses are sorted, and share the space for messages") {
   StatusInput in = input("a=1 b=1");
   in.observed.containers["a"].message = "runtime";
   in.observed.containers["a"].config.image = "old";
+  in.default_registry = "docker.io";
   in.termination_messages = {{"id-a", "own"}, {"id-b", std::string(4096, 'x')}};
   const StatusPatch status = make_status(*pod, in);
-  CHECK(status->container_statuses()[0].image() == "old");
+  CHECK(status->container_statuses()[0].image() == "docker.io/library/old:latest");
   CHECK(status->container_statuses()[0].state().terminated().message() == "runtime: own");
   CHECK(status->container_statuses()[1].state().terminated().message().size() == 3072);
 }
