@@ -9,6 +9,8 @@ from manifests import BUSYBOX, busybox_pod, manifest
 KUBELET = "/api/v1/nodes/node/proxy"
 EMPTY_DIR = {"emptyDir": {}}
 PRIVILEGED = {"privileged": True}
+# For a container's first process. Its exit would kill a hook that has done its work but has not ended yet.
+UNTIL_ALONE = "while kill -0 -1 2>/dev/null; do sleep 0.1; done"
 ANY_NODE = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}
 
 

@@ -3,7 +3,7 @@ import pytest
 
 from images import directory, entry, layer, link
 from manifests import BUSYBOX
-from pods import EMPTY_DIR, container, host_path, mounted, pod_with
+from pods import EMPTY_DIR, UNTIL_ALONE, container, host_path, mounted, pod_with
 
 NON_ROOT = {"runAsNonRoot": True}
 
@@ -73,7 +73,7 @@ def test_user_id_does_not_overflow(server, user, cause):
 def test_number_is_not_taken_for_a_name(server):
     accounts = layer(entry("etc/passwd", b"1000:x:0:0::/:\n"), entry("etc/group", b"2000:x:0:\n"))
     image = server.load(accounts, User="1000:2000")
-    script = "id -u; id -G; until test -s /tmp/exec; do sleep 0.1; done; cat /tmp/exec"
+    script = f"id -u; id -G; until test -s /tmp/exec; do sleep 0.1; done; cat /tmp/exec; {UNTIL_ALONE}"
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "id -u > /tmp/exec"]}}}
     assert server.run_script(image, script, securityContext=NON_ROOT, lifecycle=hook) == "1000 2000 1000"
 

@@ -13,7 +13,7 @@ from images import busybox_rootfs, layer_of, preload
 from manifests import BUSYBOX, busybox_pod, manifest
 from node_state import children_of
 from nodes import Server
-from pods import EMPTY_DIR, KUBELET, add_ephemeral, claim, claimed, container, container_status, events_of
+from pods import EMPTY_DIR, KUBELET, UNTIL_ALONE, add_ephemeral, claim, claimed, container, container_status, events_of
 from pods import fake_systemctl, host_path, local, log_of, mounted, pod_statistics, resize, runtime_class, start_pods
 from pods import volume_and_claim, wait_log, wait_logged, write_script
 
@@ -216,7 +216,7 @@ SEEN_INSIDE = {
     ),
     "postStart": (
         pod(
-            "while [ ! -s /tmp/x ]; do sleep 0.1; done; cat /tmp/x",
+            f"while [ ! -s /tmp/x ]; do sleep 0.1; done; cat /tmp/x; {UNTIL_ALONE}",
             {"lifecycle": {"postStart": {"exec": {"command": ["sh", "-c", "echo hook > /tmp/x"]}}}},
         ),
         "hook",
