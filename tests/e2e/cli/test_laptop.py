@@ -15,7 +15,7 @@ import pytest
 import debian
 import sandbox
 from api import condition
-from common import run, sh, wait_for
+from common import SANITIZER, run, sh, wait_for
 from images import Registry, busybox_rootfs, digest, image_config, layer_of
 from local_clusters import LocalUser, fetch
 from manifests import busybox_pod, manifest, service
@@ -56,7 +56,7 @@ def user():
     script = f"""set -e
         rm -f /etc/hosts /etc/resolv.conf
         mknod -m 666 fuse c 10 229; mount --bind fuse /dev/fuse
-        mkfs.ext4 -q -m0 -O ^has_journal disk 16G
+        mkfs.ext4 -q -m0 -O ^has_journal disk {128 if SANITIZER else 16}G  # the rest must hold copies of the binary
         mkdir data; mount -o loop,noinit_itable disk data; chown {UID}:{UID} data
         ip address add {LAN} dev lo; ip route add 10.43.7.0/24 dev lo"""
     sh(script, cwd=user.home)
