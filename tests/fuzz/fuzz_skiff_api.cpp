@@ -28,7 +28,7 @@ struct OpenMembership final : membership::ClusterMembership {
     co_return Result<void>();
   }
   Task<Result<void>> remove(std::string) override { co_return Result<void>(); }
-  Task<api::Value> report() override { co_return api::Value::object(); }
+  Task<cmdutil::ClusterStatus> report() override { co_return cmdutil::ClusterStatus(); }
 };
 
 // The routes for snapshots would write files.

@@ -17,16 +17,14 @@ using apiserver::RouteCall;
 constexpr std::size_t kDownloadChunkBytes = 256 * 1024;
 
 Task<Result<void>> serve_snapshots(ServerSnapshots* snapshots, RouteCall* call) {
-  Value doc = Value::object();
+  Value doc;
   if (call->request().method == http::Method::post) {
     SKIFF_CO_TRY(const store::SnapshotInfo info, co_await snapshots->take(false));
-    doc.set("file", info.path);
-    doc.set("revision", info.revision);
-    doc.set("keys", static_cast<std::int64_t>(info.keys));
-    doc.set("bytes", static_cast<std::int64_t>(info.bytes));
-    doc.set("time", format_time(info.time));
+    doc = api::encode_record(
+        SnapshotEntry{info.path, info.revision, format_time(info.time), info.keys, info.bytes});
   } else {
-    SKIFF_CO_TRY(doc, co_await snapshots->report());
+    SKIFF_CO_TRY(const SnapshotReport report, co_await snapshots->report());
+    doc = api::encode_record(report);
   }
   call->respond(apiserver::json_text_response(api::to_json(doc)));
   co_return Result<void>();

@@ -119,12 +119,8 @@ Task<void> SnapshotUploader::run() {
   }
 }
 
-api::Value SnapshotUploader::report() const {
-  api::Value out = api::Value::object({{"place", options_.location.to_string()}});
-  out.set("keep", static_cast<std::int64_t>(options_.keep));
-  if (!last_uploaded_.empty()) out.set("last", last_uploaded_);
-  if (!failure_.empty()) out.set("error", failure_);
-  return out;
+UploadReport SnapshotUploader::report() const {
+  return {options_.location.to_string(), options_.keep, last_uploaded_, failure_};
 }
 
 }  // namespace skiff::backup

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "s3/bucket.hpp"
-#include "skiff/api/value.hpp"
+#include "snapshot_report.hpp"
 
 namespace skiff::backup {
 
@@ -44,7 +44,7 @@ class SnapshotUploader {
   // cancelled.
   Task<void> run();
   void trigger();
-  api::Value report() const;
+  UploadReport report() const;
   const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
  private:

@@ -125,9 +125,9 @@ std::vector<std::string> ServerSnapshots::failures() const {
   return out;
 }
 
-Task<Result<api::Value>> ServerSnapshots::report() {
-  SKIFF_CO_TRY(api::Value doc, co_await scheduler_.report());
-  if (uploader_) doc.set("copies", uploader_->report());
+Task<Result<SnapshotReport>> ServerSnapshots::report() {
+  SKIFF_CO_TRY(SnapshotReport doc, co_await scheduler_.report());
+  if (uploader_) doc.copies = uploader_->report();
   co_return doc;
 }
 

@@ -25,7 +25,7 @@ class ServerSnapshots {
   // caller must remove; otherwise it joins the retained snapshots.
   Task<Result<store::SnapshotInfo>> take(bool temporary) { return scheduler_.take(temporary); }
   // Returns the retained snapshots and the schedule, as the body of /skiff/v1/snapshots.
-  Task<Result<api::Value>> report();
+  Task<Result<SnapshotReport>> report();
   // Returns the current snapshot and upload errors, for `skiff status`.
   std::vector<std::string> failures() const;
 

@@ -13,6 +13,7 @@
 #include "skiff/storage/store/snapshot.hpp"
 #include "skiff/storage/store/store.hpp"
 #include "snapshot_names.hpp"
+#include "snapshot_report.hpp"
 
 namespace skiff::backup {
 
@@ -42,7 +43,7 @@ class SnapshotScheduler {
                     CurrentRevision current_revision);
 
   Task<Result<store::SnapshotInfo>> take(bool temporary);
-  Task<Result<api::Value>> report();
+  Task<Result<SnapshotReport>> report();
   const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
   // Called on the event loop with the error of each attempt at a retained snapshot; "" on success.
@@ -76,8 +77,9 @@ class SnapshotScheduler {
 std::vector<std::string> list_snapshots(const std::string& directory);
 // Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, decrypting each.
 // Without the passphrase, encrypted ones are described from their names only. Blocks.
-Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase,
-                                      const store::EncryptorPtr& encryptor);
+Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directory,
+                                                      const std::string& passphrase,
+                                                      const store::EncryptorPtr& encryptor);
 
 // Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
 // that name. Blocks.

@@ -17,11 +17,13 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/daemon/process.hpp"
+#include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/trust.hpp"
@@ -33,7 +35,6 @@ namespace skiff::backup {
 namespace {
 
 namespace fs = std::filesystem;
-using api::Value;
 using store::SnapshotInfo;
 
 constexpr const char* kSnapshotUsage =
@@ -156,24 +157,26 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   ClusterKeys out;
   out.directory = arguments.data_dir + "/pki";
   const auto client = co_await cmdutil::make_client(env, arguments.cluster);
-  Result<Value> encryption = Error{Code::unavailable, ""};
+  Result<cmdutil::EncryptionStatus> encryption = Error{Code::unavailable, ""};
   if (client)
-    encryption = co_await cmdutil::get_json(client->get(), "/skiff/v1/encryption?local=true");
+    encryption = co_await cmdutil::get_record<cmdutil::EncryptionStatus>(
+        client->get(), "/skiff/v1/encryption?local=true");
   if (!encryption && encryption.error().code == Code::unavailable) {
     SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, keys_of(arguments)));
     out.encryption = opened->keys_for_snapshot();
     co_return out;
   }
   if (!encryption) co_return encryption.error();
-  if ((*encryption)["source"].as_string() != "command") {
-    std::string path = (*encryption)["from"].as_string();
+  if (encryption->source != "command") {
+    std::string path = encryption->from;
     if (arguments.local && path.starts_with(cmdutil::kHostRoot + std::string("/"))) {
       path.erase(0, std::strlen(cmdutil::kHostRoot));
     }
     SKIFF_CO_TRY(out.encryption, files::read(path));
   }
-  const auto ca_info = co_await cmdutil::get_json(client->get(), "/skiff/v1/ca");
-  if (ca_info) out.settings = (*ca_info)["settings"];
+  const auto ca_info =
+      co_await cmdutil::get_record<joining::ServerInfo>(client->get(), "/skiff/v1/ca");
+  if (ca_info) out.settings = ca_info->settings;
   co_return out;
 }
 
@@ -261,23 +264,23 @@ Task<Result<void>> save(Env env, SnapshotArguments arguments) {
   co_return Result<void>();
 }
 
-void print_list(const Value& items, const cmdutil::OutputFlag& output) {
-  if (output.json()) return cmdutil::print_json(Value::object({{"items", items}}));
+void print_list(const std::vector<SnapshotEntry>& items, const cmdutil::OutputFlag& output) {
+  if (output.json())
+    return cmdutil::print_json(api::encode_record(api::ItemList<SnapshotEntry>{items}));
   std::size_t width = 30;
-  for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
+  for (const SnapshotEntry& i : items) width = std::max(width, i.file.size());
   const int w = static_cast<int>(width);
   print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", "FILE", w, "REVISION", "TIME", "KEYS",
             "BYTES", "VERIFIED");
-  for (const Value& i : items.items()) {
-    const std::string& file = i["file"].as_string();
-    if (const Value* problem = i.find("problem")) {
-      print_out("{:<{}} {:<58} no: {}\n", file, w, "", problem->as_string());
+  for (const SnapshotEntry& i : items) {
+    const std::string& file = i.file;
+    if (!i.problem.empty()) {
+      print_out("{:<{}} {:<58} no: {}\n", file, w, "", i.problem);
       continue;
     }
-    const std::string keys = i.has("keys") ? fmt::to_string(i["keys"].as_int()) : "-";
-    print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", file, w, i["revision"].as_int(),
-              i["time"].as_string(), keys, i["bytes"].as_int(),
-              i["whole"].as_bool() ? "yes" : "encrypted");
+    const std::string keys = i.keys ? fmt::to_string(*i.keys) : "-";
+    print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", file, w, i.revision, i.time, keys,
+              i.bytes.value_or(0), i.whole.value_or(false) ? "yes" : "encrypted");
   }
 }
 
@@ -288,25 +291,19 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments arguments) {
   const std::string prefix = folder_prefix(location);
   std::string list_prefix = prefix;
   SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(list_prefix)));
-  Value items = Value::array();
+  std::vector<SnapshotEntry> items;
   for (const s3::Object& o : objects) {
     const std::string name = o.key.substr(prefix.size());
     if (!name.ends_with(kEncryptedSuffix)) continue;
-    Value row = Value::object({{"file", name}});
-    row.set("bytes", static_cast<std::int64_t>(o.size));
+    SnapshotEntry row{.file = name, .bytes = o.size};
     if (const auto parsed = SnapshotName::parse(name)) {
-      row.set("revision", parsed->revision);
-      row.set("time", format_time(parsed->time));
+      row.revision = parsed->revision;
+      row.time = format_time(parsed->time);
     }
     items.push_back(std::move(row));
   }
   print_list(items, arguments.output);
   co_return Result<void>();
-}
-
-void print_failure(const char* what, const Value& report) {
-  const Value* failure = report.find("error");
-  if (failure) print_out("{}: {}\n", what, failure->as_string());
 }
 
 // Returns the root keys that a restore with the same flags would have.
@@ -331,32 +328,32 @@ Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
       SKIFF_CO_TRY(passphrase, read_passphrase(arguments.passphrase_file, false));
     }
     SKIFF_CO_TRY(const auto decryptor, find_decryptor(env, arguments));
-    SKIFF_CO_TRY(const Value items, describe_snapshots(arguments.path, passphrase, decryptor));
+    SKIFF_CO_TRY(const auto items, describe_snapshots(arguments.path, passphrase, decryptor));
     print_list(items, arguments.output);
     co_return Result<void>();
   }
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
-  SKIFF_CO_TRY(const Value report, co_await cmdutil::get_json(client.get(), "/skiff/v1/snapshots"));
+  SKIFF_CO_TRY(const auto report,
+               co_await cmdutil::get_record<SnapshotReport>(client.get(), "/skiff/v1/snapshots"));
   if (arguments.output.json()) {
-    cmdutil::print_json(report);
+    cmdutil::print_json(api::encode_record(report));
     co_return Result<void>();
   }
-  const std::int64_t every = report["everySeconds"].as_int();
-  print_out("{}", report["directory"].as_string());
+  const std::int64_t every = report.every_seconds;
+  print_out("{}", report.directory);
   if (every > 0) {
-    print_out(": one every {} s, {} are kept\n", every, report["keep"].as_int());
+    print_out(": one every {} s, {} are kept\n", every, report.keep);
   } else {
     print_out(": no schedule (skiff server --snapshot-schedule)\n");
   }
-  print_failure("the last snapshot failed", report);
-  if (const Value* copies = report.find("copies")) {
-    const std::string& last = (*copies)["last"].as_string();
-    print_out("copies in {}, {} are kept{}{}\n", (*copies)["place"].as_string(),
-              static_cast<long long>((*copies)["keep"].as_int()), last.empty() ? "" : "; last ",
-              last);
-    print_failure("the last upload failed", *copies);
+  if (!report.error.empty()) print_out("the last snapshot failed: {}\n", report.error);
+  if (const auto& copies = report.copies) {
+    const std::string& last = copies->last;
+    print_out("copies in {}, {} are kept{}{}\n", copies->place, copies->keep,
+              last.empty() ? "" : "; last ", last);
+    if (!copies->error.empty()) print_out("the last upload failed: {}\n", copies->error);
   }
-  print_list(report["items"], arguments.output);
+  print_list(report.items, arguments.output);
   co_return Result<void>();
 }
 

@@ -11,7 +11,6 @@ namespace skiff::backup {
 namespace {
 
 namespace fs = std::filesystem;
-using api::Value;
 using store::SnapshotInfo;
 
 constexpr std::string_view kTemporaryPrefix = ".aside-";
@@ -62,36 +61,31 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
   return files::write_created(options.created, kept);
 }
 
-void describe(Value& row, const SnapshotInfo& info) {
-  row.set("revision", info.revision);
-  row.set("time", format_time(info.time));
-  row.set("keys", static_cast<std::int64_t>(info.keys));
-  row.set("bytes", static_cast<std::int64_t>(info.bytes));
-  row.set("cluster", info.cluster);
-}
-
-Value describe_file(const fs::path& path, const std::string& passphrase,
-                    const store::EncryptorPtr& encryptor) {
+SnapshotEntry describe_file(const fs::path& path, const std::string& passphrase,
+                            const store::EncryptorPtr& encryptor) {
   const std::string name = path.filename();
   const bool encrypted = name.ends_with(kEncryptedSuffix);
-  Value row = Value::object({{"file", name}, {"encrypted", encrypted}});
+  SnapshotEntry row{.file = name, .encrypted = encrypted};
   if (encrypted && passphrase.empty()) {
     std::error_code ec;
     const auto parsed = SnapshotName::parse(name);
-    row.set("bytes", static_cast<std::int64_t>(fs::file_size(path, ec)));
-    if (parsed) row.set("revision", parsed->revision);
-    if (parsed) row.set("time", format_time(parsed->time));
+    if (const auto bytes = fs::file_size(path, ec); !ec) row.bytes = bytes;
+    if (parsed) row.revision = parsed->revision;
+    if (parsed) row.time = format_time(parsed->time);
     return row;
   }
   const Result<SnapshotInfo> info =
       encrypted ? verify_encrypted(path, passphrase, encryptor) : verify_snapshot(path, encryptor);
-  row.set("whole", info.has_value());
-  if (info) {
-    describe(row, *info);
-  } else {
-    row.set("problem", info.error().message);
-  }
-  return row;
+  if (!info)
+    return {.file = name, .encrypted = encrypted, .whole = false, .problem = info.error().message};
+  return {name,
+          info->revision,
+          format_time(info->time),
+          info->keys,
+          info->bytes,
+          info->cluster,
+          encrypted,
+          true};
 }
 
 }  // namespace
@@ -107,8 +101,9 @@ std::vector<std::string> list_snapshots(const std::string& directory) {
   return out;
 }
 
-Result<Value> describe_snapshots(const std::string& directory, const std::string& passphrase,
-                                 const store::EncryptorPtr& encryptor) {
+Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directory,
+                                                      const std::string& passphrase,
+                                                      const store::EncryptorPtr& encryptor) {
   std::error_code ec;
   std::vector<std::string> names;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
@@ -118,7 +113,7 @@ Result<Value> describe_snapshots(const std::string& directory, const std::string
   }
   if (ec) return errno_error(ec.value(), directory);
   std::sort(names.begin(), names.end());
-  Value list = Value::array();
+  std::vector<SnapshotEntry> list;
   for (const std::string& name : names) {
     list.push_back(describe_file(fs::path(directory) / name, passphrase, encryptor));
   }
@@ -219,23 +214,20 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_exclusively(bool temporary) {
   co_return co_await take_snapshot(std::move(path), !temporary);
 }
 
-Task<Result<Value>> SnapshotScheduler::report() {
+Task<Result<SnapshotReport>> SnapshotScheduler::report() {
   const std::string directory = options_.directory;
-  std::function<Result<Value>()> list_files = [directory,
-                                               encryptor = options_.encryptor]() -> Result<Value> {
+  using Entries = std::vector<SnapshotEntry>;
+  std::function<Result<Entries>()> list_files =
+      [directory, encryptor = options_.encryptor]() -> Result<Entries> {
     std::error_code ec;
-    if (!fs::exists(directory, ec)) return Value::array();
+    if (!fs::exists(directory, ec)) return Entries();
     return describe_snapshots(directory, "", encryptor);
   };
-  SKIFF_CO_TRY(Value items,
+  SKIFF_CO_TRY(Entries items,
                co_await listings_.run(directory, kListingTimeout, std::move(list_files)));
-  const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.every).count();
-  Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
-  doc.set("keep", static_cast<std::int64_t>(options_.keep));
-  if (last_time_ != WallTime{}) doc.set("last", format_time(last_time_));
-  if (!failure_.empty()) doc.set("error", failure_);
-  doc.set("items", std::move(items));
-  co_return doc;
+  const std::string last = last_time_ != WallTime{} ? format_time(last_time_) : "";
+  co_return SnapshotReport{directory, options_.every / 1s, options_.keep, last,
+                           failure_,  std::move(items)};
 }
 
 Task<Duration> SnapshotScheduler::initial_delay() {

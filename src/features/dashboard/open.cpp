@@ -97,12 +97,12 @@ class DashboardBackend {
     if (!nodes)
       workloads.unreadable.push_back("the state of nodes is unknown: " + nodes.error().message);
     // Other distributions have no such status, and it has no history.
-    Result<Value> server = Value();
+    Result<cmdutil::ClusterStatus> server = cmdutil::ClusterStatus();
     path = "/skiff/v1/status";
-    if (revision == 0) server = co_await cmdutil::get_json(client_, path);
+    if (revision == 0) server = co_await cmdutil::get_record<cmdutil::ClusterStatus>(client_, path);
     std::vector<diagnostics::WorkloadProblem> found;
-    for (const auto& w :
-         diagnostics::machine_warnings(server ? *server : Value(), nodes ? *nodes : Value())) {
+    for (const auto& w : diagnostics::machine_warnings(server ? *server : cmdutil::ClusterStatus(),
+                                                       nodes ? *nodes : Value())) {
       found.push_back(
           {"", "nodes", "", w.node, w.node.empty() ? "Server" : "Node", w.what, w.advice});
     }

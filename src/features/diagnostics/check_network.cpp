@@ -315,8 +315,9 @@ Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
                                        std::chrono::milliseconds timeout, CheckResults* results) {
   SKIFF_CO_TRY(const Value nodes, co_await read_list(client, "/api/v1/nodes"));
   // Only skiff has this path.
-  const Result<Value> status = co_await cmdutil::get_json(client, "/skiff/v1/status");
-  const Value server = status ? *status : Value();
+  const auto status =
+      co_await cmdutil::get_record<cmdutil::ClusterStatus>(client, "/skiff/v1/status");
+  const auto server = status ? *status : cmdutil::ClusterStatus();
   for (const auto node : corev1::NodeList(nodes).items()) {
     if (!api::is_ready(node)) results->report(false, "node " + node.name() + " is not ready");
   }

@@ -11,6 +11,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
@@ -32,7 +33,7 @@ struct CheckContext {
   std::string data_dir;
   client::HttpClient* client = nullptr;
   std::string metrics;
-  Value encryption;
+  cmdutil::EncryptionStatus encryption;
 };
 
 using Check = Task<Finding> (*)(const CheckContext* context);
@@ -158,7 +159,7 @@ Task<Finding> nodes_restricted(const CheckContext* context) {
 }
 
 Task<Finding> secrets_encrypted(const CheckContext* context) {
-  const std::string& resources = context->encryption["kinds"].as_string();
+  const std::string& resources = context->encryption.kinds;
   const bool passed = resources.find("secrets") != std::string::npos;
   co_return evaluate(passed, passed ? resources + " encrypted at rest, AES-256-GCM"
                                     : "Secrets are stored unencrypted");
@@ -239,7 +240,8 @@ Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
   const auto metrics = co_await client->request(std::move(request));
   if (!metrics) co_return metrics.error();
   context.metrics = metrics->body;
-  const auto encryption = co_await cmdutil::get_json(client.get(), "/skiff/v1/encryption");
+  const auto encryption =
+      co_await cmdutil::get_record<cmdutil::EncryptionStatus>(client.get(), "/skiff/v1/encryption");
   if (encryption) context.encryption = *encryption;
   std::size_t failed = 0;
   Value checks = Value::array();

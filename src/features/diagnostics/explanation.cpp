@@ -285,7 +285,7 @@ std::vector<Health::Warning> explain_health(const Subject& subject, const Worklo
     StatusCheck(*api::find_resource("", "v1", "services"), service.json(), out).check(related);
   }
   const std::set<std::string> node_names = relevant_nodes(subject, related, nodes);
-  for (Health::Warning& warning : machine_warnings(Value(), nodes)) {
+  for (Health::Warning& warning : machine_warnings({}, nodes)) {
     if (node_names.contains(warning.node)) out.push_back(std::move(warning));
   }
   const FailedJobPods job_pods = is_namespace ? FailedJobPods::skip : FailedJobPods::report;

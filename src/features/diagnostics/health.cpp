@@ -69,51 +69,49 @@ void check_node(Node node, Health& out) {
 }
 
 // Removing a member takes a quorum, and a server that uses etcd must have stopped.
-void check_members(const Value& server, Health& out) {
-  const bool removable = server["datastore"].as_string() == "raft" && server["quorum"].as_bool();
+void check_members(const cmdutil::ClusterStatus& server, Health& out) {
+  const bool removable = server.datastore == "raft" && server.quorum;
   const auto removal = [](const std::string& name) {
     return "; if it is permanently lost: skiff server remove " + cmdutil::shell_word(name);
   };
-  for (const Value& member : server["servers"].items()) {
-    if (member["healthy"].as_bool()) continue;
-    const std::string& name = member["name"].as_string();
+  for (const auto& member : server.servers) {
+    if (member.healthy) continue;
+    const std::string& name = member.name;
     out.warnings.push_back({"server " + name + " is unhealthy: " +
-                                std::string(member["error"].as_string_or("unknown cause")),
+                                (member.error.empty() ? "unknown cause" : member.error),
                             "check that skiff runs on that machine, and its log, disk and network" +
                                 (removable ? removal(name) : "")});
   }
-  for (const Value& absent : server["absentServers"].items()) {
-    const std::string& name = absent.as_string();
+  for (const std::string& name : server.absent_servers) {
     out.warnings.push_back({"server " + name + " has stopped or cannot reach etcd",
                             "start skiff on that machine, or see its log" + removal(name)});
   }
 }
 
-void check_server(const Value& server, Health& out) {
-  if (server.has("quorum") && !server["quorum"].as_bool()) {
-    const bool raft = server["datastore"].as_string() == "raft";
-    out.warnings.push_back({"server " + server["servedBy"].as_string() +
+void check_server(const cmdutil::ClusterStatus& server, Health& out) {
+  if (!server.datastore.empty() && !server.quorum) {
+    const bool raft = server.datastore == "raft";
+    out.warnings.push_back({"server " + server.served_by +
                                 " cannot write, so the state of nodes and pods may be outdated",
                             raft ? "restart the failed servers, or restore the connection to them"
                                  : "restart etcd, or restore the connection to it"});
   }
   check_members(server, out);
-  for (const Value& warning : server["warnings"].items()) {
-    out.warnings.push_back({warning["what"].as_string(), warning["advice"].as_string()});
+  for (const auto& warning : server.warnings) {
+    out.warnings.push_back({warning.what, warning.advice});
   }
-  for (const Value& failure : server["snapshotTroubles"].items()) {
+  for (const auto& failure : server.snapshot_troubles) {
     out.warnings.push_back(
-        {failure.as_string(),
-         "the server retries automatically; skiff snapshot ls lists existing snapshots"});
+        {failure, "the server retries automatically; skiff snapshot ls lists existing snapshots"});
   }
   constexpr std::int64_t kSlowIterationMs = 250;
   // A long event loop iteration delays all requests.
-  const std::int64_t longest_ms = server["longestTurnMs"].as_int();
+  const std::int64_t longest_ms = server.longest_turn_ms;
   if (longest_ms < kSlowIterationMs) return;
   out.warnings.push_back(
       {fmt::format(
            "server {} blocked its event loop for {} ms within the last minute, delaying responses",
-           server["servedBy"].as_string(), longest_ms),
+           server.served_by, longest_ms),
        "check the machine's load: the server needs up to one full CPU"});
 }
 
@@ -138,7 +136,8 @@ std::string count_text(std::size_t n, const char* what) {
 
 }  // namespace
 
-std::vector<Health::Warning> machine_warnings(const Value& server, const Value& nodes) {
+std::vector<Health::Warning> machine_warnings(const cmdutil::ClusterStatus& server,
+                                              const Value& nodes) {
   Health out;
   check_server(server, out);
   for (const Node node : api::corev1::NodeList(nodes).items()) {
@@ -170,8 +169,8 @@ std::string with_cluster_flags(std::string advice, const std::string& flags) {
   return advice;
 }
 
-Health cluster_health(const Value& server, const Value& nodes, const Workloads& workloads,
-                      const std::vector<Measurement>& measurements) {
+Health cluster_health(const cmdutil::ClusterStatus& server, const Value& nodes,
+                      const Workloads& workloads, const std::vector<Measurement>& measurements) {
   const auto pods = api::corev1::PodList(workloads.pods).items();
   Health out;
   out.warnings = machine_warnings(server, nodes);

@@ -40,10 +40,9 @@ Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client) {
 }
 
 // A request to its kubelet would only time out.
-bool is_unhealthy_server(const api::Value& status, const std::string& name) {
-  return std::ranges::any_of(status["servers"].items(), [&](const api::Value& server) {
-    return server["name"].as_string() == name && !server["healthy"].as_bool();
-  });
+bool is_unhealthy_server(const cmdutil::ClusterStatus& status, const std::string& name) {
+  return std::ranges::any_of(
+      status.servers, [&](const auto& server) { return server.name == name && !server.healthy; });
 }
 
 // Errors that say nothing about the node's health. A kubelet that is not skiff's, or is older,
@@ -63,8 +62,9 @@ bool is_isolated(const agent::TestPodInfo& pod, std::span<const agent::ProbeResu
 // Tests nodes against each other.
 class GroupTest {
  public:
-  GroupTest(Env env, client::HttpClient& client, const api::Value& server, const ApiAddresses& api,
-            std::chrono::milliseconds timeout, std::vector<TestedNode> nodes)
+  GroupTest(Env env, client::HttpClient& client, const cmdutil::ClusterStatus& server,
+            const ApiAddresses& api, std::chrono::milliseconds timeout,
+            std::vector<TestedNode> nodes)
       : env_(env),
         client_(client),
         server_(server),
@@ -121,7 +121,8 @@ class GroupTest {
   }
 
   Task<Result<agent::TestPodInfo>> start_pod(std::size_t node) {
-    std::string source = server_["tunnels"][nodes_[node].name].as_string();
+    const auto tunnel = server_.tunnels.find(nodes_[node].name);
+    std::string source = tunnel != server_.tunnels.end() ? tunnel->second : "";
     if (nodes_[node].has_external_ip) source.clear();
     const std::string query = source.empty() ? "" : "?source=" + http::percent_encode(source);
     SKIFF_CO_TRY(const api::Value info, co_await send(node, http::Method::post, query));
@@ -203,7 +204,7 @@ class GroupTest {
 
   Env env_;
   client::HttpClient& client_;
-  const api::Value& server_;
+  const cmdutil::ClusterStatus& server_;
   const ApiAddresses& api_;
   std::chrono::milliseconds timeout_;
   std::vector<TestedNode> nodes_;
@@ -211,7 +212,7 @@ class GroupTest {
 };
 
 // In random order if they form several groups, so that repeated runs test other pairs.
-std::vector<TestedNode> nodes_to_test(Random& random, const api::Value& server,
+std::vector<TestedNode> nodes_to_test(Random& random, const cmdutil::ClusterStatus& server,
                                       const api::Value& nodes, std::vector<Measurement>& untested) {
   std::vector<TestedNode> out;
   for (const auto node : api::corev1::NodeList(nodes).items()) {
@@ -237,7 +238,8 @@ std::vector<TestedNode> nodes_to_test(Random& random, const api::Value& server,
 }  // namespace
 
 Task<std::vector<Measurement>> measure_nodes(Env env, client::HttpClient* client,
-                                             const api::Value* server, const api::Value* nodes,
+                                             const cmdutil::ClusterStatus* server,
+                                             const api::Value* nodes,
                                              std::chrono::milliseconds timeout) {
   std::vector<Measurement> out;
   std::vector<TestedNode> tested = nodes_to_test(*env.random, *server, *nodes, out);

@@ -35,40 +35,36 @@ void print_line(fmt::format_string<Args...> format, Args&&... args) {
   print_out("{}\n", cmdutil::one_line(fmt::format(format, std::forward<Args>(args)...)));
 }
 
-std::string lag_of(const api::Value& server) {
-  if (server["receivingSnapshot"].as_bool()) return "receiving a snapshot";
-  if (server["role"].as_string() == "leader" || !server.has("lag")) return "-";
-  if (server["role"].as_string() == "alone") return "-";
-  if (!server.has("lastContactMs") && server["lag"].as_int() == 0) return "?";
-  return fmt::to_string(server["lag"].as_int());
+std::string lag_of(const cmdutil::ServerStatus& server) {
+  if (server.receiving_snapshot) return "receiving a snapshot";
+  if (server.role == "leader" || server.role == "alone" || !server.lag) return "-";
+  return !server.last_contact_ms && *server.lag == 0 ? "?" : fmt::to_string(*server.lag);
 }
 
-std::string health_of(const api::Value& server) {
-  const std::string& failure = server["error"].as_string();
-  if (server["healthy"].as_bool()) return failure.empty() ? "ok" : failure;
+std::string health_of(const cmdutil::ServerStatus& server) {
+  const std::string& failure = server.error;
+  if (server.healthy) return failure.empty() ? "ok" : failure;
   return failure.empty() ? "unreachable" : failure;
 }
 
-void print_table(const api::Value& status) {
+void print_table(const cmdutil::ClusterStatus& status) {
   print_out("{:<20} {:<30} {:<8} {:<10} {}\n", "SERVER", "ADDRESS", "ROLE", "LAG", "HEALTH");
-  for (const api::Value& s : status["servers"].items()) {
-    const std::string name = s["name"].as_string() + (s["self"].as_bool() ? " *" : "");
-    print_line("{:<20} {:<30} {:<8} {:<10} {}", name, s["address"].as_string(),
-               s["role"].as_string(), lag_of(s), health_of(s));
+  for (const auto& s : status.servers) {
+    const std::string name = s.name + (s.self ? " *" : "");
+    print_line("{:<20} {:<30} {:<8} {:<10} {}", name, s.address, s.role, lag_of(s), health_of(s));
   }
   print_out("\n");
-  print_line("datastore {}, revision {}, history from {}; reported by {} (*)",
-             status["datastore"].as_string(), status["revision"].as_int(),
-             status["compacted"].as_int(), status["servedBy"].as_string());
-  if (cmdutil::uses_etcd(status) && !status["quorum"].as_bool()) {
+  print_line("datastore {}, revision {}, history from {}; reported by {} (*)", status.datastore,
+             status.revision, status.compacted, status.served_by);
+  if (status.datastore.starts_with("http") && !status.quorum) {
     print_out("NO ETCD: writes and consistent reads fail.\n");
-  } else if (!status["quorum"].as_bool()) {
+  } else if (!status.quorum) {
     print_out(
         "NO QUORUM: writes and consistent reads fail. Restart the failed servers. If they are "
         "permanently lost, stop one surviving server and run skiff server --cluster-reset "
         "there.\n");
   }
-  if (const std::string& failure = status["error"].as_string(); !failure.empty()) {
+  if (const std::string& failure = status.error; !failure.empty()) {
     print_line("error: {}", failure);
   }
 }
@@ -90,8 +86,9 @@ Task<void> print_manifests(client::HttpClient* client) {
 }
 
 // `flags` select the cluster in the advised commands.
-Task<Result<Health>> read_health(Env env, client::HttpClient* client, const api::Value* server,
-                                 std::string flags, std::chrono::milliseconds probe_timeout) {
+Task<Result<Health>> read_health(Env env, client::HttpClient* client,
+                                 const cmdutil::ClusterStatus* server, std::string flags,
+                                 std::chrono::milliseconds probe_timeout) {
   SKIFF_CO_TRY(const auto nodes,
                co_await cmdutil::send_request(client, http::Method::get, "/api/v1/nodes"));
   const std::string all_namespaces;
@@ -128,7 +125,7 @@ void print_warnings(const std::string& summary, const Health& health) {
 }
 
 // Prints node, pod and server health, with a remedy for each problem.
-void print_health(const Result<Health>& health, const api::Value& status) {
+void print_health(const Result<Health>& health, const cmdutil::ClusterStatus& status) {
   if (health) return print_warnings(health->nodes + "; " + health->pods, *health);
   const std::string unknown =
       "The health of nodes and pods is unknown: " + cmdutil::one_line(health.error().message);
@@ -185,34 +182,33 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::st
   const std::vector<Measurement> untested{{Measurement::Outcome::unknown,
                                            "to test this node's containers and network, and for "
                                            "the whole cluster, run skiff status on a server"}};
-  print_warnings("This is the agent " + name,
-                 cluster_health(api::Value(), nodes, Workloads(), untested));
+  print_warnings("This is the agent " + name, cluster_health({}, nodes, Workloads(), untested));
   co_return Result<void>();
 }
 
 Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
-  SKIFF_CO_TRY(api::Value status,
+  SKIFF_CO_TRY(api::Value document,
                co_await cmdutil::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
+  SKIFF_CO_TRY(auto status, api::decode_record<cmdutil::ClusterStatus>(document));
   // The address that a local cluster's server reports exists only inside the cluster.
   if (const auto target = arguments.cluster.select();
       target && (target->local || target->root_cluster)) {
-    for (api::Value& s : status.member("servers").mutable_items()) {
-      s.set("address", client->access().server);
-    }
+    for (auto& server : status.servers) server.address = client->access().server;
+    document.set("servers", api::encode_record(status.servers));
   }
   const bool json = arguments.output.json();
   Result<Health> health = unavailable("the datastore has no quorum");
   const std::string flags = arguments.cluster.as_flags();
-  const bool readable = status["quorum"].as_bool() && status["ready"].as_bool(true);
+  const bool readable = status.quorum && status.ready.value_or(true);
   if (readable) {
     health = co_await read_health(env, client.get(), &status, flags, arguments.probe_timeout);
-  } else if (status["quorum"].as_bool()) {
+  } else if (status.quorum) {
     health = unavailable("this server is not ready, so run skiff status on another one");
   }
   if (json) {
-    status.set("health", describe_health(health));
-    cmdutil::print_json(status);
+    document.set("health", describe_health(health));
+    cmdutil::print_json(document);
   } else {
     print_health(health, status);
     print_table(status);

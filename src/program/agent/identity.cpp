@@ -132,17 +132,16 @@ Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdenti
   request.method = http::Method::post;
   request.url = server + "/skiff/v1/node-certificate";
   request.headers.add("Content-Type", "application/json");
-  request.body = api::to_json(
-      Value::object({{"certificate", old.client.certificate_pem},
-                     {"request", pki::make_signing_request(key, certificate.subject())}}));
+  request.body = api::record_json(joining::CertificateRenewal{
+      old.client.certificate_pem, pki::make_signing_request(key, certificate.subject())});
   SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
   if (response.status != 200) {
     co_return annotate(client::error_from_response(response.status, response.body),
                        "failed to renew the expired node certificate");
   }
-  SKIFF_CO_TRY(const Value document, api::parse_json(response.body));
+  SKIFF_CO_TRY(const auto document, api::parse_record<joining::CertificateRenewal>(response.body));
   log::info("agent", "renewed the expired node certificate");
-  co_return pki::KeyPair{document["certificate"].as_string(), old.client.key_pem};
+  co_return pki::KeyPair{document.certificate, old.client.key_pem};
 }
 
 }  // namespace
@@ -266,11 +265,11 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, daemon::NodeOptions opti
 }
 
 Task<Result<NodeIdentity>> join_as_node(Env env, daemon::NodeOptions options, std::string server,
-                                        std::string join_token, Value server_info) {
+                                        std::string join_token, joining::ServerInfo server_info) {
   SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(join_token));
   NodeIdentity out;
-  out.ca_pem = server_info["ca"].as_string();
-  out.settings = server_info["settings"];
+  out.ca_pem = server_info.ca;
+  out.settings = server_info.settings;
   client::ClusterAccess access = out.access(server);
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;

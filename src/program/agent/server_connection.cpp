@@ -90,7 +90,7 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
     cluster_id = token.cluster_id;
   }
   const Duration timeout = has_settings ? kServerTimeout : Duration(24h);
-  Result<api::Value> server_info = co_await with_timeout(
+  Result<joining::ServerInfo> server_info = co_await with_timeout(
       clock_, timeout, "waiting for a server", servers_.handshake(std::move(cluster_id), &wait));
   // rotate_certificates() renews the certificates once a server is reachable. A refusal may
   // come from anyone on the network, so it must not keep the node's pods from starting either.
@@ -105,7 +105,7 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
   if (!known)
     co_return co_await join_as_node(env_, options_, server_, token_, std::move(*server_info));
   if (!has_settings) {
-    known->settings = (*server_info)["settings"];
+    known->settings = server_info->settings;
     SKIFF_CO_CHECK(save_node_settings(options_, known->settings));
   }
   if (complete && known->valid_at(clock_.wall())) co_return known;

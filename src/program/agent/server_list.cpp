@@ -83,8 +83,8 @@ void ServerList::demote_current() {
   if (std::erase(all_, current_) > 0) all_.push_back(current_);
 }
 
-void ServerList::sync_clock(const api::Value& server_info) {
-  const auto cluster_time = parse_clamped_time(server_info["time"].as_string());
+void ServerList::sync_clock(const joining::ServerInfo& server_info) {
+  const auto cluster_time = parse_clamped_time(server_info.time);
   if (!cluster_time) return;
   const WallTime before = clock_.wall();
   const bool skewed = clock_.observe_time(*cluster_time, joining::kMaxClockSkew);
@@ -97,7 +97,8 @@ void ServerList::sync_clock(const api::Value& server_info) {
   if (callbacks_.clock_stepped) callbacks_.clock_stepped();
 }
 
-Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, daemon::JoinWait* wait) {
+Task<Result<joining::ServerInfo>> ServerList::handshake(std::string cluster_id,
+                                                        daemon::JoinWait* wait) {
   bool warned = false;
   for (;;) {
     for (const std::string& url : std::vector<std::string>(all_)) {
@@ -122,12 +123,12 @@ Task<Result<void>> ServerList::refresh_time_and_ca(http::Client* http, std::stri
   request.url = url + "/skiff/v1/ca";
   request.timeout = kResponseTimeout;
   SKIFF_CO_TRY(const auto response, co_await http->request(std::move(request)));
-  const auto server_info = api::parse_json(response.body);
+  const auto server_info = api::parse_record<joining::ServerInfo>(response.body);
   if (response.status != 200 || !server_info) {
     co_return Error{Code::unavailable, fmt::format("HTTP status {}", response.status)};
   }
   sync_clock(*server_info);
-  served_ca_pem_ = (*server_info)["ca"].as_string();
+  served_ca_pem_ = server_info->ca;
   co_return Result<void>();
 }
 

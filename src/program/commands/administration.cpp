@@ -6,6 +6,7 @@
 
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
@@ -66,70 +67,55 @@ Task<Result<void>> create_token(Env env, AdminArguments arguments) {
   co_return Result<void>();
 }
 
-std::string describe_root_key(const api::Value& key, const api::Value& status) {
-  if (key["id"] == status["nextRootKey"]) return "takes over once all servers have it";
-  if (key["needed"].as_bool()) return status.has("nextRootKey") ? "still needed" : "in use";
-  if (!key.has("retired")) return "not needed by the servers; older snapshots may need it";
+std::string describe_root_key(const cmdutil::RootKeyStatus& key,
+                              const cmdutil::EncryptionStatus& status) {
+  if (key.id == status.next_root_key) return "takes over once all servers have it";
+  if (key.needed) return status.next_root_key.empty() ? "in use" : "still needed";
+  if (key.retired.empty()) return "not needed by the servers; older snapshots may need it";
   return fmt::format("no longer needed by the servers; snapshots taken until {} need it",
-                     key["retired"].as_string());
+                     key.retired);
 }
 
-void print_encryption(const api::Value& status) {
-  print_out("{} encrypted with data key {}\n", status["kinds"].as_string(),
-            status["encrypting"].as_string());
-  if (status["reencrypting"].as_bool()) print_out("  re-encrypting\n");
-  print_out("root keys: {} ({})\n", status["source"].as_string(), status["from"].as_string());
-  for (const api::Value& key : status["rootKeys"].items()) {
-    print_out("  {}: {}\n", key["id"].as_string(), describe_root_key(key, status));
+void print_status(const cmdutil::EncryptionStatus& status) {
+  print_out("{} encrypted with data key {}\n", status.kinds, status.encrypting);
+  if (status.reencrypting.value_or(false)) print_out("  re-encrypting\n");
+  print_out("root keys: {} ({})\n", status.source, status.from);
+  for (const auto& key : status.root_keys) {
+    print_out("  {}: {}\n", key.id, describe_root_key(key, status));
   }
-  for (const api::Value& server : status["waitingFor"].items()) {
-    print_out("waiting for server {} to get the new root key\n", server.as_string());
+  for (const auto& server : status.waiting_for) {
+    print_out("waiting for server {} to get the new root key\n", server);
   }
 }
 
-Task<Result<void>> encryption(Env env, AdminArguments arguments) {
-  const std::string verb = arguments.positional[0];
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
-  const bool reads = verb == "status";
-  const std::string path = reads ? "/skiff/v1/encryption" : "/skiff/v1/encryption/" + verb;
-  SKIFF_CO_TRY(const api::Value status,
-               co_await cmdutil::send_request(
-                   client.get(), reads ? http::Method::get : http::Method::post, path));
-  if (arguments.output.json()) {
-    cmdutil::print_json(status);
-  } else {
-    print_encryption(status);
-  }
-  co_return Result<void>();
-}
-
-void print_upgrade_status(const api::Value& status) {
+void print_status(const cmdutil::UpgradeStatus& status) {
   print_out("{:<7} {:<24} {:<24} {}\n", "ROLE", "NAME", "VERSION", "CLUSTER VERSIONS");
-  for (const api::Value& m : status["members"].items()) {
-    const std::string supported =
-        m.has("error") ? "unknown: " + m["error"].as_string() : m["clusterVersions"].as_string();
-    print_out("{:<7} {:<24} {:<24} {}\n", m["role"].as_string(), m["name"].as_string(),
-              m["version"].as_string(), supported);
+  for (const auto& m : status.members) {
+    const std::string supported = !m.error.empty() ? "unknown: " + m.error : m.cluster_versions;
+    print_out("{:<7} {:<24} {:<24} {}\n", m.role, m.name, m.version, supported);
   }
-  const long long version = status["clusterVersion"].as_int();
-  const long long agreed = status["agreedVersion"].as_int();
+  const long long version = status.cluster_version;
+  const long long agreed = status.agreed_version;
   print_out("\nThe cluster version is {}.\n", version);
-  if (status.has("error")) print_out("Note: {}.\n", status["error"].as_string());
+  if (!status.error.empty()) print_out("Note: {}.\n", status.error);
   if (agreed <= version) return;
   print_out("skiff upgrade finalize raises it to {}. After that, you cannot roll back.\n", agreed);
 }
 
-Task<Result<void>> upgrade(Env env, AdminArguments arguments) {
+// Gets the status at `path`, or posts another verb below it, and prints the response.
+template <class Status>
+Task<Result<void>> run_admin_verb(Env env, AdminArguments arguments, std::string path) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
-  const bool finalize = arguments.positional[0] == "finalize";
-  SKIFF_CO_TRY(const api::Value status,
-               co_await cmdutil::send_request(
-                   client.get(), finalize ? http::Method::post : http::Method::get,
-                   finalize ? "/skiff/v1/upgrade/finalize" : "/skiff/v1/upgrade"));
+  const bool reads = arguments.positional[0] == "status";
+  if (!reads) path += "/" + arguments.positional[0];
+  const auto method = reads ? http::Method::get : http::Method::post;
+  SKIFF_CO_TRY(const api::Value document,
+               co_await cmdutil::send_request(client.get(), method, path));
   if (arguments.output.json()) {
-    cmdutil::print_json(status);
+    cmdutil::print_json(document);
   } else {
-    print_upgrade_status(status);
+    SKIFF_CO_TRY(const Status status, api::decode_record<Status>(document));
+    print_status(status);
   }
   co_return Result<void>();
 }
@@ -179,7 +165,9 @@ Result<int> upgrade_main(cmdutil::CommandLine& line) {
       "To upgrade a server or an agent, run skiff install there with the new binary.\n";
   SKIFF_TRY(arguments.positional,
             line.parse_subcommand(usage, {{"status", {0}, {"output"}}, {"finalize"}}));
-  return cmdutil::run_task([&](Env env) { return upgrade(env, arguments); });
+  return cmdutil::run_task([&](Env env) {
+    return run_admin_verb<cmdutil::UpgradeStatus>(env, arguments, "/skiff/v1/upgrade");
+  });
 }
 
 Result<int> encryption_main(cmdutil::CommandLine& line) {
@@ -194,7 +182,9 @@ Result<int> encryption_main(cmdutil::CommandLine& line) {
   SKIFF_TRY(arguments.positional,
             line.parse_subcommand(
                 usage, {{"status", {0}, {"output"}}, {"rotate"}, {"rotate-root"}, {"reload"}}));
-  return cmdutil::run_task([&](Env env) { return encryption(env, arguments); });
+  return cmdutil::run_task([&](Env env) {
+    return run_admin_verb<cmdutil::EncryptionStatus>(env, arguments, "/skiff/v1/encryption");
+  });
 }
 
 }  // namespace skiff::commands

@@ -64,25 +64,20 @@ std::string kubelet_name(const std::string& data_dir) {
   return certificate && !certificate->dns_names().empty() ? certificate->dns_names().front() : "";
 }
 
-std::string format_image_size(std::int64_t bytes) {
+std::string format_image_size(std::uint64_t bytes) {
   if (bytes < 1'000'000) return fmt::format("{:.1f}kB", static_cast<double>(bytes) / 1e3);
   return fmt::format("{:.1f}MB", static_cast<double>(bytes) / 1e6);
 }
 
-void print_images(const api::Value& list) {
+void print_images(const ImageList& list) {
   print_out("{:<50} {:<14} {}\n", "NAME", "ID", "SIZE");
-  for (const api::Value& image : list["items"].items()) {
-    const std::string& id = image["id"].as_string();
+  for (const runtime::Image& image : list.items) {
+    const std::string& id = image.id;
     const std::string short_id = id.substr(id.find(':') + 1, 12);
-    auto names = image["tags"].items();
-    if (names.empty()) names = image["digests"].items();
-    if (names.empty())
-      print_out("{:<50} {:<14} {}\n", "<none>", short_id,
-                format_image_size(image["size"].as_int()));
-    for (const api::Value& name : names) {
-      print_out("{:<50} {:<14} {}\n", name.as_string(), short_id,
-                format_image_size(image["size"].as_int()));
-    }
+    std::vector<std::string> names = image.tags.empty() ? image.digests : image.tags;
+    if (names.empty()) names.emplace_back("<none>");
+    for (const std::string& name : names)
+      print_out("{:<50} {:<14} {}\n", name, short_id, format_image_size(image.size));
   }
 }
 
@@ -101,12 +96,12 @@ Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
 }
 
 // The kubelet's response, or nullopt if no node is running here.
-Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments args,
-                                                           http::Method method, std::string path,
-                                                           http::Query query) {
+Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments args,
+                                                          http::Method method, std::string path,
+                                                          http::Query query) {
   const std::string kubeconfig = args.data_dir + "/kubeconfig";
   std::error_code ec;
-  if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<api::Value>();
+  if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<ImageList>();
   SKIFF_CO_TRY(const auto access, co_await client::load_kubeconfig(env, kubeconfig, ""));
   http::ClientOptions options;
   options.tls = access.tls;
@@ -138,11 +133,11 @@ Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments ar
     co_await env.clock->sleep_for(kNodeRetryDelay);
     response = co_await http.request(request);
   }
-  if (node_unavailable()) co_return std::optional<api::Value>();
+  if (node_unavailable()) co_return std::optional<ImageList>();
   if (!response) co_return response.error();
   if (response->status != 200) co_return image_api_error(*response);
-  SKIFF_CO_TRY(auto document, api::parse_json(response->body));
-  co_return std::optional<api::Value>(std::move(document));
+  SKIFF_CO_TRY(auto document, api::parse_record<ImageList>(response->body));
+  co_return std::optional<ImageList>(std::move(document));
 }
 
 // The names of a local cluster's running nodes, with the server last. They come from the API,
@@ -165,41 +160,41 @@ Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
 }
 
 // Podman calls its own images localhost/NAME, but manifests say NAME.
-Task<Result<void>> add_short_names(client::HttpClient* client, api::Value* images) {
+Task<Result<void>> add_short_names(client::HttpClient* client, ImageList* images) {
   constexpr std::string_view kPrefix = "localhost/";
-  for (api::Value& image : images->member("items").mutable_items()) {
-    const api::Value tags = image["tags"];
-    for (const api::Value& tag : tags.items()) {
-      if (!tag.as_string().starts_with(kPrefix)) continue;
-      const std::string name = tag.as_string().substr(kPrefix.size());
+  for (runtime::Image& image : images->items) {
+    const std::vector<std::string> tags = image.tags;
+    for (const std::string& tag : tags) {
+      if (!tag.starts_with(kPrefix)) continue;
+      const std::string name = tag.substr(kPrefix.size());
       NodeCall call;
       call.path = "/tag";
-      call.query.add("ref", tag.as_string());
+      call.query.add("ref", tag);
       call.query.add("to", name);
       SKIFF_CO_CHECK(co_await call_node(client, cmdutil::node_name(1), call));
-      image.member("tags").push_back(name);
+      image.tags.push_back(name);
     }
   }
   co_return Result<void>();
 }
 
 // Imports go to the server's store, which the other nodes share. Pulled images are per node.
-Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall call) {
+Task<Result<ImageList>> call_local_cluster(Env env, Arguments args, NodeCall call) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
   SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
   if (call.path == "/import") nodes.assign(1, cmdutil::node_name(1));
   const bool any_node = call.path == "/tag" || call.path == "/rm";
-  Result<api::Value> merged = Error{Code::not_found, ""};
+  Result<ImageList> merged = Error{Code::not_found, ""};
   std::set<std::string> seen;
   for (const std::string& node : nodes) {
-    const Result<api::Value> response = co_await call_node(client.get(), node, call);
+    const Result<ImageList> response = co_await call_node(client.get(), node, call);
     if (!response && (!any_node || response.error().code != Code::not_found)) co_return response;
     if (!merged && !response) merged = response;
     if (!response) continue;
-    if (!merged) merged = api::Value::object({{"items", api::Value::array()}});
-    for (const api::Value& image : (*response)["items"].items()) {
-      const api::Value& names = image["tags"].empty() ? image["id"] : image["tags"];
-      if (seen.insert(api::to_json(names)).second) merged->member("items").push_back(image);
+    if (!merged) merged = ImageList();
+    for (const runtime::Image& image : response->items) {
+      if (seen.insert(image.tags.empty() ? image.id : join(image.tags, " ")).second)
+        merged->items.push_back(image);
     }
   }
   if (merged && call.path == "/import" && args.name.empty()) {
@@ -209,7 +204,7 @@ Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall ca
 }
 
 // Works on the image store directly, while no node is running.
-Task<Result<api::Value>> run_offline(Env env, std::string data_dir, NodeCall call) {
+Task<Result<ImageList>> run_offline(Env env, std::string data_dir, NodeCall call) {
   if (const std::string socket = agent::last_runtime_socket(data_dir); !socket.empty()) {
     co_return unavailable("the node is not running, and its images are in the CRI runtime at " +
                           socket + "; start the node, or use that runtime's own tool");
@@ -250,11 +245,11 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, NodeCall cal
   co_await store.stop();
   if (!images) co_return images.error();
   if (!status) co_return status.error();
-  co_return api::encode_record(api::ItemList<runtime::Image>{*images});
+  co_return ImageList{*images};
 }
 
 // Calls this machine's server or agent, or its image store if it is not running.
-Task<Result<api::Value>> call_own_node(Env env, Arguments args, NodeCall call) {
+Task<Result<ImageList>> call_own_node(Env env, Arguments args, NodeCall call) {
   // A starting node locks the image store shortly before it listens.
   const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeRetryDelay;
   while (env.clock->now() < deadline) {
@@ -284,10 +279,10 @@ Task<Result<void>> prune_local_registry(Env env, client::HttpClient* client,
   request.timeout = 10min;
   const NodeCall list{http::Method::get, "", {}};
   for (const std::string& node : nodes) {
-    SKIFF_CO_TRY(const api::Value images, co_await call_node(client, node, list));
-    for (const api::Value& image : images["items"].items()) {
-      for (const api::Value& name : image["digests"].items()) {
-        request.body += name.as_string().substr(name.as_string().find('@') + 1) + "\n";
+    SKIFF_CO_TRY(const ImageList images, co_await call_node(client, node, list));
+    for (const runtime::Image& image : images.items) {
+      for (const std::string& name : image.digests) {
+        request.body += name.substr(name.find('@') + 1) + "\n";
       }
     }
   }
@@ -301,7 +296,7 @@ Task<Result<void>> prune_local_registry(Env env, client::HttpClient* client,
   co_return Result<void>();
 }
 
-Task<Result<api::Value>> run_prune(Env env, Arguments args) {
+Task<Result<ImageList>> run_prune(Env env, Arguments args) {
   const PruneScope scope = args.all ? PruneScope::all : PruneScope::untagged;
   PruneResult result;
   if (args.data_dir.empty()) {
@@ -321,7 +316,7 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
     if (!images) co_return unavailable("failed to prune images: the node is not running");
     SKIFF_CO_TRY(result, co_await prune_images({std::bind_front(call_own_node, env, args)}, scope));
   }
-  co_return api::Value::object({{"items", std::move(result.removed)}});
+  co_return ImageList{std::move(result.removed)};
 }
 
 // Returns the path of the archive to import. `directory` is where a temporary one may be created.
@@ -351,7 +346,7 @@ Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool,
   return spool.copy(file.get(), directory);  // such as <(docker save NAME)
 }
 
-Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
+Task<Result<ImageList>> execute_image_command(Env env, Arguments args) {
   const std::string verb = args.positional[0] == "load" ? "import" : args.positional[0];
   std::vector<std::string> positional(args.positional.begin() + 1, args.positional.end());
   if (verb != "import" && !args.name.empty()) {
@@ -382,10 +377,9 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
 }
 
 // Returns all tags of an imported image, but only the requested tag of a pulled one.
-std::vector<std::string> names_to_report(const Arguments& args, const api::Value& image) {
-  std::vector<std::string> names;
-  for (const api::Value& tag : image["tags"].items()) names.push_back(tag.as_string());
-  if (names.empty()) return {image["id"].as_string()};
+std::vector<std::string> names_to_report(const Arguments& args, const runtime::Image& image) {
+  const std::vector<std::string>& names = image.tags;
+  if (names.empty()) return {image.id};
   if (args.positional[0] != "pull") return names;
   const auto reference = runtime::ImageReference::parse(args.positional[1]);
   const auto requested = std::find_if(names.begin(), names.end(), [&](const std::string& name) {
@@ -396,13 +390,13 @@ std::vector<std::string> names_to_report(const Arguments& args, const api::Value
 }
 
 Task<Result<void>> run_image_command(Env env, Arguments args) {
-  SKIFF_CO_TRY(const api::Value result, co_await execute_image_command(env, args));
+  SKIFF_CO_TRY(const ImageList result, co_await execute_image_command(env, args));
   if (args.output.json()) {
-    cmdutil::print_json(result);
+    cmdutil::print_json(api::encode_record(result));
   } else if (args.positional[0] == "ls") {
     print_images(result);
   } else {
-    for (const api::Value& image : result["items"].items()) {
+    for (const runtime::Image& image : result.items) {
       for (const std::string& name : names_to_report(args, image)) print_out("{}\n", name);
     }
   }

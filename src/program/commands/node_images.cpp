@@ -7,24 +7,24 @@
 namespace skiff::commands {
 namespace {
 
-bool is_in_scope(const api::Value& image, PruneScope scope) {
-  if (image["pinned"].as_bool()) return false;
-  if (scope == PruneScope::replaced) return image["replaced"].as_bool();
-  return scope == PruneScope::all || image["tags"].empty();
+bool is_in_scope(const runtime::Image& image, PruneScope scope) {
+  if (image.pinned) return false;
+  if (scope == PruneScope::replaced) return image.replaced;
+  return scope == PruneScope::all || image.tags.empty();
 }
 
 // The images by ID that are in the scope in every store that has them.
-Task<Result<std::map<std::string, api::Value>>> find_candidates(
+Task<Result<std::map<std::string, runtime::Image>>> find_candidates(
     const std::vector<ImageEndpoint>* stores, PruneScope scope) {
-  std::map<std::string, api::Value> found;
+  std::map<std::string, runtime::Image> found;
   std::vector<std::string> kept;
   NodeCall list;
   list.method = http::Method::get;
   for (const ImageEndpoint& store : *stores) {
-    SKIFF_CO_TRY(const api::Value images, co_await store(list));
-    for (const api::Value& image : images["items"].items()) {
-      found.emplace(image["id"].as_string(), image);
-      if (!is_in_scope(image, scope)) kept.push_back(image["id"].as_string());
+    SKIFF_CO_TRY(const ImageList images, co_await store(list));
+    for (const runtime::Image& image : images.items) {
+      found.emplace(image.id, image);
+      if (!is_in_scope(image, scope)) kept.push_back(image.id);
     }
   }
   for (const std::string& id : kept) found.erase(id);
@@ -40,14 +40,14 @@ Error image_api_error(const http::ClientResponse& response) {
   return {code, std::string(trim(response.body, "\n"))};
 }
 
-Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node, NodeCall call) {
+Task<Result<ImageList>> call_node(client::HttpClient* client, std::string node, NodeCall call) {
   http::ClientRequest request;
   request.method = call.method;
   request.url = "/api/v1/nodes/" + node + "/proxy/images" + call.path;
   if (!call.query.empty()) request.url += "?" + call.query.to_string();
   request.timeout = 1h;  // for large images
   SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
-  if (response.status == 200) co_return api::parse_json(response.body);
+  if (response.status == 200) co_return api::parse_record<ImageList>(response.body);
   if (response.body.starts_with('{')) {
     co_return unavailable(node + ": " +
                           client::error_from_response(response.status, response.body).message);
@@ -65,7 +65,7 @@ Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneS
     bool in_use = false;
     for (const ImageEndpoint& store : stores) {
       if (in_use && &store == &stores.back()) break;
-      const Result<api::Value> done = co_await store(call);
+      const Result<ImageList> done = co_await store(call);
       if (done || done.error().code == Code::not_found) continue;
       if (done.error().code != Code::conflict) co_return done.error();
       in_use = true;

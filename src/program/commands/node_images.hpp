@@ -5,9 +5,12 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/record.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
 
 namespace skiff::commands {
+
+using ImageList = api::ItemList<runtime::Image>;
 
 struct NodeCall {
   http::Method method = http::Method::post;
@@ -17,13 +20,13 @@ struct NodeCall {
 
 // Sends a call to one image store, and returns the list of images in the response. Fails with
 // not_found for an unknown image, and with conflict for one that is in use.
-using ImageEndpoint = std::function<Task<Result<api::Value>>(NodeCall)>;
+using ImageEndpoint = std::function<Task<Result<ImageList>>(NodeCall)>;
 
 // The error that a kubelet has responded with.
 Error image_api_error(const http::ClientResponse& response);
 
 // Sends the call through the API server. `client` outlives the task.
-Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node, NodeCall call);
+Task<Result<ImageList>> call_node(client::HttpClient* client, std::string node, NodeCall call);
 
 // The stores before the last one may use its images in place.
 Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneScope scope);

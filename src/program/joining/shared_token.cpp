@@ -16,8 +16,8 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken
   std::string ca_pem = proofs["ca"].as_string();
   if (!token.cluster_id.empty()) {
     // After a CA rotation, the proofs are for a newer CA than the token's.
-    SKIFF_CO_TRY(const api::Value verified, co_await request_ca(env, server, token.cluster_id));
-    ca_pem = verified["ca"].as_string();
+    SKIFF_CO_TRY(const ServerInfo verified, co_await request_ca(env, server, token.cluster_id));
+    ca_pem = verified.ca;
   }
   const auto ca = pki::Certificate::from_pem(ca_pem);
   if (!ca) co_return annotate(ca.error(), context);

@@ -172,9 +172,11 @@ Task<Result<api::Value>> request_unverified(Env env, std::string server, std::st
   co_return std::move(*document);
 }
 
-Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id) {
-  SKIFF_CO_TRY(const api::Value claimed, co_await request_unverified(env, server, kCaPath));
-  const auto certificate = find_certificate(claimed["ca"].as_string(), cluster_id);
+Task<Result<ServerInfo>> request_ca(Env env, std::string server, std::string cluster_id) {
+  SKIFF_CO_TRY(const api::Value document, co_await request_unverified(env, server, kCaPath));
+  const auto decoded = api::decode_record<ServerInfo>(document);
+  const ServerInfo claimed = decoded ? *decoded : ServerInfo();  // then its CA does not match
+  const auto certificate = find_certificate(claimed.ca, cluster_id);
   if (!certificate) {
     co_return Error{Code::unauthorized, "cannot join: the server at " + server +
                                             " has a CA that does not match the token; check "
@@ -184,13 +186,16 @@ Task<Result<api::Value>> request_ca(Env env, std::string server, std::string clu
   http::ClientRequest request;
   request.url = server + kCaPath;
   Result<api::Value> verified = co_await request_verified(env, ca_pem, request);
-  const auto claimed_time = parse_clamped_time(claimed["time"].as_string());
-  if (verified || verified.error().code != Code::unauthorized || !claimed_time) co_return verified;
+  const auto claimed_time = parse_clamped_time(claimed.time);
   // This machine's clock may be wrong. The claimed time applies only to this one connection.
   OffsetClock claimed_clock(*env.clock);
-  if (!claimed_clock.observe_time(*claimed_time, Duration::zero())) co_return verified;
-  env.clock = &claimed_clock;
-  co_return co_await request_verified(env, ca_pem, request);
+  if (!verified && verified.error().code == Code::unauthorized && claimed_time &&
+      claimed_clock.observe_time(*claimed_time, Duration::zero())) {
+    env.clock = &claimed_clock;
+    verified = co_await request_verified(env, ca_pem, request);
+  }
+  if (!verified) co_return verified.error();
+  co_return api::decode_record<ServerInfo>(*verified);
 }
 
 }  // namespace skiff::joining

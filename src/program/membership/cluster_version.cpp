@@ -23,20 +23,12 @@ Result<void> use_stored_version(const store::Store& store, ClusterMembership& me
   return {};
 }
 
-Task<Result<ClusterVersions>> request_versions(http::Client* peers, std::string name,
-                                               std::string address) {
-  http::ClientRequest request;
-  request.url = address + "/skiff/v1/status?local=true";
-  request.timeout = 5s;
-  SKIFF_CO_TRY(const auto response, co_await peers->request(std::move(request)));
-  if (response.status != 200) {
-    co_return unavailable(fmt::format("it answers with HTTP status {}", response.status));
-  }
-  SKIFF_CO_TRY(const api::Value status, api::parse_json(response.body));
-  if (status["servedBy"].as_string() != name) {
-    co_return unavailable("another server answers at " + address);
-  }
-  co_return ClusterVersions::parse(status["clusterVersions"].as_string());
+Task<Result<ClusterVersions>> request_versions(Env env, const Identity* identity,
+                                               cmdutil::ServerStatus server) {
+  SKIFF_CO_TRY(const ClusterStatus status, co_await peer_status(env, identity, server.address, 5s));
+  if (status.served_by != server.name)
+    co_return unavailable("another server answers at " + server.address);
+  co_return ClusterVersions::parse(status.cluster_versions);
 }
 
 Task<Result<void>> add_agent_versions(registry::Registry* registry,
@@ -89,37 +81,26 @@ Task<Error> follow_cluster_version(Clock* clock, store::Store* store,
   }
 }
 
-api::Value MemberVersion::to_value() const {
-  api::Value out =
-      api::Value::object({{"role", role_name(role)}, {"name", name}, {"version", release}});
-  if (supported) {
-    out.set("clusterVersions", supported->to_string());
-  } else {
-    out.set("error", supported.error().message);
-  }
-  return out;
+cmdutil::UpgradeMember MemberVersion::describe() const {
+  return {role_name(role), name, release, supported ? supported->to_string() : "",
+          supported ? "" : supported.error().message};
 }
 
-Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peers,
+Task<Result<std::vector<MemberVersion>>> list_member_versions(Env env, const Identity* identity,
                                                               registry::Registry* registry,
                                                               ClusterMembership* membership) {
   SKIFF_CO_CHECK(co_await registry->store().barrier());
-  const api::Value report = co_await membership->report();
-  if (!report["quorum"].as_bool()) co_return unavailable("failed to list the servers: no quorum");
+  const ClusterStatus report = co_await membership->report();
+  if (!report.quorum) co_return unavailable("failed to list the servers: no quorum");
   std::vector<MemberVersion> members;
-  const auto servers = report["servers"].items();
-  for (const api::Value& server : servers) {
-    MemberVersion member{MemberVersion::Role::server, server["name"].as_string(),
-                         server["version"].as_string(), ClusterVersions::supported()};
-    if (!server["self"].as_bool()) {
-      member.supported =
-          co_await request_versions(peers, member.name, server["address"].as_string());
-    }
+  for (const auto& server : report.servers) {
+    MemberVersion member{MemberVersion::Role::server, server.name, server.version,
+                         ClusterVersions::supported()};
+    if (!server.self) member.supported = co_await request_versions(env, identity, server);
     members.push_back(std::move(member));
   }
-  for (const api::Value& name : report["absentServers"].items()) {
-    members.push_back(
-        {MemberVersion::Role::server, name.as_string(), "", unavailable("it is not running")});
+  for (const std::string& name : report.absent_servers) {
+    members.push_back({MemberVersion::Role::server, name, "", unavailable("it is not running")});
   }
   SKIFF_CO_CHECK(co_await add_agent_versions(registry, &members));
   co_return members;

@@ -72,7 +72,7 @@ Task<Result<void>> EtcdMembership::prepare() {
   if (!same && !cluster.empty()) {  // the CA may have been rotated
     const auto server_info =
         co_await joining::request_ca(env_, options_.join.server, token.cluster_id);
-    same = server_info && (*server_info)["cluster"].as_string() == cluster;
+    same = server_info && server_info->cluster == cluster;
   }
   if (!same) {
     co_return Error{
@@ -153,58 +153,40 @@ Task<Result<void>> EtcdMembership::admit(ServerRecord record) {
   co_return Result<void>();
 }
 
-api::Value EtcdMembership::describe(const etcd::Candidate& c) const {
-  const auto record = ServerRecord::parse(c.metadata);
-  api::Value out = api::Value::object({{"name", c.name},
-                                       {"address", record ? record->address : ""},
-                                       {"role", c.is_leader ? "leader" : "follower"},
-                                       {"self", c.name == node_.node_name},
-                                       {"healthy", true}});
-  out.set("version", record ? record->version : "");
-  return out;
-}
-
 Task<Result<void>> EtcdMembership::remove(std::string /*name*/) {
   co_return Error{Code::conflict,
                   "a server that uses etcd can be removed only after it has stopped"};
 }
 
-Task<api::Value> EtcdMembership::report() {
-  api::Value out = co_await status();
-  out.set("datastore", options_.datastore.to_string());
-  co_return out;
-}
-
-Task<api::Value> EtcdMembership::status() {
+Task<ClusterStatus> EtcdMembership::report() {
   const auto all = co_await election_->candidates();
   const store::Store& store = registry_->store();
-  api::Value servers = api::Value::array();
-  bool listed = false;
-  if (all) {
-    for (const etcd::Candidate& c : *all) {
-      servers.push_back(describe(c));
-      listed = listed || c.name == node_.node_name;
-    }
-  }
-  if (!listed) {
+  ClusterStatus out{.datastore = options_.datastore.to_string()};
+  std::vector<etcd::Candidate> candidates = all ? *all : std::vector<etcd::Candidate>();
+  if (std::ranges::count(candidates, node_.node_name, &etcd::Candidate::name) == 0) {
     const ServerRecord me{node_.node_name, "", node_.own_url(), daemon::kubernetes_version()};
-    const etcd::Candidate self{me.name, me.to_json(), false};
-    servers.push_back(describe(self));
+    candidates.push_back({me.name, me.to_json(), false});
   }
-  api::Value out = api::Value::object();
-  out.set("quorum", all.has_value() && store.leader_role() != store::LeaderRole::none);
+  for (const etcd::Candidate& c : candidates) {
+    const auto record = ServerRecord::parse(c.metadata);
+    out.servers.push_back({.name = c.name,
+                           .address = record ? record->address : "",
+                           .role = c.is_leader ? "leader" : "follower",
+                           .self = c.name == node_.node_name,
+                           .healthy = true,
+                           .version = record ? record->version : ""});
+  }
+  out.quorum = all.has_value() && store.leader_role() != store::LeaderRole::none;
   if (store.leader_role() == store::LeaderRole::none) {
     const auto reason = co_await registry_->store().barrier();
-    if (!reason) out.set("error", reason.error().message);
+    if (!reason) out.error = reason.error().message;
   } else if (!all) {
-    out.set("error", all.error().message);
+    out.error = all.error().message;
   }
   for (const std::string& name : apiserver::NodeBindings(*registry_).server_names()) {
-    const bool present = !all || name == node_.node_name ||
-                         std::ranges::count(*all, name, &etcd::Candidate::name) > 0;
-    if (!present) out.member("absentServers").push_back(name);
+    if (all && std::ranges::count(candidates, name, &etcd::Candidate::name) == 0)
+      out.absent_servers.push_back(name);
   }
-  out.set("servers", std::move(servers));
   co_return out;
 }
 

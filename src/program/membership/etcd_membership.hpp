@@ -39,15 +39,11 @@ class EtcdMembership final : public ClusterMembership {
   // Fails with already_exists if a live server has that name.
   Task<Result<void>> admit(ServerRecord record) override;
   Task<Result<void>> remove(std::string name) override;
-  // Returns "quorum" and "servers" like RaftMembership::status(). Queries etcd. "absentServers"
-  // names those that have run and were not removed, but are not in contact with etcd.
-  Task<api::Value> status();
-  Task<api::Value> report() override;
+  Task<ClusterStatus> report() override;  // queries etcd
   bool shared() const override { return true; }
 
  private:
   Task<void> reconcile_endpoints();
-  api::Value describe(const etcd::Candidate& candidate) const;
 
   Env env_;
   daemon::NodeOptions node_;

@@ -31,36 +31,36 @@ Task<Result<api::Value>> send_join_request(Env env, std::string ca_pem,
 
 // Fetches the CA certificate and verifies it against the token's hash.
 Task<Result<std::string>> fetch_ca(Env env, std::string server, joining::JoinToken token) {
-  SKIFF_CO_TRY(const api::Value response,
+  SKIFF_CO_TRY(const joining::ServerInfo response,
                co_await joining::request_ca(env, server, token.cluster_id));
   // Report clock skew explicitly instead of as a certificate validity error.
-  const auto theirs = parse_clamped_time(response["time"].as_string());
+  const auto theirs = parse_clamped_time(response.time);
   if (theirs) {
     const Result<void> synchronized = joining::check_clocks(env.clock->wall(), *theirs);
     if (!synchronized) co_return annotate(synchronized.error(), "cannot join");
   }
-  co_return response["ca"].as_string();
+  co_return response.ca;
 }
 
-Result<void> save_keys(const std::string& data_dir, const api::Value& response,
+Result<void> save_keys(const std::string& data_dir, const JoinResponse& response,
                        const joining::JoinToken& token, const Encryption& encryption) {
   const std::string directory = data_dir + "/pki";
-  const pki::KeyPair ca{response["ca"].as_string(), response["caKey"].as_string()};
+  const pki::KeyPair ca{response.ca, response.ca_key};
   SKIFF_TRY(const auto cluster_ca, pki::CertificateAuthority::load(ca));
   const std::string trusted =
-      cluster_ca.certificate().to_pem() + response["files"]["ca-trust.crt"].as_string();
+      cluster_ca.certificate().to_pem() + response.files["ca-trust.crt"].as_string();
   if (!joining::find_certificate(trusted, token.cluster_id)) {
     return Error{Code::unauthorized, "cannot join: the server returned a different CA"};
   }
-  const std::string account_key = response["serviceAccountKey"].as_string();
+  const std::string account_key = response.service_account_key;
   SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(account_key));
-  const std::string& root_keys = response["encryptionKeys"].as_string();
+  const std::string& root_keys = response.encryption_keys;
   if (!root_keys.empty() && encryption.source() == Encryption::Source::generated) {
     SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));
     SKIFF_CHECK(encryption.add_root_keys(keys));
   }
   SKIFF_CHECK(files::write_private(directory + "/service-account.key", account_key));
-  SKIFF_CHECK(import_trust_files(directory, response["files"]));
+  SKIFF_CHECK(import_trust_files(directory, response.files));
   return pki::save_key_pair(directory, "ca", ca);
 }
 
@@ -86,24 +86,24 @@ Task<Result<void>> join_cluster(Env env, const daemon::NodeOptions* node, const 
                                 std::string id) {
   SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options->join.token));
   SKIFF_CO_TRY(const std::string ca, co_await fetch_ca(env, options->join.server, token));
-  api::Value body = api::Value::object({{"token", token.id + "." + token.secret},
-                                        {"name", node->node_name},
-                                        {"id", id},
-                                        {"address", node->own_url()},
-                                        {"time", format_time(env.clock->wall())},
-                                        {"version", daemon::kubernetes_version()}});
-  body.set("settings", node->shared_settings());
-  body.set("clusterVersions", ClusterVersions::supported().to_string());
+  JoinRequest body{.token = token.id + "." + token.secret,
+                   .name = node->node_name,
+                   .id = id,
+                   .address = node->own_url(),
+                   .version = daemon::kubernetes_version(),
+                   .time = format_time(env.clock->wall()),
+                   .cluster_versions = ClusterVersions::supported().to_string(),
+                   .settings = node->shared_settings()};
   SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options->encryption));
-  for (const std::string& key : encryption->root_keys().ids())
-    body.member("rootKeys").push_back(key);
-  body.set("ownRootKeys", encryption->source() != Encryption::Source::generated);
+  body.root_keys = encryption->root_keys().ids();
+  body.own_root_keys = encryption->source() != Encryption::Source::generated;
   http::ClientRequest request;
   request.method = http::Method::post;
   request.url = options->join.server + "/skiff/v1/join";
   request.headers.add("Content-Type", "application/json");
-  request.body = api::to_json(body);
-  SKIFF_CO_TRY(const api::Value response, co_await send_join_request(env, ca, std::move(request)));
+  request.body = api::record_json(body);
+  SKIFF_CO_TRY(const api::Value document, co_await send_join_request(env, ca, std::move(request)));
+  SKIFF_CO_TRY(const auto response, api::decode_record<JoinResponse>(document));
   co_return co_await env.blocking->run(
       [&] { return save_keys(node->data_dir, response, token, *encryption); });
 }

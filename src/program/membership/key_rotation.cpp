@@ -61,14 +61,14 @@ bool is_reencrypting(const KeyRecord& record) {
          wanted_resources(record) != record.resources;
 }
 
-api::Value describe_root_keys(const KeyRecord& record, std::vector<std::string> ids) {
+std::vector<cmdutil::RootKeyStatus> describe_root_keys(const KeyRecord& record,
+                                                       std::vector<std::string> ids) {
   for (const auto& [id, keys] : record.wrapped) {
     if (std::ranges::count(ids, id) == 0) ids.push_back(id);
   }
-  api::Value out = api::Value::array();
+  std::vector<cmdutil::RootKeyStatus> out;
   for (const std::string& id : ids) {
-    api::Value& key = out.push_back(api::Value::object({{"id", id}, {"needed", record.needs(id)}}));
-    if (record.retired.contains(id)) key.set("retired", record.retired.at(id));
+    out.push_back({id, record.needs(id), record.retired.contains(id) ? record.retired.at(id) : ""});
   }
   return out;
 }
@@ -132,13 +132,10 @@ Task<Result<void>> KeyRotation::update(Change change) {
 
 // Includes the servers that are down.
 Task<Result<std::set<std::string>>> KeyRotation::server_names() {
-  const api::Value members = co_await membership_.report();
-  if (!members["quorum"].as_bool()) co_return unavailable("failed to list the servers: no quorum");
-  std::set<std::string> out;
-  for (const api::Value& server : members["servers"].items()) {
-    out.insert(server["name"].as_string());
-  }
-  for (const api::Value& name : members["absentServers"].items()) out.insert(name.as_string());
+  const ClusterStatus members = co_await membership_.report();
+  if (!members.quorum) co_return unavailable("failed to list the servers: no quorum");
+  std::set<std::string> out(members.absent_servers.begin(), members.absent_servers.end());
+  for (const auto& server : members.servers) out.insert(server.name);
   co_return out;
 }
 
@@ -187,29 +184,28 @@ Task<Result<void>> KeyRotation::reload() {
   co_return Result<void>();
 }
 
-api::Value KeyRotation::local_status() const {
-  static constexpr std::string_view kSources[] = {"file", "command", "generated"};
-  return api::Value::object({{"source", kSources[static_cast<int>(encryption_.source())]},
-                             {"from", encryption_.origin()}});
+cmdutil::EncryptionStatus KeyRotation::local_status() const {
+  static constexpr const char* kSources[] = {"file", "command", "generated"};
+  return {kSources[static_cast<int>(encryption_.source())], encryption_.origin()};
 }
 
-Task<Result<api::Value>> KeyRotation::status() {
+Task<Result<cmdutil::EncryptionStatus>> KeyRotation::status() {
   SKIFF_CO_CHECK(co_await store_.barrier());
   SKIFF_CO_TRY(const KeyRecord record, KeyRecord::read(store_));
-  api::Value out = local_status();
+  cmdutil::EncryptionStatus out = local_status();
   const KeyRecord::Resources wanted = wanted_resources(record);
   const std::vector<std::string> kinds(wanted.begin(), wanted.end());
-  out.set("kinds", kinds.empty() ? "none" : join(kinds, ","));
-  out.set("encrypting", record.data_key);
-  out.set("reencrypting", is_reencrypting(record));
-  out.set("done", !is_reencrypting(record) && record.next_root_key.empty());
-  out.set("rootKey", record.root_key);
-  out.set("rootKeys", describe_root_keys(record, encryption_.root_keys().ids()));
+  out.kinds = kinds.empty() ? "none" : join(kinds, ",");
+  out.encrypting = record.data_key;
+  out.reencrypting = is_reencrypting(record);
+  out.done = !is_reencrypting(record) && record.next_root_key.empty();
+  out.root_key = record.root_key;
+  out.root_keys = describe_root_keys(record, encryption_.root_keys().ids());
   if (record.next_root_key.empty()) co_return out;
-  out.set("nextRootKey", record.next_root_key);
+  out.next_root_key = record.next_root_key;
   SKIFF_CO_TRY(const std::set<std::string> servers, co_await server_names());
   for (const std::string& name : servers) {
-    if (!has_reported_next_root_key(record, name)) out.member("waitingFor").push_back(name);
+    if (!has_reported_next_root_key(record, name)) out.waiting_for.push_back(name);
   }
   co_return out;
 }
@@ -304,16 +300,15 @@ Task<Result<void>> KeyRotation::fetch_root_key(std::string id) {
   http::ClientOptions options;
   options.tls = peer_tls(identity_);
   http::Client peers(env_, std::move(options));
-  const api::Value members = co_await membership_.report();
-  const auto servers = members["servers"].items();
-  for (const api::Value& server : servers) {
+  const ClusterStatus members = co_await membership_.report();
+  for (const auto& server : members.servers) {
     http::ClientRequest request;
-    request.url = fmt::format("{}{}", server["address"].as_string(), kNextRootKeyPath);
+    request.url = fmt::format("{}{}", server.address, kNextRootKeyPath);
     request.timeout = 5s;
     const auto response = co_await peers.request(std::move(request));
     if (!response || response->status != 200) continue;
-    SKIFF_CO_TRY(const api::Value body, api::parse_json(response->body));
-    SKIFF_CO_TRY(const auto key, pki::EncryptionKeys::parse(body["key"].as_string()));
+    SKIFF_CO_TRY(const auto body, api::parse_record<NextRootKey>(response->body));
+    SKIFF_CO_TRY(const auto key, pki::EncryptionKeys::parse(body.key));
     if (key.contains(id)) co_return co_await add_root_key(key);
   }
   co_return unavailable(fmt::format("no reachable server has the next root key {}", id));

@@ -2,6 +2,7 @@
 
 #include "etcd_membership.hpp"
 #include "raft_membership.hpp"
+#include "skiff/lib/http/client.hpp"
 #include "skiff/program/daemon/version.hpp"
 
 namespace skiff::membership {
@@ -26,26 +27,21 @@ class SingleServer final : public ClusterMembership {
   Task<Result<void>> remove(std::string /*name*/) override {
     co_return Error{Code::conflict, "cannot remove a server from a single-server cluster"};
   }
-  Task<api::Value> report() override { co_return status(); }
-
- private:
-  api::Value status() const {
-    api::Value server =
-        api::Value::object({{"name", node_.node_name},
-                            {"address", node_.own_url()},
-                            {"role", "alone"},
-                            {"self", true},
-                            {"healthy", !registry_->store().append_error().has_value()},
-                            {"lag", 0},
-                            {"version", daemon::kubernetes_version()}});
-    if (const auto error = registry_->store().append_error()) server.set("error", error->message);
-    api::Value out = api::Value::object();
-    out.set("quorum", true);
-    out.set("servers", api::Value::array({std::move(server)}));
-    out.set("datastore", options_.datastore.to_string());
-    return out;
+  Task<ClusterStatus> report() override {
+    const auto error = registry_->store().append_error();
+    ClusterStatus out{.datastore = options_.datastore.to_string(), .quorum = true};
+    out.servers.push_back({.name = node_.node_name,
+                           .address = node_.own_url(),
+                           .role = "alone",
+                           .self = true,
+                           .healthy = !error,
+                           .version = daemon::kubernetes_version(),
+                           .lag = 0,
+                           .error = error ? error->message : ""});
+    co_return out;
   }
 
+ private:
   Env env_;
   daemon::NodeOptions node_;
   Options options_;
@@ -59,6 +55,20 @@ http::TlsClientOptions peer_tls(const Identity& identity) {
   tls.identity = {identity.peer.certificate_pem, identity.peer.key_pem};
   tls.server_name = "kubernetes";  // in every server's certificate
   return tls;
+}
+
+Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
+                                        Duration timeout) {
+  http::ClientOptions options;
+  options.tls = peer_tls(*identity);
+  options.connect_timeout = timeout;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  request.url = address + "/skiff/v1/status?local=true";
+  request.timeout = timeout;
+  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
+  if (response.status == 200) co_return api::parse_record<ClusterStatus>(response.body);
+  co_return unavailable(fmt::format("it answers with HTTP status {}", response.status));
 }
 
 Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }

@@ -244,12 +244,6 @@ Task<Result<void>> RaftMembership::wait_for_state(store::Store* store) {
   co_return removal_error();
 }
 
-Task<api::Value> RaftMembership::report() {
-  api::Value out = status();
-  out.set("datastore", "raft");
-  co_return out;
-}
-
 Result<void> RaftMembership::set_identity(const Identity& identity) {
   SKIFF_CHECK(peers_->set_tls(peer_tls(identity)));
   return network_->set_tls(peer_tls(identity));
@@ -516,50 +510,43 @@ bool RaftMembership::has_caught_up() const {
   return log_->status().applied > 0 && find(me_.id).has_value();
 }
 
-api::Value RaftMembership::status() const {
-  api::Value servers = api::Value::array();
+Task<ClusterStatus> RaftMembership::report() {
   const raft::RaftStatus s = log_->status();
+  ClusterStatus out{.datastore = "raft",
+                    .quorum = s.quorum,
+                    .error = s.failure,
+                    .state = s.state,
+                    .term = s.term,
+                    .committed = s.committed,
+                    .applied = s.applied,
+                    .entry_bytes = s.entry_bytes,
+                    .leader_known = s.leader != 0};
   const auto records = server_records(registry_->store());
   for (const raft::PeerStatus& p : s.servers) {
-    const ServerRecord* record = record_of(records, p.server.id);
-    api::Value one = api::Value::object(
-        {{"name", member_name(records, p.server.id)},
-         {"address", p.server.address},
-         {"role", p.leader || p.server.id == s.leader ? "leader" : name_of(p.server.role)},
-         {"self", p.self},
-         {"healthy", p.healthy},
-         {"lag", p.lag}});
-    one.set("version", record == nullptr ? "" : record->version);
-    if (p.last_contact) {
-      one.set("lastContactMs",
-              std::chrono::round<std::chrono::milliseconds>(*p.last_contact).count());
-    }
-    if (p.receiving_snapshot) one.set("receivingSnapshot", true);
-    if (!p.failure.empty()) one.set("error", p.failure);
+    cmdutil::ServerStatus& one = out.servers.emplace_back();
+    one.name = member_name(records, p.server.id);
+    one.address = p.server.address;
+    one.role = p.leader || p.server.id == s.leader ? "leader" : name_of(p.server.role);
+    one.self = p.self;
+    one.healthy = p.healthy;
+    one.lag = p.lag;
+    if (const ServerRecord* record = record_of(records, p.server.id)) one.version = record->version;
+    if (p.last_contact) one.last_contact_ms = *p.last_contact / 1ms;
+    one.receiving_snapshot = p.receiving_snapshot;
+    one.error = p.failure;
     if (std::ranges::count(replaced_members_, p.server.address) > 0) {
-      one.set("healthy", false);
-      one.set("error", "another cluster answers at its address; remove this member and rejoin it");
+      one.healthy = false;
+      one.error = "another cluster answers at its address; remove this member and rejoin it";
     }
-    servers.push_back(std::move(one));
   }
-  api::Value out = api::Value::object({{"state", s.state},
-                                       {"term", s.term},
-                                       {"quorum", s.quorum},
-                                       {"leaderKnown", s.leader != 0},
-                                       {"committed", s.committed},
-                                       {"applied", s.applied},
-                                       {"entryBytes", s.entry_bytes}});
-  if (!s.failure.empty()) out.set("error", s.failure);
   if (!s.foreign_server.empty()) {
-    out.member("warnings")
-        .push_back(api::Value::object(
-            {{"what", "the server at " + s.foreign_server +
-                          " belongs to this cluster as it was before a reset or restore, and may "
-                          "accept writes of its own"},
-             {"advice", std::string("stop all former servers; ") + store::kRejoinAdvice}}));
+    out.warnings.push_back(
+        {"the server at " + s.foreign_server +
+             " belongs to this cluster as it was before a reset or restore, and may "
+             "accept writes of its own",
+         std::string("stop all former servers; ") + store::kRejoinAdvice});
   }
-  out.set("servers", std::move(servers));
-  return out;
+  co_return out;
 }
 
 }  // namespace skiff::membership

@@ -66,8 +66,7 @@ class RaftMembership final : public ClusterMembership {
   Task<Result<void>> remove(std::string name) override;
   Result<void> check() const override;
   void set_cluster_version(ClusterVersion version) override { log_->set_cluster_version(version); }
-  api::Value status() const;
-  Task<api::Value> report() override;
+  Task<ClusterStatus> report() override;
   bool was_removed() const override { return me_.removed; }
   bool shared() const override { return true; }
   // https://... of the leader; "" when it is not known, or is this server.

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -21,8 +21,8 @@ Task<bool> serves_another_cluster(Env env, std::string address, std::string clus
   request.max_body = 1U << 20U;
   const auto response = co_await client.request(std::move(request));
   if (!response) co_return false;
-  const auto info = api::parse_json(response->body);
-  co_return info && (*info)["cluster"].is_string() && (*info)["cluster"].as_string() != cluster;
+  const auto info = api::parse_record<joining::ServerInfo>(response->body);
+  co_return info && !info->cluster.empty() && info->cluster != cluster;
 }
 
 }  // namespace

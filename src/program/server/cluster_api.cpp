@@ -55,12 +55,10 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
   const std::string& path = request->path;
   const http::Method method = request->method;
   if (path == "/skiff/v1/ca" && method == http::Method::get) {
-    api::Value out =
-        api::Value::object({{"ca", identity_.ca_pem}, {"time", format_time(env_.clock->wall())}});
-    out.set("settings", options_.shared_settings());
-    out.set("cluster", identity_.permanent_id);
     note_other_cluster(*request);
-    co_return out;
+    co_return api::encode_record(
+        joining::ServerInfo{identity_.ca_pem, format_time(env_.clock->wall()),
+                            options_.shared_settings(), identity_.permanent_id});
   }
   if (path == "/skiff/v1/join" && method == http::Method::post) co_return co_await join(request);
   if (path == "/skiff/v1/node-certificate" && method == http::Method::post) {
@@ -82,19 +80,17 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
   if (path == membership::KeyRotation::kNextRootKeyPath && method == http::Method::get) {
     SKIFF_CO_CHECK(raft::check_peer(*request, raft::kPeerOrganization, env_.clock->wall()));
     SKIFF_CO_TRY(const std::string key, key_rotation_.next_root_key());
-    co_return api::Value::object({{"key", key}});
+    co_return api::encode_record(membership::NextRootKey{key});
   }
   co_return unknown_path();
 }
 
 // A server that is no member, such as a renamed or stopped one, may still have its name reserved.
 Task<ClusterApi::Response> ClusterApi::remove_server(std::string name) {
-  const api::Value report = co_await membership_.report();
-  const bool member = std::ranges::any_of(report["servers"].items(), [&](const api::Value& server) {
-    return server["name"].as_string() == name;
-  });
+  const cmdutil::ClusterStatus report = co_await membership_.report();
+  const bool member = std::ranges::count(report.servers, name, &cmdutil::ServerStatus::name) > 0;
   const Result<void> removed = co_await membership_.remove(name);
-  if (!removed && (member || !report["quorum"].as_bool())) co_return removed.error();
+  if (!removed && (member || !report.quorum)) co_return removed.error();
   // A server that removed itself cannot write, and is stopping. Repeating the command on another
   // one releases its name.
   if (removed && name == options_.node_name) co_return api::Value::object({{"removed", name}});
@@ -114,9 +110,9 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
                     "the target is a single server; restart it with --cluster-init, which keeps "
                     "its data, then join"};
   }
-  const auto body = api::parse_json(request->body);
-  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
-  const std::string token = (*body)["token"].as_string();
+  const auto body = api::parse_record<membership::JoinRequest>(request->body);
+  if (!body) co_return bad_request("invalid join request: " + body.error().message);
+  const std::string token = body->token;
   const std::size_t dot = token.find('.');
   const std::string id = token.substr(0, dot);
   registry::Target target{api::find_resource("", "v1", "secrets"), "kube-system",
@@ -127,28 +123,21 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const api::Value none;
   SKIFF_CO_CHECK(joining::check_token(secret ? registry::object_of(*secret)->root() : none,
                                       presented_secret, env_.clock->wall()));
-  const auto theirs = parse_clamped_time((*body)["time"].as_string());
+  const auto theirs = parse_clamped_time(body->time);
   if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
   SKIFF_CO_CHECK(joining::check_clocks(*theirs, env_.clock->wall()));
-  SKIFF_CO_CHECK(membership::check_settings((*body)["settings"], options_.shared_settings()));
-  SKIFF_CO_TRY(const auto supported,
-               ClusterVersions::parse((*body)["clusterVersions"].as_string()));
+  SKIFF_CO_CHECK(membership::check_settings(body->settings, options_.shared_settings()));
+  SKIFF_CO_TRY(const auto supported, ClusterVersions::parse(body->cluster_versions));
   SKIFF_CO_TRY(const auto cluster_version, store::read_cluster_version(registry_.store()));
   SKIFF_CO_CHECK(supported.check(cluster_version));
-  membership::ServerRecord record;
-  record.name = (*body)["name"].as_string();
-  record.id = (*body)["id"].as_string();
-  record.address = (*body)["address"].as_string();
-  record.version = (*body)["version"].as_string();
+  const membership::ServerRecord record{body->name, body->id, body->address, body->version};
   const auto url = http::Url::parse(record.address);
   const bool bad_name = record.name.empty() || record.name.find('/') != std::string::npos;
   if (bad_name || !url || !url->tls) {
     co_return Error{Code::bad_request, "the request lacks a name or an https address"};
   }
-  std::vector<std::string> root_keys;
-  for (const api::Value& key : (*body)["rootKeys"].items()) root_keys.push_back(key.as_string());
-  SKIFF_CO_CHECK(co_await key_rotation_.prepare_join(record.name, root_keys,
-                                                     !(*body)["ownRootKeys"].as_bool()));
+  SKIFF_CO_CHECK(
+      co_await key_rotation_.prepare_join(record.name, body->root_keys, !body->own_root_keys));
   apiserver::NodeBindings bindings(registry_);
   const std::vector<std::string> hosts;  // the new server records them when it starts
   SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
@@ -156,24 +145,21 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
   SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
   log::info("server", "server is joining", {{"name", record.name}, {"address", record.address}});
-  co_return api::Value::object({{"ca", ca.certificate_pem},
-                                {"caKey", ca.key_pem},
-                                {"files", trust},
-                                {"serviceAccountKey", identity_.service_account_key_pem},
-                                {"encryptionKeys", encryption_.generated_keys()}});
+  co_return api::encode_record(membership::JoinResponse{ca.certificate_pem, ca.key_pem,
+                                                        identity_.service_account_key_pem,
+                                                        encryption_.generated_keys(), trust});
 }
 
 // Renews an expired node certificate. The request must be signed with that certificate's key, and
 // the Node must still exist, so deleting the Node revokes access.
 Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* request) {
   constexpr std::string_view kNode = "system:node:";
-  SKIFF_CO_TRY(const api::Value body, api::parse_json(request->body));
-  const std::string& pem = body["certificate"].as_string();
+  SKIFF_CO_TRY(const auto body, api::parse_record<joining::CertificateRenewal>(request->body));
+  const std::string& pem = body.certificate;
   SKIFF_CO_TRY(const auto old, pki::Certificate::from_pem(pem));
   SKIFF_CO_CHECK(pki::verify_chain(pem, identity_.ca_pem, old.not_after() - std::chrono::seconds(1),
                                    pki::Purpose::client));
-  SKIFF_CO_TRY(const auto signing_request,
-               pki::SigningRequest::from_pem(body["request"].as_string()));
+  SKIFF_CO_TRY(const auto signing_request, pki::SigningRequest::from_pem(body.request));
   const pki::Subject subject = old.subject();
   const bool node = subject.organizations == std::vector<std::string>{"system:nodes"} &&
                     subject.common_name.starts_with(kNode);
@@ -197,27 +183,24 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
   SKIFF_CO_TRY(std::string renewed_pem,
                authority.sign(*env_.clock, *env_.random, old.public_key(), leaf));
   log::info("server", "renewing an expired node certificate", {{"node", name}});
-  co_return api::Value::object({{"certificate", std::move(renewed_pem)}});
+  co_return api::encode_record(joining::CertificateRenewal{std::move(renewed_pem)});
 }
 
 Task<ClusterApi::Response> ClusterApi::upgrade(bool finalize) {
-  http::ClientOptions options;
-  options.tls = membership::peer_tls(identity_);
-  http::Client peers(env_, std::move(options));
-  SKIFF_CO_TRY(const std::vector<membership::MemberVersion> members,
-               co_await membership::list_member_versions(&peers, &registry_, &membership_));
+  SKIFF_CO_TRY(
+      const std::vector<membership::MemberVersion> members,
+      co_await membership::list_member_versions(env_, &identity_, &registry_, &membership_));
   const Result<ClusterVersion> agreed = membership::agreed_cluster_version(members);
   if (finalize) {
     if (!agreed) co_return agreed.error();
     SKIFF_CO_CHECK(co_await membership::raise_cluster_version(&registry_.store(), *agreed));
   }
   SKIFF_CO_TRY(const ClusterVersion version, store::read_cluster_version(registry_.store()));
-  api::Value out = api::Value::object();
-  out.set("clusterVersion", version);
-  if (agreed) out.set("agreedVersion", *agreed);
-  if (!agreed) out.set("error", agreed.error().message);
-  for (const auto& member : members) out.member("members").push_back(member.to_value());
-  co_return out;
+  cmdutil::UpgradeStatus out{.cluster_version = version};
+  if (agreed) out.agreed_version = *agreed;
+  if (!agreed) out.error = agreed.error().message;
+  for (const auto& member : members) out.members.push_back(member.describe());
+  co_return api::encode_record(out);
 }
 
 // Anyone can make this claim, so only a new cluster reports it, and quotes nothing from it.
@@ -239,67 +222,54 @@ void ClusterApi::note_other_cluster(const http::Request& request) {
 }
 
 Task<ClusterApi::Response> ClusterApi::status(bool local) {
-  Response out = co_await servers(local);
-  if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
-  if (!out) co_return out;
-  out->set("settings", common_settings(options_, feature_gates_, identity_));
-  if (!local) co_await compare_settings(env_, options_.node_name, &identity_, &*out);
+  cmdutil::ClusterStatus out = co_await servers(local);
+  if (!local && membership_.shared()) co_await measure_readiness(&out);
+  out.settings = common_settings(options_, feature_gates_, identity_);
+  if (!local) co_await compare_settings(env_, options_.node_name, &identity_, &out);
   if (env_.clock->now() < other_cluster_until_) {
     const std::string advice = fmt::format(
         "if skiff status on that machine confirms it, remove the member there and rejoin it; {}",
         store::kRejoinAdvice);
-    out->member("warnings")
-        .push_back(api::Value::object({{"what", other_cluster_}, {"advice", advice}}));
+    out.warnings.push_back({other_cluster_, advice});
   }
-  for (const auto& feature : options_.features) feature->add_status(*out);
-  if (extend_status_) extend_status_(*out);
-  co_return out;
+  api::Value document = api::encode_record(out);
+  for (const auto& feature : options_.features) feature->add_status(document);
+  if (extend_status_) extend_status_(document);
+  co_return document;
 }
 
-Task<ClusterApi::Response> ClusterApi::servers(bool local) {
-  api::Value out = co_await membership_.report();
-  out.set("revision", registry_.store().revision());
-  out.set("compacted", registry_.store().compacted());
-  out.set("servedBy", options_.node_name);
-  out.set("clusterVersions", ClusterVersions::supported().to_string());
-  const auto longest_iteration =
-      std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
-  out.set("longestTurnMs", static_cast<std::int64_t>(longest_iteration.count()));
+Task<cmdutil::ClusterStatus> ClusterApi::servers(bool local) {
+  cmdutil::ClusterStatus out = co_await membership_.report();
+  out.revision = registry_.store().revision();
+  out.compacted = registry_.store().compacted();
+  out.served_by = options_.node_name;
+  out.cluster_versions = ClusterVersions::supported().to_string();
+  out.longest_turn_ms = LoopLatency::longest() / 1ms;
   // Only the leader knows the replication lag of the followers.
   const std::string leader = local ? "" : membership_.leader_address();
   if (leader.empty()) co_return out;
-  http::ClientOptions o;
-  o.tls = membership::peer_tls(identity_);
-  o.connect_timeout = 1s;
-  http::Client client(env_, std::move(o));
-  http::ClientRequest request;
-  request.url = leader + "/skiff/v1/status?local=true";
-  request.timeout = 2s;
-  const auto response = co_await client.request(std::move(request));
-  if (!response || response->status != 200) co_return out;
-  auto leader_report = api::parse_json(response->body);
-  if (!leader_report) co_return out;
-  co_return std::move(*leader_report);
+  const auto leaders = co_await membership::peer_status(env_, &identity_, leader, 2s);
+  co_return leaders ? *leaders : out;
 }
 
 // Being in contact with the leader or with etcd does not mean that a server can serve. Sets "ready"
 // for this server, and corrects "quorum" and the members' health.
-Task<void> ClusterApi::measure_readiness(api::Value* report) {
+Task<void> ClusterApi::measure_readiness(cmdutil::ClusterStatus* report) {
   Result<void> own = membership_.check();
   if (own) own = co_await apiserver::check_consistent_read(env_.clock, &registry_.store());
-  report->set("ready", own.has_value());
-  const auto mark_unhealthy = [](api::Value* member, const std::string& cause) {
-    member->set("healthy", false);
-    member->set("error", cause);
+  report->ready = own.has_value();
+  const auto mark_unhealthy = [](cmdutil::ServerStatus* member, const std::string& cause) {
+    member->healthy = false;
+    member->error = cause;
   };
-  std::vector<api::Value*> others;
+  std::vector<cmdutil::ServerStatus*> others;
   std::vector<std::string> addresses;
-  for (api::Value& member : report->member("servers").mutable_items()) {
-    if (member["name"].as_string() == options_.node_name) {
+  for (cmdutil::ServerStatus& member : report->servers) {
+    if (member.name == options_.node_name) {
       if (!own) mark_unhealthy(&member, "not ready: " + own.error().message);
-    } else if (member["healthy"].as_bool()) {
+    } else if (member.healthy) {
       others.push_back(&member);
-      addresses.push_back(member["address"].as_string());
+      addresses.push_back(member.address);
     }
   }
   http::ClientOptions options;
@@ -312,15 +282,15 @@ Task<void> ClusterApi::measure_readiness(api::Value* report) {
   for (std::size_t i = 0; i < others.size(); ++i) {
     if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
   }
-  if (!own && std::ranges::none_of(results, &joining::Readiness::ready))
-    report->set("quorum", false);
+  if (!own && std::ranges::none_of(results, &joining::Readiness::ready)) report->quorum = false;
 }
 
 Task<ClusterApi::Response> ClusterApi::encryption(const http::Request* request) {
   const std::string& path = request->path;
   const bool post = request->method == http::Method::post;
   if (path == "/skiff/v1/encryption" && request->method == http::Method::get) {
-    if (request->query.get("local") == "true") co_return key_rotation_.local_status();
+    if (request->query.get("local") == "true")
+      co_return api::encode_record(key_rotation_.local_status());
   } else if (path == "/skiff/v1/encryption/rotate" && post) {
     SKIFF_CO_CHECK(co_await key_rotation_.rotate_data_key());
   } else if (path == "/skiff/v1/encryption/rotate-root" && post) {
@@ -330,7 +300,8 @@ Task<ClusterApi::Response> ClusterApi::encryption(const http::Request* request) 
   } else {
     co_return unknown_path();
   }
-  co_return co_await key_rotation_.status();
+  SKIFF_CO_TRY(const auto keys, co_await key_rotation_.status());
+  co_return api::encode_record(keys);
 }
 
 }  // namespace skiff::server

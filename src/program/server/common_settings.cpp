@@ -5,8 +5,6 @@
 
 #include <set>
 
-#include "skiff/api/codec.hpp"
-#include "skiff/lib/http/client.hpp"
 #include "skiff/program/membership/join.hpp"
 #include "skiff/program/membership/membership.hpp"
 
@@ -42,28 +40,17 @@ api::Value common_settings(const daemon::NodeOptions& options, const std::string
 }
 
 Task<void> compare_settings(Env env, std::string own_name, const membership::Identity* identity,
-                            api::Value* status) {
-  const api::Value servers = (*status)["servers"];
-  for (const api::Value& server : servers.items()) {
-    const std::string& name = server["name"].as_string();
-    if (name == own_name || !server["healthy"].as_bool()) continue;
-    http::ClientOptions client_options;
-    client_options.tls = membership::peer_tls(*identity);
-    http::Client client(env, std::move(client_options));
-    http::ClientRequest request;
-    request.url = server["address"].as_string() + "/skiff/v1/status?local=true";
-    request.timeout = 2s;
-    const auto response = co_await client.request(std::move(request));
-    const auto theirs = response ? api::parse_json(response->body) : response.error();
-    if (!theirs || !theirs->has("settings")) continue;
-    const auto names = differing_settings((*status)["settings"], (*theirs)["settings"]);
+                            cmdutil::ClusterStatus* status) {
+  for (const cmdutil::ServerStatus& server : status->servers) {
+    if (server.name == own_name || !server.healthy) continue;
+    const auto theirs = co_await membership::peer_status(env, identity, server.address, 2s);
+    if (!theirs || theirs->settings.is_null()) continue;
+    const auto names = differing_settings(status->settings, theirs->settings);
     if (names.empty()) continue;
-    const std::string what =
-        fmt::format("servers {} and {} differ in {}", own_name, name, fmt::join(names, ", "));
-    status->member("warnings")
-        .push_back(api::Value::object(
-            {{"what", what},
-             {"advice", "these affect the whole cluster; make them the same on every server"}}));
+    status->warnings.push_back(
+        {fmt::format("servers {} and {} differ in {}", own_name, server.name,
+                     fmt::join(names, ", ")),
+         "these affect the whole cluster; make them the same on every server"});
   }
 }
 

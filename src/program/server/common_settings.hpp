@@ -2,7 +2,7 @@
 // time, so a difference is a warning and not an error.
 #pragma once
 
-#include "skiff/api/value.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/membership/certificates.hpp"
 
 namespace skiff::server {
@@ -13,6 +13,6 @@ api::Value common_settings(const daemon::NodeOptions& options, const std::string
 
 // Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own.
 Task<void> compare_settings(Env env, std::string own_name, const membership::Identity* identity,
-                            api::Value* status);
+                            cmdutil::ClusterStatus* status);
 
 }  // namespace skiff::server

@@ -31,15 +31,17 @@ struct Health {
 };
 inline constexpr std::size_t kMaxWarnings = 20;
 
-// The warnings about servers and nodes, which the dashboard shows too. Either value may be null.
-std::vector<Health::Warning> machine_warnings(const api::Value& server, const api::Value& nodes);
+// The warnings about servers and nodes, which the dashboard shows too. Either may be empty.
+std::vector<Health::Warning> machine_warnings(const cmdutil::ClusterStatus& server,
+                                              const api::Value& nodes);
 
 // Adds `flags`, which select a cluster, to the commands in `advice`.
 std::string with_cluster_flags(std::string advice, const std::string& flags);
 
 // Computes the health from the server's status (/skiff/v1/status), the object lists and the
 // result of measure_nodes(). Pure.
-Health cluster_health(const api::Value& server, const api::Value& nodes, const Workloads& workloads,
+Health cluster_health(const cmdutil::ClusterStatus& server, const api::Value& nodes,
+                      const Workloads& workloads,
                       const std::vector<Measurement>& measurements = {});
 
 }  // namespace skiff::diagnostics

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 
 namespace skiff::diagnostics {
 
@@ -23,9 +24,10 @@ struct Measurement {
 };
 
 // Tests the nodes in the list response `nodes` that are ready and not simulated. `server` is the
-// response of /skiff/v1/status, or null. A probe fails after `timeout`.
+// response of /skiff/v1/status, or empty. A probe fails after `timeout`.
 Task<std::vector<Measurement>> measure_nodes(Env env, client::HttpClient* client,
-                                             const api::Value* server, const api::Value* nodes,
+                                             const cmdutil::ClusterStatus* server,
+                                             const api::Value* nodes,
                                              std::chrono::milliseconds timeout);
 
 }  // namespace skiff::diagnostics

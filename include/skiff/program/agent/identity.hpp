@@ -7,10 +7,10 @@
 #include <string>
 
 #include "skiff/api/client/http_client.hpp"
-#include "skiff/api/value.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/daemon/node_options.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::agent {
 
@@ -46,7 +46,7 @@ Result<void> save_node_settings(const daemon::NodeOptions& options, const api::V
 // Joins through the URL `server`. `server_info` is the result of
 // ServerList::handshake. Errors are one user-facing line.
 Task<Result<NodeIdentity>> join_as_node(Env env, daemon::NodeOptions options, std::string server,
-                                        std::string join_token, api::Value server_info);
+                                        std::string join_token, joining::ServerInfo server_info);
 
 // Renews the certificates of `old` that are due, or both if `all`. An expired certificate can be
 // renewed as long as the Node exists. Succeeds even if the certificates cannot be saved.

@@ -14,10 +14,10 @@
 #include <vector>
 
 #include "skiff/api/client/client.hpp"
-#include "skiff/api/value.hpp"
 #include "skiff/lib/base/offset_clock.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/joining/token.hpp"
 
 namespace skiff::agent {
 
@@ -38,7 +38,8 @@ class ServerList {
   // Waits indefinitely for a server whose CA certificate has the SHA-256 `cluster_id`, returns its
   // public information (`request_ca`) and adopts its time. Fails with unauthorized if a server
   // of another cluster responds. Failed attempts are reported to `wait`, if given.
-  Task<Result<api::Value>> handshake(std::string cluster_id, daemon::JoinWait* wait = nullptr);
+  Task<Result<joining::ServerInfo>> handshake(std::string cluster_id,
+                                              daemon::JoinWait* wait = nullptr);
 
   // Makes handshake() try the current server last, after that failed to serve a request.
   void demote_current();
@@ -62,7 +63,7 @@ class ServerList {
   void switch_to(const std::string& url);
   Task<void> discover_servers(client::Client* client);
   Task<void> adopt_list(std::vector<std::string> listed);
-  void sync_clock(const api::Value& server_info);
+  void sync_clock(const joining::ServerInfo& server_info);
   void merge(const std::vector<std::string>& listed);
 
   Env env_;

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "skiff/api/client/http_client.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 
 namespace skiff::cmdutil {
@@ -25,10 +25,10 @@ Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method m
                                       std::string path, std::string body = "");
 // GETs `path` and parses the response.
 Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path);
-
-// Whether `status`, a response of /skiff/v1/status, is from a server whose datastore is etcd.
-inline bool uses_etcd(const api::Value& status) {
-  return status["datastore"].as_string().starts_with("http");
+template <class T>
+Task<Result<T>> get_record(client::HttpClient* client, std::string path) {
+  SKIFF_CO_TRY(const api::Value document, co_await get_json(client, std::move(path)));
+  co_return api::decode_record<T>(document);
 }
 
 }  // namespace skiff::cmdutil

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::commands {
 
@@ -16,8 +17,8 @@ enum class PruneScope : std::uint8_t {
 };
 
 struct PruneResult {
-  api::Value removed = api::Value::array();  // runtime::Image records
-  bool any_in_use = false;                   // an image in the scope was kept
+  std::vector<runtime::Image> removed;
+  bool any_in_use = false;  // an image in the scope was kept
 };
 
 // `nodes` are the names of all running nodes, with the server last. `client` outlives the task.

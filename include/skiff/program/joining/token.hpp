@@ -5,12 +5,10 @@
 // unverified, trusts it only if the hash matches, and fetches everything else over verified TLS.
 // ID.SECRET is a kubeadm-style bootstrap token: an expiring Secret in kube-system, managed with
 // kubectl.
-//
-//   GET  /skiff/v1/ca    -> {"ca": PEM, "time": ..., "settings": ...}  unauthenticated
 #pragma once
 
 #include <string>
-#include "skiff/api/value.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/http/client.hpp"
 
@@ -44,15 +42,39 @@ inline constexpr Duration kMaxClockSkew = 5min;
 // Fails, stating the skew, if `mine` is too far from `theirs`.
 Result<void> check_clocks(WallTime mine, WallTime theirs);
 
+// The response to GET /skiff/v1/ca, which needs no authentication.
+struct ServerInfo {
+  std::string ca;  // PEM, with the signing CA first
+  std::string time;
+  api::Value settings;  // NodeOptions::shared_settings()
+  std::string cluster;  // its permanent ID
+
+  void json_fields(api::JsonFields& f) {
+    f("ca", ca);
+    f("time", time);
+    f("settings", settings);
+    f("cluster", cluster);
+  }
+};
+
+// POST /skiff/v1/node-certificate, and its response, which has no `request`.
+struct CertificateRenewal {
+  std::string certificate, request;  // PEM
+
+  void json_fields(api::JsonFields& f) {
+    f("certificate", certificate);
+    f.omit_empty("request", request);
+  }
+};
+
 // Gets a JSON document from `path` without verifying the server. Anyone on the network may have
 // written it, so the caller must authenticate each value that it uses. Sends no secrets.
 Task<Result<api::Value>> request_unverified(Env env, std::string server, std::string path);
 
-// Returns a server's public information, {"ca","time","settings","cluster"}, as received over TLS
-// that was verified with the CA certificate whose SHA-256 is `cluster_id`. "ca" lists the signing
-// CA first. Works with a wrong local clock. Fails with unauthorized if the server belongs to
-// another cluster. Sends no secrets.
-Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id);
+// Returns a server's public information, as received over TLS that was verified with the CA
+// certificate whose SHA-256 is `cluster_id`. Works with a wrong local clock. Fails with
+// unauthorized if the server belongs to another cluster. Sends no secrets.
+Task<Result<ServerInfo>> request_ca(Env env, std::string server, std::string cluster_id);
 
 // Sends `request` to a server that is verified with `ca_pem`, and returns its JSON response.
 Task<Result<api::Value>> request_verified(Env env, std::string ca_pem, http::ClientRequest request);

@@ -6,7 +6,6 @@
 #include <string>
 #include <vector>
 
-#include "skiff/lib/http/client.hpp"
 #include "skiff/program/membership/membership.hpp"
 
 namespace skiff::membership {
@@ -27,12 +26,12 @@ struct MemberVersion {
   std::string release;
   Result<ClusterVersions> supported;  // or why that is unknown
 
-  api::Value to_value() const;
+  cmdutil::UpgradeMember describe() const;
 };
 
 // Asks each server, because it may have been rolled back since it last wrote anything. The versions
-// of agents come from their Nodes. `peers` has a server's credentials. Fails without a quorum.
-Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peers,
+// of agents come from their Nodes. Fails without a quorum.
+Task<Result<std::vector<MemberVersion>>> list_member_versions(Env env, const Identity* identity,
                                                               registry::Registry* registry,
                                                               ClusterMembership* membership);
 

@@ -17,6 +17,13 @@ namespace skiff::membership {
 
 struct KeyRecord;
 
+// The response at kNextRootKeyPath.
+struct NextRootKey {
+  std::string key;
+
+  void json_fields(api::JsonFields& f) { f("key", key); }
+};
+
 // Use only on the event loop. Methods that return a task fail with unavailable without a quorum.
 class KeyRotation {
  public:
@@ -37,9 +44,9 @@ class KeyRotation {
   // cancels the change. Fails with conflict, and drops no key, if the current root key is missing.
   Task<Result<void>> reload();
   // For `skiff encryption status`.
-  Task<Result<api::Value>> status();
+  Task<Result<cmdutil::EncryptionStatus>> status();
   // Only "source" and "from" of status(), which need no quorum.
-  api::Value local_status() const;
+  cmdutil::EncryptionStatus local_status() const;
 
   // Call before a server is admitted, with the IDs of the root keys that it has. Fails with
   // conflict if it could not read the data keys.

@@ -7,12 +7,15 @@
 
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/http/server.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/options.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
 #include "skiff/storage/store/cluster_version.hpp"
 
 namespace skiff::membership {
+
+using cmdutil::ClusterStatus;
 
 // Under "/skiff/servers/NAME" in the store.
 struct ServerRecord {
@@ -28,6 +31,10 @@ struct ServerRecord {
 
 // For connections from one server to another.
 http::TlsClientOptions peer_tls(const Identity& identity);
+// The own view of the server at `address`, which has `timeout` to answer. `identity` outlives the
+// task.
+Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
+                                        Duration timeout);
 
 // This server's current term as the leader. Call end() when the components that write under it are
 // told to stop, so that a write of theirs cannot pass under a later term of the same server.
@@ -91,8 +98,8 @@ class ClusterMembership {
   virtual void set_cluster_version(ClusterVersion /*version*/) {}
   virtual Task<Result<void>> admit(ServerRecord record) = 0;
   virtual Task<Result<void>> remove(std::string name) = 0;
-  // {"quorum": BOOL, "servers": [...], "datastore": TEXT}, as seen by this server.
-  virtual Task<api::Value> report() = 0;
+  // The datastore and its members, as seen by this server.
+  virtual Task<ClusterStatus> report() = 0;
   // URL of the server whose report() is more complete, or "".
   virtual std::string leader_address() const { return ""; }
   // Fails if this member cannot do its part, even though it may still serve reads.

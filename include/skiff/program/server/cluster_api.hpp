@@ -3,8 +3,7 @@
 //   GET    ca                  the CA certificate, time and cluster settings; unauthenticated.
 //                              ?memberOf=ID: the caller's cluster has a member at this address
 //   POST   join                adds a server; requires a valid token (join.hpp)
-//   POST   node-certificate    {"certificate": PEM, "request": PEM}: renews an expired node
-//                              certificate; requires its private key
+//   POST   node-certificate    renews an expired node certificate; requires its private key
 //   GET    status              servers, roles, lag and measured readiness; ?local=true: only this
 //                              server's view, without contacting the others
 //   DELETE servers/NAME        removes a server
@@ -14,7 +13,7 @@
 //                              of this server's root keys
 //   POST   encryption/rotate   requests a new data key; encryption/rotate-root: a new root key
 //   POST   encryption/reload   reloads the root keys from their file or command
-//   GET    next-root-key       {"key": TEXT}; requires a server's client certificate
+//   GET    next-root-key       requires a server's client certificate
 //
 // All but the first three and the last are authorized by the API server, as non-resource URLs.
 #pragma once
@@ -57,8 +56,8 @@ class ClusterApi final : public http::Handler {
   Task<Response> upgrade(bool finalize);
   void note_other_cluster(const http::Request& request);
   Task<Response> status(bool local);
-  Task<Response> servers(bool local);
-  Task<void> measure_readiness(api::Value* report);
+  Task<cmdutil::ClusterStatus> servers(bool local);
+  Task<void> measure_readiness(cmdutil::ClusterStatus* report);
   Task<Response> encryption(const http::Request* request);
 
   Env env_;

@@ -121,8 +121,8 @@ TEST_CASE("snapshots are saved on schedule and pruned afterwards") {
   CHECK(b.kept().size() == 2);
   CHECK(b.kept().front() == first);  // pruning waits for a new snapshot
   const auto report = b.run(snapshotter.report()).value();
-  CHECK(report["error"].as_string() == "the disk is full");
-  CHECK(report["items"].size() == 2);
+  CHECK(report.error == "the disk is full");
+  CHECK(report.items.size() == 2);
   b.failing = false;
   b.advance(15min);  // sooner than the schedule
   CHECK(b.kept().size() == 2);

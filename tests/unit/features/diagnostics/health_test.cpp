@@ -11,7 +11,7 @@ using namespace skiff::diagnostics;
 namespace {
 
 Health health_of(const char* nodes, const char* pods) {
-  return cluster_health(api::Value(), *api::parse_yaml(nodes), {.pods = *api::parse_yaml(pods)});
+  return cluster_health({}, *api::parse_yaml(nodes), {.pods = *api::parse_yaml(pods)});
 }
 
 }  // namespace
@@ -65,7 +65,7 @@ TEST_CASE("a container that restarted with its node has not crashed") {
 TEST_CASE("a blocked event loop is reported") {
   const api::Value none;
   const auto warnings_after_stall = [&](int ms) {
-    const api::Value server = api::Value::object({{"servedBy", "a"}, {"longestTurnMs", ms}});
+    const cmdutil::ClusterStatus server{.served_by = "a", .longest_turn_ms = ms};
     return cluster_health(server, none, {}).warnings;
   };
   CHECK(warnings_after_stall(40).empty());

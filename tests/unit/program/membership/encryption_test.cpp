@@ -47,10 +47,9 @@ struct Members final : ClusterMembership {
   bool shared() const override { return true; }
   Task<Result<void>> admit(ServerRecord) override { co_return Result<void>(); }
   Task<Result<void>> remove(std::string) override { co_return Result<void>(); }
-  Task<api::Value> report() override {
-    api::Value out;
-    out.set("quorum", true);
-    for (const auto& name : names) out.member("servers").push_back(nullptr).set("name", name);
+  Task<ClusterStatus> report() override {
+    ClusterStatus out{.quorum = true};
+    for (const auto& name : names) out.servers.push_back({.name = name});
     co_return out;
   }
   std::set<std::string> names;
@@ -88,7 +87,7 @@ struct Cluster {
   }
   api::Value status() {
     loop.run(1min);
-    return finish(loop, servers.begin()->second.keys.status()).value();
+    return api::encode_record(finish(loop, servers.begin()->second.keys.status()).value());
   }
   std::string record() const { return store->get(store::kDataKeysKey).value()->value; }
   // What a process with only these root keys gets from the stored record.
@@ -183,7 +182,7 @@ TEST_CASE("encryption: an interrupted rotation resumes, and rewrites each object
     const api::Value before = c.status();
     REQUIRE(ok(finish(c.loop, a.rotate_data_key())));
     c.loop.run(interruption);
-    CHECK_FALSE(finish(c.loop, a.status()).value()["done"].as_bool());
+    CHECK_FALSE(finish(c.loop, a.status()).value().done.value());
     c.start("a", c.old_key);
     CHECK(c.status()["done"].as_bool());
     CHECK(c.status()["encrypting"] != before["encrypting"]);
