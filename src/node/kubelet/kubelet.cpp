@@ -120,10 +120,7 @@ class Kubelet::Impl {
       worker_tasks_.spawn("node's devices", node_.report());
       for (const auto& [uid, w] : workers_) w->request_sync();
     });
-    dra_.on_health_change([this](const std::string& uid) {
-      const auto it = workers_.find(uid);
-      if (it != workers_.end()) it->second->request_sync();
-    });
+    dra_.on_health_change([this](const std::string& uid) { request_sync(uid); });
     node_.set_extras([this] {
       return NodeReporter::Extras{devices_.counts(), csi_.in_use(), devices_.is_first_start()};
     });
@@ -146,10 +143,7 @@ class Kubelet::Impl {
       std::error_code ec;
       std::filesystem::create_directories(options_.root_dir + name, ec);
     }
-    objects_.on_change([this](const std::string& uid) {
-      const auto it = workers_.find(uid);
-      if (it != workers_.end()) it->second->request_sync();
-    });
+    objects_.on_change([this](const std::string& uid) { request_sync(uid); });
     allocations_.on_capacity([this](const std::string& uid) {
       const auto it = workers_.find(uid);
       if (it != workers_.end()) it->second->try_resize();
@@ -419,25 +413,16 @@ class Kubelet::Impl {
       if (selected(uid) && !known.contains(uid))
         worker_tasks_.spawn("devices of " + uid, unprepare_orphan(uid));
     }
-    std::set<std::string> uids;
-    for (const auto& [uid, pod] : known) uids.insert(uid);
-    // A static pod that was rejected or has ended is tried again when the kubelet restarts.
-    if (static_pods) {
-      auto forget = [&root = options_.root_dir, &uids] {
-        for (const std::string& uid : uids) {
-          if (!is_static_uid(uid)) continue;
-          if (const auto removed = remove_terminal_state(root, uid); !removed) {
-            log::warn("kubelet", "failed to reset a static pod", {{"error", removed.error()}});
-          }
-        }
-      };
-      co_await env_.blocking->run(std::move(forget));
-      co_return;
+    if (!static_pods) {
+      co_return co_await env_.blocking->run([&root = options_.root_dir, &known] {
+        remove_pod_logs(root, [&](const std::string& uid) { return !known.contains(uid); });
+      });
     }
-    co_await env_.blocking->run([&root = options_.root_dir, &uids] {
-      prune_terminal_states(root, uids);
-      remove_pod_logs(root, [&](const std::string& uid) { return !uids.contains(uid); });
-    });
+    // A static pod that was rejected or has ended is tried again when the kubelet restarts.
+    for (const PodPtr& pod : static_pods_.all()) {
+      const Result<void> reset = co_await forget_terminal_state(pod->uid());
+      if (!reset) log::warn("kubelet", "failed to reset a static pod", {{"error", reset.error()}});
+    }
   }
 
   Task<std::set<std::string>> pods_with_leftovers() {
@@ -493,6 +478,10 @@ class Kubelet::Impl {
     }
   }
 
+  void request_sync(const std::string& uid) {
+    if (const auto it = workers_.find(uid); it != workers_.end()) it->second->request_sync();
+  }
+
   Task<void> watch_runtime() {
     while (const auto event = co_await runtime_.next_event()) {
       if (event->type == runtime::RuntimeEvent::Type::resync) {
@@ -500,8 +489,7 @@ class Kubelet::Impl {
         for (const auto& [uid, w] : workers_) w->request_sync();
         continue;
       }
-      const auto it = workers_.find(event->pod_uid);
-      if (it != workers_.end()) it->second->request_sync();
+      request_sync(event->pod_uid);
     }
   }
 

@@ -7,8 +7,8 @@
 #include "pod/log_files.hpp"
 #include "pod/log_reader.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "spec/container_config.hpp"
 
 namespace skiff::kubelet {
@@ -199,12 +199,9 @@ Task<void> ContainerRecords::read_termination_messages() {
   }
 }
 
-Task<api::Document<corev1::Pod>> ContainerRecords::restore() {
+Task<void> ContainerRecords::restore() {
   const Result<Value> checkpoint = co_await ctx_.env.blocking->run(
-      [path = pod_directory() + kCheckpointFile]() -> Result<Value> {
-        SKIFF_TRY(const std::string json, files::read(path));
-        return api::parse_json(json);
-      });
+      [path = pod_directory() + kCheckpointFile] { return api::read_json_file(path); });
   api::Document<corev1::Pod> pod(*pod_);
   if (checkpoint) {
     const corev1::PodStatus saved(*checkpoint);
@@ -230,13 +227,12 @@ Task<api::Document<corev1::Pod>> ContainerRecords::restore() {
       }
     }
   }
-  if (!checkpoint) co_return pod;
+  if (!checkpoint) co_return;
   for (const auto& [name, list] : instances_) {
     const std::string& restart = (*checkpoint)[kRestartsKey][list.back().id].as_string();
     if (!restart.empty())
       mark(name, restart == "replaced" ? Restart::replaced : Restart::unhealthy);
   }
-  co_return pod;
 }
 
 Task<void> ContainerRecords::save() {

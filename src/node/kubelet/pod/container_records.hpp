@@ -55,8 +55,8 @@ class ContainerRecords {
   // Reads the termination message of each instance that has exited since the last call.
   Task<void> read_termination_messages();
 
-  // Returns the pod with the last known statuses of its containers.
-  Task<api::Document<corev1::Pod>> restore();
+  // Adds the instances that only the status or the checkpoint knows.
+  Task<void> restore();
   // Writes the checkpoint if an instance was created, was marked or has exited since the last time.
   Task<void> save();
 

@@ -92,34 +92,16 @@ Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::
   return api::Document<corev1::Pod>(std::move(value));
 }
 
-bool is_mirror_pod(corev1::Pod pod) {
-  return pod.annotations().contains(kMirror) && pod.annotations()[kSource] == "file";
-}
-
-void StaticPods::Trigger::fire() {
-  fired = true;
-  signal.notify_all();
-}
-
-Task<void> StaticPods::Trigger::wait() {
-  while (!fired) co_await signal.wait();
-  fired = false;
-}
+bool is_mirror_pod(corev1::Pod pod) { return pod.annotations().contains(kMirror); }
 
 StaticPods::StaticPods(Env env, client::Client& client, client::TypedInformer<corev1::Pod>& pods,
                        StatusWriter& statuses, const Options& options)
-    : env_(env),
-      client_(client),
-      pods_(pods),
-      statuses_(statuses),
-      options_(options),
-      pods_changed_(env.executor),
-      mirrors_changed_(env.executor) {
+    : env_(env), client_(client), pods_(pods), statuses_(statuses), options_(options) {
   statuses_.on_static_pod([this](corev1::Pod pod, StatusPatch status) {
     const auto it = entries_.find(pod.key());
     if (it == entries_.end() || it->second.status == status) return;
     it->second.status = std::move(status);
-    pods_changed_.fire();
+    pods_changed_.request();
   });
 }
 
@@ -174,7 +156,9 @@ Task<void> StaticPods::load() {
 void StaticPods::start(TaskGroup& group, Handler handler) {
   handler_ = std::move(handler);
   for (const auto& [key, entry] : entries_) handler_(nullptr, entry.pod);
-  pods_.add_handler([this](const PodPtr& old, const PodPtr& now) { on_mirror(old, now); });
+  pods_.add_handler([this](const PodPtr& old, const PodPtr& now) {
+    if (is_mirror_pod(now ? *now : *old)) mirrors_changed_.request();
+  });
   if (!options_.static_pods.empty()) group.spawn("static pod manifests", watch_manifests());
   group.spawn("static pods", run_pods());
   group.spawn("mirror pods", run_mirrors());
@@ -182,7 +166,7 @@ void StaticPods::start(TaskGroup& group, Handler handler) {
 
 void StaticPods::finished(const std::string& uid) {
   const auto matches = [&](const auto& entry) { return entry.second.pod->uid() == uid; };
-  if (std::erase_if(entries_, matches) > 0) pods_changed_.fire();
+  if (std::erase_if(entries_, matches) > 0) pods_changed_.request();
 }
 
 std::vector<PodPtr> StaticPods::all() const {
@@ -203,7 +187,7 @@ Task<void> StaticPods::watch_manifests() {
   for (;;) {
     const bool watched = watcher.watch({options_.static_pods});
     co_await read_manifests();
-    pods_changed_.fire();
+    pods_changed_.request();
     // inotify does not report changes to the target of a link.
     const bool polls = !watched || manifests_.size() > options_.builtin_pods.size();
     co_await watcher.changed(polls ? std::optional<Duration>(20s) : std::nullopt);
@@ -213,9 +197,9 @@ Task<void> StaticPods::watch_manifests() {
 
 Task<void> StaticPods::run_pods() {
   for (;;) {
-    co_await pods_changed_.wait();
+    co_await pods_changed_.wait(TimePoint::max());
     sync_pods();
-    mirrors_changed_.fire();
+    mirrors_changed_.request();
   }
 }
 
@@ -227,8 +211,8 @@ void StaticPods::replace(Entry& entry, api::Document<corev1::Pod> pod) {
 void StaticPods::sync_pods() {
   for (auto& [key, entry] : entries_) {
     const auto manifest = manifests_.find(key);
-    const bool desired = manifest != manifests_.end() && !entry.restart &&
-                         manifest->second->uid() == entry.pod->uid();
+    const bool desired =
+        manifest != manifests_.end() && manifest->second->uid() == entry.pod->uid();
     api::Document<corev1::Pod> pod(*entry.pod);
     if (entry.status) merge_status(pod.edit().status(), *entry.status);
     if (!desired && !entry.pod->deleting()) {
@@ -239,15 +223,6 @@ void StaticPods::sync_pods() {
   for (const auto& [key, manifest] : manifests_) {
     if (!entries_.contains(key)) replace(entries_[key], manifest);
   }
-}
-
-void StaticPods::on_mirror(const PodPtr& old, const PodPtr& now) {
-  if (!is_mirror_pod(now ? *now : *old)) return;
-  mirrors_changed_.fire();
-  const auto it = now ? entries_.end() : entries_.find(old->key());
-  if (it == entries_.end() || !is_mirror_of(*old, *it->second.pod)) return;
-  it->second.restart = api::is_pod_terminal(*it->second.pod);
-  pods_changed_.fire();
 }
 
 bool StaticPods::is_test_mirror(corev1::Pod pod) const {
@@ -277,7 +252,7 @@ Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
     if (current && it->second.status) statuses_.set(mirror, *it->second.status);
     co_return Result<void>();
   }
-  if (pod->deleting() || it->second.restart) co_return Result<void>();
+  if (pod->deleting()) co_return Result<void>();
   const client::Ref node_ref = kNodes.at("", options_.node_name);
   SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(node_ref));
   api::Document<corev1::Pod> mirror(*pod);
@@ -311,16 +286,11 @@ Task<void> StaticPods::run_mirrors() {
       const Result<void> synced = co_await sync_mirror(pod->key());
       if (!synced) outcome = synced;
     }
-    if (outcome) last_failure.clear();
-    if (outcome && !polls) {
-      co_await mirrors_changed_.wait();
-      continue;
-    }
-    if (!outcome && last_failure != outcome.error().message) {
-      last_failure = outcome.error().message;
-      log::warn("kubelet", "failed to update a mirror pod; retrying", {{"error", outcome.error()}});
-    }
-    co_await race(mirrors_changed_.wait(), env_.clock->sleep_for(kStaticPodRetryDelay));
+    const std::string failure = outcome ? "" : outcome.error().message;
+    if (std::exchange(last_failure, failure) != failure && !outcome)
+      log::warn("kubelet", "failed to update a mirror pod; retrying", {{"error", failure}});
+    co_await mirrors_changed_.wait(outcome && !polls ? TimePoint::max()
+                                                     : env_.clock->now() + kStaticPodRetryDelay);
   }
 }
 

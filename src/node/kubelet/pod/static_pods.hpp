@@ -8,6 +8,7 @@
 
 #include "common/pod.hpp"
 #include "pod/status_writer.hpp"
+#include "pod/sync_trigger.hpp"
 #include "skiff/api/client/informer.hpp"
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
@@ -46,15 +47,6 @@ class StaticPods {
   struct Entry {
     PodPtr pod;
     std::optional<StatusPatch> status;  // as the worker last reported it
-    bool restart = false;               // the pod has ended and its mirror was deleted
-  };
-  // A request for a loop to run again, which is not lost while the loop is busy.
-  struct Trigger {
-    explicit Trigger(Executor executor) : signal(std::move(executor)) {}
-    void fire();
-    Task<void> wait();
-    Signal signal;
-    bool fired = false;
   };
 
   static Manifests read_directory(const std::string& directory, const std::string& node);
@@ -64,7 +56,6 @@ class StaticPods {
   Task<void> run_pods();
   void sync_pods();
   void replace(Entry& entry, api::Document<corev1::Pod> pod);
-  void on_mirror(const PodPtr& old, const PodPtr& now);
   Task<void> run_mirrors();
   Task<Result<void>> delete_stale_mirrors();
   Task<Result<void>> sync_mirror(api::NamespacedName key);
@@ -77,8 +68,7 @@ class StaticPods {
   Handler handler_;
   Manifests manifests_;
   std::map<api::NamespacedName, Entry> entries_;
-  Trigger pods_changed_;
-  Trigger mirrors_changed_;
+  SyncTrigger pods_changed_{env_}, mirrors_changed_{env_};
 };
 
 }  // namespace skiff::kubelet

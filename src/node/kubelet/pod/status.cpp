@@ -399,25 +399,6 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
   return out;
 }
 
-std::optional<StatusPatch> final_status_after_reboot(corev1::Pod pod, WallTime now) {
-  StatusInput in;
-  in.now = now;
-  in.ended = true;
-  in.observed.sandbox_existed = true;
-  for (const auto list : container_status_lists(pod.status())) {
-    for (const auto reported : list) {
-      const std::string& name = reported.name();
-      in.restarts[name] = static_cast<int>(reported.restart_count());
-      const std::vector<ContainerStatus> instances = reported_instances(reported, now);
-      if (instances.empty() || reported.state().waiting().is_set()) continue;
-      in.observed.containers[name] = instances.front();
-      if (instances.size() > 1) in.previous[name] = instances[1];
-    }
-  }
-  if (!plan(pod, in.observed).finished) return std::nullopt;
-  return make_status(pod, in);
-}
-
 Requirements total_requirements(corev1::Pod pod) {
   Requirements out;
   const auto requests = api::pod_requests(pod.json(), {.use_status = false});

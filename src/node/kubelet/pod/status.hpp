@@ -69,8 +69,4 @@ Requirements total_requirements(corev1::Pod pod);
 std::vector<runtime::ContainerStatus> reported_instances(corev1::ContainerStatus reported,
                                                          WallTime now);
 
-// For a pod of which the runtime has no record, as after a reboot. If `pod`'s status shows
-// containers that ran and may not run again, returns its final status.
-std::optional<StatusPatch> final_status_after_reboot(corev1::Pod pod, WallTime now);
-
 }  // namespace skiff::kubelet

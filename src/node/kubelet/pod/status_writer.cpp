@@ -4,6 +4,7 @@
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/client/reflector.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::kubelet {
@@ -71,6 +72,14 @@ void StatusWriter::set(PodPtr pod, StatusPatch status) {
   if (is_no_op(pod, status)) {
     pending_.erase(uid);
     return;
+  }
+  // During an outage, a condition keeps the time at which it changed.
+  if (const auto queued = pending_.find(uid); queued != pending_.end()) {
+    for (const auto condition : status.edit().conditions().items()) {
+      const auto before = api::find_condition(*queued->second.status, condition.view().type());
+      if (!before.status().empty() && before.status() == condition.view().status())
+        condition.set_last_transition_time(before.last_transition_time());
+    }
   }
   pending_[uid] = {std::move(pod), std::move(status)};
   changed_.notify_all();

@@ -2,6 +2,7 @@
 
 #include <filesystem>
 
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 
 namespace skiff::kubelet {
@@ -27,8 +28,7 @@ Result<void> write_terminal_state(const std::string& root, const std::string& ui
 }
 
 Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid) {
-  SKIFF_TRY(const std::string json, files::read(terminal_state_directory(root) + uid));
-  SKIFF_TRY(const Value in, api::parse_json(json));
+  SKIFF_TRY(const Value in, api::read_json_file(terminal_state_directory(root) + uid));
   TerminalState state;
   if (const std::string& reason = in[kReasonKey].as_string(); !reason.empty()) {
     state.failure = PodFailure{reason, in[kMessageKey].as_string(), in[kDisruptedKey].as_bool()};
@@ -52,12 +52,6 @@ std::set<std::string> pods_with_terminal_state(const std::string& root) {
     uids.insert(entry.path().filename());
   }
   return uids;
-}
-
-void prune_terminal_states(const std::string& root, const std::set<std::string>& keep) {
-  for (const std::string& uid : pods_with_terminal_state(root)) {
-    if (!keep.contains(uid)) (void)remove_terminal_state(root, uid);  // else at the next start
-  }
 }
 
 }  // namespace skiff::kubelet

@@ -21,7 +21,5 @@ Result<void> write_terminal_state(const std::string& root, const std::string& ui
 Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid);
 std::set<std::string> pods_with_terminal_state(const std::string& root);  // UIDs
 Result<void> remove_terminal_state(const std::string& root, const std::string& uid);
-// Removes the checkpoints of all pods whose UID is not in `keep`.
-void prune_terminal_states(const std::string& root, const std::set<std::string>& keep);
 
 }  // namespace skiff::kubelet

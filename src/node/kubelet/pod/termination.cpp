@@ -16,12 +16,12 @@ Task<void> PodWorker::load_checkpoints() {
   } else if (state.error().code != Code::not_found) {
     pod_.log_warning("failed to read the terminal state of a pod", state.error());
   }
-  const api::Document<corev1::Pod> last_known = co_await containers_.restore();
+  co_await containers_.restore();
   if (lifecycle.terminal() || sandbox_.exists() || api::is_pod_terminal(*pod_)) co_return;
-  if (!observe().must_restart.empty()) co_return;
-  if (auto ended = final_status_after_reboot(*last_known, ctx_.env.clock->wall())) {
-    lifecycle.end_termination(std::move(*ended));
-  }
+  // A pod that a reboot has ended must not go through admission, which could reject it.
+  Observed observed = observe();
+  observed.sandbox_existed = true;
+  if (plan(*pod_, observed).finished) lifecycle.end_termination(status(true));
 }
 
 Task<void> PodWorker::save_terminal_state() {

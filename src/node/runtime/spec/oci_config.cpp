@@ -1,6 +1,8 @@
 #include "spec/oci_config.hpp"
 
+#include <fmt/format.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/security.hpp"
@@ -212,19 +214,18 @@ Result<std::vector<std::string>> effective_command(const ContainerConfig& c) {
 }
 
 const std::vector<std::string>& default_masked_paths() {
-  static const std::vector<std::string> paths = {"/proc/acpi",
-                                                 "/proc/asound",
-                                                 "/proc/interrupts",
-                                                 "/proc/kcore",
-                                                 "/proc/keys",
-                                                 "/proc/latency_stats",
-                                                 "/proc/timer_list",
-                                                 "/proc/timer_stats",
-                                                 "/proc/sched_debug",
-                                                 "/proc/scsi",
-                                                 "/sys/firmware",
-                                                 "/sys/devices/virtual/powercap",
-                                                 "/sys/devices/system/cpu/cpu0/thermal_throttle"};
+  static const std::vector<std::string> paths = [] {
+    std::vector<std::string> out = {
+        "/proc/acpi",       "/proc/asound",      "/proc/interrupts",
+        "/proc/kcore",      "/proc/keys",        "/proc/latency_stats",
+        "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug",
+        "/proc/scsi",       "/sys/firmware",     "/sys/devices/virtual/powercap"};
+    for (long cpu = 0, count = ::sysconf(_SC_NPROCESSORS_CONF); cpu < count; ++cpu) {
+      std::string path = fmt::format("/sys/devices/system/cpu/cpu{}/thermal_throttle", cpu);
+      if (::access(path.c_str(), F_OK) == 0) out.push_back(std::move(path));
+    }
+    return out;
+  }();
   return paths;
 }
 

@@ -48,6 +48,28 @@ void change_image(Node& node, const char* list) {
   node.loop.run(1s);
 }
 
+// Whether an Event reads "REASON FIELD_PATH MESSAGE" from its start.
+bool has_event(Node& node, const std::string& start) {
+  node.loop.run(5s);
+  return std::ranges::any_of(
+      node.api.all(client::resources::kEvents), [&](const ObjectPtr& object) {
+        const corev1::Event e(object->root());
+        return fmt::format("{} {} {}", e.reason(), e.involved_object().field_path(), e.message())
+            .starts_with(start);
+      });
+}
+
+void request_cpu(Node& node, const std::string& amount) {
+  Value pod = node.api.find(kPod)->root();
+  pod.member("spec")
+      .member("containers")
+      .mutable_items()[0]
+      .set("resources", yaml("{requests: {cpu: " + amount + "}}"));
+  pod.member("metadata").set("generation", pod["metadata"]["generation"].as_int() + 1);
+  REQUIRE(node.api.update_now(kPod, pod).has_value());
+  node.loop.run(1s);
+}
+
 // Each "#" in `source` becomes its number.
 std::string projecting(int count, const std::string& source) {
   std::string sources;
@@ -257,6 +279,73 @@ TEST_CASE("an orphan's containers get the stop signal") {
   node.tasks.group.spawn("orphans", stop_orphans(&node.context, &node.tasks.group, sandboxes));
   node.loop.run(1s);
   CHECK(node.runtime.grace_periods == std::vector<Duration>{2s});
+}
+
+TEST_CASE("Events about containers") {
+  const std::string post_start = app(", lifecycle: {postStart: {exec: {command: [hi]}}}");
+  const std::pair<std::string, std::string> rows[] = {
+      {post_start, "FailedPostStartHook spec.containers{a} PostStartHook failed"},
+      {post_start, "Killing spec.containers{a} FailedPostStartHook"},
+      {app(kHook + ", livenessProbe" + kProbe), "FailedPreStopHook spec.containers{a}"},
+      {app() + ", initContainers: [{name: s, restartPolicy: Always, " + kDemo + ", startupProbe" +
+           kProbe + "}]",
+       "Killing spec.initContainers{s} Init container s failed startup probe"},
+      {app() + ", ephemeralContainers: [{name: e, targetContainerName: a, " + kDemo + "}]",
+       "Failed spec.ephemeralContainers{e} Error: unable to find target container a"},
+      {"containers: [{name: a, image: x, imagePullPolicy: Never}]",
+       "Failed spec.containers{a} Error: ErrImageNeverPull"},
+  };
+  for (const auto& [spec, event] : rows) {
+    INFO(event);
+    Node node("{" + spec + "}");
+    node.runtime.exec_exit_code = 1;
+    node.start();
+    node.loop.run(11s);
+    CHECK(has_event(node, event));
+  }
+}
+
+TEST_CASE("a resize ends a back-off") {
+  Node node("{" + app() + "}");
+  node.start();
+  node.exit("a", 1);
+  node.exit("a", 1);
+  request_cpu(node, "20m");
+  CHECK(node.runtime.running() == 1);
+}
+
+TEST_CASE("a new kubelet completes a resize") {
+  Node node("{" + app() + "}", "{conditions: [{type: PodResizeInProgress, status: 'True'}]}");
+  node.start();
+  CHECK(has_event(node, "ResizeCompleted"));
+}
+
+TEST_CASE("a resize that arrives during another one is applied") {
+  Node node("{" + app(", resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]") +
+            "}");
+  node.runtime.stop_duration = 5s;
+  node.start();
+  request_cpu(node, "20m");
+  request_cpu(node, "30m");
+  CHECK(has_event(node, "Killing spec.containers{a} Container a resize requires restart"));
+  CHECK(node.runtime.newest("a")->config.resources.cpu_shares == 30);
+}
+
+TEST_CASE("a deadline and the times of conditions do not depend on the API server") {
+  Node node("{activeDeadlineSeconds: 60, " + app() + "}");
+  const std::string start = format_time(node.loop.env.clock->wall());
+  node.api.check_admission = [](std::string_view, const client::Ref& ref) -> std::optional<Error> {
+    if (ref.resource == "pods") return unavailable("later");
+    return std::nullopt;
+  };
+  node.start();
+  node.loop.run(61s);
+  CHECK(node.runtime.running() == 0);
+  node.api.check_admission = nullptr;
+  node.loop.run(2s);
+  const Value status = node.status();
+  CHECK(status["startTime"].as_string() == start);
+  CHECK(api::find_condition(status, "Initialized")["lastTransitionTime"].as_string() == start);
 }
 
 TEST_CASE("a static pod survives a new comment, and may not reference API objects") {

@@ -2,6 +2,7 @@
 
 #include "pod/status.hpp"
 #include "pod/status_writer.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "support/fake_client.hpp"
@@ -148,6 +149,24 @@ TEST_CASE("conditions depend on those that the pod has") {
   const std::string text = api::to_json(status_of(pod, input("i=0 a=run")));
   CHECK(text.find("does not exist., the status") != std::string::npos);
   CHECK(text.find("but Unknown") != std::string::npos);
+}
+
+TEST_CASE("details of a pod that is initialized again") {
+  Value pod = builders::pod(
+      "{hostNetwork: true, containers: [{name: a}], initContainers: [{name: s, restartPolicy: "
+      "Always}, {name: i}]}");
+  pod.set("status", yaml("{phase: Running, reason: NodeLost}"));
+  StatusInput in = input("s=unready i=run");
+  in.previous["a"] = builders::ended("a", 137);
+  in.resize.in_progress = 7;
+  const StatusPatch status = make_status(corev1::Pod(pod), in);
+  CHECK(status->phase() == "Pending");
+  CHECK(status.json()["reason"] == Value(""));
+  CHECK(status->container_statuses()[0].container_id() == "skiff://id-a");
+  CHECK(api::find_condition(*status, "Initialized").message().ends_with("[i]"));
+  CHECK(api::find_condition(*status, "Ready").message().ends_with("[s a]"));
+  CHECK(api::find_condition(*status, "PodResizeInProgress").observed_generation() == 7);
+  CHECK(status_of(pod, input("", false))["podIP"].as_string() == "192.0.2.1");
 }
 
 TEST_CASE("a pod holds its pod-level resources until a resize is done") {

@@ -139,13 +139,13 @@ TEST_CASE("a completed container does not run again in a new sandbox") {
   CHECK(node.status()["phase"].as_string() == "Succeeded");
 }
 
-TEST_CASE("terminal states of unknown pods are pruned") {
+TEST_CASE("terminal states are stored until they are removed") {
   const builders::Directory root;
   const TerminalState state{PodFailure{"Evicted", "", true},
                             StatusPatch(Value::object({{"message", "not UTF-8: \xff"}}))};
   for (const char* uid : {"kept", "gone"})
     REQUIRE(write_terminal_state(root.path, uid, state).has_value());
-  prune_terminal_states(root.path, {"kept"});
+  REQUIRE(remove_terminal_state(root.path, "gone").has_value());
   CHECK(read_terminal_state(root.path, "kept").has_value());
   CHECK_FALSE(read_terminal_state(root.path, "gone").has_value());
 }

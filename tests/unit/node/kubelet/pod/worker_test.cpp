@@ -447,6 +447,7 @@ TEST_CASE("a pod that this node cannot run fails with a reason") {
   CHECK(node.status()["phase"].as_string() == "Failed");
   CHECK(node.status()["reason"].as_string() == "PodOSNotSupported");
   CHECK_FALSE(node.status().has("containerStatuses"));
+  CHECK(node.status()["conditions"].empty());
 }
 
 TEST_CASE("an ephemeral container joins a running pod") {

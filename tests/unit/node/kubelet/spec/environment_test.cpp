@@ -259,6 +259,8 @@ TEST_CASE("pod host names") {
     CHECK(name.host == row.host);
     CHECK(name.full() == row.full);
   }
+  CHECK(host_name_of(*builders::typed_pod("{hostnameOverride: " + std::string(64, 'h') + "}"), "")
+            .host.size() == 63);
   const auto hosts = hosts_file(
       *builders::typed_pod("{subdomain: set, hostAliases: [{ip: 192.0.2.3, hostnames: [a, b]}]}"),
       {"10.42.0.5", "fd00:42::5"}, "cluster.local");
