@@ -93,8 +93,13 @@ Task<bool> PodWorker::clean_up() {
 Task<void> PodWorker::remove_from_node() {
   Clock& clock = *ctx_.env.clock;
   const std::string uid = pod_->uid();
-  // The pod may have been deleted while no kubelet ran, and its hooks need its address.
-  if (has_running_containers()) co_await sandbox_.restore();
+  if (has_running_containers()) {
+    // The pod may have been deleted while no kubelet ran, and its hooks need its address.
+    co_await sandbox_.restore();
+    co_await containers_.read_termination_messages();
+    update_probes();
+    publish_status();
+  }
   co_await stopper_.stop_all();
   ctx_.allocations.release(uid);
   co_await containers_.read_termination_messages();

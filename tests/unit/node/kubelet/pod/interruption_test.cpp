@@ -305,6 +305,17 @@ TEST_CASE("Events about containers") {
   }
 }
 
+TEST_CASE("a deleted pod reports its status before its containers are stopped") {
+  Node node("{" + app("}, {name: b, " + kDemo) + "}");
+  node.runtime.stop_duration = 20s;
+  node.start();
+  node.runtime.exit("a", 1);
+  REQUIRE(node.api.remove_now(kPod).has_value());
+  node.loop.run(1s);
+  CHECK(node.container(0)["state"].has("terminated"));
+  CHECK(node.container(1)["ready"].as_bool());
+}
+
 TEST_CASE("a resize ends a back-off") {
   Node node("{" + app() + "}");
   node.start();

@@ -122,6 +122,7 @@ TEST_CASE("the end of a pod terminates the waiting containers whose turn had com
     CHECK(init.state().terminated().exit_code() == (seen.empty() ? 137 : 0));
     CHECK(app.state().terminated().reason() == (seen.empty() ? "" : "ContainerStatusUnknown"));
     CHECK(condition(status.json(), "Ready") == "False ContainersNotReady");
+    CHECK(status->pod_ip() == "10.42.0.5");
     CHECK(reported_instances(app, in.now).empty());
   }
 }
