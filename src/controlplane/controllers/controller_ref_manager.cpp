@@ -36,13 +36,11 @@ ClaimAction claim_action(api::ObjectView owner, api::ObjectView object, bool mat
 }
 
 BaseControllerRefManager::BaseControllerRefManager(LoopController& loop, Informer& owners,
-                                                   Informer& children, std::string_view kind,
-                                                   SelectorOf selector_of, Duration max_delay,
-                                                   std::string finalizer)
+                                                   Informer& children, SelectorOf selector_of,
+                                                   Duration max_delay, std::string finalizer)
     : loop_(loop),
       owners_(&owners),
       children_(&children),
-      kind_(kind),
       selector_of_(selector_of),
       finalizer_(std::move(finalizer)),
       max_delay_(max_delay) {
@@ -112,73 +110,48 @@ Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::claim(ObjectPtr o
 
 Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::adopt_or_release(
     ObjectPtr owner, std::vector<ObjectPtr> objects, Outcome* outcome) {
-  std::vector<ObjectPtr> claimed, to_adopt, to_release;
-  for (const ObjectPtr& object : objects) {
-    const bool controlled = api::controller_of(api::ObjectView(object->root())).is_set();
-    (controlled ? to_release : to_adopt).push_back(object);
-  }
-  if (!to_release.empty()) SKIFF_CO_CHECK(co_await release(owner, std::move(to_release), outcome));
-  if (!to_adopt.empty()) {
-    SKIFF_CO_CHECK(co_await adopt(owner, std::move(to_adopt), outcome, &claimed));
-  }
-  co_return claimed;
-}
-
-Task<Result<void>> BaseControllerRefManager::adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans,
-                                                   Outcome* outcome,
-                                                   std::vector<ObjectPtr>* adopted) {
-  Ref at = owners_->ref().at(owner->key());
-  SKIFF_CO_TRY(const ObjectPtr fresh, co_await loop_.context().client->get(at));
-  if (fresh->uid() != owner->uid() || fresh->deleting()) {
-    co_return Error{Code::conflict, fmt::format("{} {} was deleted and cannot adopt dependents",
-                                                kind_, owner->key().to_string())};
-  }
-  Change change = [&](api::Editor<metav1::ObjectMeta> metadata) {
-    // The orphan may name this owner already, though not as its controller.
-    metadata.owner_references().erase_if(
-        [&](auto reference) { return reference.uid() == owner->uid(); });
-    metadata.owner_references().add(controller_reference(api::ObjectView(owner->root())));
-    if (!finalizer_.empty() && !metadata.view().finalizers().contains(finalizer_)) {
-      metadata.finalizers().add(finalizer_);
-    }
+  const auto is_orphan = [](const ObjectPtr& object) {
+    return !api::controller_of(api::ObjectView(object->root())).is_set();
   };
-  co_return co_await update_all(std::move(orphans), std::move(change), outcome, adopted);
-}
-
-Task<Result<void>> BaseControllerRefManager::release(ObjectPtr owner,
-                                                     std::vector<ObjectPtr> children,
-                                                     Outcome* outcome) {
-  Change change = [&](api::Editor<metav1::ObjectMeta> metadata) {
-    metadata.owner_references().erase_if(
-        [&](auto reference) { return reference.uid() == owner->uid(); });
-    metadata.finalizers().erase_if([&](const std::string& name) { return name == finalizer_; });
-  };
-  co_return co_await update_all(std::move(children), std::move(change), outcome, nullptr);
-}
-
-// Copies only one batch of objects at a time, because there can be tens of thousands.
-Task<Result<void>> BaseControllerRefManager::update_all(std::vector<ObjectPtr> objects,
-                                                        Change change, Outcome* outcome,
-                                                        std::vector<ObjectPtr>* written) {
-  Result<void> overall;
+  if (std::ranges::any_of(objects, is_orphan)) {
+    SKIFF_CO_TRY(const ObjectPtr fresh,
+                 co_await loop_.context().client->get(owners_->ref().at(owner->key())));
+    if (fresh->uid() != owner->uid() || fresh->deleting())
+      co_return Error{Code::conflict, "failed to adopt dependents: their owner was deleted"};
+  }
+  std::vector<ObjectPtr> adopted;
+  std::optional<Error> error;
+  // Copies only one batch of objects at a time, because there can be tens of thousands.
   for (auto at = objects.begin(); at != objects.end();) {
     std::vector<Write> writes;
     for (; at != objects.end() && std::ssize(writes) < kWritesPerBatch; ++at) {
-      Document<metav1::PartialObjectMetadata> next((*at)->root());
-      change(next.edit().metadata());
-      writes.push_back(update_write(children_->ref(), std::move(next)));
+      writes.push_back(ownership_change(api::ObjectView(owner->root()), **at));
     }
     const auto results = co_await loop_.context().client->batch(std::move(writes));
     for (const auto& result : results) {
       if (result) {
         outcome->wrote(*children_, **result);
-        if (written != nullptr) written->push_back(*result);
-      } else if (overall && result.error().code != Code::not_found) {
-        overall = result.error();
+        if (!is_orphan(*result)) adopted.push_back(*result);
+      } else if (result.error().code != Code::not_found) {
+        error = result.error();
       }
     }
   }
-  co_return overall;
+  if (error) co_return *error;
+  co_return adopted;
+}
+
+Write BaseControllerRefManager::ownership_change(api::ObjectView owner,
+                                                 const api::Object& object) const {
+  Document<metav1::PartialObjectMetadata> next(object.root());
+  const bool adopts = !api::controller_of(*next).is_set();
+  const auto metadata = next.edit().metadata();
+  // Even an orphan may name this owner, though not as its controller.
+  metadata.owner_references().erase_if([&](auto other) { return other.uid() == owner.uid(); });
+  metadata.finalizers().erase_if([&](const std::string& name) { return name == finalizer_; });
+  if (adopts) metadata.owner_references().add(controller_reference(owner));
+  if (adopts && !finalizer_.empty()) metadata.finalizers().add(finalizer_);
+  return update_write(children_->ref(), std::move(next));
 }
 
 }  // namespace skiff::controllers

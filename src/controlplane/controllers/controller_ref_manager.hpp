@@ -41,8 +41,7 @@ class BaseControllerRefManager {
   using SelectorOf = Result<api::LabelSelector> (*)(api::ObjectView owner);
 
   BaseControllerRefManager(LoopController& loop, Informer& owners, Informer& children,
-                           std::string_view kind, SelectorOf selector_of, Duration max_delay,
-                           std::string finalizer);
+                           SelectorOf selector_of, Duration max_delay, std::string finalizer);
 
   Duration batch_delay(api::ObjectView owner) const;
 
@@ -54,20 +53,12 @@ class BaseControllerRefManager {
                                                         Outcome* outcome);
 
  private:
-  using Change = std::function<void(api::Editor<metav1::ObjectMeta>)>;
-
   void enqueue_adopters(api::ObjectView orphan);
-  Task<Result<void>> adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans, Outcome* outcome,
-                           std::vector<ObjectPtr>* adopted);
-  Task<Result<void>> release(ObjectPtr owner, std::vector<ObjectPtr> children, Outcome* outcome);
-  // Tries every object and returns the first error. `written` may be null.
-  Task<Result<void>> update_all(std::vector<ObjectPtr> objects, Change change, Outcome* outcome,
-                                std::vector<ObjectPtr>* written);
+  Write ownership_change(api::ObjectView owner, const api::Object& object) const;
 
   LoopController& loop_;
   Informer* owners_;
   Informer* children_;
-  std::string kind_;
   SelectorOf selector_of_;
   std::string finalizer_;
   Duration max_delay_;
@@ -86,8 +77,7 @@ class ControllerRefManager : public BaseControllerRefManager {
   ControllerRefManager(LoopController& loop, const client::TypedInformer<Owner>& owners,
                        Duration max_delay = Duration::max(), std::string finalizer = "")
       : BaseControllerRefManager(loop, owners.untyped(), loop.resource<Child>().untyped(),
-                                 Owner::kResource.kind, &parse_selector<Owner>, max_delay,
-                                 std::move(finalizer)),
+                                 &parse_selector<Owner>, max_delay, std::move(finalizer)),
         resource_(loop.owns<Child>(owners, when::Always(),
                                    [this](api::ObjectView owner) { return batch_delay(owner); })) {}
 
@@ -108,7 +98,8 @@ class ControllerRefManager : public BaseControllerRefManager {
     return typed(BaseControllerRefManager::claim(owner.object(), outcome));
   }
   // Adopts and returns the orphans among `objects`, and releases the others. Rereads `owner` before
-  // adopting, so that a deleted and recreated owner does not adopt.
+  // adopting, so that a deleted and recreated owner does not adopt. Tries all objects before it
+  // fails.
   template <class Owner>
   Task<Result<Children>> adopt_or_release(const Ptr<Owner>& owner, const Children& objects,
                                           Outcome* outcome) {

@@ -30,8 +30,6 @@ class DeploymentController final : public LoopController {
   Ptr<appsv1::Deployment> recreating_deployment(corev1::Pod pod) const;
   Task<Result<void>> sync_rollout(SyncContext* sync);
   Task<Result<void>> roll_back(SyncContext* sync, std::int64_t revision);
-  Task<Result<void>> rollout_rolling(SyncContext* sync);
-  Task<Result<void>> rollout_recreate(SyncContext* sync);
   Task<Result<void>> record_pause(SyncContext* sync);
   Task<Result<void>> sync_revision(SyncContext* sync, bool create_missing);
   Task<Result<void>> update_replica_set(SyncContext* sync, std::int64_t revision);
@@ -42,7 +40,7 @@ class DeploymentController final : public LoopController {
   Task<Result<void>> scale(SyncContext* sync, std::vector<Scale> plan);
   Task<Result<void>> clean_up(SyncContext* sync);
   Task<Result<void>> write_status(SyncContext* sync, Document<appsv1::DeploymentStatus> status);
-  bool old_pods_running(const Rollout& rollout) const;
+  bool old_pods_remain(const Rollout& rollout) const;
 
   CachedResource<appsv1::Deployment> deployments_ = reconciles<appsv1::Deployment>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
@@ -86,11 +84,12 @@ Task<Result<void>> DeploymentController::sync_rollout(SyncContext* sync) {
     if (r.paused() && !rollback_to) SKIFF_CO_CHECK(co_await clean_up(sync));
     co_return co_await write_status(sync, plan_status(r, now()));
   }
-  if (r.rolling()) {
-    SKIFF_CO_CHECK(co_await rollout_rolling(sync));
-  } else {
-    SKIFF_CO_CHECK(co_await rollout_recreate(sync));
-  }
+  const bool may_start = r.rolling() || !old_pods_remain(r);
+  SKIFF_CO_CHECK(co_await sync_revision(sync, may_start));
+  const std::vector<Scale> step = may_start ? plan_rolling(r) : plan_recreate_down(r);
+  SKIFF_CO_CHECK(co_await scale(sync, step));
+  if (may_start && step.empty() && is_complete(r, r.deployment->status()))
+    SKIFF_CO_CHECK(co_await clean_up(sync));
   co_return co_await write_status(sync,
                                   plan_rollout_status(r, now(), &sync->outcome.requeue_after));
 }
@@ -104,34 +103,10 @@ Task<Result<void>> DeploymentController::roll_back(SyncContext* sync, std::int64
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::rollout_rolling(SyncContext* sync) {
-  SKIFF_CO_CHECK(co_await sync_revision(sync, true));
-  std::vector<Scale> plan = plan_rolling(sync->rollout);
-  if (!plan.empty()) co_return co_await scale(sync, std::move(plan));
-  if (is_complete(sync->rollout, sync->rollout.deployment->status()))
-    co_return co_await clean_up(sync);
-  co_return Result<void>{};
-}
-
-Task<Result<void>> DeploymentController::rollout_recreate(SyncContext* sync) {
-  SKIFF_CO_CHECK(co_await sync_revision(sync, false));
-  std::vector<Scale> down = plan_recreate_down(sync->rollout);
-  if (!down.empty()) co_return co_await scale(sync, std::move(down));
-  if (old_pods_running(sync->rollout)) co_return Result<void>{};
-  if (!sync->rollout.new_set) SKIFF_CO_CHECK(co_await sync_revision(sync, true));
-  if (sync->rollout.new_set && sync->rollout.total_replicas() != sync->rollout.desired_replicas()) {
-    std::vector<Scale> up{{*sync->rollout.new_set, sync->rollout.desired_replicas()}};
-    SKIFF_CO_CHECK(co_await scale(sync, std::move(up)));
-  }
-  if (is_complete(sync->rollout, sync->rollout.deployment->status()))
-    co_return co_await clean_up(sync);
-  co_return Result<void>{};
-}
-
-bool DeploymentController::old_pods_running(const Rollout& r) const {
+bool DeploymentController::old_pods_remain(const Rollout& r) const {
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (r.is_new(i)) continue;
-    if (r.sets[i].current > 0) return true;  // the pod cache may lag
+    if (r.sets[i].replicas > 0 || r.sets[i].current > 0) return true;
     for (const PodPtr& pod : pods_.by_index(kByController, r.sets[i].object->uid())) {
       if (is_controller_of(*r.sets[i].object, *pod) && !api::is_pod_terminal(*pod)) return true;
     }
@@ -147,15 +122,11 @@ Task<Result<void>> DeploymentController::record_pause(SyncContext* sync) {
   const bool was_paused = reason == "DeploymentPaused";
   if (reason == "ProgressDeadlineExceeded" || was_paused == r.paused()) co_return Result<void>{};
   Document status(r.deployment->status());
-  if (r.paused()) {
-    set_deployment_condition(status.edit(),
-                             {"Progressing", "Unknown", "DeploymentPaused", "Deployment is paused"},
-                             now());
-  } else {
-    set_deployment_condition(
-        status.edit(), {"Progressing", "Unknown", "DeploymentResumed", "Deployment is resumed"},
-        now());
-  }
+  constexpr api::ConditionUpdate kPaused{"Progressing", "Unknown", "DeploymentPaused",
+                                         "Deployment is paused"};
+  constexpr api::ConditionUpdate kResumed{"Progressing", "Unknown", "DeploymentResumed",
+                                          "Deployment is resumed"};
+  set_deployment_condition(status.edit(), r.paused() ? kPaused : kResumed, now());
   co_return co_await write_status(sync, std::move(status));
 }
 
@@ -281,15 +252,11 @@ Task<Result<void>> DeploymentController::handle_collision(SyncContext* sync,
                                                           Document<appsv1::ReplicaSet> desired,
                                                           Error error) {
   SKIFF_CO_TRY(const ReplicaSetPtr taken, co_await sets_.resource().uncached().get(desired->key()));
-  Rollout& r = sync->rollout;
-  if (controlled_by(*taken, sync->object->uid()) &&
+  if (is_controller_of(*sync->object, *taken) &&
       same_template(taken->spec().template_(), desired->spec().template_())) {
-    sync->outcome.wrote(sets_.resource().untyped(), *taken.object());
-    r.new_set = r.sets.size();
-    r.sets.emplace_back(taken);
-    co_return Result<void>{};
+    co_return Error{Code::conflict, "the cache does not show the new ReplicaSet yet"};
   }
-  Document status(r.deployment->status());
+  Document status(sync->rollout.deployment->status());
   status.edit().set_collision_count(status->collision_count() + 1);
   SKIFF_CO_CHECK(co_await write_status(sync, std::move(status)));
   co_return error;

@@ -71,11 +71,7 @@ ReplicaSetInfo::ReplicaSetInfo(ReplicaSetPtr rs) : object(std::move(rs)) {
   const appsv1::ReplicaSetStatus status = object->status();
   replicas = replicas_or_default(object->spec());
   current = status.replicas();
-  ready = status.ready_replicas();
   available = status.available_replicas();
-  // A ReplicaSet that was never reconciled has no pods.
-  if (status.has_terminating_replicas() || status.observed_generation() == 0)
-    terminating = status.terminating_replicas();
 }
 
 bool same_template(corev1::PodTemplateSpec a, corev1::PodTemplateSpec b) {
@@ -84,10 +80,8 @@ bool same_template(corev1::PodTemplateSpec a, corev1::PodTemplateSpec b) {
 
 Rollout::Rollout(appsv1::Deployment source, std::vector<ReplicaSetPtr> replica_sets)
     : deployment(source) {
-  std::ranges::sort(replica_sets, [](const ReplicaSetPtr& a, const ReplicaSetPtr& b) {
-    const WallTime ta = created_at(*a);
-    const WallTime tb = created_at(*b);
-    return ta != tb ? ta < tb : a->name() < b->name();
+  std::ranges::sort(replica_sets, {}, [](const ReplicaSetPtr& set) {
+    return std::pair(created_at(*set), std::string_view(set->name()));
   });
   for (ReplicaSetPtr& rs : replica_sets) {
     const bool same = same_template(rs->spec().template_(), deployment->spec().template_());
@@ -189,11 +183,8 @@ std::vector<Scale> plan_proportional(const Rollout& r) {
 std::vector<Scale> plan_rolling(const Rollout& r) {
   if (!r.new_set) return {};
   const ReplicaSetInfo& new_set = r.sets[*r.new_set];
-  if (new_set.replicas > r.desired_replicas()) return {{*r.new_set, r.desired_replicas()}};
-  if (new_set.replicas < r.desired_replicas()) {
-    const std::int64_t size = new_set_size(r, new_set.replicas);
-    if (size != new_set.replicas) return {{*r.new_set, size}};
-  }
+  const std::int64_t size = std::min(new_set_size(r, new_set.replicas), r.desired_replicas());
+  if (size != new_set.replicas) return {{*r.new_set, size}};
   // Scale old ReplicaSets down to minimum availability, removing unhealthy pods first.
   const std::int64_t minimum = r.desired_replicas() - r.max_unavailable();
   std::int64_t left = r.total_replicas() - minimum - (new_set.replicas - new_set.available);

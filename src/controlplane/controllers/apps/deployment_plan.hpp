@@ -29,9 +29,7 @@ struct ReplicaSetInfo {
   ReplicaSetPtr object;
   std::int64_t replicas = 0;
   std::int64_t current = 0;
-  std::int64_t ready = 0;
   std::int64_t available = 0;
-  std::optional<std::int64_t> terminating;
 
   explicit ReplicaSetInfo(ReplicaSetPtr rs);
 };
@@ -72,7 +70,8 @@ std::int64_t new_set_size(const Rollout& r, std::int64_t current);
 bool is_scaling_event(const Rollout& r);
 // Proportional scaling across ReplicaSets, for paused Deployments and scaling events.
 std::vector<Scale> plan_proportional(const Rollout& r);
-// One step of a rolling update: grow the new set, else shrink old ones, each at most twice.
+// One step of a rolling update, or the last of Recreate: grow the new set, else shrink old ones,
+// each at most twice.
 std::vector<Scale> plan_rolling(const Rollout& r);
 // Recreate strategy: scales all old ReplicaSets to zero. Empty once they are.
 std::vector<Scale> plan_recreate_down(const Rollout& r);

@@ -106,10 +106,12 @@ Document<appsv1::DeploymentStatus> plan_status(const Rollout& r, WallTime now) {
   std::optional<std::int64_t> terminating = 0;
   for (const ReplicaSetInfo& set : r.sets) {
     current += set.current;
-    ready += set.ready;
     available += set.available;
-    if (!set.terminating) terminating.reset();
-    if (terminating) *terminating += *set.terminating;
+    const appsv1::ReplicaSetStatus counts = set.object->status();
+    ready += counts.ready_replicas();
+    // A ReplicaSet that was never reconciled has no pods.
+    if (!counts.has_terminating_replicas() && counts.observed_generation() > 0) terminating.reset();
+    if (terminating) *terminating += counts.terminating_replicas();
   }
   if (!api::feature_enabled("DeploymentReplicaSetTerminatingReplicas")) terminating.reset();
   Document<appsv1::DeploymentStatus> status;

@@ -47,16 +47,6 @@ bool same_with_defaults(Owner owner, appsv1::ControllerRevision revision, const 
   return revision_data(Owner(restored).spec().template_()) == data;
 }
 
-// Oldest first.
-void sort_revisions(std::vector<RevisionPtr>& revisions) {
-  std::ranges::sort(revisions, [](const RevisionPtr& a, const RevisionPtr& b) {
-    if (a->revision() != b->revision()) return a->revision() < b->revision();
-    const WallTime ta = created_at(*a);
-    const WallTime tb = created_at(*b);
-    return ta != tb ? ta < tb : a->name() < b->name();
-  });
-}
-
 }  // namespace
 
 Document<corev1::PodTemplateSpec> template_of(appsv1::ControllerRevision revision) {
@@ -118,7 +108,9 @@ template <class Owner>
 Task<Result<History>> Revisions<Owner>::sync(Ptr<Owner> owner, Outcome* outcome) {
   History history;
   SKIFF_CO_TRY(history.all, co_await revisions_.claim(owner, outcome));
-  sort_revisions(history.all);
+  std::ranges::sort(history.all, {}, [](const RevisionPtr& r) {
+    return std::tuple(r->revision(), created_at(*r), std::string_view(r->name()));
+  });
   history.collisions = owner->status().collision_count();
   const RevisionPlan plan = plan_revision(*owner, history.all);
   history.update = plan.revision;

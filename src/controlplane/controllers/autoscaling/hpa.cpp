@@ -11,7 +11,6 @@ namespace {
 
 using AutoscalerPtr = Ptr<autoscalingv2::HorizontalPodAutoscaler>;
 
-constexpr std::chrono::hours kHistoryRetention{1};  // the longest valid stabilization window
 constexpr int kWriteAttempts = 5;
 
 // Tracks the pods that each HPA selects, because overlapping HPAs would never converge.
@@ -117,7 +116,6 @@ Task<Result<void>> HpaController::find_target(SyncState* state) {
   SKIFF_CO_TRY(ObjectPtr scale, co_await context_.client->get(target.ref));
   target.scale = Ptr<api::autoscalingv1::Scale>(std::move(scale));
   target.replicas = target.scale->spec().replicas();
-  target.current_replicas = target.scale->status().replicas();
   target.selector = target.scale->status().selector();
   co_return Result<void>();
 }
@@ -225,7 +223,6 @@ Task<Result<HpaController::Decision>> HpaController::decide(SyncState* state) {
   }
   SKIFF_CO_TRY(Decision requested, co_await compute_replicas(state));
   ScaleHistory& history = histories_[state->autoscaler->key()];
-  history.prune_before(now() - kHistoryRetention);
   LimitedReplicas limited = limit_scaling(spec, current, requested.replicas, history, now());
   set_condition(state->status.edit(), limited.able_to_scale, now());
   set_condition(state->status.edit(), limited.scaling_limited, now());
@@ -267,10 +264,8 @@ Task<bool> HpaController::rescale(SyncState* state, const Decision* decision) {
          fmt::format("the HPA controller was able to update the target scale to {}", replicas));
   report_scaled_to_zero(*state, replicas);
   state->status.edit().set_last_scale_time(format_time(now()));
-  if (!state->autoscaler->spec().has_behavior()) co_return true;
-  ScaleHistory& history = histories_[state->autoscaler->key()];
-  auto& changes = replicas > before ? history.added : history.removed;
-  changes.push_back({now(), std::abs(replicas - before)});
+  if (state->autoscaler->spec().has_behavior())
+    histories_[state->autoscaler->key()].changes.push_back({now(), replicas - before});
   co_return true;
 }
 

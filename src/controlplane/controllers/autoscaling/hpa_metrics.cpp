@@ -41,50 +41,43 @@ std::optional<std::int64_t> usage_of(api::metricsv1beta1::PodMetrics pod,
   return sum;
 }
 
-Error no_metrics_error(std::string_view which) {
-  return {Code::unavailable, "no metrics returned from " + std::string(which) + " metrics API"};
-}
-
-Error fetch_error(std::string_view which, const Error& reason) {
-  return {Code::unavailable,
-          "unable to fetch metrics from " + std::string(which) + " metrics API: " + reason.message};
-}
-
 }  // namespace
 
-Task<Result<Value>> MetricsClient::get(std::string path, ApiQuery query) const {
+Task<Result<Value>> MetricsClient::get(const char* kind, std::string path, ApiQuery query) const {
   if (!read_) co_return Error{Code::unavailable, "no metrics API client is configured"};
-  co_return co_await read_(std::move(path), std::move(query));
+  auto response = co_await read_(std::move(path), std::move(query));
+  if (response) co_return response;
+  co_return annotate(response.error(),
+                     fmt::format("unable to fetch metrics from {} metrics API", kind));
+}
+
+Task<Result<Value>> MetricsClient::list(const char* kind, std::string path, ApiQuery query) const {
+  auto response = co_await get(kind, std::move(path), std::move(query));
+  if (!response || !MetricValueList(*response).items().empty()) co_return response;
+  co_return Error{Code::unavailable, fmt::format("no metrics returned from {} metrics API", kind)};
 }
 
 Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pod_selector,
                                                  std::string resource,
                                                  std::string container) const {
-  std::string path = "/apis/metrics.k8s.io/v1beta1/namespaces/" + ns + "/pods";
-  ApiQuery query;
-  query.emplace_back("labelSelector", std::move(pod_selector));
-  const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return fetch_error("resource", list.error());
-  const auto items = api::metricsv1beta1::PodMetricsList(*list).items();
-  if (items.empty()) co_return no_metrics_error("resource");
+  const std::string path = "/apis/metrics.k8s.io/v1beta1/namespaces/" + ns + "/pods";
+  const ApiQuery query{{"labelSelector", pod_selector}};
+  SKIFF_CO_TRY(const Value pods, co_await list("resource", path, query));
   Samples out;
-  for (const auto pod : items) {
+  for (const auto pod : api::metricsv1beta1::PodMetricsList(pods).items()) {
     const auto used = usage_of(pod, resource, container);
     if (!used) continue;
     const auto window = api::parse_go_duration(pod.window());
-    Sample sample;
-    sample.value = *used;
-    sample.at = time_of(pod.timestamp()).value_or(WallTime::max());
-    sample.window = window ? *window : kDefaultMetricWindow;
-    out[pod.name()] = sample;
+    out[pod.name()] = {*used, time_of(pod.timestamp()).value_or(WallTime::max()),
+                       window ? *window : kDefaultMetricWindow};
   }
   co_return out;
 }
 
 Task<Result<std::string>> MetricsClient::custom_path(std::string ns) const {
-  const auto group = co_await get("/apis/custom.metrics.k8s.io", ApiQuery());
-  if (!group) co_return fetch_error("custom", group.error());
-  std::string version = metav1::APIGroup(*group).preferred_version().version();
+  SKIFF_CO_TRY(const Value group,
+               co_await get("custom", "/apis/custom.metrics.k8s.io", ApiQuery()));
+  std::string version = metav1::APIGroup(group).preferred_version().version();
   if (version.empty()) version = "v1beta2";
   co_return "/apis/custom.metrics.k8s.io/" + version + "/namespaces/" + ns + "/";
 }
@@ -92,18 +85,15 @@ Task<Result<std::string>> MetricsClient::custom_path(std::string ns) const {
 Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pod_selector,
                                              autoscalingv2::MetricIdentifier metric) const {
   SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
-  path += "pods/*/" + metric.name();
-  ApiQuery query;
-  query.emplace_back("labelSelector", std::move(pod_selector));
-  query.emplace_back("metricLabelSelector", selector_text(metric.selector()));
-  const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return fetch_error("custom", list.error());
+  const ApiQuery query{{"labelSelector", pod_selector},
+                       {"metricLabelSelector", selector_text(metric.selector())}};
+  SKIFF_CO_TRY(const Value values,
+               co_await list("custom", path + "pods/*/" + metric.name(), query));
   Samples out;
-  for (const auto item : MetricValueList(*list).items()) {
+  for (const auto item : MetricValueList(values).items()) {
     // The time of a sample matters only for CPU.
     out[item.described_object().name()].value = parse_milli(item.value()).value_or(0);
   }
-  if (out.empty()) co_return no_metrics_error("custom");
   co_return out;
 }
 
@@ -112,12 +102,9 @@ Task<Result<std::int64_t>> MetricsClient::of_object(std::string ns, std::string 
                                                     autoscalingv2::MetricIdentifier metric) const {
   SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
   path += resource == "namespaces" ? "metrics" : resource + "/" + name;
-  path += "/" + metric.name();
-  ApiQuery query;
-  query.emplace_back("metricLabelSelector", selector_text(metric.selector()));
-  const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return fetch_error("custom", list.error());
-  const auto items = MetricValueList(*list).items();
+  const ApiQuery query{{"metricLabelSelector", selector_text(metric.selector())}};
+  SKIFF_CO_TRY(const Value values, co_await get("custom", path + "/" + metric.name(), query));
+  const auto items = MetricValueList(values).items();
   const auto value = parse_milli(items[0].value());
   if (items.size() == 1 && value) co_return *value;
   co_return Error{
@@ -129,13 +116,10 @@ Task<Result<std::int64_t>> MetricsClient::of_object(std::string ns, std::string 
 Task<Result<std::int64_t>> MetricsClient::external(std::string ns,
                                                    autoscalingv2::MetricIdentifier metric) const {
   std::string path = "/apis/external.metrics.k8s.io/v1beta1/namespaces/" + ns + "/" + metric.name();
-  ApiQuery query;
-  query.emplace_back("labelSelector", selector_text(metric.selector()));
-  const auto list = co_await get(std::move(path), std::move(query));
-  if (!list) co_return fetch_error("external", list.error());
-  if (MetricValueList(*list).items().empty()) co_return no_metrics_error("external");
+  const ApiQuery query{{"labelSelector", selector_text(metric.selector())}};
+  SKIFF_CO_TRY(const Value values, co_await list("external", path, query));
   std::int64_t sum = 0;
-  for (const auto item : MetricValueList(*list).items()) {
+  for (const auto item : MetricValueList(values).items()) {
     const std::int64_t value = parse_milli(item.value()).value_or(0);
     const bool overflows = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
     sum = overflows ? std::numeric_limits<std::int64_t>::max() : sum + value;

@@ -28,7 +28,9 @@ class MetricsClient {
   Task<Result<std::int64_t>> external(std::string ns, autoscalingv2::MetricIdentifier metric) const;
 
  private:
-  Task<Result<Value>> get(std::string path, ApiQuery query) const;
+  // `kind` names the API in errors: "resource", "custom" or "external". list() fails without items.
+  Task<Result<Value>> get(const char* kind, std::string path, ApiQuery query) const;
+  Task<Result<Value>> list(const char* kind, std::string path, ApiQuery query) const;
   // "/apis/custom.metrics.k8s.io/v1beta2/namespaces/NS/", in the version that the adapter prefers.
   Task<Result<std::string>> custom_path(std::string ns) const;
 

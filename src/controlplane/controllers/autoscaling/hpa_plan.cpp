@@ -141,12 +141,6 @@ std::int64_t pods_for(double ratio, std::int64_t pods) {
       std::min(std::ceil(ratio * static_cast<double>(pods)), static_cast<double>(INT32_MAX)));
 }
 
-std::int64_t sum_since(const std::vector<ScaleHistory::Entry>& entries, WallTime time) {
-  std::int64_t sum = 0;
-  for (const auto& e : entries) sum += e.at > time ? e.count : 0;
-  return sum;
-}
-
 // How many replicas the policies allow at most (up) or at least (down).
 std::int64_t rate_limit(autoscalingv2::HPAScalingRules rules, bool up, std::int64_t current,
                         const ScaleHistory& history, WallTime now) {
@@ -155,8 +149,8 @@ std::int64_t rate_limit(autoscalingv2::HPAScalingRules rules, bool up, std::int6
   std::optional<std::int64_t> limit;
   for (const auto policy : rules.policies()) {
     const WallTime begin = now - std::chrono::seconds(policy.period_seconds());
-    const std::int64_t then =
-        current - sum_since(history.added, begin) + sum_since(history.removed, begin);
+    std::int64_t then = current;
+    for (const auto& e : history.changes) then -= e.at > begin ? e.count : 0;
     const std::int64_t change = up ? policy.value() : -policy.value();
     std::int64_t to = then + change;
     if (policy.type() == autoscalingv2::HPAScalingPolicyType::kPercent) {
@@ -255,12 +249,6 @@ Recommendation replicas_for_average(std::int64_t value, std::int64_t target, std
   return out;
 }
 
-void ScaleHistory::prune_before(WallTime time) {
-  for (auto* list : {&recommendations, &added, &removed}) {
-    std::erase_if(*list, [&](const Entry& e) { return e.at < time; });
-  }
-}
-
 LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, std::int64_t current,
                               std::int64_t desired, ScaleHistory& history, WallTime now) {
   const auto up = spec.behavior().scale_up();
@@ -268,6 +256,9 @@ LimitedReplicas limit_scaling(autoscalingv2::HorizontalPodAutoscalerSpec spec, s
   // Without spec.behavior, the highest recent recommendation applies even above the current count.
   const std::int64_t preferred = spec.has_behavior() ? current : INT32_MAX;
   const std::int64_t stable = stabilize(up, down, preferred, desired, history, now);
+  for (auto* list : {&history.recommendations, &history.changes}) {
+    std::erase_if(*list, [&](const auto& e) { return e.at < now - 1h; });  // the longest window
+  }
   history.recommendations.push_back({now, desired});
   LimitedReplicas out;
   if (stable == desired) {

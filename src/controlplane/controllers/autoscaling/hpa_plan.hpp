@@ -69,9 +69,7 @@ struct ScaleHistory {
     std::int64_t count = 0;
   };
   std::vector<Entry> recommendations;
-  std::vector<Entry> added;    // pods
-  std::vector<Entry> removed;  // pods
-  void prune_before(WallTime time);
+  std::vector<Entry> changes;  // pods added; negative if removed
 };
 
 struct LimitedReplicas {

@@ -106,7 +106,7 @@ Document<autoscalingv2::MetricValueStatus> recommend_for_total(
   if (metric_target.has_average_value() && !(wants_value && metric_target.has_value())) {
     out.recommendation =
         replicas_for_average(value, target_milli_value(metric_target.average_value()),
-                             target.current_replicas, q.tolerance);
+                             target.scale->status().replicas(), q.tolerance);
     current.edit().set_average_value(milli(out.recommendation->average));
   } else {
     out.recommendation = replicas_for_value(value, target_milli_value(metric_target.value()),

@@ -15,7 +15,6 @@ struct ScaleTarget {
   std::string selector;  // of its pods
   std::vector<PodPtr> pods;
   std::int64_t replicas = 0;  // desired replicas
-  std::int64_t current_replicas = 0;
 };
 
 struct Measurement {

@@ -185,17 +185,21 @@ void CronPlanner::schedule(WallTime edited) {
     return report("Warning", "UnparseableSchedule",
                   "unparseable schedule: \"" + spec_.schedule() + "\" : " + parsed.error().message);
   }
-  WallTime after = last_schedule_time_.value_or(created_at(cron_));
+  WallTime after = std::max(last_schedule_time_.value_or(created_at(cron_)), WallTime());
   if (spec_.has_starting_deadline_seconds()) {
     after = std::max(after, now_ - clamped_seconds(spec_.starting_deadline_seconds()));
   }
+  // As upstream, the first interval gives an estimate of the missed runs, and only a run in the
+  // last two intervals is made up for.
+  std::int64_t missed = 0;
+  const auto first = next_run(*parsed, *zone, after);
+  const auto second = first && *first <= now_ ? next_run(*parsed, *zone, *first) : std::nullopt;
+  if (second && *second > *first && *second <= now_) {
+    missed = (now_ - *first) / (*second - *first) + 1;
+    after = *first + (missed - 2) * (*second - *first);
+  }
   const std::optional<WallTime> run = last_run(*parsed, *zone, after, now_);
   if (run && *run >= edited) {
-    int missed = 1;
-    for (auto t = next_run(*parsed, *zone, after); t && *t < *run && missed <= kMaxMissedSchedules;
-         t = next_run(*parsed, *zone, *t)) {
-      ++missed;
-    }
     if (missed > kMaxMissedSchedules) {
       report("Warning", "TooManyMissedTimes",
              "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check "

@@ -17,6 +17,28 @@ bool managed_externally(batchv1::Job job) {
   return !manager.empty() && manager != kControllerName;
 }
 
+// A patch, because an update would often conflict with the kubelet's.
+Task<Result<void>> remove_job_finalizers(client::Client* client, CachedResource<corev1::Pod> cache,
+                                         std::vector<PodPtr> pods, Outcome* outcome) {
+  std::vector<Write> writes;
+  for (const PodPtr& pod : pods) {
+    if (!has_job_finalizer(*pod)) continue;
+    Write& write = writes.emplace_back();
+    write.type = Write::Type::patch;
+    write.ref = cache.ref().at(pod->key());
+    write.patch_type = api::PatchType::strategic;
+    const auto metadata = api::edit<corev1::Pod>(write.object).metadata().set_uid(pod->uid());
+    metadata.json().set("$deleteFromPrimitiveList/finalizers", Value::array({kJobFinalizer}));
+  }
+  const auto results = co_await write_in_batches(client, std::move(writes));
+  Result<void> overall;
+  for (const auto& result : results) {
+    if (result) outcome->wrote(cache.untyped(), **result);
+    if (!result && result.error().code != Code::not_found) overall = result.error();
+  }
+  co_return overall;
+}
+
 // Removes the tracking finalizer from pods whose Job is gone or finished, so that they can be
 // deleted. Its keys are pods.
 class OrphanPodController final : public LoopController {
@@ -38,13 +60,8 @@ class OrphanPodController final : public LoopController {
     Outcome outcome;
     const PodPtr pod = pods_.get(key);
     if (!pod || !is_orphan(*pod)) co_return outcome;
-    const Result<PodPtr> released = co_await pods_.uncached().patch(key, api::PatchType::strategic,
-                                                                    remove_finalizer_patch(*pod));
-    if (released) {
-      outcome.wrote(pods_.untyped(), *released->object());
-    } else if (released.error().code != Code::not_found) {
-      co_return released.error();
-    }
+    SKIFF_CO_CHECK(co_await remove_job_finalizers(context_.client, pods_,
+                                                  std::vector<PodPtr>(1, pod), &outcome));
     co_return outcome;
   }
 
@@ -77,8 +94,8 @@ class JobController final : public LoopController {
 
  private:
   Task<Result<Outcome>> delete_if_expired(Ptr<batchv1::Job> job);
-  Task<Result<void>> apply_plan(Ptr<batchv1::Job> job, JobPlan plan, Outcome* outcome);
-  Task<Result<void>> remove_finalizers(std::vector<PodPtr> pods, Outcome* outcome);
+  Task<Result<void>> change_pods(Ptr<batchv1::Job> job, JobPlan* plan, Outcome* outcome);
+  Task<Result<void>> store_counts(Ptr<batchv1::Job> job, JobPlan plan, Outcome* outcome);
   void report(batchv1::Job job, batchv1::JobStatus status) const;
 
   CachedResource<batchv1::Job> jobs_ = resource<batchv1::Job>();
@@ -101,14 +118,17 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
   }
   SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(job, &outcome));
   tallies_.scan_counter().examine(tally->finished().size());
-  const auto& [uid, failures] = failures_[key];
-  JobPlan plan = plan_job(*job, *tally, uid == job->uid() ? failures : JobFailures(), now());
+  const auto& [uid, recorded] = failures_[key];
+  const JobFailures failures = uid == job->uid() ? recorded : JobFailures();
+  JobPlan plan = plan_job(*job, *tally, failures, now());
   if (plan.waits_for_scheduler) event(*job, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;
   outcome.pending = true;
-  const auto done = co_await apply_plan(job, std::move(plan), &outcome);
-  if (done) co_return outcome;
-  outcome.retry = done.error();
+  const auto changed = co_await change_pods(job, &plan, &outcome);
+  if (!changed) plan = plan_job_counts(*job, *tally, failures, now());
+  const auto stored = co_await store_counts(job, std::move(plan), &outcome);
+  if (changed && stored) co_return outcome;
+  outcome.retry = (changed ? stored : changed).error();
   outcome.requeue_after =
       std::min(outcome.requeue_after.value_or(Duration::max()), kMaxJobRetryDelay);
   co_return outcome;
@@ -133,45 +153,22 @@ Task<Result<Outcome>> JobController::delete_if_expired(Ptr<batchv1::Job> job) {
   co_return outcome;
 }
 
-Task<Result<void>> JobController::apply_plan(Ptr<batchv1::Job> job, JobPlan plan,
-                                             Outcome* outcome) {
-  SKIFF_CO_CHECK(co_await remove_finalizers(plan.uncounted, outcome));
-  SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan.uncounted), outcome));
-  SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan.removed), outcome));
-  const auto planned = static_cast<std::int64_t>(plan.created.size());
-  const auto created = co_await control_.create(*job, std::move(plan.created), outcome);
-  if (!created) {
-    // The next sync reports these pods, once they are in the cache.
-    plan.status.edit().set_active(omit_empty(plan.status->active() - planned));
-  }
+Task<Result<void>> JobController::change_pods(Ptr<batchv1::Job> job, JobPlan* plan,
+                                              Outcome* outcome) {
+  SKIFF_CO_CHECK(
+      co_await remove_job_finalizers(context_.client, pods_.resource(), plan->uncounted, outcome));
+  SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan->uncounted), outcome));
+  SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan->removed), outcome));
+  co_return co_await control_.create(*job, std::move(plan->created), outcome);
+}
+
+Task<Result<void>> JobController::store_counts(Ptr<batchv1::Job> job, JobPlan plan,
+                                               Outcome* outcome) {
   SKIFF_CO_CHECK(co_await jobs_.store_status(job, plan.status, outcome));
   failures_[job->key()] = {job->uid(), plan.failures};
   report(*job, *plan.status);
-  SKIFF_CO_CHECK(co_await remove_finalizers(std::move(plan.released), outcome));
-  co_return created;
-}
-
-Task<Result<void>> JobController::remove_finalizers(std::vector<PodPtr> pods, Outcome* outcome) {
-  std::vector<Write> writes;
-  for (const PodPtr& pod : pods) {
-    if (!has_job_finalizer(*pod)) continue;
-    Write write;
-    write.type = Write::Type::patch;
-    write.ref = resources::kPods.at(pod->key());
-    write.patch_type = api::PatchType::strategic;
-    write.object = remove_finalizer_patch(*pod).release();
-    writes.push_back(std::move(write));
-  }
-  const auto results = co_await write_in_batches(context_.client, std::move(writes));
-  Result<void> overall;
-  for (const auto& result : results) {
-    if (result) {
-      outcome->wrote(pods_.resource().untyped(), **result);
-    } else if (result.error().code != Code::not_found) {
-      overall = result.error();
-    }
-  }
-  co_return overall;
+  co_return co_await remove_job_finalizers(context_.client, pods_.resource(), plan.released,
+                                           outcome);
 }
 
 // Records Events for status transitions.

@@ -69,9 +69,9 @@ class JobTally;
 
 // `pods` must apply to `job`. Must not be called for a finished Job.
 JobPlan plan_job(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now);
+// For when that plan's pod changes fail: only counts the pods, and does not finish the Job.
+JobPlan plan_job_counts(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now);
 
 inline bool has_job_finalizer(corev1::Pod pod) { return pod.has_finalizer(kJobFinalizer); }
-// The strategic merge patch that removes the finalizer from this pod.
-Document<corev1::Pod> remove_finalizer_patch(corev1::Pod pod);
 
 }  // namespace skiff::controllers

@@ -37,8 +37,9 @@ std::set<std::string> names_of(const std::vector<PodPtr>& pods) {
 
 class JobPlanner {
  public:
-  JobPlanner(batchv1::Job job, const JobTally& pods, WallTime now);
-  JobPlan run(JobFailures failures);
+  JobPlanner(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now);
+  void change_pods();
+  JobPlan finish();
 
  private:
   // The Job's outcome. It is reported after the pods are stopped and counted.
@@ -90,7 +91,6 @@ class JobPlanner {
   JobTally::Counts counts_;          // after the deletions of this plan
   std::int64_t succeeded_ = 0;       // counted or not
   std::int64_t failed_ = 0;
-  IndexSet counted_indexes_;
   IndexSet succeeded_indexes_;
   IndexSet failed_indexes_;
   // The last failed pod of an index, kept until its successor has taken over its count of failures.
@@ -99,7 +99,7 @@ class JobPlanner {
   JobPlan plan_;
 };
 
-JobPlanner::JobPlanner(batchv1::Job job, const JobTally& pods, WallTime now)
+JobPlanner::JobPlanner(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now)
     : job_(job),
       spec_(job.spec()),
       now_(now),
@@ -109,26 +109,29 @@ JobPlanner::JobPlanner(batchv1::Job job, const JobTally& pods, WallTime now)
       replaces_failed_only_(replaces_failed_only(spec_)),
       completions_(spec_.has_completions() ? spec_.completions() : -1),
       status_(job.status()),
-      counts_(pods.counts()) {}
-
-JobPlan JobPlanner::run(JobFailures failures) {
+      counts_(pods.counts()) {
   plan_.failures = failures;
   flush_uncounted();
   count_finished();
   if (!status_->has_start_time() && !suspended()) status_.edit().set_start_time(format_time(now_));
+}
+
+void JobPlanner::change_pods() {
   result_ = evaluate();
   if (result_) {
-    plan_.removed = pods_.any_active(kBurst);
+    plan_.removed = pods_.pods_to_delete(kBurst);
     mark_terminating(plan_.removed);
   } else {
     if (!job_.deleting()) manage_replicas();
     const bool enough = completions_ < 0 ? succeeded_ > 0 : succeeded_ >= completions_;
     if (enough && counts_.active == 0 && plan_.created.empty()) {
       result_ = JobResult{true, "CompletionsReached", "Reached expected number of succeeded pods"};
-    } else if (!job_.deleting()) {
-      record_suspension();
     }
   }
+}
+
+JobPlan JobPlanner::finish() {
+  if (!result_ && !job_.deleting()) record_suspension();
   release_pods();
   compute_status();
   plan_.status = std::move(status_);
@@ -180,8 +183,7 @@ void JobPlanner::count_finished() {
 }
 
 void JobPlanner::count_indexes() {
-  counted_indexes_ = IndexSet::parse(status_->completed_indexes(), completions_);
-  succeeded_indexes_ = counted_indexes_;
+  succeeded_indexes_ = IndexSet::parse(status_->completed_indexes(), completions_);
   failed_indexes_ = IndexSet::parse(status_->failed_indexes(), completions_);
   const std::int64_t limit = spec_.backoff_limit_per_index();
   for (const auto& [uid, pod] : pods_.finished()) {
@@ -387,10 +389,8 @@ void JobPlanner::release_pods() {
 }
 
 void JobPlanner::record_finished(const JobPod& pod) {
-  if (pod.succeeded && indexed_) {
-    counted_indexes_.insert(*pod.index);  // an index cannot be counted twice
-  } else if (pod.succeeded) {
-    uncounted_succeeded_.push_back(pod.pod->uid());
+  if (pod.succeeded) {
+    if (!indexed_) uncounted_succeeded_.push_back(pod.pod->uid());
   } else if (pod.failed || (result_ && !result_->success)) {
     // The running pods of a failed Job count as failed.
     const FailurePolicyMatch match = match_failure_policy(spec_.pod_failure_policy(), *pod.pod);
@@ -417,8 +417,8 @@ void JobPlanner::compute_status() {
       .set_terminating(counts_.terminating)
       .set_ready(counts_.ready);
   if (indexed_) {
-    status.set_completed_indexes(omit_empty(counted_indexes_.to_string()))
-        .set_succeeded(omit_empty(counted_indexes_.size()));
+    status.set_completed_indexes(omit_empty(succeeded_indexes_.to_string()))
+        .set_succeeded(omit_empty(succeeded_indexes_.size()));
     if (per_index_) status.set_failed_indexes(failed_indexes_.to_string());
   }
   const bool all_counted = uncounted_succeeded_.empty() && uncounted_failed_.empty();
@@ -454,7 +454,14 @@ void JobPlanner::set_job_condition(const api::ConditionUpdate& condition) {
 }  // namespace
 
 JobPlan plan_job(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now) {
-  return JobPlanner(job, pods, now).run(failures);
+  JobPlanner planner(job, pods, failures, now);
+  planner.change_pods();
+  return planner.finish();
+}
+
+JobPlan plan_job_counts(batchv1::Job job, const JobTally& pods, JobFailures failures,
+                        WallTime now) {
+  return JobPlanner(job, pods, failures, now).finish();
 }
 
 }  // namespace skiff::controllers

@@ -108,11 +108,4 @@ batchv1::JobCondition finished_condition(batchv1::Job job) {
   return api::absent<batchv1::JobCondition>();
 }
 
-Document<corev1::Pod> remove_finalizer_patch(corev1::Pod pod) {
-  Document<corev1::Pod> patch(Value::object());
-  const auto metadata = patch.edit().metadata().set_uid(pod.uid());
-  metadata.json().set("$deleteFromPrimitiveList/finalizers", Value::array({kJobFinalizer}));
-  return patch;
-}
-
 }  // namespace skiff::controllers

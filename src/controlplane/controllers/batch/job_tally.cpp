@@ -127,14 +127,6 @@ IndexSet JobTally::terminating_indexes() const {
   return indexes;
 }
 
-std::vector<PodPtr> JobTally::any_active(std::size_t count) const {
-  std::vector<PodPtr> pods;
-  for (auto at = active_.begin(); at != active_.end() && pods.size() < count; ++at) {
-    pods.push_back(at->second.pod);
-  }
-  return pods;
-}
-
 std::vector<PodPtr> JobTally::pods_to_delete(std::size_t count) const {
   std::vector<const DeletionCandidate*> candidates;
   candidates.reserve(active_.size());

@@ -57,7 +57,6 @@ class JobTally final : public OwnerTally<batchv1::Job> {
   const IndexSet& active_indexes() const { return active_indexes_; }
   IndexSet terminating_indexes() const;
   // These return active pods, `count` at most.
-  std::vector<PodPtr> any_active(std::size_t count) const;
   std::vector<PodPtr> pods_to_delete(std::size_t count) const;
   // The pods that have no valid index, or are surplus among those that share one.
   std::vector<PodPtr> with_invalid_or_duplicate_index(std::size_t count) const;

@@ -138,6 +138,28 @@ TEST_CASE("a Deployment with the longest name gets a ReplicaSet with a valid one
   CHECK(c.api.all(resources::kReplicaSets).at(0)->name().size() == 253);
 }
 
+TEST_CASE("adoption replaces an ordinary reference to the same owner") {
+  OneController c("replicaset");
+  c.create_pod(kPods.at("a", "p"), fmt::format("{{uid: '{}'}}", c.create_set(1)->uid()));
+  c.start();
+  CHECK(c.api.find(kPods.at("a", "p"))->metadata()["ownerReferences"].size() == 1);
+}
+
+TEST_CASE("a DaemonSet reuses an equal revision, and counts a collision with another") {
+  OneController c("daemonset");
+  const std::string set = "{apiVersion: apps/v1, kind: DaemonSet, spec: {" + kWorkload + "}}";
+  c.create(kDaemons, set);
+  c.start();
+  c.remove(kDaemons);
+  c.create(kDaemons, set);
+  c.settle();
+  const auto revisions = c.api.all(resources::kControllerRevisions);
+  REQUIRE(revisions.size() == 1);
+  c.patch(resources::kControllerRevisions.at(revisions[0]->key()), "data: {other: 1}");
+  c.settle();
+  CHECK((*c.api.find(kDaemons))["status"]["collisionCount"].as_int() == 1);
+}
+
 TEST_CASE("a ReplicaSet keeps nothing about the pods of a Job with the same name") {
   OneController c("replicaset");
   c.create_set(0);
@@ -209,7 +231,7 @@ TEST_CASE("a DaemonSet that replaces a quarantined one creates one pod per node"
   CHECK(c.api.all(kPods).size() == 1);
 }
 
-TEST_CASE("a pod in another namespace does not delay a Recreate rollout") {
+TEST_CASE("Recreate waits for the old status, but not for a pod in another namespace") {
   OneController c("deployment");
   const client::Ref deployment = resources::kDeployments.at("a", "web");
   const client::Ref sets = resources::kReplicaSets.in("a");
@@ -221,7 +243,11 @@ TEST_CASE("a pod in another namespace does not delay a Recreate rollout") {
   const ObjectPtr old = c.api.all(sets).at(0);
   c.create_pod(resources::kPods.at("b", "foreign"),
                reference("ReplicaSet", old->name(), old->uid()));
+  c.patch(sets.at(old->key()).sub("status"), "status: {replicas: 1}");
   c.patch(deployment, "spec: {template: {metadata: {labels: {version: two}}}}");
+  c.settle();
+  CHECK(c.api.all(sets).size() == 1);
+  c.patch(sets.at(old->key()).sub("status"), "status: {replicas: 0}");
   c.settle();
   CHECK(c.api.all(sets).size() == 2);
 }

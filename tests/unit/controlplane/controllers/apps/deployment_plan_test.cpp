@@ -130,4 +130,18 @@ TEST_CASE("a rolling update does not count pods that an old ReplicaSet is about 
   CHECK(plan_rolling(w.rollout()).empty());
 }
 
+TEST_CASE("a Deployment removes unhealthy pods in a step of their own") {
+  World w{.unavailable = "2", .version = 1, .sets = {{0, 3, 2, 3, 4}, {1, 1, 0, 3, 4}}};
+  const std::vector<Scale> plan = plan_rolling(w.rollout());
+  CHECK(plan.at(0).to == 2);
+  CHECK(plan.at(1).to == 1);
+}
+
+TEST_CASE(
+    "an invalid size annotation is no scaling event, and a new ReplicaSet terminates nothing") {
+  const World w{.sets = {{0, 3, 3, -1, 9}}};
+  CHECK(plan_proportional(w.rollout()).empty());
+  CHECK(plan_status(w.rollout(), WallTime())->has_terminating_replicas());
+}
+
 }  // namespace deployment_plan_test

@@ -4,6 +4,7 @@
 
 #include "../documents.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/patch.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/lib/base/random.hpp"
 
@@ -87,6 +88,25 @@ TEST_CASE("reasons why the HPA cannot compute a replica count") {
         "no metrics returned matched known pods");
 }
 
+TEST_CASE("which samples and requests the HPA uses") {
+  const PodTarget cpu{.resource = "cpu", .utilization = 50};
+  const auto with = [&](const std::string& patch) {
+    const auto all = pods("R");
+    Value pod = all[0]->json();
+    api::merge_patch(pod, api::parse_yaml(patch).value());
+    const std::vector<PodPtr> one{make_object<corev1::Pod>(pod)};
+    const auto result = replicas_for_pods(one, samples({1000}), 1, cpu, {}, kNow);
+    return result ? std::to_string(result->replicas) : result.error().message;
+  };
+  CHECK(with("status: {conditions: [{type: Ready, status: Unknown}]}") == "2");
+  CHECK(with("spec: {resources: {requests: {memory: 1Gi}}, containers: [{name: c}]}") ==
+        "missing pod-level request for cpu in Pod a");
+  CHECK(with("spec: {containers: [{name: c, resources: {requests: {cpu: '0'}}}]}") ==
+        "no metrics returned matched known pods");
+  CHECK(replicas_for_pods(pods("R"), samples({1, 5}), 1, {.average = 1}, {}, kNow)->replicas == 3);
+  CHECK(replicas_for_average(INT64_MAX, 1, 2, {}).average > 0);
+}
+
 TEST_CASE("the HPA handles metrics with one value for all pods") {
   CHECK(replicas_for_value(200, 100, 3, pods("RRR"), {})->replicas == 6);
   CHECK(replicas_for_value(105, 100, 3, pods("RRR"), {})->replicas == 3);
@@ -106,7 +126,7 @@ TEST_CASE("HPA scaling policies limit the rate of change") {
   ScaleHistory history;
   // Four more or twice as many in 15 s, whichever is more.
   CHECK(limit_scaling(*ruled, 2, 50, history, kNow).replicas == 6);
-  history.added.push_back({kNow, 4});
+  history.changes.push_back({kNow, 4});
   CHECK(limit_scaling(*ruled, 6, 50, history, kNow + 5s).replicas == 6);
   CHECK(limit_scaling(*ruled, 6, 50, history, kNow + 16s).replicas == 12);
   // Scales down only if no recommendation of the last five minutes was higher.
@@ -161,10 +181,7 @@ TEST_CASE("HPA limits never reverse the direction of scaling") {
       REQUIRE(next <= s->max_replicas());
       if (desired >= current) REQUIRE(next >= current);
       if (desired <= current && s->has_behavior()) REQUIRE(next <= current);
-      if (next != current) {
-        auto& changes = next > current ? history.added : history.removed;
-        changes.push_back({now, std::abs(next - current)});
-      }
+      history.changes.push_back({now, next - current});
       current = next;
       now += std::chrono::seconds(below(60));
     }

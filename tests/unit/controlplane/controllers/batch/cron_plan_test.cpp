@@ -89,6 +89,35 @@ spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}}
   CHECK(again.requeue_after == 30s);
 }
 
+TEST_CASE("missed runs are estimated from the first interval") {
+  const auto plan = [](const std::string& schedule, Duration age) {
+    const auto cron = parse_object<batchv1::CronJob>(
+        "{metadata: {creationTimestamp: '2026-01-01T00:00:00Z'}, spec: {schedule: '" + schedule +
+        "'}}");
+    return plan_cron_job(*cron, {}, WallTime(), at("2026-01-01T00:00:00Z") + age);
+  };
+  CHECK(plan("* * * * *", 100min).events.empty());
+  CHECK(plan("* * * * *", 101min).events.size() == 1);
+  CHECK(plan("0 2,3 * * *", 3h + 30min).job.has_value());
+  CHECK_FALSE(plan("0 2,3 * * *", 9h).job.has_value());
+}
+
+TEST_CASE("a CronJob's terminating Jobs count for its history, and do not become active") {
+  const auto cron = parse_object<batchv1::CronJob>(
+      "{spec: {suspend: true, failedJobsHistoryLimit: 1}, status: {active: [{uid: a}]}}");
+  const std::string failed = "\nstatus: {conditions: [{type: Failed, status: 'True'}]}";
+  const std::vector<Ptr<batchv1::Job>> jobs{
+      parse_object<batchv1::Job>("metadata: {name: a, uid: a}" + failed),
+      parse_object<batchv1::Job>("metadata: {name: b, deletionTimestamp: x}" + failed),
+      parse_object<batchv1::Job>(
+          "metadata: {deletionTimestamp: x, annotations: "
+          "{batch.kubernetes.io/cronjob-scheduled-timestamp: '2026-01-01T00:00:00Z'}}")};
+  const CronPlan plan = plan_cron_job(*cron, jobs, WallTime(), WallTime());
+  CHECK(plan.removed.at(0)->name() == "a");
+  CHECK(plan.status->active().empty());
+  CHECK(plan.events.at(0).reason == std::string("UnexpectedJob"));
+}
+
 TEST_CASE("a schedule that never fires is reported") {
   const auto cron = make_object<batchv1::CronJob>(*api::parse_yaml(R"(
 metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
