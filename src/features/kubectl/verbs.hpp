@@ -65,6 +65,12 @@ std::string completion_script(const std::string& shell);
 // Prints shell completions, one per line. Resource types and names come from the cluster.
 Task<Result<int>> run_complete(Session* session);
 
+// Passes each WatchEvent to `on_event`, which prints it, until the server ends the watch. Without a
+// resourceVersion, it starts with the existing objects.
+Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions options,
+                                const char* accept,
+                                std::function<void(const api::Value&)> on_event);
+
 // Waits until the object is gone, or one with another UID has taken its name.
 Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid,
                                      TimePoint deadline);

@@ -211,20 +211,14 @@ Task<Result<int>> run_events(Session* s) {
   std::fflush(stdout);
   if (!s->request.watch) co_return 0;
   options.resource_version = list.resource_version;
-  SKIFF_CO_TRY(auto stream, co_await s->client.watch(ref, options));
-  for (;;) {
-    SKIFF_CO_TRY(const auto changes, co_await stream->next());
-    for (const client::WatchEvent& event : changes) {
-      if (event.type == client::WatchEvent::Type::bookmark ||
-          event.type == client::WatchEvent::Type::deleted ||
-          !matches_types(Event(event.object->root()), s->request.options.types)) {
-        continue;
-      }
-      std::vector<Row> row(1, event_row(*s, Event(event.object->root())));
-      print_out("{}", format_table(row, &widths));
-    }
-    std::fflush(stdout);
-  }
+  const auto on_event = [&](const api::Value& value) {
+    const api::metav1::WatchEvent change(value);
+    const Event event(change.object());
+    if (change.type() == "DELETED" || !matches_types(event, s->request.options.types)) return;
+    std::vector<Row> row(1, event_row(*s, event));
+    print_out("{}", format_table(row, &widths));
+  };
+  co_return co_await watch_changes(s, ref, options, "application/json", on_event);
 }
 
 Task<Result<int>> run_top(Session* s) {

@@ -217,46 +217,6 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
     }
     print_out("{}", format_table(rows, &out->widths));
   }
-  std::fflush(stdout);
-}
-
-// Watches from `revision` and prints each event. Without one, it starts with the existing objects.
-Task<Result<int>> watch_changes(Session* s, NamedResource named, std::string revision,
-                                WatchOutput out) {
-  http::Query query;
-  query.add("watch", "true");
-  query.add("resourceVersion", revision);
-  if (!s->request.selector.empty()) query.add("labelSelector", s->request.selector);
-  std::string fields = s->request.field_selector;
-  if (!named.name.empty()) fields = "metadata.name=" + named.name;
-  if (!fields.empty()) query.add("fieldSelector", fields);
-  http::ClientRequest request;
-  named.name.clear();
-  request.url = client::path_of(s->ref_of(named)) + "?" + query.to_string();
-  request.headers.add("Accept",
-                      prints_documents(s->request.output) ? "application/json" : kAcceptTable);
-  SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
-  if (stream->status() >= 400) {
-    SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_response(stream->status(), body);
-  }
-  std::string buffer;
-  for (;;) {
-    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
-    if (chunk.empty()) co_return 0;
-    buffer += chunk;
-    for (std::size_t end = buffer.find('\n'); end != std::string::npos; end = buffer.find('\n')) {
-      const auto event =
-          api::parse_json(std::string_view(buffer).substr(0, end), {1U << 28U, 1000});
-      buffer.erase(0, end + 1);
-      if (!event) co_return event.error();
-      const WatchEvent view(*event);
-      if (view.type() == "ERROR") co_return client::error_from_status(view.object());
-      if (!api::metav1::PartialObjectMetadata(view.object()).metadata().json().is_object())
-        co_return bad_request("invalid watch event");
-      print_event(s, *named.resource, *event, &out);
-    }
-  }
 }
 
 Task<Result<int>> print_raw(Session* s) {
@@ -335,10 +295,51 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
     out.started = printed.tables > 0;
     out.widths = printed.widths;
   }
-  co_return co_await watch_changes(s, named, revision, out);
+  client::ListOptions selection{r.selector, r.field_selector, revision};
+  if (!named.name.empty())
+    selection.field_selector = "metadata.name=" + std::exchange(named.name, "");
+  const auto on_event = [&](const Value& event) { print_event(s, *named.resource, event, &out); };
+  co_return co_await watch_changes(s, s->ref_of(named), selection,
+                                   prints_documents(r.output) ? "application/json" : kAcceptTable,
+                                   on_event);
 }
 
 }  // namespace
+
+Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions options,
+                                const char* accept, std::function<void(const Value&)> on_event) {
+  http::Query query;
+  query.add("watch", "true");
+  query.add("resourceVersion", options.resource_version);
+  if (!options.label_selector.empty()) query.add("labelSelector", options.label_selector);
+  if (!options.field_selector.empty()) query.add("fieldSelector", options.field_selector);
+  http::ClientRequest request;
+  request.url = client::path_of(ref) + "?" + query.to_string();
+  request.headers.add("Accept", accept);
+  SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
+  if (stream->status() >= 400) {
+    SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
+    co_return client::error_from_response(stream->status(), body);
+  }
+  std::string buffer;
+  for (;;) {
+    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
+    if (chunk.empty()) co_return 0;
+    buffer += chunk;
+    for (std::size_t end = buffer.find('\n'); end != std::string::npos; end = buffer.find('\n')) {
+      const auto event =
+          api::parse_json(std::string_view(buffer).substr(0, end), {1U << 28U, 1000});
+      buffer.erase(0, end + 1);
+      if (!event) co_return event.error();
+      const WatchEvent view(*event);
+      if (view.type() == "ERROR") co_return client::error_from_status(view.object());
+      if (!api::metav1::PartialObjectMetadata(view.object()).metadata().json().is_object())
+        co_return bad_request("invalid watch event");
+      on_event(*event);
+      std::fflush(stdout);
+    }
+  }
+}
 
 Task<Result<int>> run_get(Session* s) {
   if (!s->request.options.raw.empty()) co_return co_await print_raw(s);
