@@ -22,16 +22,9 @@ std::string read_or_empty(const char* path) {
 
 std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid) {
   constexpr std::size_t kFields = 7;  // name, password, uid, gid, comment, home, shell
-  while (!passwd.empty()) {
-    std::string_view line = passwd.substr(0, passwd.find('\n'));
-    passwd.remove_prefix(std::min(line.size() + 1, passwd.size()));
-    std::vector<std::string> fields;
-    for (;;) {
-      const std::size_t colon = std::min(line.find(':'), line.size());
-      fields.emplace_back(line.substr(0, colon));
-      if (colon == line.size()) break;
-      line.remove_prefix(colon + 1);
-    }
+  for (const std::string_view line : split(passwd, '\n')) {
+    const std::vector<std::string_view> parts = split(line, ':');
+    const std::vector<std::string> fields(parts.begin(), parts.end());
     if (fields.size() != kFields || fields[2] != fmt::to_string(uid)) continue;
     return LocalUser{uid, static_cast<gid_t>(std::atoi(fields[3].c_str())), fields[5], fields[0]};
   }
