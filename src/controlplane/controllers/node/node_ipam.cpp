@@ -1,36 +1,67 @@
 // The node IPAM controller: allocates each node's pod CIDR once; one per family with dual-stack.
 #include "controller.hpp"
 #include "node/node_ipam_plan.hpp"
-#include "node/node_plan.hpp"
 #include "pod_index.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 // Each allocation depends on all others, so a single key serializes them.
 const NamespacedName kAllNodes{"", "all nodes"};
-// A deleted node's CIDR becomes free once its pods are removed.
-constexpr Duration kIpamRecheckPeriod = 15s;
 
-constexpr const char* kPodsByCidr = "nodeipam: family and number of the range";
+constexpr const char* kByPodCidr = "nodeipam: block";  // an index of nodes, and one of pods
+constexpr const char* kLacksPodCidr = "no pod CIDR";   // a key of the first
 
-bool same_cidrs(corev1::Node a, corev1::Node b) {
-  return a.uid() == b.uid() && a.spec().pod_cidrs() == b.spec().pod_cidrs();
-}
+using Ranges = std::vector<Prefix>;
+using CidrFamilies = std::vector<CidrAllocator>;
 
 // A Node gets no CIDR until a kubelet has reported for it, so that it uses up no range and its
-// creator can still replace it unchanged.
-bool has_kubelet(corev1::Node node) { return !node.status().node_info().kubelet_version().empty(); }
+// creator can still replace it unchanged. The pods of a virtual node need no routable addresses.
+bool lacks_pod_cidr(corev1::Node node) {
+  return node.spec().pod_cidrs().empty() && !node.status().node_info().kubelet_version().empty() &&
+         !node.deleting() && !wellknown::is_virtual(node.json());
+}
 
-using Ranges = std::vector<Cidr>;
+Ranges occupied_ranges(corev1::Node node) {
+  Ranges out;
+  for (const std::string& cidr : node.spec().pod_cidrs()) {
+    if (const auto range = Prefix::parse(cidr)) out.push_back(*range);
+  }
+  return out;
+}
+
+Ranges occupied_ranges(corev1::Pod pod) {
+  Ranges out;
+  if (pod.spec().host_network() || api::is_pod_terminal(pod)) return out;
+  for (const corev1::PodIP entry : pod.status().pod_ips()) {
+    if (const auto ip = IpAddress::parse(entry.ip()))
+      out.push_back({*ip, static_cast<std::uint8_t>(ip->view().size() * 8)});
+  }
+  return out;
+}
+
+std::vector<std::string> block_keys(const CidrFamilies& families, const Ranges& ranges) {
+  std::vector<std::string> keys;
+  for (const CidrAllocator& family : families) {
+    for (const Prefix& range : ranges) {
+      if (const auto block = family.block_of(range)) keys.push_back(block->to_string());
+    }
+  }
+  return keys;
+}
+
+auto node_age_order(const Ptr<corev1::Node>& node) {
+  return std::pair(created_at(*node), node->name());
+}
 
 Write pod_cidr_patch(corev1::Node node, const Ranges& ranges) {
   Write write;
   const auto spec = api::edit<corev1::Node>(write.object).spec();
   spec.set_pod_cidr(ranges.front().to_string());
-  for (const Cidr& range : ranges) spec.pod_cidrs().add(range.to_string());
+  for (const Prefix& range : ranges) spec.pod_cidrs().add(range.to_string());
   write.type = Write::Type::patch;
   write.ref = resources::kNodes.at("", node.name());
   return write;
@@ -38,189 +69,131 @@ Write pod_cidr_patch(corev1::Node node, const Ranges& ranges) {
 
 class NodeIpamController final : public LoopController {
  public:
-  // One of the cluster's ranges.
-  struct Family {
-    CidrAllocator allocator;
-    std::uint32_t next = 0;
-  };
-
-  NodeIpamController(Context context, std::string cluster, std::vector<Family> families)
-      : LoopController(context, "nodeipam"),
-        cluster_cidr_(std::move(cluster)),
-        families_(std::move(families)) {
+  NodeIpamController(Context context, const CidrFamilies& families)
+      : LoopController(context, "nodeipam"), families_(families) {
     index_by_node(pods_);
-    // A copy, because the index outlives this controller if it is restarted.
-    pods_.add_index(kPodsByCidr, [families = families_](corev1::Pod pod) {
-      std::vector<std::string> keys;
-      for (const std::string& address : addresses_of(pod)) {
-        for (std::size_t i = 0; i < families.size(); ++i) {
-          if (const auto number = families[i].allocator.number_of(address)) {
-            keys.push_back(key_of(i, *number));
-          }
-        }
-      }
-      return keys;
+    // Copies, because the indexes outlive this controller if it is restarted.
+    pods_.add_index(kByPodCidr, [families](corev1::Pod pod) {
+      return block_keys(families, occupied_ranges(pod));
     });
-    on_change(nodes_, [this](const auto& previous, const auto& current) {
-      if (!previous || !current || !same_cidrs(*previous, *current) ||
-          has_kubelet(*previous) != has_kubelet(*current)) {
-        node_changed(previous, current);
-        if (!pending_.empty()) enqueue(kAllNodes);
-      }
+    nodes_.add_index(kByPodCidr, [families](corev1::Node node) -> std::vector<std::string> {
+      if (lacks_pod_cidr(node)) return {kLacksPodCidr};
+      return block_keys(families, occupied_ranges(node));
+    });
+    on_change(nodes_, [this](const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current) {
+      if (!current || lacks_pod_cidr(*previous) != lacks_pod_cidr(*current)) enqueue(kAllNodes);
+      if (previous->spec().pod_cidrs().empty()) report_conflicts(current);
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  using Assignments = std::vector<std::pair<Ptr<corev1::Node>, Ranges>>;
+  void report_conflicts(const Ptr<corev1::Node>& node) const;
+  std::optional<Prefix> choose(CidrAllocator& family, corev1::Node node, bool exhausted) const;
+  void report(corev1::Node node, const char* reason) const {
+    event(node, "Normal", reason, fmt::format("Node {} status is now: {}", node.name(), reason));
+  }
 
-  static std::string key_of(std::size_t family, std::uint32_t number) {
-    return fmt::format("{}/{}", family, number);
-  }
-  // Empty for pods without their own IP addresses.
-  static std::vector<std::string> addresses_of(corev1::Pod pod) {
-    std::vector<std::string> out;
-    if (pod.spec().host_network() || api::is_pod_terminal(pod)) return out;
-    for (const corev1::PodIP ip : pod.status().pod_ips()) out.push_back(ip.ip());
-    const std::string& primary = pod.status().pod_ip();
-    if (out.empty() && !primary.empty()) out.push_back(primary);
-    return out;
-  }
-  void node_changed(const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current);
-  void forget(const std::string& node) {
-    for (Family& f : families_) f.allocator.remove(node);
-  }
-  std::vector<NodeWithPodIps> pending_nodes() const;
-  Assignments assign_cidrs(const std::vector<NodeWithPodIps>& nodes,
-                           std::vector<Ptr<corev1::Node>>* unassigned);
-  void report_exhaustion(const std::vector<Ptr<corev1::Node>>& unassigned);
-
-  std::string cluster_cidr_;
-  std::vector<Family> families_;
+  CidrFamilies families_;
   CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
-  std::set<std::string> pending_;  // names of nodes that have no range
-  std::set<std::string> warned_;   // uids of nodes for which none was left
+  // By the name of a node that has no CIDR in the cache; a write that failed may have been applied.
+  // Empty if none was left.
+  std::map<std::string, Ranges> assigned_;
+  std::set<Prefix> reserved_;  // all of these ranges
 };
 
-void NodeIpamController::node_changed(const Ptr<corev1::Node>& previous,
-                                      const Ptr<corev1::Node>& current) {
-  if (!current) {
-    forget(previous->name());
-    pending_.erase(previous->name());
-    return;
-  }
-  for (Family& f : families_) {
-    const auto conflict = f.allocator.set(current);
-    if (!conflict) continue;
-    const auto& [first, node] = *conflict;
-    event(*node, "Warning", "CIDRConflict",
-          "Pod CIDR " + node->spec().pod_cidr() + " is also assigned to node " + first->name() +
-              "; delete this Node and restart skiff on it to allocate a new one");
-    log::error("controllers", "two nodes have the same pod CIDR",
-               {{"node", node->name()}, {"other_node", first->name()}});
-  }
-  // The pods of a virtual node need no routable addresses.
-  if (current->spec().pod_cidrs().empty() && has_kubelet(*current) && !current->deleting() &&
-      !wellknown::is_virtual(current->json())) {
-    pending_.insert(current->name());
-  } else {
-    pending_.erase(current->name());
+void NodeIpamController::report_conflicts(const Ptr<corev1::Node>& node) const {
+  const auto report_owner = [&](const Prefix& block) {
+    for (const auto& other : nodes_.by_index(kByPodCidr, block.to_string())) {
+      if (other->name() == node->name()) continue;
+      const bool is_newer = node_age_order(other) < node_age_order(node);
+      const corev1::Node newer = is_newer ? *node : *other, older = is_newer ? *other : *node;
+      event(newer, "Warning", "CIDRConflict",
+            "Pod CIDR " + newer.spec().pod_cidr() + " is also assigned to node " + older.name() +
+                "; delete this Node and restart skiff on it to allocate a new one");
+      log::error("controllers", "two nodes have the same pod CIDR",
+                 {{"node", newer.name()}, {"other_node", older.name()}});
+      return true;
+    }
+    return false;
+  };
+  for (const CidrAllocator& family : families_) {
+    for (const Prefix& range : occupied_ranges(*node)) {
+      if (const auto block = family.block_of(range);
+          block && family.find_taken(*block, report_owner))
+        return;
+    }
   }
 }
 
-// The nodes without a range, oldest first.
-std::vector<NodeWithPodIps> NodeIpamController::pending_nodes() const {
-  std::vector<NodeWithPodIps> out;
-  for (const std::string& name : pending_) {
-    NodeWithPodIps node{nodes_.get("", name), {}};
-    if (!node.node) continue;
-    for (const auto& pod : pods_.by_index(kPodsByNode, name)) {
-      for (std::string& address : addresses_of(*pod)) node.pod_ips.push_back(std::move(address));
+// Pods outlive their Node for a while. Their range is kept for it, in case it comes back.
+std::optional<Prefix> NodeIpamController::choose(CidrAllocator& family, corev1::Node node,
+                                                 bool exhausted) const {
+  const auto has_owner = [this](const Prefix& block) {
+    return reserved_.contains(block) || nodes_.count_by_index(kByPodCidr, block.to_string()) > 0;
+  };
+  for (const PodPtr& pod : pods_.by_index(kPodsByNode, node.name())) {
+    for (const Prefix& address : occupied_ranges(*pod)) {
+      const std::optional<Prefix> subnet = family.block_of(address);
+      if (subnet && !family.find_taken(*subnet, has_owner)) return subnet;
     }
-    out.push_back(std::move(node));
   }
-  std::ranges::sort(out, {}, [](const NodeWithPodIps& n) {
-    return std::pair(created_at(*n.node), n.node->name());
+  if (exhausted) return std::nullopt;
+  const auto keeps_range = [this](const PodPtr& pod) {
+    const Ptr<corev1::Node> host = nodes_.get("", pod->spec().node_name());
+    return !host || lacks_pod_cidr(*host);
+  };
+  return family.next_free([&](const Prefix& block) {
+    return has_owner(block) ||
+           std::ranges::any_of(pods_.by_index(kByPodCidr, block.to_string()), keeps_range);
   });
-  return out;
-}
-
-// A node has a range of every family or none at all.
-NodeIpamController::Assignments NodeIpamController::assign_cidrs(
-    const std::vector<NodeWithPodIps>& nodes, std::vector<Ptr<corev1::Node>>* unassigned) {
-  std::map<std::string, std::pair<Ptr<corev1::Node>, Ranges>> assignments;
-  for (std::size_t i = 0; i < families_.size(); ++i) {
-    const auto has_orphaned_pods = [&](std::uint32_t number) {
-      return std::ranges::any_of(
-          pods_.by_index(kPodsByCidr, key_of(i, number)),
-          [&](const auto& pod) { return !nodes_.get("", pod->spec().node_name()); });
-    };
-    const CidrPlan plan =
-        families_[i].allocator.assign_cidrs(nodes, families_[i].next, has_orphaned_pods);
-    families_[i].next = plan.next;
-    for (const auto& [node, range] : plan.assignments) {
-      auto& entry = assignments[node->name()];
-      entry.first = node;
-      entry.second.push_back(range);
-    }
-  }
-  Assignments out;
-  for (const NodeWithPodIps& n : nodes) {
-    auto& entry = assignments[n.node->name()];
-    if (entry.second.size() == families_.size()) {
-      out.push_back(std::move(entry));
-    } else {
-      forget(n.node->name());
-      unassigned->push_back(n.node);
-    }
-  }
-  return out;
-}
-
-void NodeIpamController::report_exhaustion(const std::vector<Ptr<corev1::Node>>& unassigned) {
-  std::set<std::string> warned;
-  for (const Ptr<corev1::Node>& node : unassigned) {
-    warned.insert(node->uid());
-    if (warned_.contains(node->uid())) continue;
-    event(*node, "Normal", "CIDRNotAvailable",
-          "Node " + node->name() + " status is now: CIDRNotAvailable");
-    log::error("controllers", "failed to allocate pod CIDR: the cluster CIDR is exhausted",
-               {{"node", node->name()}, {"clusterCIDR", cluster_cidr_}});
-  }
-  warned_ = std::move(warned);
 }
 
 Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
+  constexpr Duration kPodRemovalRecheck =
+      15s;  // a deleted node's CIDR is free once its pods are gone
   Outcome outcome;
-  const std::vector<NodeWithPodIps> nodes = pending_nodes();
-  std::vector<Ptr<corev1::Node>> unassigned;
-  const Assignments assignments = assign_cidrs(nodes, &unassigned);
-  report_exhaustion(unassigned);
-  if (!unassigned.empty()) outcome.requeue_after = kIpamRecheckPeriod;
+  std::erase_if(assigned_, [this](const auto& entry) {
+    return !lacks_pod_cidr(*nodes_.get("", entry.first));
+  });
+  reserved_.clear();
+  for (const auto& entry : assigned_) reserved_.insert(entry.second.begin(), entry.second.end());
+  std::vector<Ptr<corev1::Node>> nodes = nodes_.by_index(kByPodCidr, kLacksPodCidr), served;
+  std::ranges::sort(nodes, {}, node_age_order);
   std::vector<Write> writes;
-  for (const auto& [node, ranges] : assignments) writes.push_back(pod_cidr_patch(*node, ranges));
-  if (writes.empty()) co_return outcome;
-  const auto results = co_await context_.client->batch(std::move(writes));
+  for (const Ptr<corev1::Node>& node : nodes) {
+    const bool is_new = !assigned_.contains(node->name());
+    Ranges& ranges = assigned_[node->name()];
+    for (std::size_t i = ranges.size(); i < families_.size(); ++i) {
+      if (const auto range = choose(families_[i], *node, outcome.requeue_after.has_value()))
+        ranges.push_back(*range);
+    }
+    if (ranges.size() == families_.size()) {
+      reserved_.insert(ranges.begin(), ranges.end());
+      writes.push_back(pod_cidr_patch(*node, ranges));
+      served.push_back(node);
+      continue;
+    }
+    ranges.clear();  // a node has a range of every family, or none at all
+    outcome.requeue_after = kPodRemovalRecheck;
+    if (!is_new) continue;
+    report(*node, "CIDRNotAvailable");
+    log::error("controllers", "failed to allocate pod CIDR: the cluster CIDR is exhausted",
+               {{"node", node->name()}});
+  }
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (std::size_t i = 0; i < results.size(); ++i) {
-    const auto& [node, ranges] = assignments[i];
+    const std::string& node = served[i]->name();
     if (results[i]) {
       outcome.wrote(nodes_.untyped(), **results[i]);
       log::info("controllers", "pod CIDR allocated",
-                {{"node", node->name()}, {"podCIDR", ranges.front().to_string()}});
-      continue;
+                {{"node", node}, {"podCIDR", assigned_.at(node).front().to_string()}});
+    } else if (results[i].error().code != Code::not_found) {
+      report(*served[i], "CIDRAssignmentFailed");
+      outcome.retry = results[i].error();
     }
-    // The node may have been deleted or assigned another CIDR, so use the cached state.
-    const Ptr<corev1::Node> known = nodes_.get("", node->name());
-    forget(node->name());
-    if (known) {
-      for (Family& f : families_) f.allocator.set(known);
-    }
-    if (results[i].error().code == Code::not_found) continue;
-    event(*node, "Normal", "CIDRAssignmentFailed",
-          "Node " + node->name() + " status is now: CIDRAssignmentFailed");
-    outcome.retry = results[i].error();
   }
   co_return outcome;
 }
@@ -229,14 +202,14 @@ Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
 
 std::unique_ptr<Controller> make_node_ipam(Context context, const Options& options) {
   constexpr std::uint8_t kLengthV6 = 64;  // as upstream's --node-cidr-mask-size-ipv6
-  std::vector<NodeIpamController::Family> families;
+  CidrFamilies families;
   for (const std::string_view text : split_nonempty(options.cluster_cidr, ",")) {
-    const auto range = Cidr::parse(text);
+    const auto range = Prefix::parse(text);
     if (!range) return nullptr;
-    families.push_back({CidrAllocator(*range, range->v6 ? kLengthV6 : options.node_cidr_length)});
+    families.emplace_back(*range, range->address.v6 ? kLengthV6 : options.node_cidr_length);
   }
   if (families.empty()) return nullptr;
-  return std::make_unique<NodeIpamController>(context, options.cluster_cidr, std::move(families));
+  return std::make_unique<NodeIpamController>(context, families);
 }
 
 }  // namespace skiff::controllers
