@@ -1,5 +1,7 @@
 #include "custom_resources.hpp"
 
+#include "skiff/api/schema.hpp"
+
 namespace skiff::controllers {
 
 std::optional<CustomResource> custom_resource(Crd definition) {
@@ -13,6 +15,33 @@ std::optional<CustomResource> custom_resource(Crd definition) {
   return CustomResource{{spec.group(), *version, spec.names().plural()},
                         spec.names().kind(),
                         spec.scope() == apiextensionsv1::ResourceScope::kNamespaced};
+}
+
+std::vector<CustomResource> deletable_built_in_resources() {
+  std::vector<CustomResource> out;
+  constexpr std::uint16_t kNeeded = api::kList | api::kWatch | api::kDelete;
+  for (const api::Resource& r : api::resources()) {
+    const bool stored_here = (r.storage_group.empty() || r.storage_group == r.group) &&
+                             (r.storage_version.empty() || r.storage_version == r.version);
+    if ((r.verbs & kNeeded) != kNeeded || !stored_here) continue;
+    Ref ref{std::string(r.group), std::string(r.version), std::string(r.plural), "", "", ""};
+    out.push_back({std::move(ref), std::string(r.kind), r.namespaced});
+  }
+  return out;
+}
+
+Task<Result<std::vector<CustomResource>>> discover_deletable(ReadApi read_api, std::string group,
+                                                             std::string version,
+                                                             const char* verb) {
+  SKIFF_CO_TRY(const Value list, co_await read_api("/apis/" + group + "/" + version, ApiQuery()));
+  std::vector<CustomResource> out;
+  for (const auto r : metav1::APIResourceList(list).resources()) {
+    const auto allows = [r](std::string_view wanted) { return r.verbs().contains(wanted); };
+    const bool subresource = r.name().find('/') != std::string::npos;
+    if (subresource || !allows("list") || !allows("delete") || !allows(verb)) continue;
+    out.push_back({Ref{group, version, r.name(), "", "", ""}, r.kind(), r.namespaced()});
+  }
+  co_return out;
 }
 
 }  // namespace skiff::controllers

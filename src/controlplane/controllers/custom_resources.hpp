@@ -1,4 +1,4 @@
-// Helpers for controllers that work with the resources defined by CRDs.
+// Helpers for controllers that work with resources of any kind.
 #pragma once
 
 #include <optional>
@@ -21,5 +21,11 @@ struct CustomResource {
 
 // Returns one served version of an established CRD, or nullopt otherwise.
 std::optional<CustomResource> custom_resource(Crd definition);
+
+// The built-in resources whose objects can be listed, watched and deleted, in one version each.
+std::vector<CustomResource> deletable_built_in_resources();
+// The resources of an aggregated API that have the verbs list, delete and `verb`.
+Task<Result<std::vector<CustomResource>>> discover_deletable(ReadApi read_api, std::string group,
+                                                             std::string version, const char* verb);
 
 }  // namespace skiff::controllers

@@ -23,4 +23,12 @@ Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
   co_return results;
 }
 
+Task<Result<void>> write_all(client::Client* client, std::vector<Write> writes) {
+  const auto results = co_await write_in_batches(client, std::move(writes));
+  for (const auto& result : results) {
+    if (!result && result.error().code != Code::not_found) co_return result.error();
+  }
+  co_return Result<void>();
+}
+
 }  // namespace skiff::controllers

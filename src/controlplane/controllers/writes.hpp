@@ -31,5 +31,7 @@ Write delete_write(const Ref& collection, api::ObjectView object);
 // Like Client::batch(), in parts, because a batch occupies the event loop for its whole length.
 Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
                                                       std::vector<Write> writes);
+// The same, for writes to objects that may be gone. Returns the first other error.
+Task<Result<void>> write_all(client::Client* client, std::vector<Write> writes);
 
 }  // namespace skiff::controllers

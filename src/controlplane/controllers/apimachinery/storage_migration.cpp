@@ -8,6 +8,7 @@
 #include "skiff/api/editors/storagemigration.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/schema.hpp"
+#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -129,10 +130,7 @@ Task<Result<void>> MigrationController::rewrite_all(Ref collection) {
       writes[i].ref = collection.at(page.items[i]->key());
       writes[i].object = Value::object();
     }
-    const auto results = co_await context_.client->batch(std::move(writes));
-    for (const auto& result : results) {
-      if (!result && result.error().code != Code::not_found) co_return result.error();
-    }
+    SKIFF_CO_CHECK(co_await write_all(context_.client, std::move(writes)));
   } while (!options.continue_token.empty());
   co_return Result<void>();
 }

@@ -8,7 +8,6 @@
 #include "pod_tally.hpp"
 #include "skiff/api/client/reflector.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/api/schema.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 
 namespace skiff::controllers {
@@ -24,43 +23,6 @@ constexpr Duration kRecheckPeriod = 1min;               // aggregated discovery 
 constexpr Duration kSyncTimeout = 30s;  // for a first list that depends on another server
 constexpr std::size_t kWorkers = 16;
 
-struct Resource {
-  Ref ref;
-  std::string kind;
-  bool namespaced;
-};
-
-// Every kind whose objects can own or be owned. Events are left out: they are many, short-lived and
-// never either.
-std::vector<Resource> built_in_resources() {
-  std::vector<Resource> out;
-  constexpr std::uint16_t kNeeded = api::kList | api::kWatch | api::kDelete;
-  for (const api::Resource& r : api::resources()) {
-    const bool stored_here = (r.storage_group.empty() || r.storage_group == r.group) &&
-                             (r.storage_version.empty() || r.storage_version == r.version);
-    if ((r.verbs & kNeeded) != kNeeded || !stored_here || r.kind == "Event") continue;
-    Ref ref{std::string(r.group), std::string(r.version), std::string(r.plural), "", "", ""};
-    out.push_back({std::move(ref), std::string(r.kind), r.namespaced});
-  }
-  return out;
-}
-
-// Returns the resources in an APIResourceList that can be owners or dependents.
-std::vector<CustomResource> deletable_resources(const std::string& group,
-                                                const std::string& version,
-                                                metav1::APIResourceList list) {
-  std::vector<CustomResource> out;
-  for (const auto r : list.resources()) {
-    const auto allows = [r](std::string_view verb) { return r.verbs().contains(verb); };
-    const std::string& plural = r.name();
-    const bool subresource = plural.find('/') != std::string::npos;
-    if (subresource || !allows("list") || !allows("watch") || !allows("delete")) continue;
-    Ref ref{group, version, plural, "", "", ""};
-    out.push_back({std::move(ref), r.kind(), r.namespaced()});
-  }
-  return out;
-}
-
 // An object's owners, classified by how their references are handled.
 struct Owners {
   std::vector<std::string> solid;
@@ -73,10 +35,10 @@ class GarbageCollector final : public LoopController {
   GarbageCollector(Context context, ReadApi read_api)
       : LoopController(context, "garbagecollector"),
         read_api_(std::move(read_api)),
-        resources_(built_in_resources()),
-        built_in_count_(resources_.size()),
-        sinks_changed_(context.env.executor),
-        scan_counter_(context.env, "garbagecollector") {
+        sinks_changed_(context.env.executor) {
+    // Events are many, short-lived, and neither owners nor dependents.
+    std::erase_if(resources_, [](const CustomResource& r) { return r.kind == "Event"; });
+    built_in_count_ = resources_.size();
     for (std::size_t i = 0; i < resources_.size(); ++i) {
       sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(i)));
     }
@@ -179,11 +141,11 @@ class GarbageCollector final : public LoopController {
   ReadApi read_api_;
   std::map<std::string, std::vector<CustomResource>> aggregated_;  // resources by APIService
   TaskGroup* group_ = nullptr;
-  std::vector<Resource> resources_;  // the built-in ones first
-  const std::size_t built_in_count_;
+  std::vector<CustomResource> resources_ = deletable_built_in_resources();  // others follow
+  std::size_t built_in_count_ = 0;
   std::vector<std::unique_ptr<Sink>> sinks_;
   Signal sinks_changed_;
-  ScanCounter scan_counter_;
+  ScanCounter scan_counter_{context_.env, "garbagecollector"};
   OwnerGraph graph_;
   std::set<std::string> unresolved_;  // the UIDs of objects with an owner of an unknown kind
 };
@@ -241,7 +203,7 @@ void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events)
 }
 
 std::size_t GarbageCollector::index_of(const Ref& ref) const {
-  const auto known = std::ranges::find_if(resources_, [&](const Resource& r) {
+  const auto known = std::ranges::find_if(resources_, [&](const CustomResource& r) {
     return r.ref.group == ref.group && r.ref.resource == ref.resource;
   });
   return static_cast<std::size_t>(known - resources_.begin());
@@ -260,7 +222,7 @@ void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin
     return;  // each version of an aggregated resource has an APIService, and one is enough
   }
   Sink* sink = sinks_[index].get();
-  resources_[index] = {custom.ref, custom.kind, custom.namespaced};
+  resources_[index] = custom;
   sink->state = State::served;
   sink->origin = origin;
   sink->started = context_.env.clock->now();
@@ -306,11 +268,8 @@ Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
   std::vector<CustomResource> served;
   if (service->spec().has_service()) {
     if (!api::is_condition_true(*service, "Available")) co_return outcome;
-    const std::string group = service->spec().group();
-    const std::string version = service->spec().version();
-    SKIFF_CO_TRY(const Value list,
-                 co_await read_api_("/apis/" + group + "/" + version, ApiQuery()));
-    served = deletable_resources(group, version, metav1::APIResourceList(list));
+    SKIFF_CO_TRY(served, co_await discover_deletable(read_api_, service->spec().group(),
+                                                     service->spec().version(), "watch"));
     outcome.requeue_after = kRecheckPeriod;
   }
   std::vector<CustomResource>& before = aggregated_[name];
@@ -384,11 +343,8 @@ Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
     if (cycle) co_return co_await unblock_and_delete(node.resource, object);
     co_return co_await delete_object(node.resource, object, "Foreground");
   }
-  std::string policy = "Background";
-  for (const std::string& finalizer : object->metadata().finalizers()) {
-    if (finalizer == kOrphan) policy = "Orphan";
-    if (finalizer == kForeground) policy = "Foreground";
-  }
+  std::string policy = object->has_finalizer(kForeground) ? "Foreground" : "Background";
+  if (object->has_finalizer(kOrphan)) policy = "Orphan";
   co_return co_await delete_object(node.resource, object, std::move(policy));
 }
 

@@ -1,10 +1,7 @@
 // The namespace controller: deletes the contents of a terminating namespace, then finalizes it.
-#include "gc/namespace_plan.hpp"
-
 #include "controller.hpp"
 #include "custom_resources.hpp"
 #include "pod_tally.hpp"
-#include "skiff/api/schema.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -23,6 +20,57 @@ constexpr Duration kContentDeletionDelay = 5s;
 // Backoff for content held by finalizers or grace periods. Each check lists all remaining objects,
 // so only the deletion of the last pod causes an earlier one.
 constexpr Backoff kRecheckBackoff(500ms, 30s);
+
+// The objects that remain in a terminating namespace.
+struct RemainingContent {
+  std::map<std::string, std::int64_t> instances;   // "pods." -> how many
+  std::map<std::string, std::int64_t> finalizers;  // finalizer -> how many objects have it
+  std::vector<std::string> failures;      // one for each resource that could not be deleted
+  std::vector<std::string> undiscovered;  // one message for each API whose discovery failed
+  bool empty() const { return instances.empty() && failures.empty() && undiscovered.empty(); }
+};
+
+// "pods. has 2 resource instances, configmaps. has 1 resource instances"
+std::string join_counts(const std::map<std::string, std::int64_t>& counts, std::string_view word) {
+  std::vector<std::string> parts;
+  for (const auto& [name, count] : counts)
+    parts.push_back(fmt::format("{} {} {} resource instances", name, word, count));
+  return join(parts, ", ");
+}
+
+Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
+                                                   const RemainingContent& remaining,
+                                                   WallTime now) {
+  Document status(ns.status());
+  status.edit().set_phase("Terminating");
+  using Cause = std::pair<std::string_view, std::string>;  // a reason and a message
+  const auto report = [&](std::string_view type, bool fine, const Cause& good, const Cause& bad) {
+    const Cause& cause = fine ? good : bad;
+    set_condition(status.edit(), {type, fine ? "False" : "True", cause.first, cause.second}, now);
+  };
+  report("NamespaceDeletionDiscoveryFailure", remaining.undiscovered.empty(),
+         {"ResourcesDiscovered", "All resources successfully discovered"},
+         {"DiscoveryFailed",
+          fmt::format("Discovery failed for some groups, {} failing: unable to retrieve the "
+                      "complete list of server APIs: {}",
+                      remaining.undiscovered.size(), join(remaining.undiscovered, ", "))});
+  report("NamespaceDeletionGroupVersionParsingFailure", true,
+         {"ParsedGroupVersions", "All legacy kube types successfully parsed"}, {});
+  report("NamespaceDeletionContentFailure", remaining.failures.empty(),
+         {"ContentDeleted", "All content successfully deleted, may be waiting on finalization"},
+         {"ContentDeletionFailed",
+          fmt::format("Failed to delete all resource types, {} remaining: {}",
+                      remaining.failures.size(), join(remaining.failures, ", "))});
+  report("NamespaceContentRemaining", remaining.instances.empty(),
+         {"ContentRemoved", "All content successfully removed"},
+         {"SomeResourcesRemain",
+          "Some resources are remaining: " + join_counts(remaining.instances, "has")});
+  report("NamespaceFinalizersRemaining", remaining.finalizers.empty(),
+         {"ContentHasNoFinalizers", "All content-preserving finalizers finished"},
+         {"SomeFinalizersRemain", "Some content in the namespace has finalizers remaining: " +
+                                      join_counts(remaining.finalizers, "in")});
+  return status;
+}
 
 bool needs_finalizing(corev1::Namespace ns) {
   return ns.deleting() && !ns.spec().finalizers().empty();
@@ -54,7 +102,6 @@ class NamespaceController final : public LoopController {
 
  private:
   Task<Result<RemainingContent>> delete_all_content(std::string ns);
-  Task<void> add_aggregated(std::vector<ContentResource>* contents, RemainingContent* remaining);
   Task<Result<void>> delete_content(Ref ref, RemainingContent* remaining);
   Task<Result<void>> count_remaining(Ref ref, RemainingContent* remaining);
   Task<Result<void>> delete_objects(Ref ref, std::vector<ObjectPtr> items);
@@ -102,50 +149,37 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
 // Pods are deleted first (KEP-5080), so that the resources they depend on outlive them.
 Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::string ns) {
   RemainingContent remaining;
-  std::vector<ContentResource> contents = namespace_content();
+  std::vector<CustomResource> contents = deletable_built_in_resources();
+  std::ranges::stable_partition(contents, [](const CustomResource& r) { return r.kind == "Pod"; });
   for (const auto definition : definitions_.all()) {
-    const auto custom = custom_resource(*definition);
-    if (!custom || !custom->namespaced) continue;
-    contents.push_back({custom->ref.group, custom->ref.version, custom->ref.resource});
+    if (const auto custom = custom_resource(*definition)) contents.push_back(*custom);
   }
-  co_await add_aggregated(&contents, &remaining);
-  for (const ContentResource& content : contents) {
-    const bool is_pods = content.group.empty() && content.plural == "pods";
-    const Result<void> done = co_await delete_content(
-        Ref{content.group, content.version, content.plural, ns, "", ""}, &remaining);
+  const auto services = api_services_.list();
+  for (const auto& service : services) {
+    const auto spec = service->spec();
+    if (!read_api_ || !spec.has_service()) continue;
+    const auto found = co_await discover_deletable(read_api_, spec.group(), spec.version(), "list");
+    if (found) {
+      contents.insert(contents.end(), found->begin(), found->end());
+    } else {
+      remaining.undiscovered.push_back(fmt::format("{0}/{1}: stale GroupVersion discovery: {0}/{1}",
+                                                   spec.group(), spec.version()));
+    }
+  }
+  for (const CustomResource& content : contents) {
+    if (!content.namespaced) continue;
+    const bool is_pods = &content == &contents.front();
+    const Result<void> done = co_await delete_content(content.ref.in(ns), &remaining);
     // A CRD and all its objects may be deleted at any time.
     if (!done && done.error().code != Code::not_found) {
       remaining.failures.push_back(done.error().message);
       log::warn("controllers", "failed to delete namespace content",
-                {{"namespace", ns}, {"resource", content.plural}, {"error", done.error()}});
+                {{"namespace", ns}, {"resource", content.ref.resource}, {"error", done.error()}});
     }
     if (is_pods && (!done || !remaining.instances.empty())) break;
   }
   std::ranges::sort(remaining.failures);
   co_return remaining;
-}
-
-// Adds the namespaced resources of aggregated API servers.
-Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* contents,
-                                               RemainingContent* remaining) {
-  if (!read_api_) co_return;
-  std::vector<std::pair<std::string, std::string>> aggregated;
-  for (const auto service : api_services_.all()) {
-    const auto spec = service->spec();
-    if (spec.has_service()) aggregated.emplace_back(spec.group(), spec.version());
-  }
-  for (const auto& [group, version] : aggregated) {
-    const auto found = co_await read_api_("/apis/" + group + "/" + version, ApiQuery());
-    if (found) {
-      for (const auto r : metav1::APIResourceList(*found).resources()) {
-        if (r.namespaced() && r.verbs().contains("list") && r.verbs().contains("delete")) {
-          contents->push_back({group, version, r.name()});
-        }
-      }
-    } else {
-      remaining->undiscovered.push_back(group + "/" + version);
-    }
-  }
 }
 
 // Deletes everything, then counts what is still there.
@@ -193,11 +227,7 @@ Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<Obje
     writes.push_back(delete_write(ref, item));
     writes.back().delete_options.propagation_policy = "Background";
   }
-  const auto results = co_await write_in_batches(context_.client, std::move(writes));
-  for (const auto& result : results) {
-    if (!result && result.error().code != Code::not_found) co_return result.error();
-  }
-  co_return Result<void>{};
+  return write_all(context_.client, std::move(writes));
 }
 
 Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
@@ -213,81 +243,7 @@ Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
   co_return Result<void>{};
 }
 
-// "pods. has 2 resource instances, configmaps. has 1 resource instances"
-std::string join_counts(const std::map<std::string, std::int64_t>& counts, std::string_view word) {
-  std::vector<std::string> parts;
-  for (const auto& [name, count] : counts)
-    parts.push_back(fmt::format("{} {} {} resource instances", name, word, count));
-  return join(parts, ", ");
-}
-
 }  // namespace
-
-std::vector<ContentResource> namespace_content() {
-  std::vector<ContentResource> out;
-  for (const api::Resource& r : api::resources()) {
-    const bool stored_here = r.storage_group.empty() || r.storage_group == r.group;
-    const bool preferred = r.storage_version.empty() || r.storage_version == r.version;
-    if (!r.namespaced || !stored_here || !preferred) continue;
-    if (!r.allows(api::kList) || !r.allows(api::kDelete)) continue;
-    out.push_back({std::string(r.group), std::string(r.version), std::string(r.plural)});
-  }
-  std::stable_partition(out.begin(), out.end(), [](const ContentResource& c) {
-    return c.group.empty() && c.plural == "pods";
-  });
-  return out;
-}
-
-Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
-                                                   const RemainingContent& remaining,
-                                                   WallTime now) {
-  Document status(ns.status());
-  status.edit().set_phase("Terminating");
-  const auto add_condition = [&](std::string_view type, bool is_true, std::string_view reason,
-                                 std::string_view message) {
-    set_condition(status.edit(), {type, is_true ? "True" : "False", reason, message}, now);
-  };
-  if (remaining.undiscovered.empty()) {
-    add_condition("NamespaceDeletionDiscoveryFailure", false, "ResourcesDiscovered",
-                  "All resources successfully discovered");
-  } else {
-    std::string failures;
-    for (const std::string& version : remaining.undiscovered) {
-      failures +=
-          (failures.empty() ? "" : ", ") + version + ": stale GroupVersion discovery: " + version;
-    }
-    add_condition("NamespaceDeletionDiscoveryFailure", true, "DiscoveryFailed",
-                  fmt::format("Discovery failed for some groups, {} failing: unable to retrieve "
-                              "the complete list of server APIs: {}",
-                              remaining.undiscovered.size(), failures));
-  }
-  add_condition("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
-                "All legacy kube types successfully parsed");
-  if (remaining.failures.empty()) {
-    add_condition("NamespaceDeletionContentFailure", false, "ContentDeleted",
-                  "All content successfully deleted, may be waiting on finalization");
-  } else {
-    add_condition("NamespaceDeletionContentFailure", true, "ContentDeletionFailed",
-                  fmt::format("Failed to delete all resource types, {} remaining: {}",
-                              remaining.failures.size(), join(remaining.failures, ", ")));
-  }
-  if (remaining.instances.empty()) {
-    add_condition("NamespaceContentRemaining", false, "ContentRemoved",
-                  "All content successfully removed");
-  } else {
-    add_condition("NamespaceContentRemaining", true, "SomeResourcesRemain",
-                  "Some resources are remaining: " + join_counts(remaining.instances, "has"));
-  }
-  if (remaining.finalizers.empty()) {
-    add_condition("NamespaceFinalizersRemaining", false, "ContentHasNoFinalizers",
-                  "All content-preserving finalizers finished");
-  } else {
-    add_condition("NamespaceFinalizersRemaining", true, "SomeFinalizersRemain",
-                  "Some content in the namespace has finalizers remaining: " +
-                      join_counts(remaining.finalizers, "in"));
-  }
-  return status;
-}
 
 std::unique_ptr<Controller> make_namespace(Context context, const Options& options) {
   return std::make_unique<NamespaceController>(context, options.read_api);

@@ -256,11 +256,7 @@ Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(Ptr<corev1::Node
     writes.back().ref.subresource = "status";
     event(*pod, "Warning", "NodeNotReady", "Node is not ready");
   }
-  const auto results = co_await write_in_batches(context_.client, std::move(writes));
-  for (const auto& result : results) {
-    if (!result && result.error().code != Code::not_found) co_return result.error();
-  }
-  co_return Result<void>{};
+  return write_all(context_.client, std::move(writes));
 }
 
 // Returns the delay before this node may get its NoExecute taint. Zero means now, and consumes a
