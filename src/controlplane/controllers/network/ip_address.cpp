@@ -2,7 +2,6 @@
 // allocates the addresses when the Service is written.
 #include "controller.hpp"
 #include "network/ip_address_plan.hpp"
-#include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -22,28 +21,14 @@ class IpAddressController final : public LoopController {
     Outcome outcome;
     const auto service = services_.get(key);
     std::vector<std::string> desired = cluster_ips(*service);
-    std::vector<Write> writes;
-    for (const auto& known : addresses_.by_index(kAddressesByService, key.to_string())) {
-      const auto it = std::find(desired.begin(), desired.end(), known->name());
-      if (it != desired.end()) {
-        desired.erase(it);
-        continue;
-      }
-      writes.push_back(delete_write(addresses_.ref(), *known));
-      outcome.removed(addresses_.untyped(), *known.object());
+    const auto present = addresses_.by_index(kAddressesByService, key.to_string());
+    for (const auto& known : present) {
+      if (std::erase(desired, known->name()) == 0)
+        SKIFF_CO_CHECK(co_await addresses_.remove(known, &outcome));
     }
     for (const std::string& address : desired) {
-      writes.push_back(create_write(addresses_.ref(), make_ip_address(address, *service)));
-    }
-    if (writes.empty()) co_return outcome;
-    std::vector<Write::Type> types;
-    for (const Write& w : writes) types.push_back(w.type);
-    const auto results = co_await context_.client->batch(std::move(writes));
-    for (std::size_t i = 0; i < results.size(); ++i) {
-      const bool create = types[i] == Write::Type::create;
-      if (results[i] && create) outcome.wrote(addresses_.untyped(), **results[i]);
-      const bool settled = results[i] || (!create && results[i].error().code == Code::not_found);
-      if (!settled) outcome.retry = results[i].error();
+      const auto created = co_await addresses_.create(make_ip_address(address, *service), &outcome);
+      if (!created) outcome.retry = created.error();
     }
     co_return outcome;
   }

@@ -2,18 +2,18 @@
 
 #include <algorithm>
 
-#include "network/endpoint_plan.hpp"
-#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-using netlink::IpAddress;
-using netlink::Prefix;
-
-bool covers(ServiceCIDR range, std::string_view address) {
-  return std::ranges::any_of(
-      range.spec().cidrs(), [&](const std::string& cidr) { return range_contains(cidr, address); });
+// No range provides its first address, and no IPv4 range its broadcast address.
+bool provides(ServiceCIDR range, const IpAddress& address) {
+  return std::ranges::any_of(range.spec().cidrs(), [&](const std::string& cidr) {
+    const auto prefix = Prefix::parse(cidr);
+    return prefix && prefix->contains(address) && address != prefix->address &&
+           (address.v6 || prefix->contains(IpAddress::v4(address.v4_value() + 1)));
+  });
 }
 
 bool is_allocated_by_api_server(IPAddress address) {
@@ -48,34 +48,15 @@ api::NamespacedName service_of(IPAddress address) {
   return {parent.namespace_(), parent.name()};
 }
 
-bool range_contains(std::string_view cidr, std::string_view address) {
-  const auto range = Prefix::parse(cidr);
-  const auto parsed = IpAddress::parse(address);
-  return range && parsed && range->contains(*parsed);
-}
-
-bool range_contains_range(std::string_view outer, std::string_view inner) {
-  const auto a = Prefix::parse(outer);
-  const auto b = Prefix::parse(inner);
-  return a && b && b->length >= a->length && a->contains(b->address);
-}
-
 bool can_delete(ServiceCIDR range, std::span<const Ptr<ServiceCIDR>> ranges,
                 std::span<const Ptr<IPAddress>> addresses) {
-  std::vector<std::string_view> other_cidrs;
-  for (const Ptr<ServiceCIDR>& other : ranges) {
-    if (other->uid() == range.uid()) continue;
-    for (const std::string& cidr : other->spec().cidrs()) other_cidrs.push_back(cidr);
-  }
-  const auto is_covered = [&](const std::string& cidr) {
-    return std::ranges::any_of(other_cidrs,
-                               [&](auto outer) { return range_contains_range(outer, cidr); });
-  };
-  if (std::ranges::all_of(range.spec().cidrs(), is_covered)) return true;
-  return std::ranges::none_of(addresses, [&](const Ptr<IPAddress>& address) {
-    return is_allocated_by_api_server(*address) && covers(range, address->name()) &&
-           std::ranges::none_of(other_cidrs,
-                                [&](auto cidr) { return range_contains(cidr, address->name()); });
+  return std::ranges::none_of(addresses, [&](const Ptr<IPAddress>& object) {
+    const auto address = IpAddress::parse(object->name());
+    const auto takes_over = [&](const Ptr<ServiceCIDR>& other) {
+      return other->uid() != range.uid() && provides(*other, *address);
+    };
+    return address && is_allocated_by_api_server(*object) && provides(range, *address) &&
+           std::ranges::none_of(ranges, takes_over);
   });
 }
 

@@ -25,11 +25,7 @@ Document<IPAddress> make_ip_address(const std::string& address, corev1::Service 
 // Returns the Service that owns an IPAddress; empty if its owner is not a Service.
 api::NamespacedName service_of(IPAddress address);
 
-bool range_contains(std::string_view cidr, std::string_view address);
-bool range_contains_range(std::string_view outer, std::string_view inner);
-
-// Returns true if `range` can be deleted: other ServiceCIDRs cover all of it, or all its allocated
-// addresses.
+// Whether other ServiceCIDRs provide all addresses that are allocated from `range`.
 bool can_delete(ServiceCIDR range, std::span<const Ptr<ServiceCIDR>> ranges,
                 std::span<const Ptr<IPAddress>> addresses);
 
