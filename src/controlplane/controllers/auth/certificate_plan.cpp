@@ -14,14 +14,6 @@ constexpr const char* kNodesGroup = "system:nodes";
 constexpr const char* kBootstrappersGroup = "system:bootstrappers";
 constexpr Duration kLifetime = std::chrono::hours(24 * 365);
 
-using Usages = std::set<std::string, std::less<>>;
-
-Usages usages_of(Csr request) {
-  Usages out;
-  for (const auto usage : request.spec().usages()) out.insert(usage.str());
-  return out;
-}
-
 bool is_denied_or_failed(Csr request) {
   return api::is_condition_true(request, "Denied") || api::is_condition_true(request, "Failed");
 }
@@ -31,24 +23,17 @@ bool has_no_sans(const pki::SigningRequest& r) {
          r.uris.empty();
 }
 
-// Requires "digital signature" and `purpose`, and allows "key encipherment".
-Result<void> check_usages(const Usages& usages, const std::string& purpose) {
-  Usages rest = usages;
-  rest.erase("key encipherment");
-  if (rest == Usages{"digital signature", purpose}) return {};
-  return invalid("usages did not match: expected \"digital signature\", \"" + purpose +
-                 "\" and optionally \"key encipherment\"");
-}
-
-// Client certificates require "client auth" and may have the related key usages.
-Result<void> check_client_usages(const Usages& usages) {
-  Usages rest = usages;
-  rest.erase("digital signature");
-  rest.erase("key encipherment");
-  if (rest == Usages{"client auth"}) return {};
-  return invalid(
-      "usages did not match: expected \"client auth\", and nothing beyond \"digital signature\" "
-      "and \"key encipherment\"");
+// Allows "digital signature" and "key encipherment" besides the `required` usages.
+Result<void> check_usages(Csr request, std::initializer_list<std::string> required) {
+  std::set<std::string> usages;
+  for (const auto usage : request.spec().usages()) usages.insert(usage.str());
+  for (const std::string& usage : required) {
+    if (usages.erase(usage) == 0) return invalid("usages did not match: missing \"" + usage + '"');
+  }
+  usages.erase("digital signature");
+  usages.erase("key encipherment");
+  if (usages.empty()) return {};
+  return invalid("usages did not match: \"" + *usages.begin() + "\" is not allowed");
 }
 
 Result<void> check_node_subject(const pki::Subject& subject) {
@@ -96,7 +81,6 @@ std::optional<std::string> approval_message(Csr request, const pki::SigningReque
 
 Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest& parsed) {
   const std::string& signer = request.spec().signer_name();
-  const Usages usages = usages_of(request);
   pki::LeafOptions leaf;
   leaf.subject = parsed.subject;
   leaf.dns_names = parsed.dns_names;
@@ -107,18 +91,18 @@ Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest
         std::min<Duration>(kLifetime, std::chrono::seconds(request.spec().expiration_seconds()));
   }
   if (signer == kClientSigner) {
-    SKIFF_CHECK(check_client_usages(usages));
+    SKIFF_CHECK(check_usages(request, {"client auth"}));
     leaf.client = true;
     leaf.backdate = 5min;  // as upstream; node certificates tolerate more clock skew
   } else if (signer == kKubeletClientSigner) {
     SKIFF_CHECK(check_node_subject(parsed.subject));
-    SKIFF_CHECK(check_usages(usages, "client auth"));
+    SKIFF_CHECK(check_usages(request, {"digital signature", "client auth"}));
     if (!has_no_sans(parsed))
       return invalid("subject alternative names are not allowed in a client certificate");
     leaf.client = true;
   } else if (signer == kKubeletServingSigner) {
     SKIFF_CHECK(check_node_subject(parsed.subject));
-    SKIFF_CHECK(check_usages(usages, "server auth"));
+    SKIFF_CHECK(check_usages(request, {"digital signature", "server auth"}));
     const bool none = parsed.dns_names.empty() && parsed.ip_addresses.empty();
     if (none || !parsed.email_addresses.empty() || !parsed.uris.empty()) {
       return invalid(

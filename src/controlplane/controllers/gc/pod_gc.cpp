@@ -93,7 +93,6 @@ Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
 // No kubelet will confirm the pod's termination, so it is marked as failed and deleted at once.
 Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, bool node_is_gone) {
   Outcome outcome;
-  const auto pods = pods_.uncached();
   if (!api::is_pod_terminal(*pod)) {
     Document status(pod->status());
     status.edit().set_phase("Failed").set_observed_generation(omit_empty(pod->generation()));
@@ -107,9 +106,7 @@ Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, bool node_is_gon
   }
   client::DeleteOptions options;
   options.grace_period_seconds = 0;
-  const auto removed = co_await pods.remove(pod, options);
-  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  outcome.removed(pods_.untyped(), *pod.object());
+  SKIFF_CO_CHECK(co_await pods_.remove(pod, &outcome, options));
   co_return outcome;
 }
 

@@ -1,5 +1,7 @@
 #include "network/service_pods.hpp"
 
+#include <map>
+
 #include "pod_index.hpp"
 
 namespace skiff::controllers {
@@ -25,21 +27,11 @@ ServicePods::ServicePods(LoopController& loop, Changed changed)
     return label_keys(service.ns(), service.spec().selector());
   });
   loop.on_change(services_, [this](const auto& previous, const auto& current) {
-    service_changed(*previous, *current);
+    changed_((current ? current : previous)->key(), api::absent<corev1::Pod>());
   });
   loop.on_change(pods_, [this](const auto& previous, const auto& current) {
     pod_changed(*previous, *current);
   });
-}
-
-void ServicePods::service_changed(corev1::Service previous, corev1::Service current) {
-  const NamespacedName key = (current.is_set() ? current : previous).key();
-  if (const auto selector = current.spec().selector(); !selector.empty()) {
-    selectors_.insert_or_assign(key, api::LabelSelector::from_map(selector.json()));
-  } else {
-    selectors_.erase(key);
-  }
-  changed_(key, api::absent<corev1::Pod>());
 }
 
 void ServicePods::pod_changed(corev1::Pod previous, corev1::Pod current) {
@@ -73,28 +65,20 @@ void ServicePods::enqueue(const NamespacedName& service) const {
 
 std::vector<NamespacedName> ServicePods::services_of(corev1::Pod pod) const {
   std::vector<NamespacedName> out;
-  std::set<const api::Object*> seen;  // a Service is found by each of its labels
+  std::map<const api::Object*, std::size_t> matching;  // a Service is found by each of its labels
   for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
     for (const auto& service : services_.by_index(kByLabel, label)) {
-      if (!seen.insert(service.object().get()).second) continue;
-      NamespacedName key = service->key();
-      const api::LabelSelector* selector = selector_of(key);
-      if (selector != nullptr && selector->matches(pod.labels().json()))
-        out.push_back(std::move(key));
+      if (++matching[service.object().get()] == service->spec().selector().size())
+        out.push_back(service->key());
     }
   }
   return out;
 }
 
 std::vector<PodPtr> ServicePods::candidates(const NamespacedName& service) const {
-  const api::LabelSelector* selector = selector_of(service);
-  if (selector == nullptr) return {};
-  return pod_candidates(pods_, service.ns, *selector);
-}
-
-const api::LabelSelector* ServicePods::selector_of(const NamespacedName& service) const {
-  const auto found = selectors_.find(service);
-  return found != selectors_.end() ? &found->second : nullptr;
+  const Ptr<corev1::Service> object = services_.get(service);
+  return pod_candidates(pods_, service.ns,
+                        api::LabelSelector::from_map(object->spec().selector().json()));
 }
 
 }  // namespace skiff::controllers

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <functional>
-#include <map>
 #include <set>
 
 #include "controller.hpp"
@@ -31,9 +30,6 @@ class ServicePods {
   const CachedResource<corev1::Service>& services() const noexcept { return services_; }
 
  private:
-  // Null for a Service without a selector.
-  const api::LabelSelector* selector_of(const NamespacedName& service) const;
-  void service_changed(corev1::Service previous, corev1::Service current);
   void pod_changed(corev1::Pod previous, corev1::Pod current);
   void enqueue_services_of(corev1::Pod pod);
 
@@ -41,8 +37,6 @@ class ServicePods {
   CachedResource<corev1::Pod> pods_;
   LoopController& loop_;
   Changed changed_;
-  // Selectors parsed once.
-  std::map<api::NamespacedName, api::LabelSelector> selectors_;
 };
 
 }  // namespace skiff::controllers

@@ -176,38 +176,21 @@ std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& sl
 
 namespace {
 
-bool contains(const std::vector<std::string>& names, const std::string& name) {
-  return !name.empty() && std::find(names.begin(), names.end(), name) != names.end();
-}
-
 // Hints apply only if every ready endpoint has them and one is for this node or zone. Otherwise
 // they are probably being updated.
-bool hints_apply(const std::vector<const Endpoint*>& ready,
-                 std::vector<std::string> Endpoint::*hints, const std::string& name) {
-  bool matched = false;
-  for (const auto* e : ready) {
-    if ((e->*hints).empty()) return false;
-    matched = matched || contains(e->*hints, name);
-  }
-  return matched;
-}
-
 std::vector<const Endpoint*> filter_by_hints(const std::vector<const Endpoint*>& ready,
                                              const NodeTopology& topology) {
-  const auto keep = [&](std::vector<std::string> Endpoint::*hints, const std::string& name) {
+  const auto hinted = [&](std::vector<std::string> Endpoint::*hints, const std::string& name) {
     std::vector<const Endpoint*> kept;
     for (const auto* e : ready) {
-      if (contains(e->*hints, name)) kept.push_back(e);
+      if (name.empty() || (e->*hints).empty()) return std::vector<const Endpoint*>();
+      if (std::ranges::count(e->*hints, name) > 0) kept.push_back(e);
     }
     return kept;
   };
-  if (hints_apply(ready, &Endpoint::node_hints, topology.node)) {
-    return keep(&Endpoint::node_hints, topology.node);
-  }
-  if (hints_apply(ready, &Endpoint::zone_hints, topology.zone)) {
-    return keep(&Endpoint::zone_hints, topology.zone);
-  }
-  return ready;
+  std::vector<const Endpoint*> near = hinted(&Endpoint::node_hints, topology.node);
+  if (near.empty()) near = hinted(&Endpoint::zone_hints, topology.zone);
+  return near.empty() ? ready : near;
 }
 
 std::vector<Target> targets(const std::vector<const Endpoint*>& endpoints) {
