@@ -42,7 +42,8 @@ std::vector<std::string> apply_sysctls(bool localnet, bool log_errors) {
 
 std::int64_t conntrack_entries(const Options& options, std::int64_t cores) {
   if (options.conntrack_max_per_core == 0) return 0;
-  const std::int64_t scaled = options.conntrack_max_per_core * cores;
+  constexpr std::int64_t kMaxScaled = 1'048'576;
+  const std::int64_t scaled = std::min(options.conntrack_max_per_core * cores, kMaxScaled);
   return std::min<std::int64_t>(std::max(scaled, options.conntrack_min), INT32_MAX);
 }
 

@@ -128,7 +128,7 @@ std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& group_re
   return custom->ref;
 }
 
-// Waits until there is a cache of each resource that exists.
+// Waits until there is a cache of each resource that exists, or fails for those that have none yet.
 Task<Result<void>> ResourceQuotaController::open_sources(std::set<GroupResource> group_resources) {
   for (const GroupResource& group_resource : group_resources) {
     if (const auto ref = ref_of(group_resource); ref && !sources_.contains(group_resource)) {
@@ -137,7 +137,9 @@ Task<Result<void>> ResourceQuotaController::open_sources(std::set<GroupResource>
       track_usage(own);
       own.start_scoped(*group_);
     }
-    // A resource that cannot be listed must not occupy the workers that other quotas need.
+  }
+  // A resource that cannot be listed must not occupy the workers that other quotas need.
+  for (const GroupResource& group_resource : group_resources) {
     if (const auto source = sources_.find(group_resource); source != sources_.end())
       SKIFF_CO_CHECK(co_await source->second->wait_synced(5s));
   }
@@ -178,7 +180,8 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   auto at = tallies_.find(key);
   if (quota && (at == tallies_.end() || !(at->second.spec() == quota->spec().json()))) {
     std::set<GroupResource> group_resources = QuotaTally(quota->spec().json()).group_resources();
-    SKIFF_CO_CHECK(co_await open_sources(std::move(group_resources)));
+    const Result<void> opened = co_await open_sources(std::move(group_resources));
+    if (!opened) outcome.retry = opened.error();  // the other resources are reported meanwhile
     // Count from the caches without yielding; events keep the totals current afterwards.
     quota = quotas_.get(key);
     if (quota) {
@@ -196,9 +199,12 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
 
   api::ResourceList used = tally.used();
   std::erase_if(used, [&](const auto& entry) {
-    return !sources_.contains(api::quota_group_resource(entry.first).value_or(GroupResource()));
+    const auto source =
+        sources_.find(api::quota_group_resource(entry.first).value_or(GroupResource()));
+    return source == sources_.end() || !source->second->synced();
   });
   if (!tally.has_scopes()) add_claimed_devices(key.ns, used);
+  if (outcome.retry) tallies_.erase(at);
   Document<corev1::ResourceQuotaStatus> status;
   if (!quota->spec().hard().empty()) status.edit().set_hard(quota->spec().hard());
   if (!used.empty()) status.edit().set_used(Document<api::MapView<Value>>(api::to_value(used)));

@@ -104,7 +104,7 @@ class NamespaceController final : public LoopController {
   Task<Result<RemainingContent>> delete_all_content(std::string ns);
   Task<Result<void>> delete_content(Ref ref, RemainingContent* remaining);
   Task<Result<void>> count_remaining(Ref ref, RemainingContent* remaining);
-  Task<Result<void>> delete_objects(Ref ref, std::vector<ObjectPtr> items);
+  Task<Result<void>> delete_objects(const Ref& ref, const std::vector<ObjectPtr>& items);
   Task<Result<void>> finalize(NamespacePtr ns);
 
   CachedResource<corev1::Namespace> namespaces_ = resource<corev1::Namespace>();
@@ -193,7 +193,7 @@ Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent
     any = any || !page.items.empty();
     options.continue_token = std::move(page.continue_token);
     if (scan_counter_.examine(page.items.size())) co_await yield();
-    const Result<void> result = co_await delete_objects(ref, std::move(page.items));
+    const Result<void> result = co_await delete_objects(ref, page.items);
     if (deleted) deleted = result;
   } while (!options.continue_token.empty());
   if (any) SKIFF_CO_CHECK(co_await count_remaining(std::move(ref), remaining));
@@ -217,7 +217,8 @@ Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingConten
   co_return Result<void>{};
 }
 
-Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<ObjectPtr> items) {
+Task<Result<void>> NamespaceController::delete_objects(const Ref& ref,
+                                                       const std::vector<ObjectPtr>& items) {
   std::vector<Write> writes;
   for (const ObjectPtr& object : items) {
     const api::ObjectView item(object->root());

@@ -78,7 +78,7 @@ class NodeLifecycleController final : public LoopController {
   void leave_eviction_queue(const std::string& node);
   void wake_first(const Zone& zone);
   Task<Result<Ptr<corev1::Node>>> mark_unknown(Ptr<corev1::Node> node, Outcome* outcome);
-  Task<Result<void>> mark_pods_not_ready(Ptr<corev1::Node> node);
+  Task<Result<void>> mark_pods_not_ready(const Ptr<corev1::Node>& node);
 
   Duration grace_;
   CachedResource<corev1::Node> nodes_ = reconciles<corev1::Node>();
@@ -244,7 +244,7 @@ Task<Result<Ptr<corev1::Node>>> NodeLifecycleController::mark_unknown(Ptr<corev1
   co_return node;
 }
 
-Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(Ptr<corev1::Node> node) {
+Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(const Ptr<corev1::Node>& node) {
   std::vector<Write> writes;
   for (const auto& pod : pods_.by_index(kPodsByNode, node->name())) {
     Document ready(api::find_condition(pod->status(), "Ready"));

@@ -384,10 +384,15 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
   if (!item) {
     if (item.error().code != Code::not_found) return item.error();
     const Strategy& strategy = strategy_of(keys::stored(served));
+    if (!strategy.create_on_update || !target.subresource.empty())
+      return errors::not_found(served, target.name);
     const auto metadata = api::object_meta(write.object);
-    const bool may_create = strategy.create_on_update && target.subresource.empty() &&
-                            metadata.resource_version().empty() && metadata.uid().empty();
-    if (!may_create) return errors::not_found(served, target.name);
+    if (!metadata.uid().empty()) {
+      return errors::conflict(
+          served, target.name,
+          "Precondition failed: UID in precondition: " + metadata.uid() + ", UID in object meta: ");
+    }
+    if (!metadata.resource_version().empty()) edit_metadata(write.object).clear_resource_version();
     return draft_create(core, write, context, plan);
   }
   plan.replaces = std::move(*item);

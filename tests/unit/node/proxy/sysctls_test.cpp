@@ -14,6 +14,7 @@ TEST_CASE("the conntrack table is sized as by kube-proxy") {
   options.conntrack_max_per_core = 32'768;
   CHECK(conntrack_entries(options, 1) == 131'072);
   CHECK(conntrack_entries(options, 8) == 262'144);
+  CHECK(conntrack_entries(options, 256) == 1'048'576);
 
   const auto changes = [](const ConntrackLimits& current) {
     std::string out;

@@ -102,13 +102,15 @@ spec:
 status: {conditions: [{type: Established, status: 'True'}]})");
   for (const char* ns : {"a", "b", "c", "d"})
     create(kResourceQuotas.in(ns),
-           "{metadata: {name: q}, spec: {hard: {count/ships.a.test: '1'}}}");
+           "{metadata: {name: q}, spec: {hard: {count/ships.a.test: '1', pods: '1'}}}");
   create(kResourceQuotas.in("z"), "{metadata: {name: q}, spec: {hard: {pods: '1'}}}");
   create(kConfigMaps.in("a"),
          "metadata: {name: m, ownerReferences: [{apiVersion: v1, kind: Pod, name: p, uid: u1}]}");
   const test::Manager manager(loop, server, {"garbagecollector", "resourcequota"});
   loop.run(20s);
   CHECK(server.find(kResourceQuotas.at("z", "q"))->root()["status"].has("used"));
+  CHECK(api::to_json(server.find(kResourceQuotas.at("a", "q"))->root()["status"]["used"]) ==
+        R"({"pods":"0"})");
   CHECK(server.find(kConfigMaps.at("a", "m")));
   loop.run(2min);
   CHECK_FALSE(server.find(kConfigMaps.at("a", "m")));
