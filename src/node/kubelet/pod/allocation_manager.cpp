@@ -21,16 +21,16 @@ std::int64_t AllocationManager::used_by_others(const std::string& uid,
   return used;
 }
 
-std::vector<AllocationManager::Fit> AllocationManager::shortages(
+std::vector<AllocationManager::Shortage> AllocationManager::shortages(
     const std::string& uid, const ResourceAmounts& requested, const Ptr<corev1::Node>& node) const {
-  std::vector<Fit> out;
+  std::vector<Shortage> out;
   const auto check = [&](const std::string& name, std::int64_t capacity) {
     const std::int64_t amount = requested.of(name), used = used_by_others(uid, name);
     // A request that does not grow always fits, even if the node is overcommitted.
     if (amount <= std::max(contains(uid) ? allocated_.at(uid).of(name) : 0, capacity - used))
       return;
     out.push_back(
-        {amount > capacity ? Fit::Kind::infeasible : Fit::Kind::insufficient, name,
+        {name,
          fmt::format("Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}",
                      name, amount, used, capacity),
          amount + std::min(used - capacity, INT64_MAX - amount)});
@@ -46,12 +46,6 @@ std::vector<AllocationManager::Fit> AllocationManager::shortages(
     if (listed || name.starts_with("hugepages-")) check(name, listed ? listed->value() : 0);
   }
   return out;
-}
-
-AllocationManager::Fit AllocationManager::check_fit(const std::string& uid,
-                                                    const ResourceAmounts& requested) const {
-  const std::vector<Fit> all = shortages(uid, requested, nullptr);
-  return all.empty() ? Fit() : all.front();
 }
 
 void AllocationManager::reserve_resources(const std::string& uid, const ResourceAmounts& amounts) {

@@ -17,10 +17,7 @@ class AllocationManager {
   // outlive this object.
   explicit AllocationManager(const std::map<std::string, std::string>& allocatable);
 
-  struct Fit {
-    // insufficient: it would fit if other pods left. infeasible: it exceeds the node's allocatable.
-    enum class Kind : std::uint8_t { fits, insufficient, infeasible };
-    Kind kind = Kind::fits;
+  struct Shortage {
     std::string resource;
     std::string message;
     std::int64_t missing = 0;  // as in ResourceAmounts::of()
@@ -28,10 +25,8 @@ class AllocationManager {
   // One entry for each resource of which `requested` does not fit in place of the pod's current
   // allocation. ResourceAmounts::others are checked only if `node` is not null. As upstream, an
   // extended resource that it does not list always fits: something else manages it.
-  std::vector<Fit> shortages(const std::string& uid, const ResourceAmounts& requested,
-                             const Ptr<corev1::Node>& node) const;
-  // The first shortage of the resources that can be resized.
-  Fit check_fit(const std::string& uid, const ResourceAmounts& requested) const;
+  std::vector<Shortage> shortages(const std::string& uid, const ResourceAmounts& requested,
+                                  const Ptr<corev1::Node>& node) const;
   std::int64_t used_by_others(const std::string& uid, const std::string& resource) const;
   bool contains(const std::string& uid) const { return allocated_.contains(uid); }
   // Replaces the pod's allocation, whether or not it fits.

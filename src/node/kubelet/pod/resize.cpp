@@ -139,7 +139,6 @@ void PodResize::admit() {
 }
 
 void PodResize::allocate() {
-  using Kind = AllocationManager::Fit::Kind;
   if (!allocated_) {
     allocated_ = reported_requirements(*desired_);
     const auto unfinished = api::find_condition(desired_->status(), "PodResizeInProgress");
@@ -156,8 +155,9 @@ void PodResize::allocate() {
     return;
   }
   const ResourceAmounts desired = requests_of(*desired_);
-  const auto fit = resized ? ctx_.allocations.check_fit(uid, desired) : AllocationManager::Fit();
-  if (fit.kind == Kind::fits) {
+  std::vector<AllocationManager::Shortage> shortages;
+  if (resized) shortages = ctx_.allocations.shortages(uid, desired, nullptr);
+  if (shortages.empty()) {
     if (resized) {
       // The status shows the previous resources until the cgroups have changed.
       if (!actuated_.pod) actuated_.pod = allocated_->pod;
@@ -173,18 +173,14 @@ void PodResize::allocate() {
     }
     return;
   }
-  const bool infeasible = fit.kind == Kind::infeasible;
-  status_.pending_reason = infeasible ? "Infeasible" : "Deferred";
-  status_.pending_message = fit.message;
+  status_.pending_reason = "Deferred";
+  status_.pending_message = shortages.front().message;
   pod_.replace(with_requirements(*desired_, *allocated_));
-  if (!infeasible) {
-    ctx_.allocations.wait_for_capacity(uid, desired_->spec().priority(),
-                                       api::qos_class(*desired_) == "Guaranteed");
-  }
-  if (previous_pending_reason != status_.pending_reason) {
-    record_event(*desired_, desired_->generation(),
-                 infeasible ? "ResizeInfeasible" : "ResizeDeferred",
-                 "Pod resize " + status_.pending_reason, fit.message);
+  ctx_.allocations.wait_for_capacity(uid, desired_->spec().priority(),
+                                     api::qos_class(*desired_) == "Guaranteed");
+  if (previous_pending_reason.empty()) {
+    record_event(*desired_, desired_->generation(), "ResizeDeferred",
+                 "Pod resize OutOf" + shortages.front().resource, status_.pending_message);
   }
 }
 

@@ -371,7 +371,7 @@ TEST_CASE("a resize changes the cgroups of a running pod") {
 
   node.allocatable["memory"] = "30Mi";
   resize("40Mi");
-  CHECK(condition("PodResizePending") == "Infeasible");
+  CHECK(condition("PodResizePending") == "Deferred");
   CHECK(limit() == "20Mi");
   CHECK(node.runtime.newest("a")->config.resources.memory_limit_bytes == 20 << 20);
 

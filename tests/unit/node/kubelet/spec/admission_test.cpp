@@ -62,16 +62,15 @@ TEST_CASE("node resources are not allocated twice") {
   const std::map<std::string, std::string> allocatable = {
       {"cpu", "2"}, {"memory", "1Gi"}, {"pods", "3"}};
   AllocationManager allocations(allocatable);
-  using Kind = AllocationManager::Fit::Kind;
   allocations.reserve_resources("a", {1500, 100});
-  CHECK(allocations.check_fit("b", {500, 0}).kind == Kind::fits);
-  CHECK(allocations.check_fit("b", {501, 0}).kind == Kind::insufficient);
-  CHECK(allocations.check_fit("b", {501, 0}).resource == "cpu");
-  CHECK(allocations.check_fit("b", {501, 0}).message ==
+  CHECK(allocations.shortages("b", {500, 0}, nullptr).empty());
+  CHECK(allocations.shortages("a", {2000, 100}, nullptr).empty());  // its own share counts once
+  const auto both = allocations.shortages("b", {501, 2LL << 30}, nullptr);
+  REQUIRE(both.size() == 2);
+  CHECK(both[0].message ==
         "Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000");
-  CHECK(allocations.check_fit("b", {2001, 0}).kind == Kind::infeasible);
-  CHECK(allocations.check_fit("a", {2000, 100}).kind == Kind::fits);  // its own share counts once
-  CHECK(allocations.check_fit("b", {0, 2LL << 30}).resource == "memory");
+  CHECK(both[0].missing == 1);
+  CHECK(both[1].resource == "memory");
 
   std::string notified;
   allocations.on_capacity([&](const std::string& uid) {
