@@ -267,13 +267,11 @@ TEST_CASE("sysctls, limits and terminals") {
   CHECK(f.sh(pod, "cat /proc/sys/net/ipv4/ip_unprivileged_port_start") == "0\n");
   CHECK(f.sh(pod, "dd if=/dev/zero of=/dev/shm/x bs=1M count=2 2>&1").find("No space") !=
         std::string::npos);
-  auto c = f.shell("ulimit -n; test -t 0 && test -t 1 && echo terminal; ls -l /dev/console");
-  c.rlimits["RLIMIT_NOFILE"] = "100:200";
+  auto c = f.shell("test -t 0 && test -t 1 && echo terminal; ls -l /dev/console");
   c.tty = true;
   std::string id = f.start(pod, c);
   f.wait_exit(id);
   std::string out = f.output(id);
-  CHECK(out.find("100") == 0);
   CHECK(out.find("terminal") != std::string::npos);
   CHECK(out.find("/dev/console") != std::string::npos);
 }

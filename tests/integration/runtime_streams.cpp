@@ -61,17 +61,6 @@ TEST_CASE("logs are rotated by size") {
   CHECK(files == 3);
 }
 
-TEST_CASE("a renamed log file is reopened") {
-  RuntimeFixture f;
-  std::string pod = f.sandbox();
-  std::string id = f.start(pod, f.shell("while true; do echo tick; sleep 0.05; done"));
-  std::string path = f.runtime().container_status(id)->log_path;
-  f.wait_for([&] { return !f.log(id).empty(); }, "output");
-  std::filesystem::rename(path, path + ".old");
-  f.must(f.runtime().reopen_log(id));
-  f.wait_for([&] { return f.log(id).find("tick") != std::string::npos; }, "output after reopening");
-}
-
 TEST_CASE("exec_sync returns the output and exit code") {
   RuntimeFixture f;
   std::string pod = f.sandbox();

@@ -29,7 +29,6 @@ constexpr StepDescription step_descriptions[] = {
     {Step::read_only_root, "failed to make the root file system read-only"},
     {Step::write, "failed to write"},
     {Step::hostname, "failed to set the host name"},
-    {Step::rlimit, "failed to set a resource limit"},
     {Step::oom_score_adj, "failed to set oom_score_adj"},
     {Step::terminal, "failed to create a terminal"},
     {Step::umask, "failed to set the umask"},

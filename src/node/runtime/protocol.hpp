@@ -31,7 +31,7 @@ enum class Type : std::uint16_t {
   stop = 5,    // container, signal, grace_ms
   list = 6,
   remove = 7,     // container: forget it; it must have ended
-  reopen = 8,     // container
+  reopen = 8,     // reserved
   attach = 9,     // container, flags; stdout and stderr write ends; the response has stdin
   dial = 10,      // port; the response has a socket
   shutdown = 11,  // kills all containers and ends the shim

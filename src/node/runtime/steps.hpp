@@ -36,7 +36,7 @@ enum class Step : std::uint16_t {
   read_only_root = 16,
   write = 17,          // path, value
   hostname = 18,       // name
-  rlimit = 19,         // resource, soft, hard
+  rlimit = 19,         // reserved
   oom_score_adj = 20,  // value
   terminal = 21,       // uid, console (0 or 1): makes a terminal, gives its master to the shim
   umask = 22,          // mask

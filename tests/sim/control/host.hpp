@@ -74,7 +74,6 @@ class SimRuntime final : public runtime::Runtime {
     return unsupported<std::unique_ptr<runtime::Stream>>();
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { return unsupported<int>(); }
-  Task<Result<void>> reopen_log(std::string) override { return unsupported<void>(); }
   Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override {
     co_return runtime::SandboxDiskUsage();
   }

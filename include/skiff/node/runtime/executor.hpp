@@ -1,12 +1,11 @@
-// An executor turns an OCI bundle into a process.
+// The executor turns an OCI bundle into a process.
 //
-// An OciExecutor starts nothing itself: it compiles a bundle into a LaunchPlan, a list of steps
+// It starts nothing itself: it compiles a bundle into a LaunchPlan, a list of steps
 // that the pod's shim carries out in the container's first process. So the shim stays small, and
 // everything expensive (JSON, libseccomp) happens in skiff.
 #pragma once
 
 #include <cstdint>
-#include <memory>
 #include <string>
 #include <vector>
 
@@ -54,17 +53,11 @@ struct LaunchContext {
   bool single_uid = false;  // only UID and GID 0 are mapped
 };
 
-class OciExecutor {
- public:
-  virtual ~OciExecutor() = default;
-  // `config` is the bundle's config.json (OCI runtime-spec 1.0). Blocking: file look-ups only.
-  // Fails with invalid, naming the field, if the spec is not supported.
-  virtual Result<LaunchPlan> launch(const oci::Spec& config, const LaunchContext& context) = 0;
-  // Plans an additional process in a running container of that `config`.
-  virtual Result<LaunchPlan> exec(const oci::Spec& config, const oci::Process& process,
-                                  const LaunchContext& context) = 0;
-};
-
-std::unique_ptr<OciExecutor> make_builtin_executor();
+// `config` is the bundle's config.json (OCI runtime-spec 1.0). Blocking: file look-ups only.
+// Fails with invalid, naming the field, if the spec is not supported.
+Result<LaunchPlan> plan_launch(const oci::Spec& config, const LaunchContext& context);
+// Plans an additional process in a running container of that `config`.
+Result<LaunchPlan> plan_exec(const oci::Spec& config, const oci::Process& process,
+                             const LaunchContext& context);
 
 }  // namespace skiff::runtime

@@ -4,7 +4,7 @@
 //
 // A sandbox is a pod's network, IPC and UTS namespaces. They are held by a shim process (shim.hpp),
 // which is also the parent of the pod's containers, so these outlive skiff. A container is an OCI
-// bundle (runtime-spec 1.0 config.json) that an OciExecutor turns into a process.
+// bundle (runtime-spec 1.0 config.json) that executor.hpp turns into a process.
 //
 // STATE_DIR/                      volatile: invalid after a reboot
 //   sandboxes/ID/                 sandbox.json, shim.plan, shim.sock, shm/
@@ -68,7 +68,6 @@ struct SecurityContext {
   std::vector<std::string> drop_capabilities;
   std::optional<std::int64_t> run_as_user;
   std::optional<std::int64_t> run_as_group;
-  std::string run_as_username;  // used when run_as_user is absent; "": the image's user
   std::vector<std::int64_t> supplemental_groups;
   bool strict_supplemental_groups = false;  // KEP-3619: do not merge /etc/group's memberships
   SeccompConfig seccomp;
@@ -167,7 +166,6 @@ struct ContainerConfig {
   SecurityContext security;
   // The container in the same sandbox whose PID namespace to join; "" uses the pod's setting.
   std::string target_container_id;
-  StringMap rlimits;  // "RLIMIT_NOFILE" -> "1024:4096"
 };
 
 enum class SandboxState : std::uint8_t { ready, not_ready };
@@ -371,9 +369,6 @@ class Runtime {
   // A TCP connection to 127.0.0.1 (else ::1) in the pod's network: a connected, non-blocking
   // socket that the caller owns.
   virtual Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) = 0;
-
-  // Reopens the container's log file after it was renamed.
-  virtual Task<Result<void>> reopen_log(std::string id) = 0;
 
   // Running containers only; `sandbox_id` "" for all.
   virtual Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) = 0;

@@ -60,7 +60,6 @@ static void json_fields(api::JsonFields& f, SecurityContext& s) {
   f.omit_empty("dropCapabilities", s.drop_capabilities);
   f("runAsUser", s.run_as_user);
   f("runAsGroup", s.run_as_group);
-  f("runAsUsername", s.run_as_username);
   f("supplementalGroups", s.supplemental_groups);
   f.omit_empty("strictSupplementalGroups", s.strict_supplemental_groups);
   f("seccompType", api::Numbered{s.seccomp.type, SeccompType::localhost});
@@ -110,7 +109,6 @@ void json_fields(api::JsonFields& f, ContainerConfig& c) {
   f.omit_empty("tty", c.tty);
   f("stopSignal", c.stop_signal);
   f("processTarget", c.target_container_id);
-  f.omit_empty("rlimits", c.rlimits);
   f("resources", c.resources);
   f("security", c.security);
   f("mounts", c.mounts);

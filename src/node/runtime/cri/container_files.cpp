@@ -207,7 +207,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   SKIFF_CHECK(make_cgroup(s, config));
   PreparedContainer out;
   out.state_bytes = bytes;
-  SKIFF_TRY(out.plan, s.executor->launch(config, context));
+  SKIFF_TRY(out.plan, plan_launch(config, context));
   out.user = in.user.uid;
   out.group = in.user.gid;
   out.groups = in.user.groups;
@@ -243,14 +243,14 @@ Result<LaunchPlan> load_plan(const ContainerContext& s) {
   LaunchContext context = launch_context(s);
   context.root.label = config.mount_label;
   context.canonical_sources = record.canonical_sources;
-  return s.executor->launch(config, context);
+  return plan_launch(config, context);
 }
 
 Result<LaunchPlan> exec_plan(const ContainerContext& s, const std::vector<std::string>& command,
                              bool tty) {
   SKIFF_TRY(const auto config,
             api::read_record<oci::Spec>(s.layout.container(s.sandbox_id, s.id) + "/config.json"));
-  return s.executor->exec(config, make_exec_process(config, command, tty), launch_context(s));
+  return plan_exec(config, make_exec_process(config, command, tty), launch_context(s));
 }
 
 Result<void> remove_container_files(const Layout& layout, const SandboxConfig& sandbox,

@@ -115,7 +115,6 @@ ContainerContext RuntimeImpl::container_context(const SandboxRecord& sandbox,
   const auto target = containers_.find(c.status.config.target_container_id);
   if (target != containers_.end()) context.target_pid = target->second->status.pid;
   context.cgroups = cgroups_.get();
-  context.executor = executor_.get();
   return context;
 }
 
@@ -383,21 +382,6 @@ Task<Result<void>> RuntimeImpl::save_config(std::string path, api::Value config)
     return write_text(path, api::to_json(record));
   };
   co_return co_await env_.blocking->run(work);
-}
-
-Task<Result<void>> RuntimeImpl::reopen_log(std::string id) {
-  auto found = find_container(id);
-  if (!found) co_return found.error();
-  auto found_sandbox = find_sandbox((*found)->status.sandbox_id);
-  auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
-  if (!shim || (*found)->status.state != ContainerState::running) {
-    co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
-  }
-  auto request = shim->next_request();
-  std::string frame = Frame(Type::reopen, request).put(Tag::container, id).finish();
-  auto response = co_await shim->call(request, std::move(frame));
-  if (!response) co_return response.error();
-  co_return Result<void>();
 }
 
 }  // namespace skiff::runtime

@@ -115,7 +115,6 @@ struct ContainerContext {
   bool overlay = true;
   std::string seccomp_root;
   sys::Cgroups* cgroups = nullptr;
-  OciExecutor* executor = nullptr;
   StateUsage state_usage;  // of the other containers
 };
 struct PreparedContainer {

@@ -72,7 +72,6 @@ class RuntimeImpl final : public Runtime {
   Task<Result<std::unique_ptr<Stream>>> exec(std::string id, ExecRequest request) override;
   Task<Result<std::unique_ptr<Stream>>> attach(std::string id, bool with_stdin) override;
   Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) override;
-  Task<Result<void>> reopen_log(std::string id) override;
   Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) override;
   Task<Result<Usage>> sandbox_stats(std::string id) override;
   Task<Result<SandboxDiskUsage>> disk_usage(std::string sandbox_id) override;
@@ -153,7 +152,6 @@ class RuntimeImpl final : public Runtime {
   RuntimeOptions options_;
   Layout layout_;
   std::shared_ptr<sys::Cgroups> cgroups_;
-  std::unique_ptr<OciExecutor> executor_;
   bool overlay_ = true;
   bool recovered_ = false;
   std::map<std::string, SandboxPtr> sandboxes_;

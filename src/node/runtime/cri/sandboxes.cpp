@@ -88,7 +88,6 @@ RuntimeImpl::RuntimeImpl(Env env, RuntimeOptions options, std::unique_ptr<sys::C
       options_(std::move(options)),
       layout_{options_.state_dir, options_.data_dir, options_.state_dir + "/netns"},
       cgroups_(std::move(cgroups)),
-      executor_(make_builtin_executor()),
       events_(env.executor, options_.max_events),
       qos_mutex_(env.executor),
       tasks_(env.executor) {}

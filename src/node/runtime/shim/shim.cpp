@@ -143,8 +143,6 @@ void Shim::handle(Client& client, const Message& m, std::vector<UniqueFd> descri
       return list(client, m);
     case Type::remove:
       return remove(client, m);
-    case Type::reopen:
-      return reopen(client, m);
     case Type::attach:
       return attach(client, m, std::move(descriptors));
     case Type::dial:
@@ -226,15 +224,6 @@ void Shim::remove(Client& client, const Message& m) {
     return client.fail(m.request, "the container is still running");
   }
   if (c) std::erase_if(containers_, [c](const Container& other) { return &other == c; });
-  client.ok(m.request);
-}
-
-void Shim::reopen(Client& client, const Message& m) {
-  Container* c = find(m.text(Tag::container));
-  if (!c || !c->log) return client.fail(m.request, "the container is not running");
-  int r = c->log->reopen();
-  if (r < 0)
-    return client.fail(m.request, std::string("failed to open the log: ") + sys::error_text(r));
   client.ok(m.request);
 }
 

@@ -201,7 +201,6 @@ class Shim {
   void stop(Client& client, const protocol::Message& m);
   void list(Client& client, const protocol::Message& m);
   void remove(Client& client, const protocol::Message& m);
-  void reopen(Client& client, const protocol::Message& m);
   void attach(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
   void dial(Client& client, const protocol::Message& m);
   void shut_down(Client& client, const protocol::Message& m);

@@ -97,7 +97,6 @@ int StepRunner::apply(Step step, StepFields& f) {
     case Step::map_bind:
     case Step::join_userns:
       return apply_userns(step, f);
-    case Step::rlimit:
     case Step::oom_score_adj:
     case Step::terminal:
     case Step::umask:
@@ -115,16 +114,10 @@ int StepRunner::apply(Step step, StepFields& f) {
 
 int StepRunner::apply_process_setting(Step step, StepFields& f) {
   switch (step) {
-    case Step::rlimit: {
-      auto resource = static_cast<int>(f.number());
-      auto soft = f.number();
-      int r = system_.set_rlimit(resource, soft, f.number());
-      return r == -EPERM ? 0 : r;  // raising needs CAP_SYS_RESOURCE: keep the current limit
-    }
     case Step::oom_score_adj: {
       std::string value = fmt::to_string(static_cast<std::int64_t>(f.number()));
       int r = system_.write_file("/proc/self/oom_score_adj", value);
-      return r == -EACCES || r == -EPERM ? 0 : r;  // as above, for lowering
+      return r == -EACCES || r == -EPERM ? 0 : r;  // lowering needs CAP_SYS_RESOURCE
     }
     case Step::terminal: {
       auto uid = static_cast<uid_t>(f.number());

@@ -2,7 +2,6 @@
 #include <linux/seccomp.h>
 #include <sched.h>
 #include <sys/mount.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "skiff/lib/linux/security.hpp"
@@ -28,21 +27,6 @@ constexpr NamespaceType namespace_types[] = {
     {"mount", CLONE_NEWNS},  {"pid", CLONE_NEWPID}, {"network", CLONE_NEWNET},
     {"ipc", CLONE_NEWIPC},   {"uts", CLONE_NEWUTS}, {"cgroup", CLONE_NEWCGROUP},
     {"time", CLONE_NEWTIME},
-};
-
-struct ResourceName {
-  std::string_view name;
-  int number;
-};
-constexpr ResourceName resource_names[] = {
-    {"RLIMIT_AS", RLIMIT_AS},           {"RLIMIT_CORE", RLIMIT_CORE},
-    {"RLIMIT_CPU", RLIMIT_CPU},         {"RLIMIT_DATA", RLIMIT_DATA},
-    {"RLIMIT_FSIZE", RLIMIT_FSIZE},     {"RLIMIT_LOCKS", RLIMIT_LOCKS},
-    {"RLIMIT_MEMLOCK", RLIMIT_MEMLOCK}, {"RLIMIT_MSGQUEUE", RLIMIT_MSGQUEUE},
-    {"RLIMIT_NICE", RLIMIT_NICE},       {"RLIMIT_NOFILE", RLIMIT_NOFILE},
-    {"RLIMIT_NPROC", RLIMIT_NPROC},     {"RLIMIT_RSS", RLIMIT_RSS},
-    {"RLIMIT_RTPRIO", RLIMIT_RTPRIO},   {"RLIMIT_RTTIME", RLIMIT_RTTIME},
-    {"RLIMIT_STACK", RLIMIT_STACK},     {"RLIMIT_SIGPENDING", RLIMIT_SIGPENDING},
 };
 
 // The devices of every container (OCI runtime-spec, "Default Devices").
@@ -333,7 +317,6 @@ class PlanCompiler {
 
   Result<void> process(const oci::Process& p, bool is_init_process, bool read_only_root) {
     auto uid = static_cast<std::uint64_t>(p.user.uid);
-    for (const auto& limit : p.rlimits) SKIFF_CHECK(rlimit(limit));
     if (p.terminal) {
       steps_.begin(Step::terminal).number(uid).number(is_init_process && creates_dev_ ? 1 : 0);
       plan_.tty = true;
@@ -372,19 +355,6 @@ class PlanCompiler {
     if (context_.single_uid) options.replace(at, given.size(), "gid=0");
     if (userns_path_.empty()) return;
     options.replace(at, given.size(), fmt::format("gid={}", host_id_base_ + 5));
-  }
-
-  Result<void> rlimit(const oci::Rlimit& limit) {
-    const std::string& type = limit.type;
-    for (const auto& known : resource_names) {
-      if (known.name != type) continue;
-      steps_.begin(Step::rlimit)
-          .number(static_cast<std::uint64_t>(known.number))
-          .number(static_cast<std::uint64_t>(limit.soft))
-          .number(static_cast<std::uint64_t>(limit.hard));
-      return {};
-    }
-    return config_error("process.rlimits", "unknown limit \"" + type + "\"");
   }
 
   void credentials(const oci::Process& p) {
@@ -437,19 +407,15 @@ class PlanCompiler {
   std::uint64_t host_id_base_ = 0;
 };
 
-class BuiltinExecutor final : public OciExecutor {
- public:
-  Result<LaunchPlan> launch(const oci::Spec& config, const LaunchContext& context) override {
-    return PlanCompiler(config, context).container();
-  }
-  Result<LaunchPlan> exec(const oci::Spec& config, const oci::Process& process,
-                          const LaunchContext& context) override {
-    return PlanCompiler(config, context).exec_process(process);
-  }
-};
-
 }  // namespace
 
-std::unique_ptr<OciExecutor> make_builtin_executor() { return std::make_unique<BuiltinExecutor>(); }
+Result<LaunchPlan> plan_launch(const oci::Spec& config, const LaunchContext& context) {
+  return PlanCompiler(config, context).container();
+}
+
+Result<LaunchPlan> plan_exec(const oci::Spec& config, const oci::Process& process,
+                             const LaunchContext& context) {
+  return PlanCompiler(config, context).exec_process(process);
+}
 
 }  // namespace skiff::runtime

@@ -1,4 +1,4 @@
-// Parses the mount(8) options of an OCI mount.
+// Parses the mount(8) options that make_oci_config() writes.
 #pragma once
 
 #include <cstdint>

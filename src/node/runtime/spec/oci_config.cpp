@@ -51,25 +51,6 @@ Result<oci::Strings> capabilities(const SecurityContext& security) {
   return capability_names(set);
 }
 
-Result<std::vector<oci::Rlimit>> rlimits(const StringMap& limits) {
-  std::vector<oci::Rlimit> out;
-  for (const auto& [name, value] : limits) {
-    auto colon = value.find(':');
-    auto number = [](std::string_view text) -> std::optional<std::int64_t> {
-      if (text == "unlimited" || text == "-1") return -1;
-      return parse_integer(text);
-    };
-    auto soft = number(std::string_view(value).substr(0, colon));
-    auto hard =
-        colon == std::string::npos ? soft : number(std::string_view(value).substr(colon + 1));
-    if (!soft || !hard) {
-      return Error{Code::invalid, "rlimit " + name + ": \"" + value + "\" is not SOFT:HARD"};
-    }
-    out.push_back({name, *soft, *hard});
-  }
-  return out;
-}
-
 Result<oci::Process> process(const OciInputs& in) {
   const auto& c = *in.container;
   oci::Process out{.terminal = c.tty, .user = in.user, .env = environment(in)};
@@ -78,7 +59,6 @@ Result<oci::Process> process(const OciInputs& in) {
   if (!out.cwd.starts_with('/')) out.cwd.insert(0, "/");
   SKIFF_TRY(out.bounding, capabilities(c.security));
   out.effective = out.permitted = out.bounding;
-  SKIFF_TRY(out.rlimits, rlimits(c.rlimits));
   out.no_new_privileges = c.security.no_new_privileges && !c.security.privileged;
   out.oom_score_adj = c.resources.oom_score_adj;
   out.apparmor_profile = in.apparmor;

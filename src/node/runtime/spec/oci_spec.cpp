@@ -34,12 +34,6 @@ static void json_fields(api::JsonFields& f, UserIds& user) {
 
 namespace oci {
 
-static void json_fields(api::JsonFields& f, Rlimit& limit) {
-  f("type", limit.type);
-  f("soft", limit.soft);
-  f("hard", limit.hard);
-}
-
 static void json_fields(api::JsonFields& f, Process& p) {
   f.omit_empty("terminal", p.terminal);
   f.required("user", p.user);
@@ -49,7 +43,6 @@ static void json_fields(api::JsonFields& f, Process& p) {
   f.object("capabilities")("bounding", p.bounding);
   f.object("capabilities")("effective", p.effective);
   f.object("capabilities")("permitted", p.permitted);
-  f.omit_empty("rlimits", p.rlimits);
   f("noNewPrivileges", p.no_new_privileges);
   f("oomScoreAdj", p.oom_score_adj);
   f.omit_empty("apparmorProfile", p.apparmor_profile);

@@ -22,18 +22,12 @@ namespace oci {
 
 using Strings = std::vector<std::string>;
 
-struct Rlimit {
-  std::string type;
-  std::int64_t soft = 0, hard = 0;  // -1: unlimited
-};
-
 struct Process {
   bool terminal = false;
   UserIds user;
   Strings args, env;
   std::string cwd;
   Strings bounding, effective, permitted;  // capabilities
-  std::vector<Rlimit> rlimits;
   bool no_new_privileges = false;
   std::int64_t oom_score_adj = 0;
   std::string apparmor_profile, selinux_label;

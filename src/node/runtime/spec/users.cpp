@@ -87,8 +87,7 @@ std::optional<std::int64_t> image_uid(std::string_view image_user) {
 Result<UserIds> resolve_user(const SecurityContext& security, std::string_view image_user,
                              std::string_view passwd, std::string_view group) {
   UserIds ids;
-  std::string_view spec = security.run_as_username.empty() ? image_user : security.run_as_username;
-  if (security.run_as_user) spec = {};
+  const std::string_view spec = security.run_as_user ? std::string_view() : image_user;
   auto colon = spec.find(':');
   std::string_view user = spec.substr(0, colon);
   std::string_view named_group = colon == std::string_view::npos ? "" : spec.substr(colon + 1);

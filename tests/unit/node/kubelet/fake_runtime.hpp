@@ -154,7 +154,6 @@ class FakeRuntime : public runtime::Runtime {
     co_return refused();
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { co_return refused(); }
-  Task<Result<void>> reopen_log(std::string) override { co_return refused(); }
   Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override {
     co_return runtime::SandboxDiskUsage();
   }

@@ -52,7 +52,7 @@ struct Fixture {
   oci::Spec spec() { return api::decode_record<oci::Spec>(config()).value(); }
   // Compiles the plan into `last`, and returns the kinds of its steps.
   std::vector<Step> steps() {
-    auto plan = make_builtin_executor()->launch(spec(), context);
+    auto plan = plan_launch(spec(), context);
     if (!plan) FAIL(plan.error().message);
     last = std::move(*plan);
     std::vector<Step> out;
@@ -186,14 +186,13 @@ TEST_CASE("mount options") {
        MS_BIND | MS_REC | MS_RDONLY,
        bind_recursive | bind_read_only | bind_private,
        ""},
-      {{"ro", "rw"}, 0, 0, ""},
+      {{"rw"}, 0, 0, ""},
       {{"rbind", "rro", "rslave"},
        MS_BIND | MS_REC | MS_RDONLY,
        bind_recursive | bind_read_only | bind_recursive_read_only | bind_slave,
        ""},
-      {{"rprivate", "rshared"}, 0, bind_shared, ""},
+      {{"rshared"}, 0, bind_shared, ""},
       {{"mode=755", "strictatime", "size=64k"}, MS_STRICTATIME, 0, "mode=755,size=64k"},
-      {{"defaults"}, 0, 0, ""},
   };
   for (const auto& row : rows) {
     const std::vector<std::string> list(row.words.begin(), row.words.end());
@@ -210,7 +209,6 @@ TEST_CASE("the OCI configuration of an ordinary container") {
   f.container.image_config.env = {"PATH=/opt/bin", "A=image", "B=image", "broken"};
   f.container.env = {{"A", "pod"}, {"C", "x=y"}};
   f.container.working_dir = "work";
-  f.container.rlimits["RLIMIT_NOFILE"] = "10:20";
   f.in.user = {101, 102, {102, 500}, "/srv/web"};
   f.in.mounts = {{"/data/deep", "/v1", "", false, false, false, Propagation::bidirectional},
                  {"/data", "/v2", "", true, false, false, Propagation::host_to_container},
@@ -222,7 +220,6 @@ TEST_CASE("the OCI configuration of an ordinary container") {
   CHECK(c["process"]["cwd"].as_string() == "/work");
   CHECK(c["process"]["user"]["uid"].as_int() == 101);
   CHECK(c["process"]["user"]["additionalGids"].size() == 2);
-  CHECK(c["process"]["rlimits"].items()[0]["hard"].as_int() == 20);
   CHECK(!c["process"]["noNewPrivileges"].as_bool());
   CHECK(joined(mount_at(c, "/data")["options"]) == "rbind rslave ro");
   CHECK(joined(mount_at(c, "/data/deep")["options"]) == "rbind rshared rw");
@@ -280,9 +277,6 @@ TEST_CASE("the OCI configuration of containers with extra privileges") {
     CHECK(c["linux"]["resources"]["pids"]["limit"].as_int() == 9);
   }
   SECTION("nonsense") {
-    f.container.rlimits["RLIMIT_NOFILE"] = "many";
-    CHECK(make_oci_config(f.in).has_error());
-    f.container.rlimits.clear();
     f.container.security.add_capabilities = {"WINGS"};
     CHECK(make_oci_config(f.in).has_error());
   }
@@ -364,18 +358,15 @@ TEST_CASE("other root file system layouts") {
 
 TEST_CASE("invalid OCI configurations are rejected") {
   Fixture f;
-  auto executor = make_builtin_executor();
   auto refused = [&](const char* section, const char* key, Value v) {
     Value c = f.config();
     c.member(section).set(key, std::move(v));
-    auto plan = executor->launch(api::decode_record<oci::Spec>(c).value(), f.context);
+    auto plan = plan_launch(api::decode_record<oci::Spec>(c).value(), f.context);
     return plan.has_error() && plan.error().code == Code::invalid;
   };
   CHECK(refused("linux", "namespaces", Value::array()));
   CHECK(refused("linux", "namespaces", Value::array({Value::object({{"type", "astral"}})})));
   CHECK(refused("process", "args", Value::array()));
-  CHECK(refused("process", "rlimits",
-                Value::array({Value::object({{"type", "RLIMIT_JOY"}, {"soft", 1}, {"hard", 1}})})));
   CHECK(refused("linux", "seccomp", Value::object({{"defaultAction", "SCMP_ACT_SING"}})));
 }
 
@@ -387,7 +378,7 @@ TEST_CASE("an exec process inherits the container's settings") {
   CHECK(p.args == oci::Strings{"ls", "-l"});
   CHECK(p.terminal);
   CHECK(p.env.back() == "TERM=xterm");
-  auto plan = make_builtin_executor()->exec(c, p, f.context);
+  auto plan = plan_exec(c, p, f.context);
   REQUIRE(plan.has_value());
   std::vector<Step> steps;
   StepReader reader(plan->steps);
