@@ -16,7 +16,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     SKIFF_ASSERT((*value)->find('\'') == std::string::npos, "a value ends at its quote");
   }
   (void)parse_node_usage(text, text, text, 100);
-  if (const auto thresholds = parse_thresholds(text)) (void)thresholds_met(*thresholds, {});
+  if (const auto thresholds = parse_thresholds({{"memory.available", std::string(text)}}))
+    (void)thresholds_met(*thresholds, {});
   if (const auto pod = static_pod(text, "n1")) {
     SKIFF_ASSERT((*pod)->spec().node_name() == "n1", "a static pod stays here");
   }

@@ -24,14 +24,35 @@ Result<std::int64_t> integer_in_range(std::string_view field, const Value& value
   return field_error(field, fmt::format("expected a number from {} to {}", minimum, maximum));
 }
 
-// {"memory.available": "100Mi"} -> "memory.available<100Mi"
-Result<std::string> thresholds(std::string_view field, const Value& value) {
-  std::string out;
-  for (const auto& [signal, quantity] : value.members()) {
-    out += (out.empty() ? "" : ",") + std::string(signal) + "<" + quantity.as_string();
-  }
-  const auto parsed = parse_thresholds(out);
-  return parsed ? Result<std::string>(out) : annotate(parsed.error(), field);
+template <std::int64_t Options::*member, std::int64_t minimum, std::int64_t maximum>
+Result<void> set_integer_option(std::string_view field, const Value& value, Options& o) {
+  SKIFF_TRY(o.*member, integer_in_range(field, value, minimum, maximum));
+  return {};
+}
+
+template <bool Options::*member>
+Result<void> set_bool_option(std::string_view field, const Value& value, Options& o) {
+  if (!value.is_bool()) return field_error(field, "expected true or false");
+  o.*member = value.as_bool();
+  return {};
+}
+
+template <Duration Options::*member>
+Result<void> set_shutdown_period(std::string_view field, const Value& value, Options& o) {
+  SKIFF_TRY(o.*member, parse_duration(field, value.as_string()));
+  if (o.*member != 0s && o.*member < 1s) return field_error(field, "expected 0s, or at least 1s");
+  return {};
+}
+
+template <EvictionThresholds Options::*member>
+Result<void> set_thresholds(std::string_view field, const Value& value, Options& o) {
+  EvictionThresholds& thresholds = o.*member;
+  thresholds.clear();
+  for (const auto& [signal, text] : value.members())
+    thresholds[std::string(signal)] = text.as_string();
+  const auto parsed = parse_thresholds(thresholds);
+  if (!parsed) return annotate(parsed.error(), field);
+  return {};
 }
 
 Result<void> add_reserved(std::string_view field, const Value& value, Options& o) {
@@ -83,17 +104,8 @@ constexpr Field kFields[] = {
        o.cluster_domain = domain;
        return {};
      }},
-    {"podPidsLimit",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.pod_pids_limit, integer_in_range(f, v, -1, INT32_MAX));
-       return {};
-     }},
-    {"seccompDefault",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       if (!v.is_bool()) return field_error(f, "expected true or false");
-       o.seccomp_default = v.as_bool();
-       return {};
-     }},
+    {"podPidsLimit", set_integer_option<&Options::pod_pids_limit, -1, INT32_MAX>},
+    {"seccompDefault", set_bool_option<&Options::seccomp_default>},
     {"containerLogMaxSize",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        const auto size = api::Quantity::parse(v.as_string());
@@ -101,31 +113,11 @@ constexpr Field kFields[] = {
        o.log_max_bytes = size->value();
        return {};
      }},
-    {"containerLogMaxFiles",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.log_max_files, integer_in_range(f, v, 2, 1000));
-       return {};
-     }},
-    {"imageGCHighThresholdPercent",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.image_gc_high, integer_in_range(f, v, 0, 100));
-       return {};
-     }},
-    {"imageGCLowThresholdPercent",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.image_gc_low, integer_in_range(f, v, 0, 100));
-       return {};
-     }},
-    {"evictionHard",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.eviction_hard, thresholds(f, v));
-       return {};
-     }},
-    {"evictionSoft",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.eviction_soft, thresholds(f, v));
-       return {};
-     }},
+    {"containerLogMaxFiles", set_integer_option<&Options::log_max_files, 2, 1000>},
+    {"imageGCHighThresholdPercent", set_integer_option<&Options::image_gc_high, 0, 100>},
+    {"imageGCLowThresholdPercent", set_integer_option<&Options::image_gc_low, 0, 100>},
+    {"evictionHard", set_thresholds<&Options::eviction_hard>},
+    {"evictionSoft", set_thresholds<&Options::eviction_soft>},
     {"evictionSoftGracePeriod",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        for (const auto& [signal, text] : v.members()) {
@@ -152,16 +144,8 @@ constexpr Field kFields[] = {
      }},
     {"kubeReserved", add_reserved},
     {"systemReserved", add_reserved},
-    {"shutdownGracePeriod",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.shutdown_grace, parse_duration(f, v.as_string()));
-       return {};
-     }},
-    {"shutdownGracePeriodCriticalPods",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.shutdown_grace_critical, parse_duration(f, v.as_string()));
-       return {};
-     }},
+    {"shutdownGracePeriod", set_shutdown_period<&Options::shutdown_grace>},
+    {"shutdownGracePeriodCriticalPods", set_shutdown_period<&Options::shutdown_grace_critical>},
     {"podLogsDir",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        if (!v.as_string().starts_with('/') || v.as_string().ends_with('/')) {
@@ -176,12 +160,7 @@ constexpr Field kFields[] = {
        if (!v.as_bool()) o.node_log_dir.clear();
        return {};
      }},
-    {"enableSystemLogQuery",
-     [](auto f, const Value& v, Options& o) -> Result<void> {
-       if (!v.is_bool()) return field_error(f, "expected true or false");
-       o.node_log_query = v.as_bool();
-       return {};
-     }},
+    {"enableSystemLogQuery", set_bool_option<&Options::node_log_query>},
     {"staticPodPath",
      [](auto, const Value& v, Options& o) -> Result<void> {
        o.static_pods = v.as_string();
@@ -204,21 +183,20 @@ Result<void> check(const Options& o) {
   if (o.shutdown_grace_critical > o.shutdown_grace) {
     return field_error("shutdownGracePeriodCriticalPods", "must not be above shutdownGracePeriod");
   }
-  SKIFF_TRY(const auto soft, parse_thresholds(o.eviction_soft));
-  for (const Threshold& t : soft) {
-    if (o.eviction_soft_grace.contains(t.signal)) continue;
-    return field_error("evictionSoft", "evictionSoftGracePeriod has no entry for " + t.signal);
+  for (const auto& [signal, text] : o.eviction_soft) {
+    if (o.eviction_soft_grace.contains(signal)) continue;
+    return field_error("evictionSoft", "evictionSoftGracePeriod has no entry for " + signal);
   }
   return {};
 }
 
 }  // namespace
 
-std::string default_eviction_hard(std::int64_t memory_bytes) {
-  constexpr std::string_view kUpstream = "100Mi";
+EvictionThresholds default_eviction_hard(std::int64_t memory_bytes) {
   const std::int64_t mebibytes = std::min<std::int64_t>(100, memory_bytes / 10 >> 20);
-  std::string out = Options().eviction_hard;
-  return out.replace(out.find(kUpstream), kUpstream.size(), fmt::format("{}Mi", mebibytes));
+  EvictionThresholds out = Options().eviction_hard;
+  out["memory.available"] = fmt::format("{}Mi", mebibytes);
+  return out;
 }
 
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options) {

@@ -51,6 +51,9 @@ struct CredentialProvider {
 Result<std::vector<CredentialProvider>> read_credential_providers(const std::string& path,
                                                                   const std::string& bin_dir);
 
+// Quantities or percentages by signal, as in a KubeletConfiguration.
+using EvictionThresholds = std::map<std::string, std::string>;
+
 struct Options {
   std::string node_name;
   std::string node_ip;
@@ -95,13 +98,12 @@ struct Options {
   // until usage falls to image_gc_low. 100 disables it.
   std::int64_t image_gc_high = 85;
   std::int64_t image_gc_low = 80;
-  // Hard eviction thresholds, as KubeletConfiguration's evictionHard; "" disables them.
-  std::string eviction_hard =
-      "memory.available<100Mi,nodefs.available<5%,nodefs.inodesFree<5%,imagefs.available<5%,"
-      "imagefs.inodesFree<5%,pid.available<10%";
+  EvictionThresholds eviction_hard = {{"memory.available", "100Mi"}, {"pid.available", "10%"},
+                                      {"nodefs.available", "5%"},    {"nodefs.inodesFree", "5%"},
+                                      {"imagefs.available", "5%"},   {"imagefs.inodesFree", "5%"}};
   // Soft eviction thresholds, which must be exceeded for the signal's `eviction_soft_grace`. Pods
   // then get `eviction_max_grace` to terminate.
-  std::string eviction_soft;
+  EvictionThresholds eviction_soft;
   std::map<std::string, Duration> eviction_soft_grace;
   Duration eviction_max_grace{};
   // Graceful node shutdown: the time that pods get to terminate, of which the last part is reserved
@@ -133,7 +135,7 @@ struct Options {
 
 // The default of Options::eviction_hard for a machine with `memory_bytes` of RAM. Upstream's memory
 // threshold is lowered to a tenth of the RAM on small machines.
-std::string default_eviction_hard(std::int64_t memory_bytes);
+EvictionThresholds default_eviction_hard(std::int64_t memory_bytes);
 
 // Applies a KubeletConfiguration (kubelet.config.k8s.io/v1beta1, YAML) to `options`. Returns the
 // names of fields that are set but unsupported. Fails with bad_request on an invalid value.

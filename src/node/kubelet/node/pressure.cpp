@@ -59,16 +59,11 @@ const SignalDefinition* find_signal(std::string_view name) {
   return it == std::end(kSignals) ? nullptr : it;
 }
 
-Result<Threshold> parse_threshold(std::string_view text) {
+Result<Threshold> parse_threshold(const std::string& signal, const std::string& text) {
   const auto parse_error = [&](const char* reason) {
-    return Error{Code::bad_request, "eviction threshold \"" + std::string(text) + "\": " + reason};
+    return bad_request(fmt::format("eviction threshold \"{}<{}\": {}", signal, text, reason));
   };
-  const std::size_t less = text.find('<');
-  if (less == std::string_view::npos)
-    return parse_error("expected SIGNAL<QUANTITY or SIGNAL<PERCENT%");
-  Threshold t;
-  t.signal = text.substr(0, less);
-  t.text = text.substr(less + 1);
+  Threshold t{signal, text};
   if (find_signal(t.signal) == nullptr) return parse_error("unknown signal");
   if (t.text.ends_with('%')) {
     float percent = 0;  // upstream's precision, which shows in a Node's allocatable
@@ -108,13 +103,10 @@ Signals measure_signals(const std::string& root_dir, const std::string& image_di
   return out;
 }
 
-Result<std::vector<Threshold>> parse_thresholds(std::string_view text) {
+Result<std::vector<Threshold>> parse_thresholds(const EvictionThresholds& configured) {
   std::vector<Threshold> out;
-  while (!text.empty()) {
-    const std::string_view one = text.substr(0, text.find(','));
-    text.remove_prefix(std::min(text.size(), one.size() + 1));
-    if (one.empty()) continue;
-    SKIFF_TRY(Threshold t, parse_threshold(one));
+  for (const auto& [signal, text] : configured) {
+    SKIFF_TRY(Threshold t, parse_threshold(signal, text));
     out.push_back(std::move(t));
   }
   return out;

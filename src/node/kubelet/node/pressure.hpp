@@ -5,12 +5,11 @@
 #include <map>
 #include <optional>
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "common/node_usage.hpp"
 #include "common/pod.hpp"
-#include "skiff/lib/base/result.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
 
@@ -27,19 +26,17 @@ struct Signals {
 // `image_directory` is as in runtime::RuntimeInfo. Blocks.
 Signals measure_signals(const std::string& root_dir, const std::string& image_directory);
 
-// "memory.available<100Mi".
 struct Threshold {
   std::string signal;
-  std::string text;            // the part after the "<"
+  std::string text;            // as configured
   double fraction = 0;         // of the capacity, for a percentage
   std::uint64_t quantity = 0;  // otherwise
 
   std::uint64_t minimum(std::uint64_t capacity) const;
 };
-// Comma-separated, as KubeletConfiguration's evictionHard has them. Signals: memory.available,
-// nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available,
-// allocatableMemory.available. 0% and 100% are never met.
-Result<std::vector<Threshold>> parse_thresholds(std::string_view text);
+// Signals: memory.available, nodefs.available, nodefs.inodesFree, imagefs.available,
+// imagefs.inodesFree, pid.available, allocatableMemory.available. 0% and 100% are never met.
+Result<std::vector<Threshold>> parse_thresholds(const EvictionThresholds& configured);
 
 struct ThresholdBreach {
   std::string condition;             // MemoryPressure, DiskPressure, PIDPressure

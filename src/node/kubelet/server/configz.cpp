@@ -21,18 +21,6 @@ std::string go_duration(Duration d) {
   return out + fmt::format("{}s", seconds % 60);
 }
 
-// "memory.available<100Mi,..." -> {"memory.available": "100Mi", ...}
-Document<api::MapView<std::string>> thresholds(std::string_view text) {
-  Value out = Value::object();
-  while (!text.empty()) {
-    const std::string_view one = text.substr(0, text.find(','));
-    text.remove_prefix(std::min(one.size() + 1, text.size()));
-    const std::size_t sign = one.find('<');
-    if (sign != std::string_view::npos) out.set(one.substr(0, sign), one.substr(sign + 1));
-  }
-  return Document<api::MapView<std::string>>(std::move(out));
-}
-
 }  // namespace
 
 Value configz(const Options& o) {
@@ -49,9 +37,9 @@ Value configz(const Options& o) {
       .set_image_gc_low_threshold_percent(o.image_gc_low);
   for (const std::string& address : split_nonempty<std::string>(o.cluster_dns, ","))
     config.cluster_dns().add(address);
-  config.set_eviction_hard(thresholds(o.eviction_hard));
+  for (const auto& [signal, text] : o.eviction_hard) config.eviction_hard().set(signal, text);
   if (!o.eviction_soft.empty()) {
-    config.set_eviction_soft(thresholds(o.eviction_soft));
+    for (const auto& [signal, text] : o.eviction_soft) config.eviction_soft().set(signal, text);
     for (const auto& [signal, length] : o.eviction_soft_grace)
       config.eviction_soft_grace_period().set(signal, go_duration(length));
     config.set_eviction_max_pod_grace_period(

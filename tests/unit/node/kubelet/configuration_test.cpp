@@ -30,12 +30,15 @@ registerWithTaints: [{key: a, value: b, effect: NoSchedule}]
   REQUIRE(ignored.has_value());
   CHECK(*ignored == std::vector<std::string>{"cgroupDriver"});
   CHECK(options.max_pods == 20);
-  CHECK(options.eviction_hard == "memory.available<200Mi,nodefs.available<10%");
+  CHECK(options.eviction_hard ==
+        EvictionThresholds{{"memory.available", "200Mi"}, {"nodefs.available", "10%"}});
   CHECK(options.eviction_soft_grace.at("memory.available") == 90s);
   CHECK(options.eviction_max_grace == 60s);
   CHECK(options.reserved.at("cpu") == "500m");
   CHECK(options.shutdown_grace == 30s);
   CHECK(options.node_taints == std::vector<std::string>{"a=b:NoSchedule"});
+  REQUIRE(read_configuration("{kind: KubeletConfiguration, maxPods: 0}", options).has_value());
+  CHECK(options.max_pods == 110);
 }
 
 TEST_CASE("invalid KubeletConfiguration values are reported by field") {
@@ -44,6 +47,7 @@ TEST_CASE("invalid KubeletConfiguration values are reported by field") {
       {"maxPods: many", "maxPods"},
       {"evictionHard: {memory.free: 1Gi}", "evictionHard"},
       {"evictionSoft: {memory.available: 1Gi}", "evictionSoft"},
+      {"shutdownGracePeriod: 500ms", "shutdownGracePeriod"},
       {"shutdownGracePeriod: soon", "shutdownGracePeriod"},
       {"shutdownGracePeriodCriticalPods: 10s", "shutdownGracePeriodCriticalPods"},
       {"imageGCHighThresholdPercent: 50", "imageGCLowThresholdPercent"},
@@ -127,7 +131,7 @@ devices:
 }
 
 TEST_CASE("the default memory eviction threshold suits small machines") {
-  CHECK(default_eviction_hard(256 << 20).starts_with("memory.available<25Mi,nodefs"));
+  CHECK(default_eviction_hard(256 << 20).at("memory.available") == "25Mi");
   CHECK(default_eviction_hard(std::int64_t{8} << 30) == Options().eviction_hard);
 }
 

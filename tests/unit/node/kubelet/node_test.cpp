@@ -40,7 +40,7 @@ struct WholeNode : Node {
     const PodPtr found(api.find(kPods.at("default", name)));
     return found->status().phase() + found->status().reason();
   }
-  void evict_at(const std::string& thresholds) {
+  void evict_at(const EvictionThresholds& thresholds) {
     options.eviction_hard = thresholds;
     REQUIRE(eviction.load_thresholds().has_value());
     more.group.spawn("eviction", eviction.run());
@@ -137,7 +137,7 @@ TEST_CASE("node: disk pressure removes the containers of ended pods") {
   WholeNode node(requesting("", "restartPolicy: Never, "));
   node.exit("a", 0);
   CHECK(node.runtime.containers.size() == 1);
-  node.evict_at("nodefs.available<1Ei");
+  node.evict_at({{"nodefs.available", "1Ei"}});
   CHECK(node.runtime.containers.empty());
   CHECK(node.outcome("web") == "Succeeded");
   CHECK(node.events_of("EvictionThresholdMet") == 1);
@@ -145,7 +145,7 @@ TEST_CASE("node: disk pressure removes the containers of ended pods") {
 
 TEST_CASE("node: memory is reclaimed first, and an evicted pod leaves no containers") {
   WholeNode node;
-  node.evict_at("nodefs.available<1Ei,memory.available<1Ei");
+  node.evict_at({{"nodefs.available", "1Ei"}, {"memory.available", "1Ei"}});
   CHECK(node.status()["message"].as_string().starts_with("The node was low on resource: memory"));
   CHECK(node.runtime.containers.empty());
 }
@@ -154,17 +154,17 @@ TEST_CASE("node: thresholds, and the ranking of pods under disk pressure") {
   const Signals signals{.disk = {.capacity = 4096, .available = 1024},
                         .pods_memory_limit = 100,
                         .pods_memory_used = 95};
-  const auto met = [&](const char* text) {
-    return thresholds_met(*parse_thresholds(text), signals);
+  const auto met = [&](const char* signal, const char* text) {
+    return thresholds_met(*parse_thresholds({{signal, text}}), signals);
   };
-  CHECK(met("nodefs.available<100%").empty());
-  CHECK(met("allocatableMemory.available<6").size() == 1);
+  CHECK(met("nodefs.available", "100%").empty());
+  CHECK(met("allocatableMemory.available", "6").size() == 1);
   const std::vector<Candidate> pods = {
       {named("a", requesting("ephemeral-storage: 1Mi")), 9000},
       {named("b", requesting("", "priority: 1, ")), 3072, {{"a", 3072}}}};
   CHECK(choose_pod_to_evict(pods, "ephemeral-storage") == 1);
   CHECK(choose_pod_to_evict(pods, "pids") == 0);
-  CHECK(pressure_eviction_message(met("nodefs.available<50%").at(0), pods[1])
+  CHECK(pressure_eviction_message(met("nodefs.available", "50%").at(0), pods[1])
             .ends_with("2Ki, available: 1Ki. Container a was using 3Ki, request is 0, has larger "
                        "consumption of ephemeral-storage. "));
 }
@@ -173,7 +173,7 @@ TEST_CASE("node: hard eviction thresholds are not allocatable") {
   WholeNode node;
   node.options.capacity = {{"ephemeral-storage", "4Gi"}};
   node.options.reserved = {{"ephemeral-storage", "1Gi"}};
-  node.options.eviction_hard = "nodefs.available<25%";
+  node.options.eviction_hard = {{"nodefs.available", "25%"}};
   const NodeReporter reporter(node.loop.env, node.api, node.runtime, node.images, node.events,
                               node.options);
   CHECK(reporter.allocatable().at("ephemeral-storage") == "2Gi");

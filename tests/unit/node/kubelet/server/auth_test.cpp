@@ -195,7 +195,7 @@ TEST_CASE("a path is authorized by its subresource or by proxy") {
 
 TEST_CASE("configz has the node's settings under upstream's names") {
   Options o;
-  o.eviction_soft = "memory.available<1Gi";
+  o.eviction_soft = {{"memory.available", "1Gi"}};
   o.eviction_soft_grace["memory.available"] = 90s;
   o.node_taints = {"gpu=yes:NoSchedule", "old:NoExecute"};
   const Value config = configz(o)["kubeletconfig"];
