@@ -249,8 +249,8 @@ class Kubelet::Impl {
     }
   }
 
-  // Removes the sandboxes and volumes of a pod that has no worker. Retries until that succeeds; a
-  // volume's driver, for example, may not have registered yet.
+  // Removes the sandboxes, volumes and claims of a pod that has no worker. Retries until that
+  // succeeds; a volume's driver, for example, may not have registered yet.
   Task<void> remove_leftovers(std::string uid) {
     for (;;) {
       Result<void> done;
@@ -259,7 +259,12 @@ class Kubelet::Impl {
         const std::string id = sandbox.id;
         if (done && sandbox.config.uid == uid) done = co_await remove_sandbox(id);
       }
-      if (done) done = co_await volumes_.tear_down(uid);
+      if (done) {
+        // One missing driver must not delay the other.
+        const Result<void> unprepared = co_await dra_.unprepare(uid);
+        done = co_await volumes_.tear_down(uid);
+        if (done) done = unprepared;
+      }
       if (done) done = co_await forget_terminal_state(uid);
       if (done) co_return;
       log::warn("kubelet", "failed to clean up an orphaned pod",
@@ -271,17 +276,6 @@ class Kubelet::Impl {
   Task<Result<void>> forget_terminal_state(std::string uid) {
     co_return co_await env_.blocking->run(
         [&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); });
-  }
-
-  // Unprepares the ResourceClaims of an orphaned pod, retrying until that succeeds.
-  Task<void> unprepare_orphan(std::string uid) {
-    for (;;) {
-      const Result<void> done = co_await dra_.unprepare(uid);
-      if (done) co_return;
-      log::warn("kubelet", "failed to release devices of an orphaned pod",
-                {{"uid", uid}, {"error", done.error()}});
-      co_await env_.clock->sleep_for(10s);
-    }
   }
 
   http::ServerOptions server_options() const {
@@ -409,10 +403,6 @@ class Kubelet::Impl {
     for (const std::string& uid : devices_.pods()) {
       if (selected(uid) && !known.contains(uid)) devices_.release(uid);
     }
-    for (const std::string& uid : dra_.pods()) {
-      if (selected(uid) && !known.contains(uid))
-        worker_tasks_.spawn("devices of " + uid, unprepare_orphan(uid));
-    }
     if (!static_pods) {
       co_return co_await env_.blocking->run([&root = options_.root_dir, &known] {
         remove_pod_logs(root, [&](const std::string& uid) { return !known.contains(uid); });
@@ -430,6 +420,7 @@ class Kubelet::Impl {
     std::set<std::string> uids = co_await env_.blocking->run(
         [&root = options_.root_dir] { return pods_with_terminal_state(root); });
     uids.insert(with_volumes.begin(), with_volumes.end());
+    for (const std::string& uid : dra_.pods()) uids.insert(uid);
     for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
     co_return uids;
   }

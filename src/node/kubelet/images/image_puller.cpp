@@ -49,41 +49,25 @@ ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageService&
       node_credentials_(options.root_dir + "/config.json"),
       providers_(env, client, options.credential_providers) {}
 
-Result<ImagePuller::PullRequest> ImagePuller::pull_request_of(std::string image,
-                                                              corev1::PullPolicy policy,
-                                                              std::string field_path) {
-  PullRequest out;
-  out.image = std::move(image);
-  if (policy == corev1::PullPolicy::kAlways) out.policy = Policy::always;
-  if (policy == corev1::PullPolicy::kNever) out.policy = Policy::never;
-  out.field_path = std::move(field_path);
-  SKIFF_TRY(const auto reference, runtime::ImageReference::parse(out.image));
-  out.has_registry = !reference.registry.empty();
-  return out;
-}
-
-Result<ImagePuller::PullRequest> ImagePuller::request_for(corev1::Pod pod,
-                                                          const std::string& container) {
+ImagePuller::PullRequest ImagePuller::request_for(corev1::Pod pod, const std::string& container) {
   const corev1::Container spec = find_container(pod, container);
-  if (!spec.is_set()) return Error{Code::invalid, "container " + container + " not found"};
-  return pull_request_of(spec.image(), spec.image_pull_policy(), container_field(pod, container));
+  return {spec.image(), spec.image_pull_policy(), container_field(pod, container)};
 }
 
 // An imported or built-in image with a short name has no source registry. Pulling it from the
 // default registry would fetch an unrelated image.
 bool ImagePuller::always_pulls(const PullRequest& request, const runtime::Image& local) const {
-  if (request.policy != Policy::always || local.pinned) return false;
-  if (request.has_registry) return true;
+  if (request.policy != corev1::PullPolicy::kAlways || local.pinned) return false;
   const auto name = runtime::ImageReference::parse(request.image);
-  const bool has_exact_tag = name && std::find(local.tags.begin(), local.tags.end(),
-                                               name->to_string()) != local.tags.end();
+  if (!name || !name->registry.empty()) return true;
+  const bool has_exact_tag = std::ranges::count(local.tags, name->to_string()) > 0;
   return !has_exact_tag && !default_registry_.empty();
 }
 
 Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
   const auto request = request_for(*pod, container);
-  if (!request) co_return false;
-  const std::optional<runtime::Image> local = co_await usable_image(pod, *request);
+  if (!runtime::ImageReference::parse(request.image)) co_return false;
+  const std::optional<runtime::Image> local = co_await usable_image(pod, request);
   co_return !local;
 }
 
@@ -100,32 +84,26 @@ Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRe
 }
 
 Task<PullOutcome> ImagePuller::ensure(PodPtr pod, std::string container) {
-  const auto request = request_for(*pod, container);
-  if (request) co_return co_await ensure_image(pod, *request);
-  const std::string& image = find_container(*pod, container).image();
-  PullOutcome out;
-  out.problem = {"InvalidImageName",
-                 "Failed to apply default image tag \"" + image + "\": " + request.error().message,
-                 TimePoint::max()};
-  events_.event(*pod, "Warning", "InspectFailed", out.problem.message,
-                container_field(*pod, container));
-  co_return out;
+  return ensure_image(pod, request_for(*pod, container));
 }
 
 Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, std::string container,
                                              std::string volume) {
   const auto source = find_named(pod->spec().volumes(), volume).image();
-  const auto request =
-      pull_request_of(source.reference(), source.pull_policy(), container_field(*pod, container));
-  if (request) co_return co_await ensure_image(pod, *request);
-  PullOutcome out;
-  out.problem = {"InvalidImageName", "image volume \"" + volume + "\": " + request.error().message,
-                 TimePoint::max()};
-  co_return out;
+  return ensure_image(pod,
+                      {source.reference(), source.pull_policy(), container_field(*pod, container)});
 }
 
 Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
   PullOutcome out;
+  if (const auto name = runtime::ImageReference::parse(request.image); !name) {
+    out.problem = {"InvalidImageName",
+                   fmt::format("Failed to apply default image tag \"{}\": {}", request.image,
+                               name.error().message),
+                   TimePoint::max()};
+    events_.event(*pod, "Warning", "InspectFailed", out.problem.message, request.field_path);
+    co_return out;
+  }
   std::optional<runtime::Image> local = co_await usable_image(pod, request);
   if (local) {
     // Only for the Event about missing Secrets, which would fail the pod on another node.
@@ -141,7 +119,7 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
     out.image = std::move(*local);
     co_return out;
   }
-  if (request.policy == Policy::never) {
+  if (request.policy == corev1::PullPolicy::kNever) {
     out.problem = {
         "ErrImageNeverPull",
         "Container image \"" + request.image + "\" is not present with pull policy of Never",
@@ -190,7 +168,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
   }
   const Result<runtime::Image> local = co_await images_.resolve(request.image);
   const bool has_usable_copy =
-      request.policy == Policy::always && local && !local->access.is_restricted();
+      request.policy == corev1::PullPolicy::kAlways && local && !local->access.is_restricted();
   PullFailure& failure = failures_[key];
   failure.until = env_.clock->now() + failure.delay.next();
   failure.message = image.error().message;
@@ -258,10 +236,7 @@ Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string imag
 }
 
 void ImagePuller::forget(const std::string& pod_uid) {
-  const auto first = failures_.lower_bound({pod_uid, ""});
-  auto last = first;
-  while (last != failures_.end() && last->first.first == pod_uid) ++last;
-  failures_.erase(first, last);
+  std::erase_if(failures_, [&](const auto& failure) { return failure.first.first == pod_uid; });
   verified_.erase(pod_uid);
 }
 

@@ -50,16 +50,12 @@ class ImagePuller {
     std::string message;
     bool unreachable = false;
   };
-  enum class Policy : std::uint8_t { always, if_not_present, never };
   struct PullRequest {
     std::string image;
-    Policy policy = Policy::if_not_present;
+    corev1::PullPolicy policy;  // a view into the pod
     std::string field_path;
-    bool has_registry = false;
   };
-  static Result<PullRequest> request_for(corev1::Pod pod, const std::string& container);
-  static Result<PullRequest> pull_request_of(std::string image, corev1::PullPolicy policy,
-                                             std::string field_path);
+  static PullRequest request_for(corev1::Pod pod, const std::string& container);
   // Returns true if the image should be pulled although it exists locally.
   bool always_pulls(const PullRequest& request, const runtime::Image& local) const;
   // Returns the image if the pod may use it without asking its registry (KEP-2535).

@@ -1,6 +1,5 @@
 #include "node/node.hpp"
 
-#include <sys/statvfs.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -56,6 +55,28 @@ std::string go_architecture(const std::string& machine) {
   return machine;
 }
 
+Document<corev1::NodeSystemInfo> read_machine() {
+  utsname names{};
+  ::uname(&names);
+  const std::string uuid = first_line("/sys/class/dmi/id/product_uuid");
+  const std::string machine_id = first_line("/etc/machine-id");
+  Document<corev1::NodeSystemInfo> info;
+  info.edit()
+      .set_machine_id(machine_id)
+      .set_system_uuid(uuid.empty() ? machine_id : uuid)
+      .set_boot_id(first_line("/proc/sys/kernel/random/boot_id"))
+      .set_kernel_version(std::string(names.release))
+      .set_os_image(os_release_name())
+      .set_operating_system("linux")
+      .set_architecture(go_architecture(names.machine));
+  if (const auto swap = read_node_usage().swap_total) info.edit().swap().set_capacity(swap);
+  return info;
+}
+
+std::int64_t physical_memory_bytes() {
+  return static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
+}
+
 // Returns `capacity` minus reservations and the hard eviction threshold.
 Quantity allocatable_of(Quantity capacity, const Options& options, const std::string& resource) {
   Quantity remaining = capacity;
@@ -103,27 +124,6 @@ Document<corev1::Taint> parse_taint(const std::string& text) {
   return taint;
 }
 
-MachineInfo read_machine(const std::string& data_dir) {
-  MachineInfo m;
-  m.cpus = ::sysconf(_SC_NPROCESSORS_ONLN);
-  m.memory_bytes = static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
-  struct statvfs fs {};
-  if (::statvfs(data_dir.c_str(), &fs) == 0) {
-    m.disk_bytes = static_cast<std::int64_t>(fs.f_blocks) * static_cast<std::int64_t>(fs.f_frsize);
-  }
-  m.swap_bytes = static_cast<std::int64_t>(read_node_usage().swap_total);
-  m.machine_id = first_line("/etc/machine-id");
-  m.boot_id = first_line("/proc/sys/kernel/random/boot_id");
-  m.system_uuid = first_line("/sys/class/dmi/id/product_uuid");
-  if (m.system_uuid.empty()) m.system_uuid = m.machine_id;
-  utsname names{};
-  ::uname(&names);
-  m.kernel_version = names.release;
-  m.architecture = go_architecture(names.machine);
-  m.os_image = os_release_name();
-  return m;
-}
-
 runtime::Resources limits_of_all_pods(const Options& options) {
   const auto limit = [&](const std::string& name, std::int64_t capacity) -> std::int64_t {
     if (!options.reserved.contains(name)) return -1;
@@ -133,7 +133,7 @@ runtime::Resources limits_of_all_pods(const Options& options) {
     return remaining > 0 ? remaining : -1;
   };
   runtime::Resources out;
-  out.memory_limit_bytes = limit("memory", read_machine(options.root_dir).memory_bytes);
+  out.memory_limit_bytes = limit("memory", physical_memory_bytes());
   out.pids_limit = limit("pid", static_cast<std::int64_t>(read_node_usage().max_processes));
   return out;
 }
@@ -148,10 +148,10 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
       images_(images),
       events_(events),
       options_(options),
-      machine_(read_machine(options.root_dir)) {
-  capacity_ = {{"cpu", fmt::to_string(machine_.cpus)},
-               {"memory", binary_quantity(machine_.memory_bytes)},
-               {"ephemeral-storage", binary_quantity(machine_.disk_bytes)},
+      machine_(read_machine()) {
+  capacity_ = {{"cpu", fmt::to_string(::sysconf(_SC_NPROCESSORS_ONLN))},
+               {"memory", binary_quantity(physical_memory_bytes())},
+               {"ephemeral-storage", binary_quantity(read_disk_usage(options.root_dir).capacity)},
                {"pods", fmt::to_string(options.max_pods)}};
   for (const auto& [name, amount] : options.capacity) capacity_[name] = amount;
   Quantity huge_pages;
@@ -178,9 +178,9 @@ void NodeReporter::record_state(const std::string& reason) {
 
 void NodeReporter::record_changes(corev1::NodeStatus before, corev1::NodeStatus after) {
   const std::string boot_id = before.node_info().boot_id();
-  if (!boot_id.empty() && boot_id != machine_.boot_id) {
+  if (!boot_id.empty() && boot_id != machine_->boot_id()) {
     event("Warning", "Rebooted",
-          fmt::format("Node {} has been rebooted, boot id: {}", key_.name, machine_.boot_id));
+          fmt::format("Node {} has been rebooted, boot id: {}", key_.name, machine_->boot_id()));
   }
   for (const auto condition : after.conditions()) {
     if (api::find_condition(before, condition.type()).status() == condition.status()) continue;
@@ -255,18 +255,11 @@ void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
 void NodeReporter::add_node_info(StatusEditor status) const {
   runtime::RuntimeInfo info = runtime_.info();
   std::ranges::sort(info.handlers, {}, &runtime::Handler::name);
+  status.set_node_info(*machine_);
   status.node_info()
-      .set_machine_id(machine_.machine_id)
-      .set_system_uuid(machine_.system_uuid)
-      .set_boot_id(machine_.boot_id)
-      .set_kernel_version(machine_.kernel_version)
-      .set_os_image(machine_.os_image)
       .set_container_runtime_version(info.name + "://" + info.version)
       .set_kubelet_version(with_current_release(options_.version))
-      .set_kube_proxy_version("")
-      .set_operating_system("linux")
-      .set_architecture(machine_.architecture);
-  if (machine_.swap_bytes > 0) status.node_info().swap().set_capacity(machine_.swap_bytes);
+      .set_kube_proxy_version("");
   // Upstream's scheduler and admission refuse these features on a node that does not declare them.
   for (const std::string gate :
        {"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers",
@@ -319,9 +312,9 @@ Document<corev1::Node> NodeReporter::make_node() const {
   Document<corev1::Node> node;
   const auto metadata = node.edit().metadata().set_name(options_.node_name);
   const auto labels = metadata.labels();
-  labels.set("beta.kubernetes.io/arch", machine_.architecture);
+  labels.set("beta.kubernetes.io/arch", machine_->architecture());
   labels.set("beta.kubernetes.io/os", "linux");
-  labels.set("kubernetes.io/arch", machine_.architecture);
+  labels.set("kubernetes.io/arch", machine_->architecture());
   labels.set("kubernetes.io/hostname", options_.node_name);
   labels.set("kubernetes.io/os", "linux");
   for (const auto& [key, value] : options_.node_labels) labels.set(key, value);

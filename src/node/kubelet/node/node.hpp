@@ -15,21 +15,6 @@
 
 namespace skiff::kubelet {
 
-// Machine information, read once.
-struct MachineInfo {
-  std::int64_t cpus = 0;
-  std::int64_t memory_bytes = 0;
-  std::int64_t disk_bytes = 0;
-  std::int64_t swap_bytes = 0;
-  std::string machine_id;
-  std::string boot_id;
-  std::string system_uuid;
-  std::string kernel_version;
-  std::string os_image;
-  std::string architecture;  // as Go names it: amd64, arm64
-};
-MachineInfo read_machine(const std::string& data_dir);
-
 // Parses "KEY=VALUE:EFFECT" or "KEY:EFFECT".
 Document<corev1::Taint> parse_taint(const std::string& text);
 
@@ -92,7 +77,7 @@ class NodeReporter {
   const Options& options_;
   const api::NamespacedName key_{"", options_.node_name};
   Mutex status_mutex_{env_.executor};  // an older status must not overwrite a newer one
-  MachineInfo machine_;
+  const Document<corev1::NodeSystemInfo> machine_;  // without the versions, which can change
   std::map<std::string, std::string> capacity_;
   std::map<std::string, std::string> allocatable_;
   std::function<Extras()> read_extras_;

@@ -19,7 +19,6 @@ constexpr std::size_t kChunk = 64 << 10;
 
 struct Line {
   std::string_view time;
-  std::string_view stream;
   bool partial = false;
   std::string_view text;  // without the newline
 };
@@ -31,7 +30,6 @@ std::optional<Line> parse(std::string_view raw) {
   const std::size_t c = b == std::string_view::npos ? b : raw.find(' ', b + 1);
   if (c == std::string_view::npos) return std::nullopt;
   line.time = raw.substr(0, a);
-  line.stream = raw.substr(a + 1, b - a - 1);
   line.partial = raw.substr(b + 1, c - b - 1).substr(0, 1) == "P";
   line.text = raw.substr(c + 1);
   return line;
@@ -73,8 +71,6 @@ class Formatter {
   }
 
   bool is_selected(const Line& line) {
-    if (options_.stream == "Stdout" && line.stream != "stdout") return false;
-    if (options_.stream == "Stderr" && line.stream != "stderr") return false;
     if (!options_.since || since_reached_) return true;
     const auto time = parse_time(line.time);
     since_reached_ = time && *time >= *options_.since;

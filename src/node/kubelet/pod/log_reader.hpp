@@ -19,7 +19,6 @@ struct LogOptions {
   std::optional<std::int64_t> tail_lines;
   std::optional<std::int64_t> limit_bytes;
   std::optional<WallTime> since;
-  std::string stream;  // "", "Stdout" or "Stderr"
 };
 
 // The plain text of the last `lines` lines, at most `bytes` bytes. Blocking.

@@ -80,7 +80,6 @@ Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
   LogOptions options;
   options.follow = http::is_on(query, "follow");
   options.timestamps = http::is_on(query, "timestamps");
-  options.stream = std::string(query.get("stream"));
   SKIFF_TRY(options.tail_lines, integer_parameter(query, "tailLines", 0));
   SKIFF_TRY(options.limit_bytes, integer_parameter(query, "limitBytes", 1));
   SKIFF_TRY(const auto seconds, integer_parameter(query, "sinceSeconds", 1));

@@ -122,7 +122,6 @@ TEST_CASE("reading a container's log") {
   CHECK(r.all(log, with([](auto& o) { o.timestamps = true; })) ==
         "2026-01-01T00:00:01.500000000Z one\n2026-01-01T00:00:02.000000000Z two\n"
         "2026-01-01T00:00:03.000000000Z three\n2026-01-01T00:00:04.000000000Z \n");
-  CHECK(r.all(log, with([](auto& o) { o.stream = "Stderr"; })) == "two\n");
   CHECK(r.all(log, with([](auto& o) { o.tail_lines = 1; })) == "\n");
   CHECK(r.all(log, with([](auto& o) { o.tail_lines = 0; })).empty());
   CHECK(r.all(log, with([](auto& o) { o.tail_lines = 100; })) == "one\ntwo\nthree\n\n");
