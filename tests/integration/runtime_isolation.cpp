@@ -255,7 +255,7 @@ TEST_CASE("pods can share the host's namespaces or a pod-wide one") {
   }
 }
 
-TEST_CASE("sysctls, limits and terminals") {
+TEST_CASE("sysctls and terminals") {
   RuntimeFixture f;
   auto config = f.sandbox_config();
   config.sysctls["net.ipv4.ip_local_port_range"] = "2000 3000";

@@ -224,7 +224,11 @@ class DevicePlugin:
         self.server = serve(
             self.directory / self.endpoint,
             "v1beta1.DevicePlugin",
-            {"GetDevicePluginOptions": lambda r, c: b"", "Allocate": self.allocate},
+            {
+                "GetDevicePluginOptions": lambda r, c: pack((2, len(ids) > 2)),
+                "GetPreferredAllocation": self.prefer,
+                "Allocate": self.allocate,
+            },
             {"ListAndWatch": self.watch},
         )
         channel = grpc.insecure_channel(f"unix://{self.directory}/kubelet.sock")
@@ -246,6 +250,10 @@ class DevicePlugin:
         while context.is_active():
             time.sleep(0.2)
 
+    def prefer(self, r, _):
+        """The last device, or the first two once the kubelet has chosen one itself."""
+        return pack((1, pack((1, list(self.ids[:2] if 2 in unpack(r[1][0]) else self.ids[-1:])))))
+
     def allocate(self, r, _):
         answers = []
         for one in r[1]:
@@ -253,8 +261,9 @@ class DevicePlugin:
             say("allocate", ids=ids)
             answers.append(
                 pack(
-                    (1, {"TEST_DEVICES": ",".join(ids)}),
+                    (1, {"TEST_DEVICES": ",".join(ids), "SET_BY": "plugin"}),
                     (3, pack((1, "/dev/test-device"), (2, "/dev/null"), (3, "rw"))),
+                    (3, pack((1, "/dev/test-device"), (2, "/dev/absent"), (3, "rw"))),  # the first one wins
                 )
             )
         return pack((1, answers))

@@ -271,6 +271,14 @@ class TestDevicePlugin:
         gpus.process.send_signal(signal.SIGUSR1)
         self.wait_allocatable(api, "1")
 
+    def test_device_of_an_init_container_is_reused_before_those_that_the_plugin_prefers(self, server, api):
+        Plugin(server, "device", GPU, "g0", "g1", "g2")
+        api.wait("node", "node", lambda node: node["status"]["allocatable"][GPU] == "3")
+        init = container("init", "true", resources={"limits": {GPU: "1"}})
+        main = {**self.BOTH, "env": [{"name": "SET_BY", "value": "pod"}]}
+        start_pods(api, busybox_pod("worker", container=main, initContainers=[init], **GRACE))
+        assert api.sh("worker", "echo $TEST_DEVICES $SET_BY") == "g2,g0 pod\n"
+
     def test_restart_removes_the_allocations_of_deleted_pods_and_the_sockets_of_plugins(self, server, gpus):
         server.kill()
         checkpoint = server.data / "kubelet/device-plugins/kubelet_internal_checkpoint"

@@ -84,8 +84,16 @@ Result<void> add_response(const std::string& response, const std::vector<CdiSpec
                           DeviceEdits& out) {
   SKIFF_TRY(const auto edits, grpc::decode<ContainerAllocateResponse>(response));
   out.default_env.insert(edits.env.begin(), edits.env.end());
-  out.mounts.insert(out.mounts.end(), edits.mounts.begin(), edits.mounts.end());
-  out.devices.insert(out.devices.end(), edits.devices.begin(), edits.devices.end());
+  // Two resources often share a control device or a library. The first one wins.
+  for (const runtime::Mount& mount : edits.mounts) {
+    if (std::ranges::count(out.mounts, mount.container_path, &runtime::Mount::container_path) == 0)
+      out.mounts.push_back(mount);
+  }
+  for (const runtime::Device& device : edits.devices) {
+    if (std::ranges::count(out.devices, device.container_path, &runtime::Device::container_path) ==
+        0)
+      out.devices.push_back(device);
+  }
   out.annotations.insert(edits.annotations.begin(), edits.annotations.end());
   for (const auto& name : edits.cdi) SKIFF_CHECK(add_cdi_device(cdi, name.value, out));
   return {};

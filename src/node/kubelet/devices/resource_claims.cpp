@@ -9,6 +9,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/message.hpp"
 
@@ -122,10 +123,8 @@ Task<Result<void>> DraManager::add(Plugin driver) {
               {{"driver", driver.name}, {"socket", driver.endpoint}});
     co_return Result<void>();
   }
-  std::string offered_versions;
-  for (const std::string& version : driver.versions)
-    offered_versions += (offered_versions.empty() ? "" : " ") + version;
-  co_return Error{Code::invalid, "none of services supported by the plugin ([" + offered_versions +
+  co_return Error{Code::invalid, "none of services supported by the plugin ([" +
+                                     join(driver.versions, " ") +
                                      "]) are supported by the kubelet ([v1.DRAPlugin "
                                      "v1beta1.DRAPlugin])"};
 }
@@ -229,7 +228,11 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
 
 Task<Result<void>> DraManager::call(std::string driver, std::string method,
                                     std::vector<std::string> claims) {
-  SKIFF_CO_TRY(const Endpoint endpoint, endpoint_of(driver));
+  SKIFF_CO_TRY(Endpoint endpoint, endpoint_of(driver));
+  if (drivers_.at(driver).size() > 1) {  // a rolling update, whose new instance may have crashed
+    const auto listening = co_await listening_endpoint(driver);
+    if (listening) endpoint = *listening;
+  }
   grpc::ListOf<DraClaim> request;
   for (const std::string& uid : claims) {
     const Claim& claim = claims_.at(uid);
@@ -399,13 +402,14 @@ Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
 }
 
 // A killed driver leaves its sockets behind, so check that a connection is accepted.
-Task<bool> DraManager::driver_responds(std::string driver) const {
-  const std::vector<Endpoint> endpoints = drivers_.at(driver);
+Task<std::optional<DraManager::Endpoint>> DraManager::listening_endpoint(std::string driver) const {
+  std::vector<Endpoint> endpoints = drivers_.at(driver);
+  std::ranges::reverse(endpoints);  // newest first
   for (const Endpoint& endpoint : endpoints) {
     const bool listening = co_await grpc::is_listening(env_, endpoint.socket);
-    if (listening) co_return true;
+    if (listening) co_return endpoint;
   }
-  co_return false;
+  co_return std::nullopt;
 }
 
 Task<void> DraManager::start() {
@@ -427,9 +431,9 @@ Task<void> DraManager::run() {
     std::vector<std::string> names;
     for (const auto& [driver, endpoints] : drivers_) names.push_back(driver);
     for (const std::string& driver : names) {
-      const bool responds = co_await driver_responds(driver);
+      const auto listening = co_await listening_endpoint(driver);
       const TimePoint now = env_.clock->now();
-      if (responds) {
+      if (listening) {
         disconnected_since_.erase(driver);
         continue;
       }

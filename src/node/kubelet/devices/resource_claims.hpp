@@ -107,7 +107,7 @@ class DraManager {
   Task<Result<Ptr<api::resourcev1::ResourceClaim>>> read_claim(PodPtr pod, std::string name) const;
   Task<Result<void>> call(std::string driver, std::string method, std::vector<std::string> claims);
   Task<Result<void>> delete_slices(std::string driver);
-  Task<bool> driver_responds(std::string driver) const;
+  Task<std::optional<Endpoint>> listening_endpoint(std::string driver) const;
   void read_checkpoint();
   void write_checkpoint() const;
 

@@ -158,6 +158,7 @@ std::string pressure_eviction_message(const ThresholdBreach& breach, const Candi
     add("Pod " + pod.name(), evicted.usage, request_in(pod.spec().resources()));
   }
   for (const auto& [name, usage] : evicted.containers) {
+    if (is_ephemeral(pod, name)) continue;
     const api::Quantity request = request_in(find_container(pod, name).resources());
     if (std::cmp_greater(usage, request.value())) add("Container " + name, usage, request);
   }

@@ -2,6 +2,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubelet {
 
@@ -45,7 +46,7 @@ CommandStatus failure_status(const std::string& reason) {
 }
 
 std::optional<runtime::TerminalSize> TerminalSizeReader::feed(std::string_view bytes) {
-  pending_ += bytes;
+  pending_ += lower(bytes);  // Go reads the keys in any case, and web terminals rely on it
   std::optional<runtime::TerminalSize> size;
   for (std::size_t end = pending_.find('}'); end != std::string::npos; end = pending_.find('}')) {
     const auto document = api::parse_json(std::string_view(pending_).substr(0, end + 1));
@@ -55,7 +56,7 @@ std::optional<runtime::TerminalSize> TerminalSizeReader::feed(std::string_view b
       return static_cast<std::uint16_t>(
           std::clamp<std::int64_t>((*document)[name].as_int(), 0, UINT16_MAX));
     };
-    size = runtime::TerminalSize{side("Width"), side("Height")};
+    size = runtime::TerminalSize{side("width"), side("height")};
   }
   if (pending_.size() > kMaxResizeMessageBytes) pending_.clear();
   return size;

@@ -154,6 +154,7 @@ TEST_CASE("following a log until its container exits") {
     CHECK(r.text == "one\n");
   }
   SECTION("one that grows and is rotated") {
+    options.tail_lines = 1;
     write(log, "2026-01-01T00:00:01Z stdout F one\n");
     r.start(log, options);
     CHECK(r.text == "one\n");

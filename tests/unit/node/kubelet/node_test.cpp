@@ -22,6 +22,30 @@ PodPtr named(const std::string& name, const std::string& spec) {
   return PodPtr(api::Object::make(out));
 }
 
+// Pulled images that no pod uses.
+struct SpareImages : runtime::ImageService {
+  using Image = runtime::Image;
+  void add(const std::string& id, std::uint64_t size) {
+    all.push_back({.id = id, .digests = {"spare@" + id}, .size = size});
+  }
+  Task<Result<std::vector<Image>>> list() override { co_return all; }
+  Task<Result<void>> remove(std::string id) override {
+    std::erase_if(all, [&](const Image& image) { return image.id == id; });
+    removed += id;
+    co_return Result<void>();
+  }
+  Task<Result<Image>> resolve(std::string) override { co_return unavailable("unused"); }
+  Task<Result<Image>> pull(std::string ref, runtime::Keyring, runtime::LayerCheck) override {
+    return resolve(ref);
+  }
+  void set_in_use(std::function<bool(const std::string&)>) override {}
+  std::uint64_t used_bytes() const noexcept override { return 0; }
+  runtime::ImageStore* store() noexcept override { return nullptr; }
+
+  std::vector<Image> all;
+  std::string removed;
+};
+
 struct WholeNode : Node {
   explicit WholeNode(const std::string& spec = requesting("cpu: '1'")) : Node(spec) {
     options.image_gc_high = 100;
@@ -55,9 +79,10 @@ struct WholeNode : Node {
   }
 
   PodWorkers all;
-  NodeReporter reporter{loop.env, api, runtime, images, events, options};
+  SpareImages spare;
+  NodeReporter reporter{loop.env, api, runtime, spare, events, options};
   LocalVolumes local_volumes{loop.env, api, options};
-  EvictionManager eviction{loop.env,      options,  runtime,   images,
+  EvictionManager eviction{loop.env,      options,  runtime,   spare,
                            local_volumes, reporter, pressures, [this] { return all; }};
   skiff::test::Tasks more{loop};
 };
@@ -104,6 +129,83 @@ TEST_CASE("node: critical pods start once the pod that they preempt has stopped"
   node.context.rejects_for_shutdown = true;
   node.add("late", requesting(""));
   CHECK(node.outcome("late") == "FailedNodeShutdown");
+}
+
+TEST_CASE("node: resources are checked before ports, except for a critical pod") {
+  const auto on_port = [](const std::string& cpu, const std::string& fields = "") {
+    return "{" + fields + "hostNetwork: true, containers: [{name: a, " + kDemo +
+           ", ports: [{containerPort: 81, hostPort: 81}], resources: {requests: {cpu: " + cpu +
+           "}}}]}";
+  };
+  WholeNode node(on_port("500m"));
+  node.allocatable = {{"cpu", "500m"}, {"memory", "0"}};
+  node.add("plain", on_port("1m"));
+  node.add("critical", on_port("1m", kCritical));
+  node.add("byte", requesting("memory: '1'"));
+  CHECK(node.outcome("plain") == "FailedOutOfcpu");
+  CHECK(node.outcome("critical") == "FailedNodePorts");
+  CHECK(node.outcome("byte") == "FailedOutOfmemory");
+  CHECK(node.outcome("web") == "Running");
+}
+
+TEST_CASE("node: unused images are collected every five minutes, unless they are new") {
+  WholeNode node;
+  node.options.image_gc_high = node.options.image_gc_low = 0;
+  node.spare.add("a", 1);
+  node.evict_at({});
+  node.spare.add("b", 1);
+  node.loop.run(3min);
+  CHECK(node.spare.removed.empty());
+  node.loop.run(2min);
+  CHECK(node.spare.removed == "a");  // the other one was only just seen
+  node.loop.run(5min);
+  CHECK(node.spare.removed == "ab");
+}
+
+TEST_CASE("node: disk pressure removes unused images after their minimum age") {
+  WholeNode node;
+  node.spare.add("a", 1);
+  node.evict_at({{"imagefs.available", "1Ei"}});
+  CHECK(node.spare.removed.empty());
+  node.loop.run(2min);
+  CHECK(node.spare.removed == "a");
+}
+
+TEST_CASE("node: pods are evicted one at a time, each once the last has stopped") {
+  WholeNode node;
+  node.add("next", requesting("", "priority: 1, terminationGracePeriodSeconds: 30, "));
+  node.runtime.stop_duration = node.options.eviction_max_grace = 25s;
+  node.options.eviction_soft = {{"memory.available", "1Ei"}};
+  node.options.eviction_soft_grace["memory.available"] = 40s;
+  node.evict_at({});
+  CHECK(node.runtime.grace_periods.size() == 1);
+  node.loop.run(9s);
+  CHECK(node.outcome("web") == "FailedEvicted");
+  CHECK(node.runtime.grace_periods.size() == 2);
+}
+
+TEST_CASE("node: a restart keeps extended resources, and a changed Lease is repaired") {
+  WholeNode node;
+  node.spare.add("small", 1);
+  node.spare.add("large", 2);
+  REQUIRE(
+      node.api
+          .create_now(kOwnNode, yaml("{metadata: {name: n1}, status: {capacity: {a.io/b: '4'}}}"))
+          .has_value());
+  node.more.group.spawn("register", node.reporter.register_node());
+  node.more.group.spawn("status", node.reporter.run([] {}));
+  node.loop.run(1s);
+  const client::Ref ref = client::resources::kLeases.at("kube-node-lease", "n1");
+  REQUIRE(node.api
+              .patch_now(
+                  ref, yaml("{metadata: {ownerReferences: null}, spec: {leaseDurationSeconds: 1}}"))
+              .has_value());
+  const Value now = node.node_after("{}"), lease = node.api.find(ref)->root();
+  CHECK(now["status"]["allocatable"]["a.io/b"].as_string() == "4");
+  CHECK(now["status"]["images"].items().front()["sizeBytes"].as_int() == 2);
+  CHECK_FALSE(now["status"]["declaredFeatures"].items().empty());
+  CHECK(lease["metadata"]["ownerReferences"].items().size() == 1);
+  CHECK(lease["spec"]["leaseDurationSeconds"].as_int() == 40);
 }
 
 TEST_CASE("node: a resource of a removed device plugin is available only through DRA") {

@@ -1,6 +1,7 @@
 #include "server/remote_command.hpp"
 
 #include <fcntl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <boost/asio/io_context.hpp>
@@ -8,6 +9,7 @@
 
 #include "server/port_forward.hpp"
 #include "skiff/api/codec.hpp"
+#include "unit/node/kubelet/fake_runtime.hpp"
 
 namespace remote_command_test {
 
@@ -149,7 +151,7 @@ TEST_CASE("stdin and its end reach the command") {
 
 TEST_CASE("terminal resize messages are parsed across chunks") {
   TerminalSizeReader reader;
-  CHECK(!reader.feed(R"({"Width":80,)"));
+  CHECK(!reader.feed(R"({"width":80,)"));
   auto size = reader.feed("\"Height\":24}\n");
   REQUIRE(size.has_value());
   CHECK((size->width == 80 && size->height == 24));
@@ -168,6 +170,36 @@ TEST_CASE("a command's exit is reported as a Status") {
   CHECK(failed["details"]["causes"].items().front()["reason"].as_string() == "ExitCode");
   CHECK(failed["details"]["causes"].items().front()["message"].as_string() == "3");
   CHECK(failure_status("why")->message() == "Internal error occurred: why");
+}
+
+TEST_CASE("port-forward sends a late response after the client's EOF, but not an endless one") {
+  struct Pod : builders::FakeRuntime {
+    using FakeRuntime::FakeRuntime;
+    Task<Result<int>> dial(std::string, std::uint16_t) override { co_return ends[0]; }
+    std::array<int, 2> ends{};
+  };
+  asio::io_context io{1};
+  VirtualClock clock;
+  const Env env{io.get_executor(), &clock, nullptr, nullptr, nullptr};
+  Pod pod(env);
+  REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, pod.ends.data()) == 0);
+  Shares memory(1 << 30, Shares::WhenLargest::refuse);
+  StreamQuota quota(env.executor, memory, "default");
+  auto link = std::make_unique<Client>(env.executor);
+  Client& client = *link;
+  PortForward forward(env, pod, quota, "sandbox", std::move(link));
+  TaskGroup tasks(env.executor);
+  tasks.spawn("forward", forward.run({80}));
+  client.write_channel(0, "");
+  clock.run_for(io, 5s);
+  for (int i = 0; i < 32; ++i) {
+    CHECK(tasks.size() == 1);
+    Process::write(pod.ends[1], std::string(32 << 10, 'x'));
+    clock.run_for(io, 1s);
+  }
+  CHECK(client.heard.ends_with("x 0. 1. bye"));
+  ::close(pod.ends[1]);
+  clock.run_for(io, 1s);
 }
 
 TEST_CASE("ports to forward are a list, a repeated parameter, or both") {
