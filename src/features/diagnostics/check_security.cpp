@@ -234,7 +234,7 @@ Task<Finding> run_check(const Control* control, const CheckContext* context) {
 
 Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
-  CheckContext context{env, data_dir, client.get(), "", Value()};
+  CheckContext context{env, data_dir, client.get(), "", {}};
   http::ClientRequest request;
   request.url = "/metrics";
   const auto metrics = co_await client->request(std::move(request));
