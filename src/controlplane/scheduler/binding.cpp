@@ -63,7 +63,7 @@ void Scheduler::Impl::announce_node(const PodInfo& pod, const std::string& node,
 void Scheduler::Impl::release_node(const std::string& uid) {
   if (!snapshot_.is_assumed_pod(uid)) return;
   snapshot_.forget_pod(uid);
-  queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
+  queue_.on_node_released(uid);
 }
 
 void Scheduler::Impl::reject(const PodInfoPtr& pod, const NotScheduled& why, ClusterEvents retry_on,

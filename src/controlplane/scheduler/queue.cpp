@@ -216,6 +216,13 @@ void SchedulingQueue::move_to_active_or_backoff(
   }
 }
 
+void SchedulingQueue::on_node_released(const std::string& uid) {
+  const auto it = entries_.find(uid);
+  const bool up_to_date = it != entries_.end() && it->second.events_at_pop == event_count_;
+  move_to_active_or_backoff(cluster_event::pod_deleted);
+  if (up_to_date) it->second.events_at_pop = event_count_;
+}
+
 void SchedulingQueue::requeue_pod(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end()) return;

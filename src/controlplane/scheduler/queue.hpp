@@ -52,6 +52,8 @@ class SchedulingQueue {
   void move_pvc_users(const std::string& ns, const std::string& claim);
   // The same for one pod, whichever events it waits for.
   void requeue_pod(const std::string& uid);
+  // This pod has lost the node that it was assumed on, which is an event only for the others.
+  void on_node_released(const std::string& uid);
 
   // Waits until pop() has something. Ends only by cancellation.
   Task<void> wait();

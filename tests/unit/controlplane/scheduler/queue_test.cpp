@@ -207,4 +207,14 @@ TEST_CASE("a change of a PVC wakes only its users that wait for storage") {
   CHECK(f.pop() == "a");
 }
 
+TEST_CASE("queue: a pod that loses its node is an event only for the others") {
+  Fixture f;
+  for (const char* name : {"a", "b"}) f.queue.add_or_update(pod(name, "{}"));
+  f.pop();
+  f.queue.on_node_released("uid-a");
+  for (const char* name : {"a", "b"}) f.fail(name);
+  f.loop.run(10s);
+  CHECK(f.pop() == "b");
+}
+
 }  // namespace queue_test
