@@ -1,5 +1,6 @@
 """Kubelet plugins, using the official gRPC library: a device plugin, and a CSI driver whose volumes
 are attached, staged, mounted, expanded and released, also across a server crash."""
+import hashlib
 import json
 import pathlib
 import signal
@@ -163,6 +164,8 @@ def test_block_and_inline_volumes_reach_containers(api, driver):
     assert api.sh("raw", "head -c 4 /dev/raw | wc -c; echo x > /v/file") == "4\n"
     context = driver.calls("publish", block=False)[-1]["volume_context"]
     assert (context["csi.storage.k8s.io/ephemeral"], context["csi.storage.k8s.io/pod.name"]) == ("true", "raw")
+    handle = hashlib.sha256((context["csi.storage.k8s.io/pod.uid"] + "v").encode()).hexdigest()
+    assert driver.calls("publish", handle=f"csi-{handle}")
     fields = {"volumeDevices": [{"name": "v", "devicePath": "/dev/claimed"}], "securityContext": PRIVILEGED}
     start_pods(api, user_of("raw", "privileged", container={**fields, "volumeMounts": []}))
     api.exec("privileged", "ls", "/dev/claimed", "/dev/kmsg")
@@ -173,6 +176,19 @@ def test_read_only_volume_is_read_only_for_every_pod(api, driver):
     api.create(csi_driver(), *volume("fixed", read_only=True))
     start_pods(api, user_of("fixed"))
     assert "Read-only" in api.exec("pod", "sh", "-c", "echo x > /v/file", ok=False).stderr
+
+
+def test_read_only_volume_is_not_expanded(api, driver):
+    api.create(csi_driver(), *volume("small", read_only=True))
+    start_pods(api, user_of("small"))
+    expand(api, "small", "2Gi")
+    api.wait_event("pod", text="requested read-only file system")
+    assert not driver.calls("expand", handle="vol-small")
+
+
+def test_driver_of_inline_volumes_gets_no_claim(api, driver):
+    api.create(csi_driver(volumeLifecycleModes=["Ephemeral"]), *volume("lasting"), user_of("lasting"))
+    api.wait_event("pod", text='volume mode "Persistent" not supported')
 
 
 def test_unfinished_attachment_is_removed_with_its_pod_or_once_the_driver_needs_none(api, driver):

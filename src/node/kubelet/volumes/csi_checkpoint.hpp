@@ -21,6 +21,7 @@ struct CsiCheckpoint {
   bool ephemeral = false;
 
   std::string key() const { return driver + "^" + handle; }
+  std::string id() const { return uid + "/" + name; }
 };
 
 // Also creates the directories that a driver expects.

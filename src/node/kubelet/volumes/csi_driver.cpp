@@ -44,7 +44,6 @@ Task<Result<void>> CsiDriver::run(const char* method, std::string request) {
 Task<Result<CsiNodeInfo>> CsiDriver::initialize() {
   SKIFF_CO_TRY(const auto all, grpc::decode_response<grpc::ListOf<csiv1::NodeCapability>>(
                                    co_await call("NodeGetCapabilities", "")));
-  capabilities_.clear();
   for (const auto& capability : all.value) capabilities_.insert(capability.type);
   co_return co_await node_info();
 }
@@ -100,13 +99,11 @@ Task<Result<void>> CsiDriver::unpublish(std::string handle, std::string target) 
   return run("NodeUnpublishVolume", grpc::encode(csiv1::PathRequest{handle, target}));
 }
 
-Task<Result<std::int64_t>> CsiDriver::expand(CsiVolume v, std::string staging, std::string target,
-                                             std::int64_t bytes, Strings secrets) {
+Task<Result<void>> CsiDriver::expand(CsiVolume v, std::string staging, std::string target,
+                                     std::int64_t bytes, Strings secrets) {
   const csiv1::ExpandRequest request{v,      volume_capability(*this, v), secrets, staging, target,
                                      {bytes}};
-  SKIFF_CO_TRY(const auto capacity, grpc::decode_response<grpc::Int64Value>(
-                                        co_await call("NodeExpandVolume", grpc::encode(request))));
-  co_return capacity.value;
+  return run("NodeExpandVolume", grpc::encode(request));
 }
 
 }  // namespace skiff::kubelet

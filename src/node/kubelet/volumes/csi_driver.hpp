@@ -20,7 +20,6 @@ enum class CsiCapability : std::uint8_t {
   stage = 1,
   stats = 2,
   expand = 3,
-  condition = 4,
   single_node_multi_writer = 5,
   mount_group = 6,
 };
@@ -69,9 +68,8 @@ class CsiDriver {
   Task<Result<void>> publish(CsiVolume volume, std::string staging, std::string target,
                              bool read_only, Strings secrets);
   Task<Result<void>> unpublish(std::string handle, std::string target);
-  // Returns the new size in bytes, or 0 if the driver does not report it.
-  Task<Result<std::int64_t>> expand(CsiVolume volume, std::string staging, std::string target,
-                                    std::int64_t bytes, Strings secrets);
+  Task<Result<void>> expand(CsiVolume volume, std::string staging, std::string target,
+                            std::int64_t bytes, Strings secrets);
 
  private:
   Task<Result<std::string>> call(const char* method, std::string request);

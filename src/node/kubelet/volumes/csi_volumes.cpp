@@ -90,7 +90,6 @@ struct CsiVolumes::Mount {
            (read_write_once && !volume.capability.fs_type.empty());
   }
   std::string key() const { return checkpoint.key(); }
-  std::string id() const { return checkpoint.uid + "/" + checkpoint.name; }
 };
 
 CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
@@ -319,7 +318,7 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   SKIFF_CO_CHECK(co_await this->mount(mount, driver));
   mount->republish_at =
       spec.requires_republish() ? env_.clock->now() + kRepublishPeriod : TimePoint::max();
-  mounted_[mount->id()] = mount;
+  mounted_[mount->checkpoint.id()] = mount;
   co_return mount->checkpoint.target;
 }
 
@@ -421,7 +420,7 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, Vol
     if (!repeats && reports)
       SKIFF_CO_CHECK(co_await report_expansion(claim, "NodeResizeInProgress", "", Value()));
     SKIFF_CO_TRY(Strings secret, co_await read_secret(mount->expand_secret));
-    const Result<std::int64_t> grown =
+    const Result<void> grown =
         co_await driver->expand(mount->volume, mount->checkpoint.staging, mount->checkpoint.target,
                                 size.value(), std::move(secret));
     if (!grown) {
@@ -538,30 +537,18 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
       [root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); });
   Result<void> result;
   for (const CsiCheckpoint& checkpoint : checkpoints) {
-    const auto mount = std::make_shared<Mount>();
-    mount->checkpoint = checkpoint;
-    const Result<void> unpublished = co_await unpublish(mount);
-    if (!unpublished) result = unpublished;  // continue with the other volumes
+    const Result<void> done = co_await unpublish(checkpoint);
+    if (done) continue;
+    result = annotate(done.error(),
+                      "UnmountVolume.TearDown failed for volume \"" + checkpoint.name + "\" ");
   }
-  const std::string all_volumes;
-  co_await release_unmounted(uid, all_volumes);
+  co_await release_unmounted(uid, "");
   co_return result;
 }
 
-Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
-  const std::string key = mount->key();
-  const KeyedMutex::Lock lock = co_await busy_.lock(key);
-  mounted_.erase(mount->id());  // even after a failure, it may no longer be staged
-  const Result<void> unpublished = co_await unmount(mount);
-  if (!unpublished) {
-    co_return annotate(unpublished.error(), "UnmountVolume.TearDown failed for volume \"" +
-                                                mount->checkpoint.name + "\" ");
-  }
-  co_return Result<void>();
-}
-
-Task<Result<void>> CsiVolumes::unmount(MountPtr mount) {
-  const CsiCheckpoint checkpoint = mount->checkpoint;
+Task<Result<void>> CsiVolumes::unpublish(CsiCheckpoint checkpoint) {
+  const KeyedMutex::Lock lock = co_await busy_.lock(checkpoint.key());
+  mounted_.erase(checkpoint.id());  // even after a failure, it may no longer be staged
   SKIFF_CO_TRY(const auto driver, drivers_.find(checkpoint.driver));
   const bool published = !checkpoint.target.empty();
   if (published) SKIFF_CO_CHECK(co_await driver->unpublish(checkpoint.handle, checkpoint.target));

@@ -132,8 +132,7 @@ class CsiVolumes {
   Task<Result<void>> mount(MountPtr mount, std::shared_ptr<CsiDriver> driver);
   Task<Result<void>> stage(MountPtr mount, std::shared_ptr<CsiDriver> driver);
   Task<Result<void>> defer_unstage(CsiCheckpoint checkpoint);
-  Task<Result<void>> unpublish(MountPtr mount);
-  Task<Result<void>> unmount(MountPtr mount);
+  Task<Result<void>> unpublish(CsiCheckpoint checkpoint);
   Task<Result<void>> expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume);
   Task<Result<void>> report_failed_expansion(MountPtr mount, ClaimPtr claim, bool is_new);
   // Sets status.allocatedResourceStatuses, and the NodeResizeError condition if there is an
@@ -151,7 +150,7 @@ class CsiVolumes {
   CsiDrivers& drivers_;
   client::EventRecorder& events_;
   const Options& options_;
-  std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
+  std::map<std::string, MountPtr> mounted_;  // by CsiCheckpoint::id()
   // Pod UID and "DRIVER^HANDLE", from when the pod starts to wait for the attachment.
   std::set<std::pair<std::string, std::string>> in_use_;
   KeyedMutex busy_{env_.executor};           // a volume has at most one call in progress

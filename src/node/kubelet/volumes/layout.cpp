@@ -74,10 +74,6 @@ const char* plugin_name(VolumeType type) {
       return "downward-api";
     case VolumeType::projected:
       return "projected";
-    case VolumeType::csi:
-      return "csi";
-    case VolumeType::image:
-      return "image";
     case VolumeType::nfs:
       return "nfs";
     case VolumeType::local:

@@ -37,7 +37,7 @@ constexpr bool is_from_api(VolumeType type) {
 // "iscsi"; "" if there is none.
 std::string source_field_name(api::View source);
 
-// "ROOT/pods/UID/volumes/kubernetes.io~empty-dir/". `type` is not host_path, claim or unsupported.
+// "ROOT/pods/UID/volumes/kubernetes.io~empty-dir/". Only for volumes that the kubelet makes.
 std::string volume_directory(const std::string& root, const std::string& uid, VolumeType type);
 // The names of the volumes that containers use. As upstream, the others are not set up.
 struct VolumeUse {

@@ -164,6 +164,30 @@ TEST_CASE("volumes: an item's path is normalized, and stays in the volume") {
   CHECK(fs::read_symlink(data) == before);
 }
 
+TEST_CASE("volumes: the type of a PersistentVolume's path") {
+  CheckingNode node(kClaim);
+  node.bind("");
+  const std::string path = node.directory.path + "/new";
+  const auto set = [&](const std::string& spec) {
+    REQUIRE(node.api.patch_now(resources::kPersistentVolumes.at("", "pv"), yaml("spec: " + spec))
+                .has_value());
+  };
+  SECTION("a hostPath directory is not writable by everyone") {
+    set("{hostPath: {path: " + path + "}}");
+    node.started();
+    CHECK(fs::status(path).permissions() == fs::perms(0755));
+  }
+  SECTION("a hostPath file is created") {
+    set("{hostPath: {type: FileOrCreate, path: " + path + "}}");
+    node.started();
+    CHECK(fs::is_regular_file(path));
+  }
+  SECTION("a local volume is a directory or a disk") {
+    set("{hostPath: null, local: {path: /dev/null}}");
+    CHECK(node.refuses("neither a directory nor a block device"));
+  }
+}
+
 TEST_CASE("volumes: fsGroup gives the owner access too") {
   const CheckingNode node(kClaim);
   const std::string path = node.directory.path + "/files";
