@@ -97,6 +97,11 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
     return Error{Code::invalid,
                  "local-path volumes are directories: volumeMode must be Filesystem"};
   }
+  // An empty directory would pass for the copy.
+  if ((claim.spec().has_data_source() || claim.spec().has_data_source_ref()) &&
+      !claim.annotations().contains(wellknown::local_path::kRestoreFrom)) {
+    return invalid("local-path volumes cannot have a dataSource; use a CSI driver's StorageClass");
+  }
   const std::string name = "pvc-" + claim.uid();
   Document<Pv> volume;
   set_local_metadata(volume.edit().metadata().set_name(name), claim, node);
