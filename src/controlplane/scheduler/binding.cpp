@@ -138,7 +138,7 @@ Task<Result<void>> Scheduler::Impl::run_bind_plugins(
 
 Task<void> Scheduler::Impl::bind_individually(ProfileState* profile, PodInfoPtr pod,
                                               std::string node) {
-  const std::vector<BindingCyclePlugin*> binding_plugins = profile->framework.binding_plugins(*pod);
+  std::vector<BindingCyclePlugin*> binding_plugins = profile->framework.binding_plugins(*pod);
   Status status;
   ClusterEvents retry_on = cluster_event::all;
   Result<void> bound;
@@ -157,6 +157,7 @@ Task<void> Scheduler::Impl::bind_individually(ProfileState* profile, PodInfoPtr 
     bound = contain_exception(env_, "scheduler", pod->key.to_string());
   }
   const bool done = status.is_success() && bound.has_value();
+  if (!done) std::ranges::reverse(binding_plugins);
   for (BindingCyclePlugin* plugin : binding_plugins) {
     if (done) {
       plugin->post_bind(*pod, node);

@@ -5,6 +5,7 @@
 #include <initializer_list>
 #include <set>
 
+#include "plugins/plugins.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/views/kubescheduler.hpp"
 
@@ -21,26 +22,6 @@ constexpr std::string_view kMultiPoint = "multiPoint";
 constexpr std::string_view kExtensionPoints[] = {
     "preEnqueue", "queueSort", "preFilter", "filter",  "postFilter", "preScore",
     "score",      "reserve",   "permit",    "preBind", "bind",       "postBind"};
-
-const PluginRef kDefaultPlugins[] = {{"SchedulingGates"},
-                                     {"PrioritySort"},
-                                     {"NodeUnschedulable"},
-                                     {"NodeName"},
-                                     {"TaintToleration", 3},
-                                     {"NodeAffinity", 2},
-                                     {"NodePorts"},
-                                     {"NodeResourcesFit"},
-                                     {"VolumeRestrictions"},
-                                     {"NodeVolumeLimits"},
-                                     {"VolumeBinding"},
-                                     {"VolumeZone"},
-                                     {"PodTopologySpread", 2},
-                                     {"InterPodAffinity", 2},
-                                     {"DynamicResources", 2},
-                                     {"DefaultPreemption"},
-                                     {"NodeResourcesBalancedAllocation"},
-                                     {"ImageLocality"},
-                                     {"DefaultBinder"}};
 
 Result<void> check_fields(api::View view, const std::string& path, Names known) {
   const Value& document = view.json();
@@ -145,7 +126,7 @@ Result<void> read_plugins(api::MapView<kubeschedulerv1::PluginSet> plugins, cons
     }
     SKIFF_CHECK(check_set(kubeschedulerv1::PluginSet(m.value), path + "." + point));
   }
-  std::vector<PluginRef> multi_point(std::begin(kDefaultPlugins), std::end(kDefaultPlugins));
+  std::vector<PluginRef> multi_point = scheduler::plugins::defaults();
   remove(multi_point, plugins[kMultiPoint].disabled());
   merge(multi_point, enabled(plugins[kMultiPoint]));
   for (const std::string_view point : kExtensionPoints) {
@@ -180,7 +161,7 @@ Result<Profile> read_profile(kubeschedulerv1::KubeSchedulerProfile v, const std:
   for (const auto config : v.plugin_config()) {
     SKIFF_CHECK(check_fields(config, path + ".pluginConfig", {"name", "args"}));
     const std::string& name = config.name();
-    if (std::ranges::count(kDefaultPlugins, name, &PluginRef::name) != 0) {
+    if (std::ranges::count(plugins::defaults(), name, &PluginRef::name) != 0) {
       SKIFF_CHECK(check_types(config.args(), name));
     }
     if (!out.args.emplace(name, config.args()).second) {
@@ -277,8 +258,7 @@ Result<ExtenderOptions> read_extender(kubeschedulerv1::Extender v,
 
 Profile::Profile() {
   for (const std::string_view point : kExtensionPoints) {
-    plugins.emplace(point,
-                    std::vector<PluginRef>(std::begin(kDefaultPlugins), std::end(kDefaultPlugins)));
+    plugins.emplace(point, scheduler::plugins::defaults());
   }
 }
 

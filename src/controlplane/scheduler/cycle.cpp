@@ -58,12 +58,8 @@ void SchedulingCycle::choose_filters() {
 
 void SchedulingCycle::pod_count_changed(const PodInfo& other, const NodeInfo& node, int delta) {
   for (const auto& plugin : framework_.plugins_) {
-    if (plugin->reuse() == Reuse::nothing) continue;
-    if (delta > 0) {
-      plugin->add_pod(state_, *pod_, other, node);
-    } else {
-      plugin->remove_pod(state_, *pod_, other, node);
-    }
+    if (plugin->reuse() != Reuse::nothing)
+      plugin->update_with_pod(state_, *pod_, other, node, delta);
   }
   invalidate(node);
 }
@@ -85,13 +81,15 @@ std::shared_ptr<const PreemptionCandidate>* SchedulingCycle::cached_candidate(
 
 void SchedulingCycle::add_pod(NodeInfo& node, const PodInfoPtr& other) {
   node.add_pod(other);
-  for (const auto& plugin : framework_.plugins_) plugin->add_pod(state_, *pod_, *other, node);
+  for (const auto& plugin : framework_.plugins_)
+    plugin->update_with_pod(state_, *pod_, *other, node, 1);
 }
 
 void SchedulingCycle::remove_pod(NodeInfo& node, const PodInfo& other) {
   const PodInfoPtr removed = node.remove_pod(other.uid);
   if (!removed) return;
-  for (const auto& plugin : framework_.plugins_) plugin->remove_pod(state_, *pod_, *removed, node);
+  for (const auto& plugin : framework_.plugins_)
+    plugin->update_with_pod(state_, *pod_, *removed, node, -1);
 }
 
 SchedulingCycle::FilterResult SchedulingCycle::run_filters(const Filters& filters,
@@ -238,8 +236,7 @@ ScheduleResult SchedulingCycle::unschedulable(FilterOutcome found) const {
 
 ScheduleResult SchedulingCycle::schedule_pod(std::uint64_t tie_breaker) {
   // The nominated node, on which pods were preempted for this one.
-  NodeInfo* nominated =
-      pod_->nominated_node.empty() ? nullptr : snapshot_.find(pod_->nominated_node);
+  NodeInfo* nominated = snapshot_.find(pod_->nominated_node);
   if (nominated != nullptr && nominated->exists() && filter(*nominated).is_success()) {
     return {nominated, {}, {}};
   }

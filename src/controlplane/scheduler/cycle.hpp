@@ -30,7 +30,7 @@ class SchedulingCycle {
   const Snapshot& snapshot() const noexcept { return snapshot_; }
   const CycleState& state() const noexcept { return state_; }
 
-  // See Framework::schedule_pod().
+  // Selects the best node. Ties are broken by `tie_breaker` (any number).
   ScheduleResult schedule_pod(std::uint64_t tie_breaker);
   // The phases of schedule_pod(), for calling extenders in between.
   FilterOutcome find_nodes_that_fit(std::uint64_t tie_breaker);

@@ -76,60 +76,51 @@ Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
   co_return api::parse_json(result->body);
 }
 
-Value Extender::arguments(const PodInfo& pod, const std::vector<ExtenderNode>& nodes) const {
-  Value out = Value::object({{"Pod", pod.object->json()}});
+Value Extender::arguments(const PodInfo& pod, const ExtenderNodes& nodes) const {
+  Value out =
+      Value::object({{"Pod", pod.object->json()}, {"Nodes", Value()}, {"NodeNames", Value()}});
   Value list = Value::array();
   if (options_.node_cache_capable) {
-    for (const ExtenderNode& node : nodes) list.push_back(node.name);
-    out.set("Nodes", nullptr);
+    for (const auto& node : nodes) list.push_back(node->name());
     out.set("NodeNames", std::move(list));
-    return out;
+  } else {
+    for (const auto& node : nodes) list.push_back(node->json());
+    out.set("Nodes", Value::object({{"metadata", Value::object()}, {"items", std::move(list)}}));
   }
-  for (const ExtenderNode& node : nodes) list.push_back(node.node->json());
-  out.set("Nodes", Value::object({{"metadata", Value::object()}, {"items", std::move(list)}}));
-  out.set("NodeNames", nullptr);
   return out;
 }
 
-Task<Result<Extender::Filtered>> Extender::filter(PodInfoPtr pod, std::vector<ExtenderNode> nodes) {
-  Filtered out;
-  for (const ExtenderNode& node : nodes) out.nodes.push_back(node.name);
-  if (options_.filter_verb.empty() || nodes.empty()) co_return out;
-  Value body = arguments(*pod, nodes);
-  std::string verb = options_.filter_verb;
-  const auto result = co_await send_request(std::move(verb), std::move(body));
-  std::string error_message;
-  if (!result) error_message = result.error().message;
-  if (result) error_message = field(*result, "Error").as_string();
-  if (!error_message.empty()) {
-    if (!options_.ignorable) co_return Error{Code::unavailable, std::move(error_message)};
+Task<Result<ExtenderNodes>> Extender::filter(PodInfoPtr pod, ExtenderNodes nodes,
+                                             std::map<std::string, std::size_t>* reasons) {
+  if (options_.filter_verb.empty() || nodes.empty() || !is_interested(*pod)) co_return nodes;
+  const auto result = co_await send_request(options_.filter_verb, arguments(*pod, nodes));
+  const std::string error = result ? field(*result, "Error").as_string() : result.error().message;
+  if (!error.empty()) {
+    if (!options_.ignorable) co_return unavailable(error);
     log::warn("scheduler", "skipping ignorable extender after an error",
-              {{"url", options_.url}, {"error", error_message}});
-    co_return out;
+              {{"url", options_.url}, {"error", error}});
+    co_return nodes;
   }
-  out.nodes.clear();
-  if (options_.node_cache_capable) {
-    for (const Value& name : field(*result, "NodeNames").items()) {
-      out.nodes.push_back(name.as_string());
-    }
+  std::set<std::string> passed;
+  if (options_.node_cache_capable && !field(*result, "NodeNames").is_null()) {
+    for (const Value& name : field(*result, "NodeNames").items()) passed.insert(name.as_string());
   } else {
-    for (const Value& node : field(field(*result, "Nodes"), "items").items()) {
-      out.nodes.push_back(corev1::Node(node).name());
-    }
+    for (const Value& node : field(field(*result, "Nodes"), "items").items())
+      passed.insert(corev1::Node(node).name());
   }
   for (const char* list : {"FailedNodes", "FailedAndUnresolvableNodes"}) {
-    for (const api::Member& m : field(*result, list).members()) ++out.reasons[m.value.as_string()];
+    for (const api::Member& m : field(*result, list).members()) ++(*reasons)[m.value.as_string()];
   }
-  co_return out;
+  std::erase_if(nodes, [&](const auto& node) { return !passed.contains(node->name()); });
+  co_return nodes;
 }
 
 Task<std::map<std::string, std::int64_t>> Extender::prioritize(PodInfoPtr pod,
-                                                               std::vector<ExtenderNode> nodes) {
+                                                               ExtenderNodes nodes) {
   std::map<std::string, std::int64_t> out;
-  if (options_.prioritize_verb.empty() || nodes.empty()) co_return out;
+  if (options_.prioritize_verb.empty() || nodes.empty() || !is_interested(*pod)) co_return out;
   Value body = arguments(*pod, nodes);
-  std::string verb = options_.prioritize_verb;
-  const auto result = co_await send_request(std::move(verb), std::move(body));
+  const auto result = co_await send_request(options_.prioritize_verb, std::move(body));
   if (!result) {
     log::warn("scheduler", "failed to get scores from extender",
               {{"url", options_.url}, {"error", result.error()}});
@@ -149,8 +140,7 @@ Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode cand
   Value body = Value::object({{"Pod", pod->object->json()}});
   body.set(options_.node_cache_capable ? "NodeNameToMetaVictims" : "NodeNameToVictims",
            encode_victims(candidates, *snapshot, options_.node_cache_capable));
-  std::string verb = options_.preempt_verb;
-  const auto result = co_await send_request(std::move(verb), std::move(body));
+  const auto result = co_await send_request(options_.preempt_verb, std::move(body));
   if (!result && options_.ignorable) co_return candidates;
   if (!result) co_return result.error();
   VictimsByNode accepted;
@@ -169,8 +159,7 @@ Task<Result<bool>> Extender::bind(PodInfoPtr pod, std::string node) {
                               {"PodNamespace", pod->key.ns},
                               {"PodUID", pod->uid},
                               {"Node", std::move(node)}});
-  std::string verb = options_.bind_verb;
-  SKIFF_CO_TRY(const Value result, co_await send_request(std::move(verb), std::move(body)));
+  SKIFF_CO_TRY(const Value result, co_await send_request(options_.bind_verb, std::move(body)));
   const std::string& error_message = field(result, "Error").as_string();
   if (!error_message.empty()) co_return Error{Code::unavailable, error_message};
   co_return true;

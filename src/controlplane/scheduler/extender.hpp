@@ -13,11 +13,7 @@
 
 namespace skiff::scheduler {
 
-// A node as sent to extenders.
-struct ExtenderNode {
-  std::string name;
-  Ptr<corev1::Node> node;
-};
+using ExtenderNodes = std::vector<Ptr<corev1::Node>>;
 
 class Extender {
  public:
@@ -26,15 +22,12 @@ class Extender {
   bool is_interested(const PodInfo& pod) const;
   const ExtenderOptions& options() const noexcept { return options_; }
 
-  struct Filtered {
-    std::vector<std::string> nodes;  // that passed
-    std::map<std::string, std::size_t> reasons;
-  };
-  // All nodes pass if the extender has no filterVerb, or fails and is ignorable.
-  Task<Result<Filtered>> filter(PodInfoPtr pod, std::vector<ExtenderNode> nodes);
+  // Returns the nodes that pass, and counts the `reasons` of the others. All pass if the extender
+  // has no filterVerb, or fails and is ignorable.
+  Task<Result<ExtenderNodes>> filter(PodInfoPtr pod, ExtenderNodes nodes,
+                                     std::map<std::string, std::size_t>* reasons);
   // Returns scores by node, on the same scale as plugin scores; empty if the extender fails.
-  Task<std::map<std::string, std::int64_t>> prioritize(PodInfoPtr pod,
-                                                       std::vector<ExtenderNode> nodes);
+  Task<std::map<std::string, std::int64_t>> prioritize(PodInfoPtr pod, ExtenderNodes nodes);
   // Returns the preemption candidates that the extender accepts, with its victims. Returns all if
   // it has no preemptVerb, or is unreachable and ignorable.
   Task<Result<VictimsByNode>> preempt(PodInfoPtr pod, VictimsByNode candidates,
@@ -44,7 +37,7 @@ class Extender {
 
  private:
   Task<Result<api::Value>> send_request(std::string verb, api::Value body);
-  api::Value arguments(const PodInfo& pod, const std::vector<ExtenderNode>& nodes) const;
+  api::Value arguments(const PodInfo& pod, const ExtenderNodes& nodes) const;
 
   ExtenderOptions options_;
   http::Client client_;

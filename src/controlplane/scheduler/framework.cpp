@@ -7,6 +7,7 @@
 #include "cycle.hpp"
 #include "plugins/plugins.hpp"
 #include "plugins/storage.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -15,34 +16,24 @@ constexpr std::size_t kMinFeasibleNodes = 100;
 constexpr std::size_t kManyNodes = 10'000;
 }  // namespace
 
-std::string Status::message() const {
-  std::string out;
-  for (const std::string& reason : reasons) out += (out.empty() ? "" : ", ") + reason;
-  return out;
-}
+std::string Status::message() const { return join(reasons, ", "); }
 
 std::string unschedulable_message(std::size_t nodes,
                                   const std::map<std::string, std::size_t>& reasons) {
   if (nodes == 0) return "no nodes available to schedule pods";
-  std::string out = fmt::format("0/{} nodes are available: ", nodes);
   std::vector<std::string> parts;
   parts.reserve(reasons.size());
   for (const auto& [reason, count] : reasons) {
     parts.push_back(fmt::format("{} {}", count, reason));
   }
   std::sort(parts.begin(), parts.end());
-  for (std::size_t i = 0; i < parts.size(); ++i) out += (i > 0 ? ", " : "") + parts[i];
-  return out + ".";
+  return fmt::format("0/{} nodes are available: {}.", nodes, join(parts, ", "));
 }
 
 void default_normalize_score(std::vector<std::int64_t>& scores, bool reverse) {
   const std::int64_t max = scores.empty() ? 0 : *std::max_element(scores.begin(), scores.end());
   for (auto& s : scores) {
-    if (max == 0) {
-      s = reverse ? kMaxNodeScore : s;
-      continue;
-    }
-    s = kMaxNodeScore * s / max;
+    if (max != 0) s = kMaxNodeScore * s / max;
     if (reverse) s = kMaxNodeScore - s;
   }
 }
@@ -65,11 +56,9 @@ std::size_t select_host(const std::vector<std::int64_t>& totals, std::uint64_t t
   return winners[(tie_breaker >> 32) % winners.size()];
 }
 
-Framework::Framework(const Storage* storage) : Framework(make(Profile(), storage, {}).value()) {}
-
 Result<Framework> Framework::make(const Profile& profile, const Storage* storage,
                                   const std::map<std::string, PluginFactory>& extra_factories) {
-  Framework out{Empty()};
+  Framework out;
   out.percentage_ = profile.percentage_of_nodes_to_score;
   out.default_preemption_ = profile.uses("postFilter", "DefaultPreemption");
   std::set<std::string> created;
@@ -160,11 +149,6 @@ std::size_t Framework::nodes_to_find(std::size_t nodes) const {
   if (percentage_ == 0) return num_feasible_nodes_to_find(nodes);
   const std::size_t share = nodes * static_cast<std::size_t>(percentage_) / 100;
   return std::min(nodes, std::max(share, kMinFeasibleNodes));
-}
-
-ScheduleResult Framework::schedule_pod(const PodInfo& pod, const Snapshot& snapshot,
-                                       std::uint64_t tie_breaker) const {
-  return SchedulingCycle(*this, pod, snapshot).schedule_pod(tie_breaker);
 }
 
 std::vector<NodeReport> Framework::explain(const PodInfo& pod, const Snapshot& snapshot) const {

@@ -37,18 +37,11 @@ class SchedulingCycle;  // cycle.hpp
 
 class Framework {
  public:
-  // Creates the default profile. Volume plugins are included only with `storage`, which must
-  // outlive this object.
-  explicit Framework(const Storage* storage = nullptr);
+  // Volume plugins are included only with `storage`, which must outlive this object.
   // Fails with bad_request if the profile misconfigures a plugin or names one that is neither built
   // in nor in `extra_factories`.
   static Result<Framework> make(const Profile& profile, const Storage* storage,
                                 const std::map<std::string, PluginFactory>& extra_factories);
-
-  // Selects the best node for `pod`. Ties are broken by `tie_breaker` (any number). Leaves the
-  // snapshot unchanged.
-  ScheduleResult schedule_pod(const PodInfo& pod, const Snapshot& snapshot,
-                              std::uint64_t tie_breaker) const;
 
   // Returns each plugin's result for every node.
   std::vector<NodeReport> explain(const PodInfo& pod, const Snapshot& snapshot) const;
@@ -70,8 +63,7 @@ class Framework {
     const ScorePlugin* plugin;
     std::int64_t weight;
   };
-  struct Empty {};
-  explicit Framework(Empty /*no plugins*/) {}
+  Framework() = default;
   void register_plugin(const Profile& profile, Plugin* plugin);
   std::size_t nodes_to_find(std::size_t nodes) const;
 

@@ -1,6 +1,7 @@
 // Extracts the pod fields that the scheduler needs.
 #include "skiff/controlplane/scheduler/pod_info.hpp"
 
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -12,22 +13,11 @@ namespace {
 using api::LabelSelector;
 using api::Value;
 
-// matchLabelKeys and mismatchLabelKeys (KEP-3633) add the incoming pod's own label values to the
-// selector.
-void add_label_keys(LabelSelector& selector, api::ListView<std::string> keys, const Value& labels,
-                    LabelSelector::Operator op) {
-  for (const std::string& key : keys) {
-    if (const Value* value = labels.find(key)) selector.add({key, op, {value->as_string()}});
-  }
-}
-
+// The API has merged matchLabelKeys and mismatchLabelKeys into the selector.
 AffinityTerm affinity_term(corev1::PodAffinityTerm term, const PodInfo& pod) {
   AffinityTerm out;
   if (auto selector = LabelSelector::from(term.label_selector().json()))
     out.selector = std::move(*selector);
-  add_label_keys(out.selector, term.match_label_keys(), pod.labels, LabelSelector::Operator::in);
-  add_label_keys(out.selector, term.mismatch_label_keys(), pod.labels,
-                 LabelSelector::Operator::not_in);
   out.namespaces = api::to_vector(term.namespaces());
   if (term.has_namespace_selector()) {
     if (auto selector = LabelSelector::from(term.namespace_selector().json())) {
@@ -56,17 +46,9 @@ void read_affinity_terms(Affinity affinity, const PodInfo& pod, std::vector<Affi
 Resources to_resources(const api::ResourceList& amounts) {
   Resources r;
   for (const auto& [name, amount] : amounts) {
-    if (name == "cpu") {
-      r.milli_cpu = amount.milli_value();
-    } else if (name == "memory") {
-      r.memory = amount.value();
-    } else if (name == "ephemeral-storage") {
-      r.ephemeral_storage = amount.value();
-    } else if (name == "pods") {
-      r.pods = amount.value();
-    } else {
-      r.scalar[name] = amount.value();
-    }
+    const Resources::Field field = Resources::field_of(name);
+    (field != nullptr ? r.*field : r.scalar[name]) =
+        name == "cpu" ? amount.milli_value() : amount.value();
   }
   return r;
 }
@@ -137,18 +119,18 @@ SpreadConstraint SpreadConstraint::parse(corev1::TopologySpreadConstraint c) {
   return out;
 }
 
-void Resources::add(const Resources& o) {
-  milli_cpu += o.milli_cpu;
-  memory += o.memory;
-  ephemeral_storage += o.ephemeral_storage;
-  for (const auto& [name, amount] : o.scalar) scalar[name] += amount;
+void Resources::add(const Resources& o, int factor) {
+  milli_cpu += factor * o.milli_cpu;
+  memory += factor * o.memory;
+  ephemeral_storage += factor * o.ephemeral_storage;
+  for (const auto& [name, amount] : o.scalar) scalar[name] += factor * amount;
 }
 
-void Resources::subtract(const Resources& o) {
-  milli_cpu -= o.milli_cpu;
-  memory -= o.memory;
-  ephemeral_storage -= o.ephemeral_storage;
-  for (const auto& [name, amount] : o.scalar) scalar[name] -= amount;
+Resources::Field Resources::field_of(std::string_view name) {
+  if (name == "cpu") return &Resources::milli_cpu;
+  if (name == "memory") return &Resources::memory;
+  if (name == "ephemeral-storage") return &Resources::ephemeral_storage;
+  return name == "pods" ? &Resources::pods : nullptr;
 }
 
 Resources Resources::parse(api::MapView<Value> quantities) {
@@ -156,10 +138,8 @@ Resources Resources::parse(api::MapView<Value> quantities) {
 }
 
 bool HostPort::conflicts(const HostPort& o) const {
-  const auto any = [](const std::string& address) {
-    return address.empty() || address == "0.0.0.0";
-  };
-  return port == o.port && protocol == o.protocol && (ip == o.ip || any(ip) || any(o.ip));
+  return port == o.port && protocol == o.protocol &&
+         (ip == o.ip || ip == "0.0.0.0" || o.ip == "0.0.0.0");
 }
 
 PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
@@ -186,7 +166,16 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
   collect_host_ports(spec, host_ports);
   pvc_names = api::pvc_names(pod);
   for (const auto containers : {spec.init_containers(), spec.containers()}) {
-    for (const corev1::Container c : containers) images.push_back(with_tag(c.image()));
+    for (const corev1::Container c : containers) {
+      images.push_back(with_tag(c.image()));
+      for (const auto rule : c.restart_policy_rules()) {
+        if (rule.action() == corev1::ContainerRestartRuleAction::kRestartAllContainers)
+          restarts_all_containers = api::feature_enabled("NodeDeclaredFeatures");
+      }
+    }
+  }
+  for (const corev1::Volume volume : spec.volumes()) {
+    if (volume.has_image()) images.push_back(with_tag(volume.image().reference()));
   }
   for (const auto t : spec.tolerations()) tolerations.push_back(Toleration::parse(t.json()));
   node_affinity = api::PodNodeAffinity::parse(spec.json());
@@ -198,15 +187,18 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
                       preferred_anti_affinity_terms);
   for (const auto c : spec.topology_spread_constraints()) {
     spread_constraints.push_back(SpreadConstraint::parse(c));
-    add_label_keys(spread_constraints.back().selector, c.match_label_keys(), labels,
-                   LabelSelector::Operator::in);
+    for (const std::string& name : c.match_label_keys()) {
+      if (const Value* value = labels.find(name))
+        spread_constraints.back().selector.add(
+            {name, LabelSelector::Operator::in, {value->as_string()}});
+    }
   }
 }
 
 bool PodInfo::same_template(const PodInfo& other) const {
   const auto projected = [](const PodInfo& p) {
     return std::tie(p.controller_uid, p.key.ns, p.priority, p.labels, p.requests,
-                    p.nonzero_requests, p.host_ports, p.images, p.node_name);
+                    p.nonzero_requests, p.host_ports, p.images, p.restarts_all_containers);
   };
   const auto terms = [](const PodInfo& p) {
     const corev1::PodSpec spec = p.object->spec();

@@ -28,8 +28,6 @@ struct PreemptionCandidate {
   std::vector<PodInfoPtr> victims = {};  // most important first
   // PDB violations, highest priority, sum of priorities and number of victims. Less is better.
   std::tuple<std::int64_t, std::int64_t, std::int64_t, std::size_t> cost = {};
-  // The earliest start of the highest-priority victims. Later starts are preempted first.
-  std::string earliest_start = {};
 
   // Also sorts the victims. `violations` is the number of those whose eviction violates a PDB.
   void compute_cost(std::int64_t violations) {
@@ -38,11 +36,11 @@ struct PreemptionCandidate {
     for (const PodInfoPtr& victim : victims) sum += victim->priority + kPriorityBase;
     const std::int64_t top = victims.empty() ? INT64_MIN : victims.front()->priority;
     cost = {violations, top, sum, victims.size()};
-    if (!victims.empty()) earliest_start = victims.front()->start_time;
   }
   bool within_budgets() const { return std::get<0>(cost) == 0; }
   bool better_than(const PreemptionCandidate& other) const {
-    return cost != other.cost ? cost < other.cost : earliest_start > other.earliest_start;
+    if (cost != other.cost || victims.empty()) return cost < other.cost;
+    return more_important(other.victims.front(), victims.front());  // the later start goes first
   }
 };
 
@@ -58,8 +56,8 @@ std::vector<PodInfoPtr> extract_violating(std::vector<PodInfoPtr>& pods,
     for (auto at = budgets.lower_bound({pod->key.ns, ""});
          at != budgets.end() && at->first.ns == pod->key.ns; ++at) {
       const DisruptionBudget& budget = at->second;
-      if (budget.selector.empty() || budget.disrupted_pods.contains(pod->key.name) ||
-          !budget.selector.matches(pod->labels)) {
+      if (pod->labels.empty() || budget.selector.empty() ||
+          budget.disrupted_pods.contains(pod->key.name) || !budget.selector.matches(pod->labels)) {
         continue;
       }
       violated = ++charged[&budget] > budget.allowed || violated;

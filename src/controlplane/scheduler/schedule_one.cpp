@@ -51,28 +51,21 @@ Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInf
 Task<Result<ScheduleResult>> Scheduler::Impl::schedule_with_extenders(ProfileState* profile,
                                                                       PodInfoPtr pod,
                                                                       std::uint64_t tie_breaker) {
-  std::vector<ExtenderNode> candidates;
+  ExtenderNodes candidates;
   FilterOutcome found = profile->cycles->cycle_for(pod).find_nodes_that_fit(tie_breaker);
-  for (const NodeInfo* node : found.feasible)
-    candidates.push_back({node->name, nodes_.get("", node->name)});
+  for (const NodeInfo* node : found.feasible) candidates.push_back(nodes_.get("", node->name));
   std::map<std::string, std::int64_t> extender_scores;
   for (const auto& extender : extenders_) {
-    if (!extender->is_interested(*pod) || candidates.empty()) continue;
-    SKIFF_CO_TRY(Extender::Filtered filtered, co_await extender->filter(pod, candidates));
-    std::erase_if(candidates, [&](const ExtenderNode& candidate) {
-      return std::ranges::find(filtered.nodes, candidate.name) == filtered.nodes.end();
-    });
-    for (const auto& [reason, count] : filtered.reasons) found.reasons[reason] += count;
+    SKIFF_CO_TRY(candidates, co_await extender->filter(pod, candidates, &found.reasons));
   }
   for (const auto& extender : extenders_) {
-    if (!extender->is_interested(*pod)) continue;
     const auto given = co_await extender->prioritize(pod, candidates);
     for (const auto& [node, score] : given) extender_scores[node] += score;
   }
   SchedulingCycle& cycle = profile->cycles->cycle_for(pod);
   std::vector<NodeInfo*> feasible;
-  for (const ExtenderNode& candidate : candidates) {
-    NodeInfo* node = snapshot_.find(candidate.name);
+  for (const auto& candidate : candidates) {
+    NodeInfo* node = snapshot_.find(candidate->name());
     if (node != nullptr && node->exists() && cycle.filter(*node).is_success())
       feasible.push_back(node);
   }
@@ -178,7 +171,7 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
   if (snapshot_.nodes().empty() || !profile.framework.uses_default_preemption()) return "";
   if (!pod->can_preempt) {
     message += " preemption: not eligible due to preemptionPolicy=Never.";
-    return "";
+    return pod->nominated_node;
   }
   if (waits_for_victims(*pod, result)) {
     message += " preemption: not eligible due to a terminating pod on the nominated node.";
@@ -222,7 +215,7 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
 
 // Returns true if the pod's preemption victims are still terminating on a node that it can use.
 bool Scheduler::Impl::waits_for_victims(const PodInfo& pod, const ScheduleResult& result) const {
-  const NodeInfo* node = pod.nominated_node.empty() ? nullptr : snapshot_.find(pod.nominated_node);
+  const NodeInfo* node = snapshot_.find(pod.nominated_node);
   return node != nullptr && std::ranges::count(result.preemption_nodes, node) > 0 &&
          std::any_of(node->pods.begin(), node->pods.end(), [&](const PodInfoPtr& other) {
            return other->priority < pod.priority && was_preempted(*other) &&

@@ -23,7 +23,9 @@ constexpr const char* kPodsByResourceClaim = "scheduler: pods by ResourceClaim";
 // Returns the events of a Node update that may make pods schedulable. Ignores heartbeats.
 ClusterEvents events_of(corev1::Node old, corev1::Node now) {
   ClusterEvents out = 0;
-  if (old.labels() != now.labels()) out |= cluster_event::node_labels;
+  if (old.labels() != now.labels() ||
+      old.status().declared_features() != now.status().declared_features())
+    out |= cluster_event::node_labels;
   if (old.spec().taints() != now.spec().taints() ||
       old.spec().unschedulable() != now.spec().unschedulable()) {
     out |= cluster_event::node_taints;

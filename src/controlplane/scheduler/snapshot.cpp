@@ -2,17 +2,16 @@
 #include "skiff/controlplane/scheduler/snapshot.hpp"
 
 #include "skiff/api/wellknown/reserved_ports.hpp"
+#include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff::scheduler {
 
 using api::Value;
 
 namespace {
-template <class Key>
-void add_to(std::unordered_map<Key, std::size_t>& counts, const Key& key, int delta) {
-  std::size_t& n = counts[key];
-  n = delta > 0 ? n + 1 : n - 1;
-  if (n == 0) counts.erase(key);
+template <class Counts>
+void add_to(Counts& counts, const typename Counts::key_type& key, int delta) {
+  if ((counts[key] += delta) == 0) counts.erase(key);
 }
 }  // namespace
 
@@ -25,6 +24,9 @@ void NodeInfo::set_node(corev1::Node node) {
   name = node.name();
   labels = node.labels().json();
   unschedulable = node.spec().unschedulable();
+  can_restart_all_containers = wellknown::is_virtual(node.json()) ||
+                               node.status().declared_features().contains(
+                                   std::string("RestartAllContainersOnContainerExits"));
   taints.clear();
   for (const corev1::Taint t : node.spec().taints()) taints.push_back(Taint::parse(t.json()));
   allocatable = Resources::parse(node.status().allocatable());
@@ -39,8 +41,8 @@ void NodeInfo::set_node(corev1::Node node) {
 }
 
 void NodeInfo::add_pod(PodInfoPtr pod) {
-  requested.add(pod->requests);
-  nonzero_requested.add(pod->nonzero_requests);
+  requested.add(pod->requests, 1);
+  nonzero_requested.add(pod->nonzero_requests, 1);
   if (pod->has_affinity()) ++pods_with_affinity;
   pods.push_back(std::move(pod));
 }
@@ -49,8 +51,8 @@ PodInfoPtr NodeInfo::remove_pod(const std::string& uid) {
   const auto it =
       std::find_if(pods.begin(), pods.end(), [&](const PodInfoPtr& p) { return p->uid == uid; });
   if (it == pods.end()) return nullptr;
-  requested.subtract((*it)->requests);
-  nonzero_requested.subtract((*it)->nonzero_requests);
+  requested.add((*it)->requests, -1);
+  nonzero_requested.add((*it)->nonzero_requests, -1);
   if ((*it)->has_affinity()) --pods_with_affinity;
   std::swap(*it, pods.back());
   PodInfoPtr removed = std::move(pods.back());
@@ -74,7 +76,7 @@ std::shared_ptr<const Topology> Snapshot::topology(const std::string& label) con
 }
 
 void Snapshot::nominations_or_victims_changed(const NodeInfo* node) {
-  if (node == nullptr || !node->exists()) return;
+  if (!node->exists()) return;
   for (Observer* observer : observers_) observer->nominations_or_victims_changed(*node);
 }
 
@@ -84,14 +86,12 @@ void Snapshot::cluster_changed() {
 
 void Snapshot::mark_victim(const std::string& uid) {
   victims_.insert(uid);
-  if (const auto at = pod_node_.find(uid); at != pod_node_.end())
-    nominations_or_victims_changed(find(at->second));
+  if (pod_node_.contains(uid)) nominations_or_victims_changed(pod_node_.at(uid));
 }
 
 void Snapshot::unmark_victim(const std::string& uid) {
   victims_.erase(uid);
-  if (const auto at = pod_node_.find(uid); at != pod_node_.end())
-    nominations_or_victims_changed(find(at->second));
+  if (pod_node_.contains(uid)) nominations_or_victims_changed(pod_node_.at(uid));
 }
 
 NodeInfo* Snapshot::find(const std::string& name) const {
@@ -100,21 +100,20 @@ NodeInfo* Snapshot::find(const std::string& name) const {
 }
 
 void Snapshot::set_node(corev1::Node node) {
-  auto& info = by_name_[node.name()];
-  if (!info) info = std::make_unique<NodeInfo>();
+  NodeInfo* info = &find_or_add(node.name());
   if (!info->exists()) {
     info->position = nodes_.size();
-    nodes_.push_back(info.get());
+    nodes_.push_back(info);
   } else {
-    count_node(*info, -1);
+    count_images(*info, -1);
   }
   info->set_node(node);
-  count_node(*info, 1);
+  count_images(*info, 1);
   for (const auto& [label, topology] : topologies_) topology->set(*info, info->label(label));
   cluster_changed();
 }
 
-void Snapshot::count_node(const NodeInfo& node, int delta) {
+void Snapshot::count_images(const NodeInfo& node, int delta) {
   for (const auto& [image, size] : node.images) add_to(image_nodes_, image, delta);
 }
 
@@ -123,7 +122,7 @@ void Snapshot::remove_node(const std::string& name) {
   if (it == by_name_.end()) return;
   NodeInfo& node = *it->second;
   if (!node.exists()) return;
-  count_node(node, -1);
+  count_images(node, -1);
   topologies_.clear();
   cluster_changed();
   // The order of nodes is arbitrary, so the last one fills the gap.
@@ -151,8 +150,7 @@ void Snapshot::erase_if_unused(const NodeInfo& node) {
 
 void Snapshot::add_pod(PodInfoPtr pod, const std::string& node) {
   NodeInfo* info = &find_or_add(node);
-  pod_node_[pod->uid] = node;
-  ++priorities_[pod->priority];
+  pod_node_[pod->uid] = info;
   count_pod(*pod, *info, 1);
   info->add_pod(std::move(pod));
 }
@@ -163,29 +161,21 @@ void Snapshot::count_pod(const PodInfo& pod, const NodeInfo& node, int delta) {
   }
   if (pod.has_affinity())
     pods_with_affinity_ = delta > 0 ? pods_with_affinity_ + 1 : pods_with_affinity_ - 1;
+  add_to(priorities_, pod.priority, delta);
   if (pod.deleting || pod.controller_uid.empty()) return;
   const auto controller = pods_by_controller_.try_emplace(pod.controller_uid).first;
-  const auto here = controller->second.try_emplace(&node, 0).first;
-  here->second += delta;
-  if (here->second == 0) controller->second.erase(here);
+  add_to(controller->second, &node, delta);
   if (controller->second.empty()) pods_by_controller_.erase(controller);
 }
 
 void Snapshot::remove_pod(const std::string& uid) {
   assumed_.erase(uid);
   delete_nominated_pod(uid);
-  const auto it = pod_node_.find(uid);
-  if (it == pod_node_.end()) return;
-  const auto node = by_name_.find(it->second);
-  if (node != by_name_.end()) {
-    if (const PodInfoPtr removed = node->second->remove_pod(uid)) {
-      const auto at = priorities_.find(removed->priority);
-      if (--at->second == 0) priorities_.erase(at);
-      count_pod(*removed, *node->second, -1);
-    }
-    erase_if_unused(*node->second);
-  }
-  pod_node_.erase(it);
+  const auto entry = pod_node_.extract(uid);
+  if (!entry) return;
+  NodeInfo& node = *entry.mapped();
+  if (const PodInfoPtr removed = node.remove_pod(uid)) count_pod(*removed, node, -1);
+  erase_if_unused(node);
 }
 
 void Snapshot::set_pod(PodInfoPtr pod) {
@@ -200,7 +190,7 @@ void Snapshot::set_pod(PodInfoPtr pod) {
 void Snapshot::add_nominated_pod(PodInfoPtr pod, const std::string& node) {
   delete_nominated_pod(pod->uid);
   NodeInfo* info = &find_or_add(node);
-  nominated_[pod->uid] = node;
+  nominated_[pod->uid] = info;
   if (!pod->required_anti_affinity_terms.empty()) nominated_with_anti_affinity_.insert(pod->uid);
   info->nominated_pods.push_back(std::move(pod));
   nominations_or_victims_changed(info);
@@ -208,30 +198,27 @@ void Snapshot::add_nominated_pod(PodInfoPtr pod, const std::string& node) {
 
 const NodeInfo* Snapshot::nominated_node_of(const std::string& uid) const {
   const auto at = nominated_.find(uid);
-  return at != nominated_.end() ? find(at->second) : nullptr;
+  return at != nominated_.end() ? at->second : nullptr;
 }
 
 void Snapshot::delete_nominated_pod(const std::string& uid) {
-  const auto at = nominated_.find(uid);
-  if (at == nominated_.end()) return;
-  if (NodeInfo* node = find(at->second)) {
-    std::erase_if(node->nominated_pods, [&](const PodInfoPtr& pod) { return pod->uid == uid; });
-    nominations_or_victims_changed(node);
-    erase_if_unused(*node);
-  }
+  const auto entry = nominated_.extract(uid);
+  if (!entry) return;
   nominated_with_anti_affinity_.erase(uid);
-  nominated_.erase(at);
+  NodeInfo* node = entry.mapped();
+  std::erase_if(node->nominated_pods, [&](const auto& pod) { return pod->uid == entry.key(); });
+  nominations_or_victims_changed(node);
+  erase_if_unused(*node);
 }
 
 void Snapshot::assume_pod(const PodInfoPtr& pod, const std::string& node) {
   remove_pod(pod->uid);
   add_pod(pod, node);
-  assumed_[pod->uid] = node;
+  assumed_.insert(pod->uid);
 }
 
 std::string Snapshot::assumed_node_of(const std::string& uid) const {
-  const auto at = assumed_.find(uid);
-  return at != assumed_.end() ? at->second : std::string();
+  return assumed_.contains(uid) ? pod_node_.at(uid)->name : std::string();
 }
 
 void Snapshot::forget_pod(const std::string& uid) {
@@ -279,7 +266,7 @@ const PodCountsByNode& Snapshot::pod_counts_of_controller(const std::string& con
   return it != pods_by_controller_.end() ? it->second : kNone;
 }
 
-std::size_t Snapshot::nodes_with_image(const std::string& image) const {
+std::int64_t Snapshot::nodes_with_image(const std::string& image) const {
   const auto it = image_nodes_.find(image);
   return it != image_nodes_.end() ? it->second : 0;
 }

@@ -102,7 +102,8 @@ client::Write delete_write(const PodInfo& pod) {
 }
 
 bool was_preempted(const PodInfo& pod) {
-  return condition_of(pod, "DisruptionTarget").reason() == kPreempted;
+  const corev1::PodCondition condition = condition_of(pod, "DisruptionTarget");
+  return condition.status() == "True" && condition.reason() == kPreempted;
 }
 
 }  // namespace skiff::scheduler

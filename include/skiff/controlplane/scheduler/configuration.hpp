@@ -42,7 +42,7 @@ struct ExtenderOptions {
   std::string bind_verb;
   std::string preempt_verb;
   std::int64_t weight = 1;
-  Duration timeout = std::chrono::seconds(30);
+  Duration timeout = std::chrono::seconds(5);
   bool node_cache_capable = false;  // nodeCacheCapable: send only node names
   bool ignorable = false;           // if it is unreachable, pods are scheduled without it
   // managedResources: it is called only for pods that request one of these. Empty: for all pods.

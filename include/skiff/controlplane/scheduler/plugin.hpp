@@ -99,7 +99,7 @@ class CycleState {
 // until a node, namespace or Service changes.
 enum class Reuse : std::uint8_t {
   nothing,
-  state,    // pre_filter() runs for the first pod only; add_pod() and remove_pod() report changes
+  state,    // pre_filter() runs for the first pod only; update_with_pod() reports changes
   results,  // also filter() and score(), which depend only on the node and its pods
 };
 
@@ -116,12 +116,10 @@ class Plugin {
   // Called after pre_filter(). Returns true if the plugin would accept all nodes and score them
   // equally (upstream: the status Skip).
   virtual bool should_skip(const CycleState&, const PodInfo&) const { return false; }
-  // Called after pre_filter() when `other` is added to or removed from the node, possibly
-  // hypothetically. For plugins whose state counts pods (upstream: PreFilterExtensions).
-  virtual void add_pod(CycleState&, const PodInfo& /*pod*/, const PodInfo& /*other*/,
-                       const NodeInfo&) const {}
-  virtual void remove_pod(CycleState&, const PodInfo& /*pod*/, const PodInfo& /*other*/,
-                          const NodeInfo&) const {}
+  // Called after pre_filter() when `other` is added to (`delta` 1) or removed from (-1) the node,
+  // possibly hypothetically. For plugins whose state counts pods (upstream: AddPod and RemovePod).
+  virtual void update_with_pod(CycleState&, const PodInfo& /*pod*/, const PodInfo& /*other*/,
+                               const NodeInfo&, int /*delta*/) const {}
   virtual Reuse reuse() const { return Reuse::nothing; }
   // Returns a short remedy for a rejection, for `skiff why`, or "" if the reason is enough.
   virtual std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const {

@@ -25,8 +25,9 @@ struct Resources {
   std::int64_t pods = 0;                       // allocatable only
   std::map<std::string, std::int64_t> scalar;  // extended resources and huge pages
 
-  void add(const Resources& other);
-  void subtract(const Resources& other);
+  void add(const Resources& other, int factor);
+  using Field = std::int64_t Resources::*;
+  static Field field_of(std::string_view name);  // null for a scalar resource
   static Resources parse(api::MapView<api::Value> quantities);
   bool operator==(const Resources&) const = default;
 };
@@ -78,14 +79,15 @@ struct PodInfo {
   std::string start_time;      // status.startTime; "" if not started
   bool terminal = false;       // Succeeded or Failed: holds no resources
   bool deleting = false;
-  bool gated = false;  // has schedulingGates
+  bool gated = false;                    // has schedulingGates
+  bool restarts_all_containers = false;  // and nodes declare whether they can
   api::Value labels;
   Resources requests;
   // Requests for scoring: containers without requests count as 100m and 200Mi each.
   Resources nonzero_requests;
   std::vector<Toleration> tolerations;
   std::vector<HostPort> host_ports;
-  std::vector<std::string> images;     // of all containers, with their tags
+  std::vector<std::string> images;     // of containers and volumes, with their tags
   std::vector<std::string> pvc_names;  // including those of ephemeral volumes
   api::PodNodeAffinity node_affinity;
   // The node names allowed by required node affinity (DaemonSet pods name one). Empty: any.

@@ -25,6 +25,7 @@ struct NodeInfo {
   api::Value labels;
   std::vector<Taint> taints;
   bool unschedulable = false;
+  bool can_restart_all_containers = false;
   Resources allocatable;
   std::vector<HostPort> reserved_ports;                  // of skiff and LoadBalancer Services
   std::unordered_map<std::string, std::int64_t> images;  // name -> bytes
@@ -129,7 +130,7 @@ class Snapshot {
 
   const std::vector<NodeInfo*>& nodes() const noexcept { return nodes_; }
   NodeInfo* find(const std::string& name) const;
-  std::size_t nodes_with_image(const std::string& image) const;
+  std::int64_t nodes_with_image(const std::string& image) const;
   // The result is valid until a node changes.
   std::shared_ptr<const Topology> topology(const std::string& label) const;
   // The number of scheduled pods with inter-pod (anti-)affinity.
@@ -140,22 +141,22 @@ class Snapshot {
   void count_pod(const PodInfo& pod, const NodeInfo& node, int delta);
   NodeInfo& find_or_add(const std::string& name);
   void erase_if_unused(const NodeInfo& node);
-  void count_node(const NodeInfo& node, int delta);
+  void count_images(const NodeInfo& node, int delta);
   void nominations_or_victims_changed(const NodeInfo* node);
   void cluster_changed();
 
   // A NodeInfo outlives its Node while pods are still known on it.
   std::unordered_map<std::string, std::unique_ptr<NodeInfo>> by_name_;
   std::vector<NodeInfo*> nodes_;                                  // nodes that exist
-  std::unordered_map<std::string, std::string> pod_node_;         // pod uid -> node name
-  std::unordered_map<std::string, std::string> assumed_;          // pod uid -> node name
-  std::unordered_map<std::string, std::string> nominated_;        // pod uid -> node name
+  std::unordered_map<std::string, NodeInfo*> pod_node_;           // by pod uid
+  std::unordered_set<std::string> assumed_;                       // pod uids
+  std::unordered_map<std::string, NodeInfo*> nominated_;          // by pod uid
   std::unordered_set<std::string> nominated_with_anti_affinity_;  // pod uids
   std::unordered_set<std::string> victims_;                       // pod uids
-  std::map<std::int64_t, std::size_t> priorities_;  // priority -> number of scheduled pods
+  std::map<std::int64_t, std::int64_t> priorities_;  // priority -> number of scheduled pods
   std::set<std::string, std::less<>> dra_resources_;
   std::map<std::string, api::Value> namespaces_;
-  std::unordered_map<std::string, std::size_t> image_nodes_;
+  std::unordered_map<std::string, std::int64_t> image_nodes_;
   std::unordered_map<std::string, PodCountsByNode> pods_by_controller_;  // by the controller's uid
   std::map<api::NamespacedName, api::LabelSelector> services_;
   std::size_t pods_with_affinity_ = 0;

@@ -13,16 +13,11 @@ using api::Value;
 constexpr std::int64_t kMaxShapeScore = 10;
 
 std::vector<WeightedResource> parse_resources(api::ListView<kubeschedulerv1::ResourceSpec> specs) {
-  using Kind = WeightedResource::Kind;
   if (specs.empty()) return WeightedResource::defaults();
   std::vector<WeightedResource> out;
   for (const auto spec : specs) {
     const std::string& name = spec.name();
-    const Kind kind = name == "cpu"                 ? Kind::cpu
-                      : name == "memory"            ? Kind::memory
-                      : name == "ephemeral-storage" ? Kind::ephemeral_storage
-                                                    : Kind::scalar;
-    out.push_back({kind, name, std::max<std::int64_t>(1, spec.weight())});
+    out.push_back({Resources::field_of(name), name, std::max<std::int64_t>(1, spec.weight())});
   }
   return out;
 }

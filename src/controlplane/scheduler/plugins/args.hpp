@@ -9,14 +9,13 @@ namespace skiff::scheduler::plugins {
 
 // A resource by which nodes are scored.
 struct WeightedResource {
-  enum class Kind : std::uint8_t { cpu, memory, ephemeral_storage, scalar };
-  Kind kind = Kind::cpu;
+  std::int64_t Resources::*field = nullptr;  // null for one of Resources::scalar
   std::string name;
   std::int64_t weight = 1;
 
   std::int64_t amount_in(const Resources& resources) const;
   static std::vector<WeightedResource> defaults() {
-    return {{Kind::cpu, "cpu", 1}, {Kind::memory, "memory", 1}};
+    return {{&Resources::milli_cpu, "cpu", 1}, {&Resources::memory, "memory", 1}};
   }
 };
 
@@ -58,7 +57,7 @@ struct PodTopologySpreadArgs {
 struct InterPodAffinityArgs {
   // The score of an existing pod's required affinity for the new pod.
   std::int64_t hard_pod_affinity_weight = 1;
-  // Applies only to new pods without affinity terms.
+  // Applies only to new pods without preferred affinity terms.
   bool ignore_preferred_terms_of_existing_pods = false;
 
   static Result<InterPodAffinityArgs> parse(const api::Value& json);

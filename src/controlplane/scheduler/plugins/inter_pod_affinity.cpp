@@ -80,11 +80,13 @@ void InterPodAffinity::update_with_pod(CycleState& cycle, const PodInfo& pod, co
   };
   for (const auto& term : other.required_anti_affinity_terms)
     weigh(state.existing_anti_affinity, term, pod, 1);
+  if (args_.ignore_preferred_terms_of_existing_pods && pod.preferred_affinity_terms.empty() &&
+      pod.preferred_anti_affinity_terms.empty())
+    return;
   for (const auto& term : other.required_affinity_terms)
     weigh(state.preferred, term, pod, args_.hard_pod_affinity_weight);
   weigh_preferred_terms(pod, other);
-  if (!args_.ignore_preferred_terms_of_existing_pods || pod.has_affinity())
-    weigh_preferred_terms(other, pod);
+  weigh_preferred_terms(other, pod);
 }
 
 Status InterPodAffinity::filter(const CycleState& cycle, const PodInfo&,

@@ -34,9 +34,10 @@ std::string NodeUnschedulable::advice(const CycleState&, const PodInfo&,
   return "kubectl uncordon " + node.name;
 }
 
-Status NodeName::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
-  if (pod.node_name.empty() || pod.node_name == node.name) return Status::success();
-  return Status::unschedulable_and_unresolvable("node(s) didn't match the requested node name");
+Status NodeDeclaredFeatures::filter(const CycleState&, const PodInfo& pod,
+                                    const NodeInfo& node) const {
+  if (!pod.restarts_all_containers || node.can_restart_all_containers) return Status::success();
+  return Status::unschedulable_and_unresolvable("node(s) didn't match Pod's required features");
 }
 
 Status TaintToleration::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
@@ -166,8 +167,10 @@ void ImageLocality::pre_filter(CycleState& state, const PodInfo& pod,
 std::int64_t ImageLocality::score(const CycleState& state, const PodInfo& pod,
                                   const NodeInfo& node) const {
   constexpr std::int64_t kMin = 23LL << 20;
+  const auto spec = pod.object->spec();
+  const std::size_t containers = spec.init_containers().size() + spec.containers().size();
   const std::int64_t max =
-      (1000LL << 20) * static_cast<std::int64_t>(std::max<std::size_t>(1, pod.images.size()));
+      (1000LL << 20) * static_cast<std::int64_t>(std::max<std::size_t>(1, containers));
   const auto* spread = state.read<ImageSpread>(slot_);
   std::int64_t bytes = 0;
   for (std::size_t i = 0; i < pod.images.size(); ++i) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "plugins/args.hpp"
+#include "skiff/controlplane/scheduler/configuration.hpp"
 #include "skiff/controlplane/scheduler/plugin.hpp"
 
 namespace skiff::scheduler {
@@ -11,9 +12,11 @@ class Storage;  // storage.hpp
 namespace skiff::scheduler::plugins {
 
 // Creates a built-in plugin by name. Returns null for those that the scheduler implements itself
-// (PrioritySort, DefaultBinder, DefaultPreemption), for DynamicResources, and for volume plugins
-// without `storage`. Fails with bad_request for an unknown name or invalid args.
+// (PrioritySort, NodeName, DefaultBinder, DefaultPreemption), for DynamicResources, and for volume
+// plugins without `storage`. Fails with bad_request for an unknown name or invalid args.
 Result<PluginPtr> make(const std::string& name, const api::Value& args, const Storage* storage);
+// All of them, with upstream's order and weights.
+std::vector<PluginRef> defaults();
 
 // spec.schedulingGates.
 class SchedulingGates final : public PreEnqueuePlugin {
@@ -34,12 +37,11 @@ class NodeUnschedulable final : public FilterPlugin {
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
-// spec.nodeName given by the user.
-class NodeName final : public FilterPlugin {
+// KEP-5328: a pod that restarts all its containers needs a kubelet that can.
+class NodeDeclaredFeatures final : public FilterPlugin {
  public:
-  std::string_view name() const override { return "NodeName"; }
+  std::string_view name() const override { return "NodeDeclaredFeatures"; }
   Reuse reuse() const override { return Reuse::results; }
-  ClusterEvents events_to_register() const override { return cluster_event::node_added; }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
@@ -106,8 +108,9 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
-  bool ignores(const std::string& resource) const;
-  bool left_to_dra(const CycleState&, const std::string& resource, const NodeInfo&) const;
+  // Calls `report(name, requested, free, allocatable)` for each resource that the node lacks.
+  template <class Report>
+  void find_shortages(const CycleState&, const PodInfo&, const NodeInfo&, Report report) const;
   std::int64_t score_resource(std::int64_t used, std::int64_t capacity) const;
 
   NodeResourcesFitArgs args_;
@@ -139,14 +142,8 @@ class PodTopologySpread final : public FilterPlugin, public ScorePlugin {
            cluster_event::node_taints | cluster_event::pod_deleted | cluster_event::pod_added;
   }
   void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
-  void add_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
-               const NodeInfo& node) const override {
-    update_with_pod(state, pod, other, node, 1);
-  }
-  void remove_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
-                  const NodeInfo& node) const override {
-    update_with_pod(state, pod, other, node, -1);
-  }
+  void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
+                       int delta) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
@@ -154,9 +151,6 @@ class PodTopologySpread final : public FilterPlugin, public ScorePlugin {
                        std::vector<std::int64_t>&) const override;
 
  private:
-  void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
-                       int delta) const;
-
   PodTopologySpreadArgs args_;
 };
 
@@ -168,27 +162,18 @@ class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
   Reuse reuse() const override { return Reuse::state; }
   bool should_skip(const CycleState&, const PodInfo&) const override;
   ClusterEvents events_to_register() const override {
-    return cluster_event::node_added | cluster_event::node_labels | cluster_event::pod_deleted |
-           cluster_event::pod_added | cluster_event::namespaces;
+    return cluster_event::node_added | cluster_event::node_deleted | cluster_event::node_labels |
+           cluster_event::pod_deleted | cluster_event::pod_added | cluster_event::namespaces;
   }
   void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
-  void add_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
-               const NodeInfo& node) const override {
-    update_with_pod(state, pod, other, node, 1);
-  }
-  void remove_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
-                  const NodeInfo& node) const override {
-    update_with_pod(state, pod, other, node, -1);
-  }
+  void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
+                       int delta) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   void normalize_score(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
                        std::vector<std::int64_t>&) const override;
 
  private:
-  void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
-                       int delta) const;
-
   InterPodAffinityArgs args_;
 };
 

@@ -33,37 +33,46 @@ Result<PluginPtr> built_into_scheduler(const Value& /*args*/, const Storage* /*s
 struct BuiltIn {
   std::string_view name;
   Result<PluginPtr> (*make)(const Value& args, const Storage* storage);
+  std::int64_t weight = 1;
 };
 
 constexpr BuiltIn kBuiltIn[] = {
     {"SchedulingGates", plain<SchedulingGates>},
     {"PrioritySort", built_into_scheduler},
     {"NodeUnschedulable", plain<NodeUnschedulable>},
-    {"NodeName", plain<NodeName>},
-    {"TaintToleration", plain<TaintToleration>},
-    {"NodeAffinity", with_args<NodeAffinity, NodeAffinityArgs>},
+    {"NodeName", built_into_scheduler},  // a pod that names its node is never queued
+    {"TaintToleration", plain<TaintToleration>, 3},
+    {"NodeAffinity", with_args<NodeAffinity, NodeAffinityArgs>, 2},
     {"NodePorts", plain<NodePorts>},
     {"NodeResourcesFit", with_args<NodeResourcesFit, NodeResourcesFitArgs>},
     {"VolumeRestrictions", with_storage<VolumeRestrictions>},
     {"NodeVolumeLimits", with_storage<NodeVolumeLimits>},
     {"VolumeBinding", with_storage<VolumeBinding>},
     {"VolumeZone", with_storage<VolumeZone>},
-    {"PodTopologySpread", with_args<PodTopologySpread, PodTopologySpreadArgs>},
-    {"InterPodAffinity", with_args<InterPodAffinity, InterPodAffinityArgs>},
+    {"PodTopologySpread", with_args<PodTopologySpread, PodTopologySpreadArgs>, 2},
+    {"InterPodAffinity", with_args<InterPodAffinity, InterPodAffinityArgs>, 2},
     // Only validates the args. The scheduler registers its own factory, which has the DRA state.
     {"DynamicResources",
      [](const Value& args, const Storage*) -> Result<PluginPtr> {
        SKIFF_CHECK(DynamicResourcesArgs::parse(args));
        return PluginPtr();
-     }},
+     },
+     2},
     {"DefaultPreemption", built_into_scheduler},
     {"NodeResourcesBalancedAllocation",
      with_args<NodeResourcesBalancedAllocation, NodeResourcesBalancedAllocationArgs>},
     {"ImageLocality", plain<ImageLocality>},
     {"DefaultBinder", built_into_scheduler},
+    {"NodeDeclaredFeatures", plain<NodeDeclaredFeatures>},
 };
 
 }  // namespace
+
+std::vector<PluginRef> defaults() {
+  std::vector<PluginRef> out;
+  for (const BuiltIn& plugin : kBuiltIn) out.push_back({std::string(plugin.name), plugin.weight});
+  return out;
+}
 
 Result<PluginPtr> make(const std::string& name, const Value& args, const Storage* storage) {
   for (const BuiltIn& built_in : kBuiltIn) {

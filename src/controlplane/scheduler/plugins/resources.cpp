@@ -42,6 +42,14 @@ struct DraResourcesState final : StateData {
   std::set<std::string> resources;
 };
 
+// Only an extended resource can be.
+bool is_ignored_resource(const NodeResourcesFitArgs& args, const std::string& name) {
+  const auto matches = [&](const std::string& ignored) {
+    return ignored.ends_with('/') ? name.starts_with(ignored) : name == ignored;
+  };
+  return !name.starts_with("hugepages-") && std::ranges::any_of(args.ignored_resources, matches);
+}
+
 std::string format_amount(const std::string& resource, std::int64_t amount) {
   if (resource == "cpu") return api::Quantity::milli(amount).to_string();
   const bool bytes = resource == "memory" || resource == "ephemeral-storage";
@@ -52,25 +60,7 @@ std::string format_amount(const std::string& resource, std::int64_t amount) {
 }  // namespace
 
 std::int64_t WeightedResource::amount_in(const Resources& r) const {
-  switch (kind) {
-    case Kind::cpu:
-      return r.milli_cpu;
-    case Kind::memory:
-      return r.memory;
-    case Kind::ephemeral_storage:
-      return r.ephemeral_storage;
-    case Kind::scalar:
-      break;
-  }
-  return amount_of(r, name);
-}
-
-bool NodeResourcesFit::ignores(const std::string& resource) const {
-  return std::any_of(args_.ignored_resources.begin(), args_.ignored_resources.end(),
-                     [&](const std::string& ignored) {
-                       return ignored.ends_with('/') ? resource.starts_with(ignored)
-                                                     : resource == ignored;
-                     });
+  return field != nullptr ? r.*field : amount_of(r, name);
 }
 
 void NodeResourcesFit::pre_filter(CycleState& cycle, const PodInfo& pod,
@@ -83,64 +73,52 @@ void NodeResourcesFit::pre_filter(CycleState& cycle, const PodInfo& pod,
   if (!state->resources.empty()) cycle.write(slot_, std::move(state));
 }
 
-bool NodeResourcesFit::left_to_dra(const CycleState& cycle, const std::string& resource,
-                                   const NodeInfo& node) const {
-  const auto* state = cycle.read<DraResourcesState>(slot_);
-  return state != nullptr && state->resources.contains(resource) &&
-         amount_of(node.allocatable, resource) == 0;
+template <class Report>
+void NodeResourcesFit::find_shortages(const CycleState& cycle, const PodInfo& pod,
+                                      const NodeInfo& node, Report report) const {
+  const auto compare = [&](const char* name, std::int64_t want, std::int64_t have,
+                           std::int64_t used) {
+    if (want > 0 && want > have - used) report(name, want, have - used, have);
+  };
+  const auto compare_field = [&](const char* name, Resources::Field field) {
+    compare(name, pod.requests.*field, node.allocatable.*field, node.requested.*field);
+  };
+  compare_field("cpu", &Resources::milli_cpu);
+  compare_field("memory", &Resources::memory);
+  compare_field("ephemeral-storage", &Resources::ephemeral_storage);
+  const auto* dra = cycle.read<DraResourcesState>(slot_);
+  for (const auto& [name, amount] : pod.requests.scalar) {
+    const std::int64_t capacity = amount_of(node.allocatable, name);
+    if (is_ignored_resource(args_, name) ||
+        (dra != nullptr && capacity == 0 && dra->resources.contains(name)))
+      continue;
+    compare(name.c_str(), amount, capacity, amount_of(node.requested, name));
+  }
 }
 
 Status NodeResourcesFit::filter(const CycleState& cycle, const PodInfo& pod,
                                 const NodeInfo& node) const {
   Status status;
-  const auto reject = [&](std::string reason, bool unresolvable = false) {
+  if (std::ssize(node.pods) >= node.allocatable.pods)
+    status = Status::unschedulable("Too many pods");
+  const auto reject = [&](const std::string& name, auto want, auto /*left*/, auto have) {
     if (status.is_success()) status.code = StatusCode::unschedulable;
-    if (unresolvable) status.code = StatusCode::unschedulable_and_unresolvable;
-    status.reasons.push_back(std::move(reason));
+    if (want > have) status.code = StatusCode::unschedulable_and_unresolvable;
+    status.reasons.push_back("Insufficient " + name);
   };
-  const Resources& want = pod.requests;
-  const Resources& have = node.allocatable;
-  const Resources& used = node.requested;
-  if (static_cast<std::int64_t>(node.pods.size()) + 1 > have.pods) reject("Too many pods");
-  if (want.milli_cpu > 0 && want.milli_cpu > have.milli_cpu - used.milli_cpu) {
-    reject("Insufficient cpu", want.milli_cpu > have.milli_cpu);
-  }
-  if (want.memory > 0 && want.memory > have.memory - used.memory) {
-    reject("Insufficient memory", want.memory > have.memory);
-  }
-  if (want.ephemeral_storage > 0 &&
-      want.ephemeral_storage > have.ephemeral_storage - used.ephemeral_storage) {
-    reject("Insufficient ephemeral-storage", want.ephemeral_storage > have.ephemeral_storage);
-  }
-  for (const auto& [name, amount] : want.scalar) {
-    const std::int64_t capacity = amount_of(have, name);
-    const std::int64_t left = capacity - amount_of(used, name);
-    if (amount <= 0 || amount <= left || ignores(name)) continue;
-    if (!left_to_dra(cycle, name, node)) reject("Insufficient " + name, amount > capacity);
-  }
+  find_shortages(cycle, pod, node, reject);
   return status;
 }
 
-std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
+std::string NodeResourcesFit::advice(const CycleState& cycle, const PodInfo& pod,
                                      const NodeInfo& node) const {
   std::string out;
-  const auto compare = [&](const std::string& name, std::int64_t want, std::int64_t have,
-                           std::int64_t used) {
-    if (want <= 0 || want <= have - used || ignores(name)) return;
+  find_shortages(cycle, pod, node, [&](const std::string& name, auto want, auto left, auto have) {
     if (!out.empty()) out += "; ";
     out += "the pod requests " + format_amount(name, want) + " " + name + ", " +
-           format_amount(name, std::max<std::int64_t>(0, have - used)) + " of " +
+           format_amount(name, std::max<std::int64_t>(0, left)) + " of " +
            format_amount(name, have) + " is free";
-  };
-  const Resources& have = node.allocatable;
-  const Resources& used = node.requested;
-  compare("cpu", pod.requests.milli_cpu, have.milli_cpu, used.milli_cpu);
-  compare("memory", pod.requests.memory, have.memory, used.memory);
-  compare("ephemeral-storage", pod.requests.ephemeral_storage, have.ephemeral_storage,
-          used.ephemeral_storage);
-  for (const auto& [name, amount] : pod.requests.scalar) {
-    compare(name, amount, amount_of(have, name), amount_of(used, name));
-  }
+  });
   return out;
 }
 
@@ -150,8 +128,7 @@ std::int64_t NodeResourcesFit::score_resource(std::int64_t used, std::int64_t ca
     return used > capacity ? 0 : (capacity - used) * kMaxNodeScore / capacity;
   }
   const std::int64_t percent = std::min(used, capacity) * 100 / capacity;
-  if (args_.strategy == ScoringStrategy::most_allocated)
-    return std::min(used, capacity) * kMaxNodeScore / capacity;
+  if (args_.strategy == ScoringStrategy::most_allocated) return percent;
   if (percent <= args_.shape.front().first) return args_.shape.front().second;
   for (std::size_t i = 1; i < args_.shape.size(); ++i) {
     const auto [x0, y0] = args_.shape[i - 1];
@@ -163,22 +140,20 @@ std::int64_t NodeResourcesFit::score_resource(std::int64_t used, std::int64_t ca
 
 std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
                                      const NodeInfo& node) const {
-  // RequestedToCapacityRatio uses actual requests. The other strategies also spread pods without
-  // requests.
   const bool is_ratio_strategy = args_.strategy == ScoringStrategy::requested_to_capacity_ratio;
-  const Resources& used = is_ratio_strategy ? node.requested : node.nonzero_requested;
-  const Resources& want = is_ratio_strategy ? pod.requests : pod.nonzero_requests;
   std::int64_t sum = 0;
   std::int64_t weights = 0;
   for (const WeightedResource& r : args_.resources) {
-    const std::int64_t wanted = r.amount_in(want);
+    const std::int64_t wanted = r.amount_in(pod.nonzero_requests);
     const std::int64_t capacity = r.amount_in(node.allocatable);
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
-    const std::int64_t resource_score = score_resource(r.amount_in(used) + wanted, capacity);
+    if (capacity <= 0 || (wanted == 0 && r.field == nullptr)) continue;
+    const std::int64_t resource_score =
+        score_resource(r.amount_in(node.nonzero_requested) + wanted, capacity);
     if (is_ratio_strategy && resource_score == 0) continue;  // ignored, as upstream
     sum += resource_score * r.weight;
     weights += r.weight;
   }
+  if (is_ratio_strategy) sum += weights / 2;  // rounds
   return weights > 0 ? sum / weights : 0;
 }
 
@@ -191,7 +166,7 @@ std::int64_t NodeResourcesBalancedAllocation::score(const CycleState&, const Pod
     const std::int64_t wanted = r.amount_in(pod.requests);
     const std::int64_t capacity = r.amount_in(node.allocatable);
     has_requests = has_requests || wanted > 0;
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
+    if (capacity <= 0 || (wanted == 0 && r.field == nullptr)) continue;
     before.add(r.amount_in(node.requested), capacity);
     after.add(r.amount_in(node.requested) + wanted, capacity);
   }

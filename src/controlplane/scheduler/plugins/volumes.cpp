@@ -22,7 +22,7 @@ struct VolumeLimitsState final : StateData {
 struct VolumeZoneState final : StateData {
   struct Label {
     std::string key, fallback_key;
-    std::string values;  // separated by "__"
+    std::string values;  // each between two "__"
   };
   std::vector<Label> labels;
 };
@@ -60,16 +60,6 @@ bool disks_conflict(corev1::Volume a, corev1::Volume b) {
 bool is_disk(corev1::Volume volume) {
   return volume.has_gce_persistent_disk() || volume.has_aws_elastic_block_store() ||
          volume.has_iscsi() || volume.has_rbd();
-}
-
-bool contains_zone(std::string_view list, std::string_view wanted) {
-  constexpr std::string_view kSeparator = "__";
-  for (;;) {
-    const std::size_t end = list.find(kSeparator);
-    if (list.substr(0, end) == wanted) return true;
-    if (end == std::string_view::npos) return false;
-    list.remove_prefix(end + kSeparator.size());
-  }
 }
 
 }  // namespace
@@ -170,10 +160,8 @@ Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
   }
   storage_.add_attached_volumes(node.name, attached);
   for (const auto& [driver, limit] : limits) {
-    const auto of_driver = [&name = driver](const CsiVolume& volume) {
-      return volume.driver == name;
-    };
-    if (growing.contains(driver) && std::ranges::count_if(attached, of_driver) > limit) {
+    if (growing.contains(driver) &&
+        std::ranges::count(attached, driver, &CsiVolume::driver) > limit) {
       return Status::unschedulable("node(s) exceed max volume count");
     }
   }
@@ -187,7 +175,8 @@ void VolumeZone::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapsho
     const auto labels = volume->labels();
     for (const auto& label : kZoneLabels) {
       if (labels.contains(label[0]))
-        state->labels.push_back({std::string(label[0]), std::string(label[1]), labels[label[0]]});
+        state->labels.push_back(
+            {std::string(label[0]), std::string(label[1]), "__" + labels[label[0]] + "__"});
     }
   }
   if (!state->labels.empty()) cycle.write(slot_, std::move(state));
@@ -202,7 +191,7 @@ Status VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInf
   if (!has_zone_label) return Status::success();
   for (const auto& [key, fallback_key, values] : state->labels) {
     const std::string* node_value = node.label(node.labels.has(key) ? key : fallback_key);
-    if (node_value == nullptr || !contains_zone(values, *node_value)) {
+    if (node_value == nullptr || values.find("__" + *node_value + "__") == std::string::npos) {
       return Status::unschedulable_and_unresolvable("node(s) had no available volume zone");
     }
   }

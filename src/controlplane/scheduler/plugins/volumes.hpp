@@ -6,88 +6,68 @@
 
 namespace skiff::scheduler::plugins {
 
-// Filters nodes by where volumes exist or can be provisioned.
-class VolumeBinding final : public FilterPlugin {
+// Has a state only for the pods that it concerns.
+class VolumePlugin : public FilterPlugin {
  public:
-  explicit VolumeBinding(const Storage& storage) : storage_(storage) {}
-  std::string_view name() const override { return "VolumeBinding"; }
-  std::string pre_filter_rejection(const CycleState&) const override;
+  explicit VolumePlugin(const Storage& storage) : storage_(storage) {}
   bool should_skip(const CycleState& state, const PodInfo&) const override {
     return !state.contains(slot_);
   }
+
+ protected:
+  const Storage& storage_;
+};
+
+// Filters nodes by where volumes exist or can be provisioned.
+class VolumeBinding final : public VolumePlugin {
+ public:
+  using VolumePlugin::VolumePlugin;
+  std::string_view name() const override { return "VolumeBinding"; }
+  std::string pre_filter_rejection(const CycleState&) const override;
   ClusterEvents events_to_register() const override {
     return cluster_event::node_added | cluster_event::node_labels | cluster_event::storage;
   }
   void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-
- private:
-  const Storage& storage_;
 };
 
 // Enforces ReadWriteOncePod claims, and disks that two pods on a node cannot share.
-class VolumeRestrictions final : public FilterPlugin {
+class VolumeRestrictions final : public VolumePlugin {
  public:
-  explicit VolumeRestrictions(const Storage& storage) : storage_(storage) {}
+  using VolumePlugin::VolumePlugin;
   std::string_view name() const override { return "VolumeRestrictions"; }
-  bool should_skip(const CycleState& state, const PodInfo&) const override {
-    return !state.contains(slot_);
-  }
   ClusterEvents events_to_register() const override {
-    return cluster_event::node_added | cluster_event::pod_deleted | cluster_event::storage;
+    return cluster_event::node_added | cluster_event::node_deleted | cluster_event::pod_deleted |
+           cluster_event::storage;
   }
   void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
-  void add_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
-               const NodeInfo& node) const override {
-    update_with_pod(state, pod, other, node, 1);
-  }
-  void remove_pod(CycleState& state, const PodInfo& pod, const PodInfo& other,
-                  const NodeInfo& node) const override {
-    update_with_pod(state, pod, other, node, -1);
-  }
-  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-
- private:
   void update_with_pod(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&,
-                       int delta) const;
-
-  const Storage& storage_;
+                       int delta) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
 // Enforces the limit on each CSI driver's attached volumes in the node's CSINode.
-class NodeVolumeLimits final : public FilterPlugin {
+class NodeVolumeLimits final : public VolumePlugin {
  public:
-  explicit NodeVolumeLimits(const Storage& storage) : storage_(storage) {}
+  using VolumePlugin::VolumePlugin;
   std::string_view name() const override { return "NodeVolumeLimits"; }
-  bool should_skip(const CycleState& state, const PodInfo&) const override {
-    return !state.contains(slot_);
-  }
   ClusterEvents events_to_register() const override {
     return cluster_event::node_added | cluster_event::pod_deleted | cluster_event::storage;
   }
   void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-
- private:
-  const Storage& storage_;
 };
 
 // Zone and region labels of volumes.
-class VolumeZone final : public FilterPlugin {
+class VolumeZone final : public VolumePlugin {
  public:
-  explicit VolumeZone(const Storage& storage) : storage_(storage) {}
+  using VolumePlugin::VolumePlugin;
   std::string_view name() const override { return "VolumeZone"; }
-  bool should_skip(const CycleState& state, const PodInfo&) const override {
-    return !state.contains(slot_);
-  }
   ClusterEvents events_to_register() const override {
     return cluster_event::node_added | cluster_event::node_labels | cluster_event::storage;
   }
   void pre_filter(CycleState&, const PodInfo&, const Snapshot&) const override;
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
-
- private:
-  const Storage& storage_;
 };
 
 }  // namespace skiff::scheduler::plugins

@@ -1,7 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "builders.hpp"
-#include "framework.hpp"
+#include "cycle.hpp"
 
 namespace configuration_test {
 
@@ -45,7 +45,7 @@ std::string choice(const std::string& rest) {
   snapshot.set_node(*node("half"));
   snapshot.set_pod(pod("there", requesting("{cpu: '1', memory: 2Gi}"), "{}", "half"));
   const auto asks = pod("p", requesting("{cpu: 500m, memory: 1Gi}"));
-  return framework.schedule_pod(*asks, snapshot, 0).node->name;
+  return SchedulingCycle(framework, *asks, snapshot).schedule_pod(0).node->name;
 }
 
 }  // namespace
@@ -122,10 +122,10 @@ TEST_CASE("a profile's own node affinity holds for every pod") {
   const Framework framework = Framework::make(profile, nullptr, {}).value();
   Snapshot snapshot;
   snapshot.set_node(*node("n"));
-  CHECK(framework.schedule_pod(*pod("p"), snapshot, 0).message ==
+  CHECK(SchedulingCycle(framework, *pod("p"), snapshot).schedule_pod(0).message ==
         "0/1 nodes are available: 1 node(s) didn't match scheduler-enforced node affinity.");
   snapshot.set_node(*node("n", "{team: blue}"));
-  CHECK(framework.schedule_pod(*pod("p"), snapshot, 0).node != nullptr);
+  CHECK(SchedulingCycle(framework, *pod("p"), snapshot).schedule_pod(0).node != nullptr);
 }
 
 TEST_CASE("a scheduler setting of the wrong type is an error") {

@@ -122,7 +122,7 @@ void check_rules(const Snapshot& snapshot, const PodInfo& pod, const NodeInfo& n
 }  // namespace
 
 TEST_CASE("cached results for a pod template match a full scheduling cycle") {
-  const Framework framework;
+  const Framework framework = Framework::make(Profile(), nullptr, {}).value();
   std::size_t placed = 0;
   std::size_t victims = 0;
   for (unsigned seed = 0; seed < 200; ++seed) {

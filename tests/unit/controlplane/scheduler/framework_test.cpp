@@ -1,7 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "builders.hpp"
-#include "framework.hpp"
+#include "cycle.hpp"
 #include "plugins/plugins.hpp"
 #include "skiff/lib/base/random.hpp"
 
@@ -17,7 +17,7 @@ namespace {
 
 struct Cluster {
   Snapshot snapshot;
-  Framework framework;
+  Framework framework = Framework::make(Profile(), nullptr, {}).value();
 
   Cluster& with(const Ptr<corev1::Node>& n) {
     snapshot.set_node(*n);
@@ -29,7 +29,8 @@ struct Cluster {
   }
   // Returns the chosen node, or the reason why the pod is unschedulable.
   std::string place(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
-    const ScheduleResult placement = framework.schedule_pod(*p, snapshot, tie_breaker);
+    const ScheduleResult placement =
+        SchedulingCycle(framework, *p, snapshot).schedule_pod(tie_breaker);
     return placement.node != nullptr ? placement.node->name : placement.message;
   }
 };
@@ -78,6 +79,20 @@ TEST_CASE("filter plugins accept or reject a node") {
        pod("p", "{tolerations: [{key: k, value: v}]}"), "n"},
       {"another selector", node("n"), nullptr, pod("p", "{nodeSelector: {a: b}}"),
        affinity_message},
+      {"an undeclared feature", node("n"), nullptr,
+       pod("p", "{containers: [{restartPolicyRules: [{action: RestartAllContainers}]}]}"),
+       "0/1 nodes are available: 1 node(s) didn't match Pod's required features."},
+      {"pinned to another node", node("n"), nullptr,
+       pod("p",
+           "{affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
+           "{nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: In, values: "
+           "[m]}]}]}}}}"),
+       "0/1 nodes are available: 1 node(s) didn't satisfy plugin(s) [NodeAffinity]."},
+      {"an empty spreading selector counts no pods", node("n", "{zone: one}"),
+       pod("q", "{}", "{}", "n"),
+       pod("p",
+           "{topologySpreadConstraints: [{topologyKey: zone, minDomains: 2, labelSelector: {}}]}"),
+       "n"},
       {"the port is taken", node("n"),
        pod("q", "{containers: [{ports: [{hostPort: 80}]}]}", "{}", "n"),
        pod("p", "{containers: [{ports: [{hostPort: 80, hostIP: 127.0.0.1}]}]}"),
@@ -288,6 +303,31 @@ TEST_CASE("resource scores") {
   CHECK(balanced.score(state, *pod("p"), a) == 0);
   c.with(pod("there", requesting("{cpu: '1'}"), "{}", "a"));
   CHECK(balanced.score(state, *pod("p", requesting("{memory: 2Gi}")), a) == 87);
+}
+
+TEST_CASE("plugin arguments") {
+  Cluster c;
+  c.with(node("a", "{zone: one}"));
+  const NodeInfo& a = *c.snapshot.find("a");
+  CycleState state(1);
+  plugins::NodeResourcesFitArgs args;
+  args.strategy = plugins::ScoringStrategy::requested_to_capacity_ratio;
+  args.shape = {{0, 0}, {100, 100}};
+  args.ignored_resources = {"a.test/", "hugepages-2Mi"};
+  const plugins::NodeResourcesFit fit(args);
+  CHECK(fit.score(state, *pod("p", requesting("{}")), a) == 5);  // the defaults are 5% and 4%
+  CHECK(fit.filter(state, *pod("p", requesting("{a.test/b: '1', hugepages-2Mi: 2Mi}")), a)
+            .message() == "Insufficient hugepages-2Mi");
+
+  c.with(pod("q",
+             "{affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
+             "[{topologyKey: zone, labelSelector: {}}]}}}",
+             "{}", "a"));
+  for (const bool ignores : {false, true}) {
+    const plugins::InterPodAffinity affinity(plugins::InterPodAffinityArgs{1, ignores});
+    affinity.pre_filter(state, *pod("p"), c.snapshot);
+    CHECK(affinity.score(state, *pod("p"), a) == (ignores ? 0 : 1));
+  }
 }
 
 TEST_CASE("percentageOfNodesToScore") {

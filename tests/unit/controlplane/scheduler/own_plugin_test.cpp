@@ -204,7 +204,7 @@ TEST_CASE("each extension point of the binding cycle runs for all plugins before
   }
   SECTION("binding fails") {
     w.pod("faulty", "red");
-    rest = "A.unreserve B.unreserve ";
+    rest = "B.unreserve A.unreserve ";
   }
   w.start("{schedulerName: own, plugins: {multiPoint: {enabled: [{name: A}, {name: B}]}}}");
   CHECK(w.calls == "A.reserve B.reserve A.permit B.permit A.pre_bind B.pre_bind A.bind " + rest);

@@ -193,6 +193,27 @@ TEST_CASE("a term without a selector means no pod") {
   CHECK_FALSE(term_matches(p->required_anti_affinity_terms[0], *pod("q"), Snapshot()));
 }
 
+TEST_CASE("a pod's affinity does not follow its labels, and its images include volumes") {
+  const auto p = pod("p",
+                     "{volumes: [{image: {reference: v}}], affinity: {podAntiAffinity: "
+                     "{requiredDuringSchedulingIgnoredDuringExecution: [{matchLabelKeys: [app], "
+                     "labelSelector: {matchLabels: {app: old}}}]}}}",
+                     "{app: new}");
+  CHECK(
+      term_matches(p->required_anti_affinity_terms[0], *pod("q", "{}", "{app: old}"), Snapshot()));
+  CHECK(p->images == std::vector<std::string>{"v:latest"});
+}
+
+TEST_CASE("the pods of a Job are not spread by default") {
+  for (const std::string kind : {"Job", "StatefulSet"}) {
+    api::Value owned = builders::pod_value("p");
+    owned.member("metadata")
+        .set("ownerReferences",
+             api::parse_yaml("[{uid: u, controller: true, kind: " + kind + "}]").value());
+    CHECK(PodInfo(builders::stored<corev1::Pod>(owned)).controller_uid.empty() == (kind == "Job"));
+  }
+}
+
 TEST_CASE("host ports") {
   const auto p = pod("p",
                      "{containers: [{ports: [{containerPort: 80}, {hostPort: 80}]}],"

@@ -24,12 +24,13 @@ PodInfoPtr pod(const std::string& name, int priority, const std::string& cpu,
 
 struct Cluster {
   Snapshot snapshot;
-  Framework framework;
+  Framework framework = Framework::make(Profile(), nullptr, {}).value();
   DisruptionBudgets budgets;
 
   // "n1: a b", or why not.
   std::string select_victims(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
-    const ScheduleResult placement = framework.schedule_pod(*p, snapshot, tie_breaker);
+    const ScheduleResult placement =
+        SchedulingCycle(framework, *p, snapshot).schedule_pod(tie_breaker);
     if (placement.node != nullptr) return "fits on " + placement.node->name;
     SchedulingCycle cycle(framework, *p, snapshot);
     const Preemption room =
@@ -90,6 +91,17 @@ TEST_CASE("preemption selects victims") {
   }
 }
 
+TEST_CASE("a pod that has not started is preempted first, and no PDB covers one without labels") {
+  Cluster c;
+  for (const char* name : {"n1", "n2"}) c.snapshot.set_node(*builders::node(name));
+  api::Value started = pod("a1", 0, "2", "n1")->object->json();
+  started.member("status").set("startTime", "2026-01-01T00:00:00Z");
+  c.snapshot.set_pod(std::make_shared<const PodInfo>(builders::stored<corev1::Pod>(started)));
+  c.snapshot.set_pod(builders::pod("bare", requesting("{cpu: '2'}"), "{}", "n2"));
+  c.budgets[{"a", "others"}].selector = api::LabelSelector::parse("!app").value();
+  CHECK(c.select_victims(pod("p", 5, "1")) == "n2: bare");
+}
+
 TEST_CASE("capacity reserved for a nominated pod is not given to lower-priority pods") {
   Cluster c;
   c.snapshot.set_node(*builders::node("n1"));
@@ -143,12 +155,12 @@ TEST_CASE("the set of victims is sufficient and minimal") {
     }
     c.budget("a", below(3));
     const PodInfoPtr p = pod("p", below(6), std::to_string(1 + below(20)) + "00m");
-    const ScheduleResult before = c.framework.schedule_pod(*p, c.snapshot, 0);
+    const ScheduleResult before = SchedulingCycle(c.framework, *p, c.snapshot).schedule_pod(0);
     if (before.node != nullptr) continue;
     SchedulingCycle trials(c.framework, *p, c.snapshot);
     const Preemption room =
         select_victims(trials, before.preemption_nodes, c.budgets, random.next());
-    CHECK(c.framework.schedule_pod(*p, c.snapshot, 0).message == before.message);
+    CHECK(SchedulingCycle(c.framework, *p, c.snapshot).schedule_pod(0).message == before.message);
     if (room.node == nullptr) continue;
     ++made_room;
     REQUIRE_FALSE(room.victims.empty());

@@ -217,4 +217,15 @@ TEST_CASE("queue: a pod that loses its node is an event only for the others") {
   CHECK(f.pop() == "b");
 }
 
+TEST_CASE("queue: waiting for volumes does not grow the backoff, and ends with the node") {
+  Fixture f;
+  f.queue.add_or_update(pod("a"));
+  for (int i = 0; i < 4; ++i) {
+    REQUIRE(f.pop() == "a");
+    f.queue.wait_for_volumes("uid-a");
+    f.queue.move_to_active_or_backoff(cluster_event::node_deleted);
+    f.loop.run(1500ms);
+  }
+}
+
 }  // namespace queue_test

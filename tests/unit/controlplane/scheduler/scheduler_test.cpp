@@ -501,4 +501,54 @@ TEST_CASE("a pod is scheduled only if it owns its ephemeral PVC") {
   CHECK(f.node_of("q").empty());
 }
 
+TEST_CASE("why a pod cannot have its volume") {
+  const std::string bound = "spec: {volumeName: v}, status: {phase: Bound}";
+  const std::string elsewhere =
+      "nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: k, operator: "
+      "Exists}]}]}}";
+  const std::string rows[][4] = {
+      // The PVC, the PV's metadata and spec, and the reason.
+      {bound, "name: other", "", "persistentvolume \"v\" not found"},
+      {"spec: {volumeName: v}, status: {phase: Lost}", "name: v", "", "bound to non-existent"},
+      {bound, "name: v", elsewhere, "didn't match PersistentVolume's node affinity"},
+      {bound, "name: v, labels: {failure-domain.beta.kubernetes.io/zone: z11__z2}", "",
+       "no available volume zone"},
+      {"spec: {storageClassName: s}", "name: v", "claimRef: {namespace: a, name: c}, " + elsewhere,
+       "didn't find available"},
+  };
+  for (const auto& [claim, metadata, spec, reason] : rows) {
+    Fixture f;
+    f.add_node("n1", "{failure-domain.beta.kubernetes.io/zone: z1}");
+    f.add({"storage.k8s.io", "v1", "storageclasses"},
+          "{metadata: {name: s}, provisioner: a.test, volumeBindingMode: WaitForFirstConsumer}");
+    f.add(client::resources::kPersistentVolumeClaims.in("a"),
+          "{metadata: {name: c}, " + claim + "}");
+    f.add(client::resources::kPersistentVolumes,
+          "{metadata: {" + metadata + "}, spec: {" + spec + "}}");
+    f.add_pod("p", "{volumes: [{name: d, persistentVolumeClaim: {claimName: c}}]}");
+    f.start();
+    const std::string message = f.condition("p", "message");
+    INFO(message);
+    CHECK(message.find(reason) != std::string::npos);
+  }
+}
+
+TEST_CASE("pods that share an unbound PVC go to one node") {
+  Fixture f;
+  f.add({"storage.k8s.io", "v1", "storageclasses"},
+        "{metadata: {name: s}, provisioner: a.test, volumeBindingMode: WaitForFirstConsumer}");
+  f.add(client::resources::kPersistentVolumeClaims.in("a"),
+        "{metadata: {name: c}, spec: {storageClassName: s}}");
+  for (const char* name : {"p", "q"}) {
+    f.add_node(name);
+    f.add_pod(
+        name,
+        "{containers: [{name: c}], volumes: [{name: d, persistentVolumeClaim: {claimName: c}}]}");
+  }
+  f.start();
+  const std::string node = f.status_of("p")["nominatedNodeName"].as_string();
+  CHECK_FALSE(node.empty());
+  CHECK(f.status_of("q")["nominatedNodeName"].as_string() == node);
+}
+
 }  // namespace scheduler_test
