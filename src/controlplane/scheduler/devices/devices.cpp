@@ -68,12 +68,15 @@ bool binding_timed_out(ResourceClaim claim, WallTime now, Duration timeout) {
   return since && now - *since > timeout;
 }
 
-client::Write deallocation_of(ResourceClaim claim) {
+// Ends the pod's reservation, and the allocation unless the claim has other consumers.
+client::Write deallocation_of(ResourceClaim claim, const std::string& pod_uid) {
   client::Write write;
   write.type = client::Write::Type::update;
   write.ref = client::ref_of<ResourceClaim>().at(claim.key()).sub("status");
   write.object = claim.json();
   const auto status = api::edit<ResourceClaim>(write.object).status();
+  status.reserved_for().erase_if([&](auto consumer) { return consumer.uid() == pod_uid; });
+  if (!status.view().reserved_for().empty()) return write;
   status.clear_allocation();
   status.clear_reserved_for();
   status.clear_devices();
@@ -399,15 +402,18 @@ Task<Result<void>> Devices::bind_claim(PodInfoPtr pod, ClaimPtr claim,
 Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
   const TimePoint end = env_.clock->now() + binding_timeout_;
   for (;;) {
-    bool waits = false;
-    for (const std::string& name : claim_names(*pod->object)) {
-      const Ptr<ResourceClaim> claim = claims_.get(pod->key.ns, name);
-      // The cache may be behind what bind_claim() has just written.
-      const bool behind = claim && reservations_.contains(claim->uid());
+    // The cache may be behind what bind_claim() has just written.
+    bool waits = std::ranges::any_of(
+        reservations_, [&](const auto& entry) { return entry.second.pod == pod->uid; });
+    std::vector<ClaimPtr> claims = claims_.by_index(kExtendedClaimsByPod, pod->uid);
+    for (const std::string& name : claim_names(*pod->object))
+      claims.push_back(claims_.get(pod->key.ns, name));
+    for (const ClaimPtr& claim : claims) {
+      if (!claim) co_return Error{Code::conflict, "a resourceclaim of the pod was deleted"};
       std::string reason;
-      const Readiness state = claim && !behind ? readiness(*claim, reason) : Readiness::waiting;
+      const Readiness state = readiness(*claim, reason);
       if (state == Readiness::failed) {
-        co_return Error{Code::unavailable, "device binding failed: claim " + name + ": " + reason};
+        co_return unavailable("device binding failed: claim " + claim->name() + ": " + reason);
       }
       waits = waits || state == Readiness::waiting;
     }
@@ -422,16 +428,15 @@ Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
 std::optional<client::Write> Devices::deallocation_write(const PodInfo& pod,
                                                          const Snapshot& snapshot) const {
   for (const Ptr<ResourceClaim>& claim : claims_.by_index(kExtendedClaimsByPod, pod.uid)) {
-    if (claim->status().has_allocation()) return deallocation_of(*claim);
+    if (claim->status().has_allocation()) return deallocation_of(*claim, pod.uid);
   }
   const PodDeviceClaims claims = claims_for(pod);
   for (const PodDeviceClaims::Allocated& allocated : claims.allocated) {
-    const bool by_others =
-        std::ranges::any_of(allocated.claim->status().reserved_for(),
-                            [&](auto consumer) { return consumer.uid() != pod.uid; });
+    const ResourceClaim claim = *allocated.claim;
+    if (!claim.status().reserved_for().empty() && !is_reserved_for(claim, pod.uid)) continue;
     const bool excludes_a_node = std::ranges::any_of(
         snapshot.nodes(), [&](const NodeInfo* node) { return !allocated.usable_on(*node); });
-    if (!by_others && excludes_a_node) return deallocation_of(*allocated.claim);
+    if (excludes_a_node) return deallocation_of(claim, pod.uid);
   }
   return std::nullopt;
 }

@@ -79,8 +79,7 @@ class Devices {
   // Reverts the pod's assumed allocations that bind() has not written.
   void release_unwritten(const PodInfo& pod);
 
-  // Returns a write that deallocates an otherwise unused claim which keeps the pod off other nodes,
-  // or nullopt.
+  // Returns a write that gives up a claim which keeps the pod off other nodes, or nullopt.
   std::optional<client::Write> deallocation_write(const PodInfo& pod,
                                                   const Snapshot& snapshot) const;
 

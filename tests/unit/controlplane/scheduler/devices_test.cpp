@@ -382,6 +382,11 @@ TEST_CASE("a claim is deallocated if its node cannot fit the pod") {
       *api::parse_yaml("{allocation: {devices: {results: [{request: gpu, driver: gpu.test, "
                        "pool: n9, device: x}]}, nodeSelector: {nodeSelectorTerms: "
                        "[{matchFields: [{key: metadata.name, operator: In, values: [n9]}]}]}}}"));
+  SECTION("without consumers") {}
+  SECTION("after two pods have reserved it") {
+    claim.member("status").set("reservedFor", *api::parse_yaml("[{uid: uid-p}, {uid: uid-q}]"));
+    f.add_pod("q", "one");
+  }
   REQUIRE(f.api.update_now(kClaims.at("a", "one").sub("status"), claim).has_value());
   f.add_pod("p", "one");
   f.loop.run(20s);
