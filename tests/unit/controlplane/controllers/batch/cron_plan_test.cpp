@@ -90,7 +90,7 @@ spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}}
 }
 
 TEST_CASE("missed runs are estimated from the first interval") {
-  const auto plan = [](const std::string& schedule, Duration age) {
+  const auto plan = [](const std::string& schedule, std::chrono::minutes age) {
     const auto cron = parse_object<batchv1::CronJob>(
         "{metadata: {creationTimestamp: '2026-01-01T00:00:00Z'}, spec: {schedule: '" + schedule +
         "'}}");
