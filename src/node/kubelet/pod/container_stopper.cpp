@@ -113,6 +113,7 @@ Task<void> ContainerStopper::stop(Target target, Duration grace, Turns turns) {
 }
 
 Task<void> ContainerStopper::kill(std::vector<Kill> kills) {
+  pod_.publish_status();  // shows a new generation or a resize during the grace period
   for (const Kill& k : kills) {
     using Restart = ContainerRecords::Restart;
     if (pod_.ending()) break;

@@ -67,7 +67,8 @@ void set_state(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
     // no container leave the terminated state unless its exit code calls for a restart.
     const bool pending =
         waiting != in.waiting.end() || in.observed.must_restart.contains(container.name());
-    const bool final = pod.deleting() || (in.ended && !in.failure);
+    const bool final = pod.deleting() || (in.ended && !in.failure) ||
+                       (s->exit_code == 0 && is_init_container(pod, container.name()));
     const bool awaits_restart = !final && pending && !is_ephemeral(pod, container.name()) &&
                                 should_restart(pod, container, in.observed);
     if (!awaits_restart) return set_terminated(state, pod, *s, in);
@@ -441,7 +442,10 @@ StatusPatch make_status(corev1::Pod pod, const StatusInput& in) {
     status.set_reason("").set_message("");
   set_conditions(status, pod, in);
   set_addresses(status, pod, in);
-  if (in.ended) end_waiting_containers(status, initialized(pod, in.observed));
+  // An init container that succeeds on its stop signal has not initialized the pod.
+  const bool was_initialized =
+      spec.init_containers().empty() || api::is_condition_true(pod, "Initialized");
+  if (in.ended) end_waiting_containers(status, was_initialized);
   if (!api::feature_enabled("InPlacePodLevelResourcesVerticalScaling")) return patch;
   for (const auto& [name, amount] : api::pod_requests(pod.json(), {.use_status = false})) {
     status.allocated_resources().set(name, Value(amount.to_string()));

@@ -337,6 +337,7 @@ TEST_CASE("a resize that arrives during another one is applied") {
   node.runtime.stop_duration = 5s;
   node.start();
   request_cpu(node, "20m");
+  CHECK(api::has_true_condition(node.status(), "PodResizeInProgress"));
   request_cpu(node, "30m");
   CHECK(has_event(node, "Killing spec.containers{a} Container a resize requires restart"));
   CHECK(node.runtime.newest("a")->config.resources.cpu_shares == 30);

@@ -113,8 +113,10 @@ TEST_CASE("a deleted pod gets a terminal phase") {
 }
 
 TEST_CASE("the end of a pod terminates the waiting containers whose turn had come") {
-  const Value pod = builders::pod("{" + kInit + "}", "{deletionTimestamp: '2026-01-01T00:00:00Z'}");
+  Value pod = builders::pod("{" + kInit + "}", "{deletionTimestamp: '2026-01-01T00:00:00Z'}");
   for (const std::string seen : {"", "i=0"}) {
+    if (!seen.empty())
+      pod.set("status", yaml("{conditions: [{type: Initialized, status: 'True'}]}"));
     StatusInput in = input(seen);
     in.ended = true;
     const StatusPatch status = make_status(corev1::Pod(pod), in);
