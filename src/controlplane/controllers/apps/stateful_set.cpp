@@ -143,6 +143,11 @@ Task<void> StatefulSetController::write_claims(Ptr<appsv1::StatefulSet> set, Sta
   }
   const std::size_t creations = writes.size();
   for (ClaimDocument& claim : plan->changed_claims) {
+    // While another owner's pod has the name, the set must not take over its PVCs.
+    const PodPtr user = pods_.resource().get(set->ns(), pod_of_claim(*set, claim->name()));
+    const auto collides = [&](const auto& pod) { return pod->name() == user->name(); };
+    if (user && is_controller_of(*set, *claim) && std::ranges::any_of(plan->new_pods, collides))
+      continue;
     names.push_back(claim->name());
     writes.push_back(update_write(claims_.ref(), std::move(claim)));
   }
