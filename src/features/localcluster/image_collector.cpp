@@ -49,8 +49,8 @@ Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
       log::warn("up", "failed to remove replaced images; retrying", {{"error", pruned.error()}});
       continue;
     }
-    for (const api::Value& image : pruned->removed.items()) {
-      log::info("up", "removed a replaced image", {{"id", image["id"].as_string()}});
+    for (const runtime::Image& image : pruned->removed) {
+      log::info("up", "removed a replaced image", {{"id", image.id}});
     }
   }
 }
