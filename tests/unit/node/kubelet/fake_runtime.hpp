@@ -48,7 +48,7 @@ class FakeRuntime : public runtime::Runtime {
 
   Task<Result<void>> recover() override { co_return Result<void>(); }
   Task<void> close() override { co_return; }
-  runtime::RuntimeInfo info() const override { return {}; }
+  runtime::RuntimeInfo info() const override { return {.ready = true}; }
 
   Task<Result<std::string>> run_sandbox(runtime::SandboxConfig config) override {
     runtime::SandboxStatus s;

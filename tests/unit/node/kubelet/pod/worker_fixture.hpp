@@ -88,8 +88,8 @@ struct Node {
     events.start(tasks.group);
     tasks.group.spawn("statuses", statuses.run());
     worker = std::make_unique<PodWorker>(context, PodPtr(api.find(kPod)));
-    pods.add_handler([this](const ObjectPtr&, const ObjectPtr& now) {
-      if (!ended) worker->update(PodPtr(now));
+    pods.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
+      if (!ended && (now ? now : old)->name() == kPod.name) worker->update(PodPtr(now));
     });
     pods.start(tasks.group);
     objects.on_change([this](const std::string&) { worker->request_sync(); });
