@@ -63,6 +63,7 @@ KUBELET_ROUTES = [
         ("GET", path, KUBELET_READERS, 200)
         for path in (
             "/healthz",
+            "/healthz/ping",
             "/pods",
             "/runningpods",
             "/runningpods/",
