@@ -36,14 +36,17 @@ def test_with_cgroup_v2_only_a_privileged_container_shares_the_cgroup_namespace(
     assert "kubepods" in server.api.sh("besteffort", "cat /proc/self/cgroup")
 
 
-def test_qos_classes_have_their_cpu_shares(pids):
+def test_qos_classes_have_their_cpu_shares(server, pids):
+    shares = 1024 * int(server.api.get("node", *server.api.names("node"))["status"]["allocatable"]["cpu"])
     groups, classes = text_of(f"/proc/{pids['burstable']}/cgroup"), ("burstable", "besteffort")
     if v1 := re.search(r"^\d+:(cpu|cpu,cpuacct):(.*)/burstable/", groups, re.M):
         assert [int(text_of(f"/run/skiff/cgroup/{v1[1]}{v1[2]}/{name}/cpu.shares")) for name in classes] == [256, 2]
+        assert int(text_of(f"/run/skiff/cgroup/{v1[1]}{v1[2]}/../cpu.shares")) == shares
     else:
         parent = re.search(r"^0::(.*)/burstable/", groups, re.M)[1]
         weights = [int(text_of(f"/run/skiff/cgroup/unified{parent}/{name}/cpu.weight")) for name in classes]
         assert weights[0] > weights[1] == 1
+        assert int(text_of(f"/run/skiff/cgroup/unified{parent}/../cpu.weight")) == 1 + (shares - 2) * 9999 // 262142
 
 
 @pytest.mark.isolated

@@ -141,7 +141,8 @@ EvictionThresholds default_eviction_hard(std::int64_t memory_bytes);
 // names of fields that are set but unsupported. Fails with bad_request on an invalid value.
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options);
 
-// The node's memory and process IDs minus those that are reserved; unlimited where none are.
+// The node's CPUs (as shares), memory and process IDs minus those that are reserved. The last two
+// are unlimited where none are.
 runtime::Resources limits_of_all_pods(const Options& options);
 
 class Kubelet {

@@ -325,7 +325,8 @@ class Runtime {
   // Disconnects from every shim and joins the Runtime's tasks. Pods keep running.
   virtual Task<void> close() = 0;
   virtual RuntimeInfo info() const = 0;
-  // Limits the memory and the processes of all pods together.
+  // Limits the memory and the processes of all pods together. CPU shares apply from the next pod
+  // on.
   virtual Task<Result<void>> limit_all_pods(Resources) { co_return Result<void>(); }
   // A pod's cgroup below the root of its hierarchy, for CNI plugins; "" if the runtime runs those.
   virtual std::string cgroup_path(const SandboxConfig&) const { return ""; }

@@ -18,6 +18,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/linux/kernel.hpp"
+#include "spec/resources.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -133,6 +134,10 @@ runtime::Resources limits_of_all_pods(const Options& options) {
     return remaining > 0 ? remaining : -1;
   };
   runtime::Resources out;
+  const Quantity cpus = options.capacity.contains("cpu")
+                            ? *Quantity::parse(options.capacity.at("cpu"))
+                            : Quantity::of(::sysconf(_SC_NPROCESSORS_ONLN));
+  out.cpu_shares = cpu_shares_of(allocatable_of(cpus, options, "cpu").milli_value());
   out.memory_limit_bytes = limit("memory", physical_memory_bytes());
   out.pids_limit = limit("pid", static_cast<std::int64_t>(read_node_usage().max_processes));
   return out;

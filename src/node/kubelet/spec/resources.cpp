@@ -21,10 +21,6 @@ std::int64_t bytes_of(api::MapView<Value> quantities, const char* name) {
   return q ? q->value() : 0;
 }
 
-std::uint64_t cpu_shares_of(std::int64_t milli) {
-  return static_cast<std::uint64_t>(std::clamp<std::int64_t>(milli * 1024 / 1000, 2, 262144));
-}
-
 std::int64_t cpu_quota_of(std::int64_t milli) {
   // The kernel refuses quotas under 1 ms.
   return milli > 0 ? std::max<std::int64_t>(1000, milli * kPeriodUs / 1000) : 0;
@@ -85,6 +81,10 @@ bool is_limited(corev1::PodSpec spec, const char* resource) {
 }
 
 }  // namespace
+
+std::uint64_t cpu_shares_of(std::int64_t milli) {
+  return static_cast<std::uint64_t>(std::clamp<std::int64_t>(milli * 1024 / 1000, 2, 262144));
+}
 
 runtime::Resources container_resources(corev1::Pod pod, corev1::Container container) {
   const auto requests = container.resources().requests();

@@ -38,7 +38,8 @@ std::string container_cgroup(const SandboxConfig& config, const std::string& con
   return pod_cgroup(config) + "/" + container_id;
 }
 
-Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable) {
+Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable,
+                            std::uint64_t all_pods) {
   constexpr std::uint64_t kMinShares = 2, kMaxShares = 262'144;
   sys::CgroupLimits limits;
   limits.huge_pages = sys::huge_pages(sys::real_system());  // all of them
@@ -47,7 +48,9 @@ Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable) {
     SKIFF_CHECK(cgroups.create(qos_cgroup(qos)));
     SKIFF_CHECK(cgroups.set_limits(qos_cgroup(qos), limits));
   }
-  return {};
+  if (all_pods == 0) return {};
+  limits.cpu_shares = all_pods;
+  return cgroups.set_limits("", limits);
 }
 
 Result<void> limit_kubepods(sys::Cgroups& cgroups, const Resources& resources) {

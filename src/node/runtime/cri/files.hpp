@@ -54,8 +54,9 @@ std::string pod_cgroup(const SandboxConfig& config);
 std::string container_cgroup(const SandboxConfig& config, const std::string& container_id);
 
 // Guaranteed pods are siblings of the other classes' cgroups. As upstream, the burstable class gets
-// the sum of its pods' CPU requests, and the best-effort class the minimum.
-Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable);
+// the sum of its pods' CPU requests, and the best-effort class the minimum. `all_pods` goes to the
+// node's cgroup, since that competes with the host's processes; 0 leaves it unchanged.
+Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable, std::uint64_t all_pods);
 // Sets the limits of the cgroup that contains all pods.
 Result<void> limit_kubepods(sys::Cgroups& cgroups, const Resources& resources);
 // Sets the limits of the pod's cgroup. `exited` are the IDs of its containers that have exited.

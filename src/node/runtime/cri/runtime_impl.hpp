@@ -160,6 +160,7 @@ class RuntimeImpl final : public Runtime {
   Channel<RuntimeEvent> events_;
   bool events_lost_ = false;
   Mutex qos_mutex_;
+  std::uint64_t all_pods_shares_ = 0;              // to write with the next QoS shares
   std::optional<std::uint64_t> burstable_shares_;  // as last written
   // For work that touches volumes, waits for processes to exit, or walks what a container wrote.
   IsolatedCalls isolated_{env_};

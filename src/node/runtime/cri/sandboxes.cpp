@@ -331,6 +331,7 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
 }
 
 Task<Result<void>> RuntimeImpl::limit_all_pods(Resources limits) {
+  all_pods_shares_ = std::exchange(limits.cpu_shares, 0);
   co_return co_await env_.blocking->run(
       [cgroups = cgroups_.get(), limits] { return limit_kubepods(*cgroups, limits); });
 }
@@ -344,9 +345,12 @@ Task<void> RuntimeImpl::update_qos_shares() {
       burstable += s.config.resources.cpu_shares;
     }
   }
-  if (burstable == burstable_shares_) co_return;
-  const Result<void> set = co_await env_.blocking->run(
-      [burstable, cgroups = cgroups_.get()] { return set_qos_shares(*cgroups, burstable); });
+  if (burstable == burstable_shares_ && all_pods_shares_ == 0) co_return;
+  const std::uint64_t all_pods = std::exchange(all_pods_shares_, 0);
+  const Result<void> set =
+      co_await env_.blocking->run([burstable, all_pods, cgroups = cgroups_.get()] {
+        return set_qos_shares(*cgroups, burstable, all_pods);
+      });
   if (set) {
     burstable_shares_ = burstable;
   } else {

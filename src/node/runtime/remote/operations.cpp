@@ -164,6 +164,7 @@ Task<Result<void>> RemoteRuntime::remove_sandbox(std::string id) {
 }
 
 Task<Result<void>> RemoteRuntime::limit_all_pods(Resources limits) {
+  all_pods_shares_ = std::exchange(limits.cpu_shares, 0);
   SKIFF_CO_TRY(const CgroupDriver driver, co_await cgroup_driver());
   SandboxConfig any_pod;
   set_cgroup_driver(any_pod, driver);
@@ -179,8 +180,9 @@ Task<void> RemoteRuntime::update_qos_shares(SandboxConfig config) {
     if (s.state == SandboxState::ready && s.config.qos_class == "burstable")
       burstable += s.config.resources.cpu_shares;
   }
-  const Result<void> set = co_await cgroup_thread_.run([burstable, &cgroups] {
-    return cgroups ? set_qos_shares(**cgroups, burstable) : Result<void>(cgroups.error());
+  const std::uint64_t all_pods = std::exchange(all_pods_shares_, 0);
+  const Result<void> set = co_await cgroup_thread_.run([burstable, all_pods, &cgroups] {
+    return cgroups ? set_qos_shares(**cgroups, burstable, all_pods) : Result<void>(cgroups.error());
   });
   if (!set)
     log::warn("runtime", "failed to set the QoS classes' CPU shares", {{"error", set.error()}});

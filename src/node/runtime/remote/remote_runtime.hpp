@@ -80,7 +80,8 @@ class RemoteRuntime final : public Runtime {
   Client client_;
   std::unique_ptr<sys::Cgroups> cgroups_, slices_;  // the latter once a pod needs it
   bool removed_slice_ = false;
-  BlockingPool cgroup_thread_{1};  // for changes, which wait for systemd and must not overlap
+  std::uint64_t all_pods_shares_ = 0;  // to write with the next QoS shares
+  BlockingPool cgroup_thread_{1};      // for changes, which wait for systemd and must not overlap
   RuntimeInfo info_;
   std::map<std::string, SandboxStatus> sandboxes_;
   std::map<std::string, ContainerStatus> containers_;
