@@ -154,7 +154,7 @@ def wait_for_warnings(api):
 
 
 def test_statistics_have_the_other_volumes(api):
-    measured = {name for name, pod in pod_statistics(api).items() if pod.get("volume")}
+    measured = {name for name, pod in pod_statistics(api).items() if any("pvcRef" in v for v in pod.get("volume", []))}
     assert measured & set(api.names("pod")) == {"healthy"}
 
 

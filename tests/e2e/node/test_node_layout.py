@@ -159,6 +159,15 @@ def test_summary_has_the_network_and_the_claim(api, app):
     assert pod["network"]["rxBytes"] > 0 and pod["volume"][0]["pvcRef"]["name"] == "data"
 
 
+def test_ephemeral_storage_includes_empty_dirs_and_logs(api, app):
+    def counted():
+        pod = pod_statistics(api)["app"]
+        scratch = sum(volume["usedBytes"] for volume in pod.get("volume", []) if volume["name"] == "scratch")
+        return 0 < scratch < pod["ephemeral-storage"]["usedBytes"] - pod["containers"][0]["rootfs"]["usedBytes"]
+
+    wait_for("the emptyDir's size", counted)
+
+
 def test_start_errors_are_counted(api):
     api.create(busybox_pod("absent", container={"command": ["absent"]}, restartPolicy="Never", hostUsers=False))
     for name in "kubelet_started_containers_errors_total", "kubelet_started_user_namespaced_pods_errors_total":

@@ -7,9 +7,6 @@
 #include "eviction/storage_limits.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/node/runtime/image_origin.hpp"
-#include "spec/container_config.hpp"
-#include "volumes/layout.hpp"
-#include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -23,33 +20,6 @@ constexpr Duration kScanTimeout = 5s;
 
 std::uint64_t used_percent(const DiskUsage& disk) {
   return disk.capacity == 0 ? 0 : 100 - disk.available * 100 / disk.capacity;
-}
-
-PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir,
-                                    const std::string& log_dir) {
-  const std::string directory = root_dir + "/pods/" + pod.uid();
-  const std::string volumes = volume_directory(root_dir, pod.uid(), VolumeType::empty_dir);
-  const std::string logs = log_dir + "/" + log_directory_name(pod) + "/";
-  PodStorageUsage usage;
-  const auto scan = [&](const std::string& path) {
-    const sys::TreeUsage tree = sys::tree_usage(path);
-    usage.inodes += tree.files;
-    return tree.bytes;
-  };
-  const auto spec = pod.spec();
-  for (const corev1::Volume volume : spec.volumes()) {
-    const std::string path = volumes + volume.name();
-    // What is mounted there is not on this disk: memory, or a container's own file system.
-    if (!volume.has_empty_dir() || is_mounted(path)) continue;
-    usage.volumes[volume.name()] = scan(path);
-  }
-  for (const auto containers : api::container_lists(spec)) {
-    for (const corev1::Container container : containers) {
-      usage.containers[container.name()] = scan(logs + container.name());
-    }
-  }
-  usage.pod_files = sys::file_usage(directory + "/etc-hosts") + scan(directory + "/containers");
-  return usage;
 }
 
 }  // namespace
@@ -222,14 +192,8 @@ Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>
   co_await node_.try_report();
 }
 
-// Measures a pod's disk usage outside its containers' writable layers.
 Task<PodStorageUsage> EvictionManager::directory_usage(PodPtr pod, Duration timeout) {
-  auto measure = [pod, root = options_.root_dir,
-                  logs = options_.log_dir]() -> Result<PodStorageUsage> {
-    return measure_pod_storage(*pod, root, logs);
-  };
-  const Result<PodStorageUsage> usage =
-      co_await calls_.run("usage " + pod->uid(), timeout, std::move(measure));
+  const Result<PodStorageUsage> usage = co_await scan_pod_storage(calls_, options_, pod, timeout);
   co_return usage ? *usage : PodStorageUsage();
 }
 
@@ -258,9 +222,7 @@ Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> wo
   if (breach.on_pod_disk) usage = co_await directory_usage(out.pod, IsolatedCalls::kNoLimit);
   if (breach.on_image_disk) co_await add_writable_layers(worker->sandbox(), &usage);
   if (breach.resource == "inodes") co_return Candidate{out.pod, usage.inodes};
-  out.usage = usage.pod_files;
-  for (const auto& [name, used] : usage.volumes) out.usage += used;
-  for (const auto& [name, used] : usage.containers) out.usage += used;
+  out.usage = usage.total();
   out.containers = std::move(usage.containers);
   co_return out;
 }

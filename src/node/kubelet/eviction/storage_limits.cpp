@@ -2,6 +2,10 @@
 
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
+#include "spec/container_config.hpp"
+#include "volumes/layout.hpp"
+#include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -29,7 +33,50 @@ std::uint64_t used_by(const std::map<std::string, std::uint64_t>& usage, const s
   return it == usage.end() ? 0 : it->second;
 }
 
+PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir,
+                                    const std::string& log_dir) {
+  const std::string directory = root_dir + "/pods/" + pod.uid();
+  const std::string volumes = volume_directory(root_dir, pod.uid(), VolumeType::empty_dir);
+  const std::string logs = log_dir + "/" + log_directory_name(pod) + "/";
+  PodStorageUsage usage;
+  const auto scan = [&](const std::string& path) {
+    const sys::TreeUsage tree = sys::tree_usage(path);
+    usage.inodes += tree.files;
+    return tree.bytes;
+  };
+  const auto spec = pod.spec();
+  for (const corev1::Volume volume : spec.volumes()) {
+    const std::string path = volumes + volume.name();
+    // What is mounted there is not on this disk: memory, or a container's own file system.
+    if (!volume.has_empty_dir() || is_mounted(path)) continue;
+    usage.volumes[volume.name()] = scan(path);
+  }
+  for (const auto containers : api::container_lists(spec)) {
+    for (const corev1::Container container : containers) {
+      usage.containers[container.name()] = scan(logs + container.name());
+    }
+  }
+  usage.pod_files = sys::file_usage(directory + "/etc-hosts") + scan(directory + "/containers");
+  return usage;
+}
+
 }  // namespace
+
+std::uint64_t PodStorageUsage::total() const {
+  std::uint64_t sum = pod_files;
+  for (const auto& [name, used] : volumes) sum += used;
+  for (const auto& [name, used] : containers) sum += used;
+  return sum;
+}
+
+Task<Result<PodStorageUsage>> scan_pod_storage(IsolatedCalls& calls, const Options& options,
+                                               const PodPtr& pod, Duration timeout) {
+  auto measure = [pod, root = options.root_dir,
+                  logs = options.log_dir]() -> Result<PodStorageUsage> {
+    return measure_pod_storage(*pod, root, logs);
+  };
+  return calls.run("usage " + pod->uid(), timeout, std::move(measure));
+}
 
 bool has_storage_limits(corev1::Pod pod) {
   const auto is_limited = [](corev1::Volume volume) { return limit_of_volume(volume) > 0; };

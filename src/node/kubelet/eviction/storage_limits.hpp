@@ -5,7 +5,9 @@
 #include <map>
 #include <string>
 
-#include "common/api_types.hpp"
+#include "common/pod.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
 
@@ -14,7 +16,13 @@ struct PodStorageUsage {
   std::map<std::string, std::uint64_t> containers;  // writable layers and logs, bytes by container
   std::uint64_t pod_files = 0;  // termination messages, and the files that are mounted in /etc
   std::uint64_t inodes = 0;
+
+  std::uint64_t total() const;  // bytes
 };
+
+// Measures a pod's disk usage outside its containers' writable layers, on a thread of `calls`.
+Task<Result<PodStorageUsage>> scan_pod_storage(IsolatedCalls& calls, const Options& options,
+                                               const PodPtr& pod, Duration timeout);
 
 bool has_storage_limits(corev1::Pod pod);
 // Returns the reason to evict the pod, or "". Pure.

@@ -1,5 +1,6 @@
 #include "stats/stats.hpp"
 
+#include "eviction/storage_limits.hpp"
 #include "node/pressure.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "stats/process_usage.hpp"
@@ -173,6 +174,8 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   std::map<std::string, int> pids = network_processes();
   VolumeManager::UsageByPod claims;
   if (!only_cpu_and_memory) claims = co_await volumes_.usage(pods_());
+  std::map<std::string, PodPtr> specs;
+  for (const PodPtr& spec : pods_()) specs[spec->uid()] = spec;
   out.edit().pods().reset();
   for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
     if (sandbox.state != runtime::SandboxState::ready) continue;
@@ -195,11 +198,18 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
       pod.process_stats().set_process_count(usage->processes);
     }
     if (only_cpu_and_memory) continue;
-    set_disk_stats(pod.ephemeral_storage(), host.disk, written, at);
     const auto interfaces = co_await network_usage(pids[id]);
     if (!interfaces.empty()) set_network_stats(pod.network(), interfaces, at);
     if (const auto found = claims.find(sandbox.config.uid); found != claims.end()) {
       set_volume_stats(pod.volume(), sandbox.config.name_space, found->second, env_.clock->wall());
+    }
+    const PodPtr spec = specs[sandbox.config.uid];
+    if (!spec) continue;
+    const Result<PodStorageUsage> files = co_await scan_pod_storage(scans_, options_, spec, 2s);
+    if (!files) continue;  // the next request gets the result of a slow scan
+    set_disk_stats(pod.ephemeral_storage(), host.disk, written + files->total(), at);
+    for (const auto& [name, used] : files->volumes) {
+      set_disk_stats(pod.volume().add().set_name(name), host.disk, used, at);
     }
   }
   co_return std::move(out).release();

@@ -61,6 +61,7 @@ class StatsProvider {
   runtime::ImageService& images_;
   VolumeManager& volumes_;
   ListPods pods_;
+  IsolatedCalls scans_{env_, kVolumeResultRetention};
   WallTime started_at_;
   std::uint64_t process_cpu_ = 0;          // nanoseconds, as last read from the node's processes
   std::uint64_t node_cpu_ = 0;             // the sum of its increases
