@@ -5,6 +5,7 @@
 #include "pod/lifecycle_hooks.hpp"
 #include "pod/log_files.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/error_reasons.hpp"
 #include "spec/container_config.hpp"
 
@@ -351,7 +352,14 @@ Task<Result<void>> ContainerStarter::run_post_start(corev1::Container container,
   pod_.event("Normal", "Killing", "FailedPostStartHook", name);
   co_await stopper_.stop_one(name, id, pod_.grace_period());
   count_container_error(ctx_.env, *pod_, name, "PostStartHookError");
-  waiting_[name] = {"PostStartHookError", ended->error().message};
+  const corev1::LifecycleHandler hook = container.lifecycle().post_start();
+  const std::string what = hook.has_exec()
+                               ? fmt::format("Exec lifecycle hook ([{}])",
+                                             join(api::to_vector(hook.exec().command()), " "))
+                               : fmt::format("HTTP lifecycle hook ({})", hook.http_get().path());
+  waiting_[name] = {"PostStartHookError",
+                    fmt::format(R"({} for Container "{}" in Pod "{}" failed - error: {})", what,
+                                name, format_pod(*pod_), ended->error().message)};
   co_return *ended;
 }
 

@@ -229,6 +229,8 @@ class ConditionPatch {
                                .set_last_transition_time(api::transition_time(before, status, now_))
                                .set_reason(api::omit_empty(reason))
                                .set_message(api::omit_empty(message));
+    if (std::string_view(type).starts_with("PodResize"))
+      condition.set_last_probe_time(api::transition_time(before, status, now_));
     make_empty_fields_null(condition);
     // Conditions are merged by type, so stale fields must be cleared explicitly.
     for (const auto& [field, old_value] : before.members()) {

@@ -316,6 +316,17 @@ TEST_CASE("a deleted pod reports its status before its containers are stopped") 
   CHECK(node.container(1)["ready"].as_bool());
 }
 
+TEST_CASE("the status names a failed postStart hook until the container runs again") {
+  Node node("{" + app(", lifecycle: {postStart: {exec: {command: [say, hi]}}}") + "}");
+  node.runtime.exec_exit_code = 1;
+  node.runtime.create_duration = 2s;
+  node.start();
+  node.loop.run(3s);
+  CHECK(node.waiting() == "PostStartHookError");
+  const std::string message = node.container()["state"]["waiting"]["message"].as_string();
+  CHECK(message.starts_with("Exec lifecycle hook ([say hi]) for Container"));
+}
+
 TEST_CASE("a resize ends a back-off") {
   Node node("{" + app() + "}");
   node.start();

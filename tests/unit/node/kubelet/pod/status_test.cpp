@@ -169,6 +169,7 @@ TEST_CASE("details of a pod that is initialized again") {
   CHECK(api::find_condition(*status, "Initialized").message().ends_with("[i]"));
   CHECK(api::find_condition(*status, "Ready").message().ends_with("[s a]"));
   CHECK(api::find_condition(*status, "PodResizeInProgress").observed_generation() == 7);
+  CHECK_FALSE(api::find_condition(*status, "PodResizeInProgress").last_probe_time().empty());
   CHECK(status_of(pod, input("", false))["podIP"].as_string() == "192.0.2.1");
 }
 
