@@ -155,7 +155,7 @@ def test_api_server_has_slis(api):
 
 
 def test_summary_has_the_network_and_the_claim(api, app):
-    pod = pod_statistics(api)["app"]
+    pod = wait_for("the claim's size", lambda: (found := pod_statistics(api)["app"])["volume"][0]["pvcRef"] and found)
     assert pod["network"]["rxBytes"] > 0 and pod["volume"][0]["pvcRef"]["name"] == "data"
 
 

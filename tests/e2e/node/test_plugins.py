@@ -114,7 +114,7 @@ def test_claim_is_attached_staged_mounted_and_measured(api, driver):
     assert (DISKS / "vol-data/file").read_text() == "kept\n"
     assert api.get("node", "node")["status"]["volumesInUse"] == [f"kubernetes.io/csi/{DRIVER}^vol-data"]
     series = f'kubelet_volume_stats_used_bytes{{namespace="{api.namespace}",persistentvolumeclaim="data"}} 400'
-    assert series in api.text(f"{KUBELET}/metrics")
+    wait_for("the volume's size", lambda: series in api.text(f"{KUBELET}/metrics"))
 
 
 def test_expanded_block_and_inline_volumes_survive_a_crash_and_are_released(server, api, driver):
