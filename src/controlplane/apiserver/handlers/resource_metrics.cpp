@@ -105,8 +105,14 @@ std::optional<Value> usage_between(const UsageSample& before, const UsageSample&
                         {"memory", fmt::format("{}Ki", after.memory_bytes / kKibi)}});
 }
 
-bool UsageCollector::is_fresh(const Node& node) const {
-  return node.latest && env_.clock->wall() - node.latest->node.at < kMetricsTtl;
+bool NodeSamples::is_current(WallTime now) const {
+  return before && latest && now - latest->node.at < kMetricsTtl;
+}
+
+void NodeSamples::add(NodeSample sample) {
+  const WallTime at = sample.node.at;
+  if (is_current(at) || (latest && at - latest->node.at < kInitialWindow)) return;
+  before = std::exchange(latest, std::move(sample));
 }
 
 Task<void> UsageCollector::read(std::string name) {
@@ -126,8 +132,7 @@ Task<void> UsageCollector::read(std::string name) {
   }
   const auto summary = api::parse_json(response->body);
   if (!summary) co_return;
-  Node& node = by_name_[name];
-  node.before = std::exchange(node.latest, NodeSample::parse(*summary, env_.clock->wall()));
+  by_name_[name].add(NodeSample::parse(*summary, env_.clock->wall()));
 }
 
 Task<void> UsageCollector::refresh(std::vector<std::string> names) {
@@ -136,8 +141,7 @@ Task<void> UsageCollector::refresh(std::vector<std::string> names) {
   std::erase_if(by_name_, [&](const auto& entry) {
     return !entry.second.latest || now - entry.second.latest->node.at > kSampleExpiry;
   });
-  std::erase_if(names,
-                [&](const std::string& n) { return is_fresh(by_name_[n]) && by_name_[n].before; });
+  std::erase_if(names, [&](const std::string& n) { return by_name_[n].is_current(now); });
   for (int round = 0; round < 2 && !names.empty(); ++round) {
     if (round > 0) co_await env_.clock->sleep_for(kInitialWindow);
     TaskGroup reads(env_.executor);
@@ -163,7 +167,7 @@ Task<std::vector<Value>> UsageCollector::list_node_metrics(std::string name) {
   co_await refresh(std::move(names));
   std::vector<Value> out;
   for (const auto& [node_name, node] : selected) {
-    const Node& known = by_name_[node_name];
+    const NodeSamples& known = by_name_[node_name];
     if (!known.before || !known.latest) continue;
     const UsageSample& before = known.before->node;
     const UsageSample& after = known.latest->node;
@@ -193,7 +197,7 @@ Task<std::vector<Value>> UsageCollector::list_pod_metrics(std::string ns, std::s
   co_await refresh(std::move(nodes));
   std::vector<Value> out;
   for (const ObjectPtr& pod : pods) {
-    const Node& node = by_name_[api::corev1::Pod(pod->root()).spec().node_name()];
+    const NodeSamples& node = by_name_[api::corev1::Pod(pod->root()).spec().node_name()];
     if (!node.before || !node.latest) continue;
     const std::string key = pod->key().to_string();
     const auto before = node.before->pods.find(key);

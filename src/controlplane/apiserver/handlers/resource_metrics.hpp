@@ -29,6 +29,18 @@ struct NodeSample {
   static NodeSample parse(const api::Value& summary, WallTime at);
 };
 
+// The two samples of a node that its rates are computed from.
+struct NodeSamples {
+  std::optional<NodeSample> before;
+  std::optional<NodeSample> latest;
+
+  // True if there are two, and the later one is recent.
+  bool is_current(WallTime now) const;
+  // Drops a sample that follows `latest` too closely for a meaningful rate, as those of concurrent
+  // requests do.
+  void add(NodeSample sample);
+};
+
 // Returns {"cpu": "12345n", "memory": "2048Ki"} from two samples, or nullopt if the second is not
 // newer or the counter was reset.
 std::optional<api::Value> usage_between(const UsageSample& before, const UsageSample& after);
@@ -45,19 +57,14 @@ class UsageCollector {
   Task<std::vector<api::Value>> list_pod_metrics(std::string ns, std::string name);
 
  private:
-  struct Node {
-    std::optional<NodeSample> before;
-    std::optional<NodeSample> latest;
-  };
   // Fetches samples until each reachable node has two, of which the later one is recent.
   Task<void> refresh(std::vector<std::string> names);
   Task<void> read(std::string name);
-  bool is_fresh(const Node& node) const;
 
   Env env_;
   registry::Registry& registry_;
   const KubeletClient& kubelets_;
-  std::map<std::string, Node> by_name_;
+  std::map<std::string, NodeSamples> by_name_;
 };
 
 }  // namespace skiff::apiserver

@@ -30,6 +30,24 @@ TEST_CASE("usage is computed from two consecutive samples") {
   }
 }
 
+TEST_CASE("samples of concurrent requests do not shorten the window") {
+  NodeSamples samples;
+  const auto window_after = [&](int millis) -> std::int64_t {
+    NodeSample sample;
+    sample.node.at += std::chrono::milliseconds(millis);
+    samples.add(std::move(sample));
+    if (!samples.before || !samples.latest) return 0;
+    return (samples.latest->node.at - samples.before->node.at) / 1ms;
+  };
+  CHECK(window_after(0) == 0);
+  CHECK(window_after(2) == 0);
+  CHECK(window_after(1000) == 1000);
+  CHECK(window_after(16'000) == 15'000);
+  CHECK(window_after(16'002) == 15'000);
+  CHECK(window_after(18'000) == 15'000);
+  CHECK(window_after(21'000) == 5000);
+}
+
 TEST_CASE("kubelet summaries are parsed") {
   const auto summary = api::parse_json(R"({"node":{"cpu":{"usageCoreNanoSeconds":5},
     "memory":{"workingSetBytes":6}},"pods":[{"podRef":{"name":"p","namespace":"n"},
