@@ -94,7 +94,7 @@ def run_isolated(**env):
 def spawn(*argv):
     log = os.path.abspath(os.path.basename(argv[0]) + ".log")
     sandbox.logs.append(log)
-    subprocess.Popen(argv, stdout=open(log, "w"), stderr=subprocess.STDOUT)
+    return subprocess.Popen(argv, stdout=open(log, "w"), stderr=subprocess.STDOUT)
 
 
 def answers(path):
@@ -115,7 +115,7 @@ def set_up_namespaces(scratch):
     container_view.set_up_host(scratch)
 
 
-def start_api_server(etcd_flags):
+def start_api_server(etcd_flags, gates):
     if IN_VM:  # where kube-apiserver would take most of the time
         disabled = "scheduler,controllers,kubelet,network,proxy,dns,ingress,helm,servicelb,local-storage,metrics-server"
         return spawn(SKIFF, "server", "--data-dir=data", "--token-auth-file=tokens", f"--disable={disabled}")
@@ -125,11 +125,14 @@ def start_api_server(etcd_flags):
         *"--service-account-key-file=account.key --service-account-signing-key-file=account.key".split(),
         *"--service-account-issuer=issuer --service-cluster-ip-range=10.43.0.0/16 --allow-privileged".split(),
         "--kubelet-preferred-address-types=InternalIP",
+        *(f"--feature-gates={name}={value}" for name, value in gates.items()),
     )
 
 
 def start_upstream(scratch, archives, etcd_flags=(), **kubelet):
-    """Starts containerd with these images, etcd, kube-apiserver and the kubelet. Call after container_view.write_images()."""
+    """Starts containerd with these images, etcd, kube-apiserver and the kubelet, whose process it returns.
+
+    Call after container_view.write_images()."""
     old = re.search(r" v?1\.", subprocess.check_output(["containerd", "--version"], text=True))
     containerd = CONTAINERD_1 if old else CONTAINERD
     (scratch / "cni").mkdir()
@@ -141,13 +144,13 @@ def start_upstream(scratch, archives, etcd_flags=(), **kubelet):
     }.items():
         (scratch / name).write_text(text)
     spawn("containerd", "--config=containerd.toml")
-    start_api_server(etcd_flags)
+    start_api_server(etcd_flags, kubelet.get("featureGates", {}))
     wait_for("the API server", lambda: answers("/api/v1/namespaces/default/services/kubernetes"), 180, 1)
     pause = layer(entry("pause", (scratch / "probe").read_bytes(), mode=0o755))
     docker_archive(scratch / "pause.tar", "local.test/pause:1", ["/pause"], layers=[pause], User="65535")
     for archive in [scratch / "pause.tar", *archives]:
         subprocess.run(["ctr", "-n", "k8s.io", "images", "import", archive], check=True, stdout=subprocess.DEVNULL)
-    spawn(
+    return spawn(
         "kubelet",
         "--kubeconfig=kubeconfig",
         "--config=kubelet.json",

@@ -1,0 +1,96 @@
+"""skiff as a cluster for scenarios: a control plane whose kubelets the scenarios play, or a node with real containers."""
+import contextlib
+import itertools
+import re
+import time
+
+from api import CONNECTION_ERRORS, ApiError
+from common import wait_equal
+from manifests import BUSYBOX, deployment, manifest
+from nodes import Server
+from scenario_views import PodView, View, timestamp
+from scenarios import Cluster, background, nest
+
+RECORDED_VERSION = "--emulated-version=1.34"
+
+
+def listed_if(is_listed, difference):
+    return difference._replace(category="listed") if is_listed else difference
+
+
+class ControlPlane(Cluster):
+    kinds = """Pod Node Namespace Service Endpoints EndpointSlice ConfigMap ResourceQuota PersistentVolume
+        PersistentVolumeClaim VolumeAttachment ReplicationController Deployment ReplicaSet StatefulSet DaemonSet
+        ControllerRevision Job CronJob PodDisruptionBudget HorizontalPodAutoscaler""".split()
+    ADMISSION = "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition"
+    HPA_PERIOD = "--horizontal-pod-autoscaler-sync-period=3s"
+    SCHEDULER = {
+        "apiVersion": "kubescheduler.config.k8s.io/v1",
+        "kind": "KubeSchedulerConfiguration",
+        # Its formula has changed since the recorded version.
+        "profiles": [nest("plugins.multiPoint.disabled", [{"name": "NodeResourcesBalancedAllocation"}])],
+    }
+
+    def __init__(self):
+        self.api, self._beats = self.start(), itertools.count(1)
+        self.api.create({**deployment("clock", replicas=0), "kind": "ReplicaSet"})
+        for rank in range(4):
+            self.api.create(manifest("PriorityClass", f"p{rank}", "scheduling.k8s.io/v1", value=rank * 10))
+
+    def start(self):
+        disabled = "--disable=kubelet,network,proxy,dns,ingress,servicelb,local-storage,metrics-server"
+        self.server = Server(RECORDED_VERSION, self.ADMISSION, self.HPA_PERIOD, disabled, "--durability=relaxed")
+        self.server.flags += ["--scheduler-config", self.server.write("scheduler.json", self.SCHEDULER)]
+        self.server.start()
+        background(self._renew_leases)
+        return self.server.api
+
+    def _renew_leases(self):
+        while True:
+            time.sleep(10)
+            with contextlib.suppress(*CONNECTION_ERRORS, ApiError):  # the server restarts
+                for name in self.server.api.names("node"):
+                    spec = {"holderIdentity": name, "renewTime": timestamp(time.time(), ".000000")}
+                    lease = manifest("Lease", name, "coordination.k8s.io/v1", spec=spec)
+                    self.server.api.apply(lease, namespace="kube-node-lease")
+
+    def restart(self):
+        self.server.restart()
+
+    def catch_up(self):
+        """Waits until a controller has answered a change, and the watch has shown that."""
+        changed = self.api.patch("replicaset", "clock", nest("spec.minReadySeconds", next(self._beats)))
+        wait_equal(
+            lambda: self.objects["default"]["ReplicaSet", "clock"]["status"]["observedGeneration"],
+            changed["metadata"]["generation"],
+        )
+
+    def view(self, namespace):
+        return View(self, namespace)
+
+    def classify(self, difference, recorded):
+        return difference
+
+
+class PodNode(Cluster):
+    kinds = ["Pod"]
+    IMAGES = BUSYBOX, "local/busybox:2"
+    MAX_PODS = 250
+
+    def __init__(self):
+        self.server = Server(RECORDED_VERSION, "--feature-gates=ContainerRestartRules=true", name="node")
+        self.server.flags += ["--durability=relaxed", *self.server.kubelet_config(maxPods=self.MAX_PODS)]
+        self.api = self.server.start_node().api
+        self.server.load(name=self.IMAGES[1])
+
+    def restart(self):
+        self.server.restart()
+
+    def catch_up(self):
+        self.api.text("/livez")
+
+    def view(self, namespace):
+        return PodView(self, namespace)
+
+    def classify(self, difference, recorded):
+        return difference
