@@ -17,7 +17,6 @@ import os
 import pathlib
 import re
 import string
-import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e/lib"))
@@ -26,7 +25,7 @@ import isolated_node
 import sandbox
 import scenarios
 import upstream
-from common import text_of, wait_for
+from common import run, text_of, wait_for
 from families import autoscaling, cluster, lifecycle, scheduling, storage, workloads
 from images import docker_archive
 from scenario_clusters import ControlPlane, PodNode
@@ -41,6 +40,11 @@ def restarted(process):
     return isolated_node.spawn(*process.args)
 
 
+def all_sleep(pids):
+    threads = (f"/proc/{pid}/task/{thread}" for pid in pids for thread in os.listdir(f"/proc/{pid}/task"))
+    return not any(") R " in text_of(thread + "/stat") for thread in threads)
+
+
 class UpstreamControlPlane(ControlPlane):
     def __init__(self, programs):
         self.programs = programs
@@ -51,6 +55,7 @@ class UpstreamControlPlane(ControlPlane):
         os.environ["ETCD_UNSAFE_NO_FSYNC"] = "true"
         flags = "--service-cluster-ip-range=10.43.0.0/16", "--enable-priority-and-fairness=false"
         api = upstream.start(self.programs, self.ADMISSION, *flags)
+        self.servers = run("pgrep", "etcd|kube-apiserver").stdout.split()
         pathlib.Path("kubeconfig").write_text(json.dumps(upstream.KUBECONFIG))
         connection = {"kubeconfig": "kubeconfig", "qps": 1000, "burst": 1000}
         pathlib.Path("scheduler.json").write_text(json.dumps({**self.SCHEDULER, "clientConnection": connection}))
@@ -66,6 +71,12 @@ class UpstreamControlPlane(ControlPlane):
 
     def restart(self):
         self.processes = [restarted(process) for process in self.processes]
+
+    def catch_up(self):
+        """Looks twice, because work moves between the threads while they are read."""
+        super().catch_up()
+        pids = [*self.servers, *(process.pid for process in self.processes)]
+        wait_for("an idle control plane", lambda: all_sleep(pids) and all_sleep(pids), 600, 0.05)
 
     def best_nodes(self, namespace, pod):
         """Those with the highest score. There are no scores unless several nodes fit."""
@@ -88,7 +99,7 @@ class UpstreamNode(PodNode):
             ["--unsafe-no-fsync"],
             featureGates={"ContainerRestartRules": True},
             maxPods=self.MAX_PODS,
-            syncFrequency="4s",  # some changes reach the status only in a periodic sync
+            syncFrequency="5s",  # some changes reach the status only in a periodic sync
             localStorageCapacityIsolation=False,
             **dict.fromkeys(["kubeAPIQPS", "kubeAPIBurst", "eventRecordQPS", "eventBurst"], 1000),
         )
@@ -100,8 +111,11 @@ class UpstreamNode(PodNode):
         wait_for("the kubelet", lambda: "Finished populating initial desired state" in text_of("kubelet.log"))
 
     def catch_up(self):
-        idle = ["pgrep", "--runstates=R,S,D", "^(runc|bridge|loopback)"]
-        wait_for("an idle runtime", lambda: subprocess.run(idle, capture_output=True).returncode, 600, 1)
+        def is_idle():
+            return run("pgrep", "--runstates=R,S,D", "^(runc|bridge|loopback)", ok=False).returncode
+
+        if self.clock % 3 == 0:  # reading every process is expensive
+            wait_for("an idle runtime", is_idle, 600, 2)
         super().catch_up()
 
 

@@ -1,12 +1,10 @@
 """skiff as a cluster for scenarios: a control plane whose kubelets the scenarios play, or a node with real containers."""
 import contextlib
-import itertools
 import re
 import time
 
 from api import CONNECTION_ERRORS, ApiError
-from common import wait_equal
-from manifests import BUSYBOX, deployment, manifest
+from manifests import BUSYBOX, manifest
 from nodes import Server
 from scenario_views import PodView, View, timestamp
 from scenarios import Cluster, background, nest
@@ -32,8 +30,7 @@ class ControlPlane(Cluster):
     }
 
     def __init__(self):
-        self.api, self._beats = self.start(), itertools.count(1)
-        self.api.create({**deployment("clock", replicas=0), "kind": "ReplicaSet"})
+        self.api = self.start()
         for rank in range(4):
             self.api.create(manifest("PriorityClass", f"p{rank}", "scheduling.k8s.io/v1", value=rank * 10))
 
@@ -57,14 +54,6 @@ class ControlPlane(Cluster):
     def restart(self):
         self.server.restart()
 
-    def catch_up(self):
-        """Waits until a controller has answered a change, and the watch has shown that."""
-        changed = self.api.patch("replicaset", "clock", nest("spec.minReadySeconds", next(self._beats)))
-        wait_equal(
-            lambda: self.objects["default"]["ReplicaSet", "clock"]["status"]["observedGeneration"],
-            changed["metadata"]["generation"],
-        )
-
     def view(self, namespace):
         return View(self, namespace)
 
@@ -85,9 +74,6 @@ class PodNode(Cluster):
 
     def restart(self):
         self.server.restart()
-
-    def catch_up(self):
-        self.api.text("/livez")
 
     def view(self, namespace):
         return PodView(self, namespace)

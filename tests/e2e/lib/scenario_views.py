@@ -13,6 +13,8 @@ FREE_FIELDS = re.compile(r"^(apiVersion|resourceVersion|podCIDRs?)$|/ttl$|trigge
 ALLOCATED = "clusterIP clusterIPs nodePort healthCheckNodePort containerID imageID".split()
 SETS = """subsets addresses notReadyAddresses ports endpoints taints finalizers ownerReferences active
     volumesAttached""".split()
+# Events of a write that has met another, and of a probe that has met a container's start or exit.
+RACES = re.compile(r"has been modified|probe failed.*onnection re(fused|set)")
 UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 GENERATED_SUFFIX = re.compile(r"-[b-df-hj-np-tv-xz24-9]{5}\b")
 
@@ -89,11 +91,11 @@ class View:
         return self._state
 
     def events(self):
-        """One message for each subject, type and reason. Conflicts between writers are a matter of timing."""
+        """One message for each subject, type and reason."""
         found = {}
         for event in self.api.list("event"):
             subject, message = event["involvedObject"], event.get("message", "")
-            if "has been modified" not in message:
+            if not RACES.search(message):
                 found[f"{subject.get('fieldPath') or subject['kind']} {event['type']} {event['reason']}"] = message
         return found
 

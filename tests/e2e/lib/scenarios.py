@@ -37,9 +37,11 @@ def background(function, *args):
 class Cluster:
     """Runs scenarios at the same time. Each has a namespace, and names its cluster-scoped objects NAMESPACE-*.
 
-    A subclass has `api`, the `kinds` to watch, view(namespace), restart(), and catch_up(), which blocks while the cluster is
-    too busy to react. `clock` counts only the other seconds, so that a loaded machine does not look like a settled cluster.
-    """
+    A subclass has `api`, the `kinds` to watch, view(namespace), restart(), and classify() for intended differences."""
+
+    def catch_up(self):
+        """Blocks while the cluster is busy. `clock` counts only the other seconds, so a slow cluster does not look settled."""
+        self.api.text("/version")
 
     def run(self, function, scenarios):
         """Returns function(self, scenario) for each."""

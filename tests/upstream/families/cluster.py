@@ -204,7 +204,7 @@ def nodes(s):
 
 def namespace(s):
     specs = {
-        "Pod": pod(terminationGracePeriodSeconds=14),  # upstream looks again after half of it
+        "Pod": pod(terminationGracePeriodSeconds=14),
         "ConfigMap": None,
         "Service": {"ports": [{"port": 80}]},
         "PersistentVolumeClaim": claim(storageClassName=""),
@@ -217,7 +217,8 @@ def namespace(s):
 
     add_node(s, "a")
     s.walk(5, (6, add), (1, lambda: advance(s)), (1, lambda: s.set("Namespace", "NS", "metadata.finalizers", [HOLD])))
-    s.quiet = 12
+    # While pods remain, upstream reports a failure and backs off for up to a minute.
+    s.retry_delay = lambda: 65 if "DeletionFailed" in str(s.get("Namespace", "NS")) and not s.all("Pod") else 12
     s.delete("Namespace", "NS")
     s.create("ConfigMap", "late")
     finish_deletions(s)

@@ -6,9 +6,10 @@ LONG = 3600  # seconds that never pass
 
 
 def await_exit(process):
-    """The timeout lets the shell handle a signal that arrives just before it reads."""
+    """A signal interrupts `wait` with a status above 128."""
     pipe = f"/s/{process}.pipe"
-    return f"busybox mkfifo {pipe} 2>&-; exec 3<>{pipe}; until read -t 1 code <&3; do :; done; exit $code"
+    reader = f"busybox mkfifo {pipe} 2>&-; (read code <>{pipe}; exit $code) &"
+    return reader + " while wait $!; code=$?; [ $code -gt 128 ]; do :; done; exit $code"
 
 
 def hook(s, name, kind):
@@ -145,7 +146,7 @@ def lifecycle(s):
     s.delete("Pod", "p", grace=s.one(None, None, None, None, 4, 0))
     if pod.awaited():
         s.restarts = ("restart",) not in (step["action"] for step in s.steps)
-        s.maybe_restart(0.3)
+        s.maybe_restart(0 if "preStop" in str(pod.awaited()) else 0.3)  # a second hook would share the pipe
         if s.chance(0.15):
             s.delete("Pod", "p", grace=1)
     pod.finish_hooks()
