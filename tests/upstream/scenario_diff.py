@@ -61,7 +61,8 @@ class UpstreamControlPlane(ControlPlane):
         pathlib.Path("scheduler.json").write_text(json.dumps({**self.SCHEDULER, "clientConnection": connection}))
         commands = (
             f"""kube-controller-manager --kubeconfig=kubeconfig --kube-api-qps=1000 --kube-api-burst=1000 {self.HPA_PERIOD}
-            --flex-volume-plugin-dir=flex --node-monitor-grace-period=24h --controllers=*,-ttl,-root-ca-cert-publisher""",
+            --flex-volume-plugin-dir=flex --node-monitor-grace-period=24h --controllers=*,-ttl,-root-ca-cert-publisher
+            --horizontal-pod-autoscaler-downscale-stabilization=1h""",
             "kube-scheduler --config=scheduler.json --vmodule=schedule_one=10",  # logs the scores
         )
         common = "--leader-elect=false", "--secure-port=0"
@@ -103,6 +104,7 @@ class UpstreamNode(PodNode):
             localStorageCapacityIsolation=False,
             **dict.fromkeys(["kubeAPIQPS", "kubeAPIBurst", "eventRecordQPS", "eventBurst"], 1000),
         )
+        self.containerd = int(run("pgrep", "--exact", "containerd").stdout)
         self.api = container_view.admin()
         self.api.wait_condition("node", container_view.NODE, seconds=120)
 
@@ -116,6 +118,7 @@ class UpstreamNode(PodNode):
 
         if self.clock % 3 == 0:  # reading every process is expensive
             wait_for("an idle runtime", is_idle, 600, 2)
+        wait_for("an idle kubelet", lambda: all_sleep([self.kubelet.pid, self.containerd]), 600, 0.1)
         super().catch_up()
 
 

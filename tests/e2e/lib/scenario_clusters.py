@@ -1,6 +1,5 @@
 """skiff as a cluster for scenarios: a control plane whose kubelets the scenarios play, or a node with real containers."""
 import contextlib
-import re
 import time
 
 from api import CONNECTION_ERRORS, ApiError
@@ -10,10 +9,6 @@ from scenario_views import PodView, View, timestamp
 from scenarios import Cluster, background, nest
 
 RECORDED_VERSION = "--emulated-version=1.34"
-
-
-def listed_if(is_listed, difference):
-    return difference._replace(category="listed") if is_listed else difference
 
 
 class ControlPlane(Cluster):
@@ -57,9 +52,6 @@ class ControlPlane(Cluster):
     def view(self, namespace):
         return View(self, namespace)
 
-    def classify(self, difference, recorded):
-        return difference
-
 
 class PodNode(Cluster):
     kinds = ["Pod"]
@@ -77,6 +69,3 @@ class PodNode(Cluster):
 
     def view(self, namespace):
         return PodView(self, namespace)
-
-    def classify(self, difference, recorded):
-        return difference

@@ -1,4 +1,5 @@
 """One scenario's objects and processes, without what each cluster chooses freely: names, IDs, times and the order of sets."""
+import collections
 import json
 import os
 import re
@@ -70,8 +71,22 @@ class View:
                 self._hashes[real] = f"{spec['containers'][0]['image']}.{checksum % 4096:03x}"
                 self._cache.clear()
 
+    def _in_order(self, entries):
+        """Pods that look alike are told apart by whether their owner exists, and by the other pods on their node."""
+        uids, on_node = {one["metadata"]["uid"] for one in self.objects.values()}, collections.defaultdict(list)
+        for _, text, key, _ in sorted(entries):
+            on_node[dig(self.objects[key], "spec.nodeName")].append(text)
+
+        def rank(entry):
+            one = self.objects[entry[2]]
+            owned = [owner["uid"] in uids for owner in one["metadata"].get("ownerReferences", [])]
+            return entry[:2], owned, on_node[dig(one, "spec.nodeName")]
+
+        return sorted(entries, key=rank)
+
     def observe(self):
         objects = dict(self.cluster.objects[self.api.namespace])
+        objects.pop(("ConfigMap", "kube-root-ca.crt"), None)
         if objects == self.objects:
             return self._state
         self.objects, self.aliases, self._state, entries = objects, {}, {}, []
@@ -84,7 +99,7 @@ class View:
                 alias = f"{key[0]}/{fields['metadata.name']}".replace("*", "*" + number)
                 self._cache[version] = alias, str(fields), key, fields
             entries.append(self._cache[version])
-        for alias, _, key, fields in sorted(entries):
+        for alias, _, key, fields in self._in_order(entries):
             while alias in self._state:
                 alias += "'"
             self.aliases[key], self._state[alias] = alias, fields

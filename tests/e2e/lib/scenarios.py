@@ -13,6 +13,7 @@ import threading
 import time
 
 from api import ALL, CONNECTION_ERRORS, ApiError
+from scenario_differences import is_listed
 
 TICK = 0.5  # seconds
 Difference = collections.namedtuple("Difference", "category field step alias recorded seen")
@@ -37,7 +38,7 @@ def background(function, *args):
 class Cluster:
     """Runs scenarios at the same time. Each has a namespace, and names its cluster-scoped objects NAMESPACE-*.
 
-    A subclass has `api`, the `kinds` to watch, view(namespace), restart(), and classify() for intended differences."""
+    A subclass has `api`, the `kinds` to watch, view(namespace) and restart()."""
 
     def catch_up(self):
         """Blocks while the cluster is busy. `clock` counts only the other seconds, so a slow cluster does not look settled."""
@@ -48,7 +49,7 @@ class Cluster:
         self.objects, self.clock = collections.defaultdict(dict), 0
         self._ticked, self._restarted, self._awaiting_restart = threading.Condition(), threading.Event(), []
         for kind in self.kinds:
-            background(self._watch, kind, self.api.get(kind, None, ALL, limit=1)["metadata"]["resourceVersion"])
+            background(self._watch, kind)
         results = [concurrent.futures.Future() for _ in scenarios]
         for result, scenario in zip(results, scenarios):
             background(self._play, result, function, scenario)
@@ -69,21 +70,29 @@ class Cluster:
         except Exception as error:
             result.set_exception(error)
 
-    def _watch(self, kind, version):
+    def _watch(self, kind):
         while True:
             with contextlib.suppress(*CONNECTION_ERRORS, ApiError):  # the server restarts
-                for event in self.api.watch(kind, ALL, None, resourceVersion=version, allowWatchBookmarks=True):
-                    assert event["type"] != "ERROR", event
-                    one, metadata = event["object"], event["object"]["metadata"]
-                    version, name = metadata["resourceVersion"], metadata.get("name")
-                    if name and name != "kube-root-ca.crt":
-                        metadata.pop("managedFields", None)
-                        owner = metadata.get("namespace") or (dig(one, "spec.nodeName") or name).split("-")[0]
-                        if event["type"] == "DELETED":
-                            self.objects[owner].pop((kind, name), None)
-                        else:
-                            self.objects[owner][kind, name] = one
+                listed = self.api.get(kind, None, ALL)
+                current = {self._store(kind, one) for one in listed["items"]}
+                for owner, objects in list(self.objects.items()):
+                    for key in list(objects):
+                        if key[0] == kind and (owner, key) not in current:
+                            del objects[key]
+                for event in self.api.watch(kind, ALL, None, resourceVersion=listed["metadata"]["resourceVersion"]):
+                    if event["type"] == "ERROR":
+                        break
+                    owner, key = self._store(kind, event["object"])
+                    if event["type"] == "DELETED":
+                        del self.objects[owner][key]
             time.sleep(TICK)
+
+    def _store(self, kind, one):
+        name = one["metadata"]["name"]
+        owner = one["metadata"].get("namespace") or (dig(one, "spec.nodeName") or name).split("-")[0]
+        one["metadata"].pop("managedFields", None)
+        self.objects[owner][kind, name] = {**one, "kind": kind}
+        return owner, (kind, name)
 
     def await_restart(self):
         """There is one restart, when every scenario has either asked for it or ended."""
@@ -93,7 +102,7 @@ class Cluster:
     def states(self, view):
         """Yields the state at each tick, and for how long it has not changed. Ends if it never settles."""
         last, began, since = None, self.clock, self.clock
-        while since < began + 120:
+        while since < began + 300:
             with self._ticked:
                 self._ticked.wait()
             if (state := view.observe()) != last:
@@ -228,6 +237,10 @@ def compare(recorded, seen, number, step):
 
 def replay(cluster, scenario, timeout=15):
     """Returns the first Difference of each field that lasts for `timeout` seconds. Stops once the objects are not the same."""
+
+    def classified(one):
+        return one._replace(category="listed") if is_listed(one, recorded, scenario) else one
+
     view, recorded, found = cluster.view(scenario["name"]), {}, {}
     for number, step in enumerate(scenario["steps"]):
         recorded, compared = with_changes(recorded, step["changes"]), None
@@ -236,7 +249,7 @@ def replay(cluster, scenario, timeout=15):
         for state, unchanged in cluster.states(view):
             if state is not compared:
                 compared, differences = state, compare(recorded, state, number, step)
-                differences = [cluster.classify(one, recorded) for one in differences]
+                differences = [classified(one) for one in differences]
                 new = {one[:2]: one for one in differences if one[:2] not in found}
             if unchanged >= step["quiet"] + timeout * any(category != "listed" for category, _ in new):
                 break
@@ -247,7 +260,7 @@ def replay(cluster, scenario, timeout=15):
         if message is None or event not in scenario["events"]:
             field = re.sub(r"\{\w+\}", "", event) + (" missing" if message is None else " extra")
             one = Difference("event", field, number, event, scenario["events"].get(event), message)
-            found[event] = cluster.classify(one, recorded)
+            found[event] = classified(one)
     return list(found.values())
 
 
