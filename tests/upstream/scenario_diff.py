@@ -114,7 +114,7 @@ class UpstreamNode(PodNode):
 
     def catch_up(self):
         def is_idle():
-            return run("pgrep", "--runstates=R,S,D", "^(runc|bridge|loopback)", ok=False).returncode
+            return run("pgrep", "--runstates=R,D", "^(runc|bridge|loopback)", ok=False).returncode
 
         if self.clock % 3 == 0:  # reading every process is expensive
             wait_for("an idle runtime", is_idle, 600, 2)

@@ -13,6 +13,7 @@ from scenario_clusters import ControlPlane, PodNode
 from slowdown import scaled
 
 
+@pytest.mark.full
 @pytest.mark.isolated
 @pytest.mark.long
 @pytest.mark.parametrize("sample, cluster", [("controllers", ControlPlane), ("lifecycles", PodNode)])
