@@ -318,10 +318,20 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit_locally(std::vector<Op> ops
   if (batch->records->size() == records_before) {
     // A rejection must not expose an uncommitted write, and the caller will reread immediately, so
     // wait for the conflicting write.
-    if (conflicting_revision == 0)
-      co_return co_await confirm_rejections(std::move(ops), std::move(results));
-    if (in_flight_ && conflicting_revision <= in_flight_->records->back().item->modified)
+    if (conflicting_revision == 0) {
+      batch = nullptr;
+    } else if (in_flight_ && conflicting_revision <= in_flight_->records->back().item->modified) {
       batch = in_flight_;
+    }
+    // The local state is stale if another server has become the leader. Only a barrier or an append
+    // that begins after this call disproves that: the one in flight may have been accepted earlier.
+    if (batch != next_batch_) {
+      const Revision known = last_assigned_;
+      const Result<Revision> newest = co_await log_->barrier();
+      if (newest && *newest > known) co_return co_await commit(std::move(ops));
+      if (!newest) results.assign(ops.size(), newest.error());
+      if (!newest || !batch) co_return results;
+    }
   } else if (!writing_) {
     writing_ = true;
     tasks_.spawn("store writer", write_batches());
@@ -329,22 +339,9 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit_locally(std::vector<Op> ops
   while (!batch->done) co_await batch->finished.wait();
   if (batch->error) {
     for (auto& result : results) {
-      if (result || conflicting_revision != 0 || log_->leader_role() != LeaderRole::leader)
-        result = *batch->error;
+      if (result || conflicting_revision != 0 || log_->may_lag()) result = *batch->error;
     }
   }
-  co_return results;
-}
-
-// All operations were rejected against local state, which is stale if another server has become the
-// leader. Report the rejections only after confirming that the state is current.
-Task<std::vector<Result<ItemPtr>>> MvccStore::confirm_rejections(
-    std::vector<Op> ops, std::vector<Result<ItemPtr>> results) {
-  const Revision known = last_assigned_;
-  const auto barrier_revision = co_await log_->barrier();
-  if (barrier_revision && *barrier_revision <= known) co_return results;
-  if (barrier_revision) co_return co_await commit(std::move(ops));
-  results.assign(ops.size(), barrier_revision.error());
   co_return results;
 }
 

@@ -109,8 +109,6 @@ class MvccStore final : public Store {
   ItemPtr add_record(Op&& op, const Item* before, Batch& batch);
   Revision newest_pending(const Op& transaction) const;
   Task<std::vector<Result<ItemPtr>>> commit_locally(std::vector<Op> ops);
-  Task<std::vector<Result<ItemPtr>>> confirm_rejections(std::vector<Op> ops,
-                                                        std::vector<Result<ItemPtr>> results);
   std::optional<Error> write_rejection() const;
   Task<void> write_batches();
   void publish(const std::vector<Record>& records);

@@ -127,6 +127,7 @@ class SharedLog final : public Log {
   Task<Result<Revision>> barrier() override {
     ++state_->barriers;
     if (leader_role() == LeaderRole::none) co_return Error{Code::unavailable, "no leader"};
+    if (deposed) co_return Error{Code::unavailable, "leadership is not confirmed"};
     co_return state_->newest();
   }
 
@@ -154,6 +155,7 @@ class SharedLog final : public Log {
 
   bool lagging = false;  // records wait in undelivered_
   bool cut = false;      // no connection
+  bool deposed = false;  // the others have elected another leader, which this server has not seen
   bool slow = false;     // reads of history wait
 
  private:

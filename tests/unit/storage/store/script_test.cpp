@@ -167,7 +167,7 @@ class Script {
     return "";
   }
   // shared hold | release | lose MESSAGE... | keep-lost | drop-lost | reads
-  // @N shared lag | catch-up | snapshot | cut | mend | fast
+  // @N shared lag | catch-up | snapshot | cut | mend | depose | fast
   std::string shared(const Words& words, const std::string& command) {
     const std::string& what = words[1];
     if (what == "hold") shared_->held = true;
@@ -180,6 +180,7 @@ class Script {
     }
     if (what == "keep-lost") shared_->commit(std::exchange(shared_->in_doubt, {}), 0);
     if (what == "drop-lost") shared_->in_doubt.clear();
+    if (what == "depose") shared_log().deposed = true;
     if (what == "lag") shared_log().lagging = true;
     if (what == "catch-up") {
       shared_log().lagging = false;
