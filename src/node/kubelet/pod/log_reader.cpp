@@ -48,7 +48,7 @@ std::string fixed_width_time(std::string_view time) {
 // Formats raw log bytes according to the request's options.
 class Formatter {
  public:
-  explicit Formatter(LogOptions options) : options_(std::move(options)) {}
+  explicit Formatter(LogOptions options) : options_(options) {}
 
   // Appends to `out`; false when a limit is reached.
   bool feed(std::string_view bytes, std::string& out) {
