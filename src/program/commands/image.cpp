@@ -159,25 +159,6 @@ Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
                         "each node with --data-dir");
 }
 
-// Podman calls its own images localhost/NAME, but manifests say NAME.
-Task<Result<void>> add_short_names(client::HttpClient* client, ImageList* images) {
-  constexpr std::string_view kPrefix = "localhost/";
-  for (runtime::Image& image : images->items) {
-    const std::vector<std::string> tags = image.tags;
-    for (const std::string& tag : tags) {
-      if (!tag.starts_with(kPrefix)) continue;
-      const std::string name = tag.substr(kPrefix.size());
-      NodeCall call;
-      call.path = "/tag";
-      call.query.add("ref", tag);
-      call.query.add("to", name);
-      SKIFF_CO_CHECK(co_await call_node(client, cmdutil::node_name(1), call));
-      image.tags.push_back(name);
-    }
-  }
-  co_return Result<void>();
-}
-
 // Imports go to the server's store, which the other nodes share. Pulled images are per node.
 Task<Result<ImageList>> call_local_cluster(Env env, Arguments args, NodeCall call) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
@@ -196,9 +177,6 @@ Task<Result<ImageList>> call_local_cluster(Env env, Arguments args, NodeCall cal
       if (seen.insert(image.tags.empty() ? image.id : join(image.tags, " ")).second)
         merged->items.push_back(image);
     }
-  }
-  if (merged && call.path == "/import" && args.name.empty()) {
-    SKIFF_CO_CHECK(co_await add_short_names(client.get(), &*merged));
   }
   co_return merged;
 }

@@ -29,6 +29,11 @@ Result<std::vector<std::string>> tags_of(const ArchivedImage& image, const std::
     SKIFF_TRY(auto ref, ImageReference::parse(tag));
     if (!ref.tag.empty()) ref.digest.clear();
     tags.push_back(ref.to_string());
+    // Podman calls its own images localhost/NAME, but manifests say NAME.
+    constexpr std::string_view kPodmanPrefix = "localhost/";
+    if (!tags.back().starts_with(kPodmanPrefix)) continue;
+    const auto short_name = ImageReference::parse(tags.back().substr(kPodmanPrefix.size()));
+    if (short_name) tags.push_back(short_name->to_string());
   }
   return tags;
 }
