@@ -173,6 +173,7 @@ static void json_fields(api::JsonFields& f, AddedContext& c) {
   f("name", c.name);
   f("previousContext", c.previous_context);
   f("madeKubeconfig", c.created_kubeconfig);
+  f.omit_empty("caDigest", c.ca_digest);
 }
 
 static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {

@@ -5,6 +5,7 @@
 #include <filesystem>
 
 #include "skiff/api/editors/clientcmd.hpp"
+#include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 
@@ -57,6 +58,19 @@ std::string next_context(const AddedContext& removed) {
   return running || removed.previous_context.empty() ? name : removed.previous_context;
 }
 
+// `server_config` with the CA that it had when `added` was written to `config`. A restored snapshot
+// of another cluster replaces the CA, and so does a reset with damaged keys.
+Value with_recorded_ca(Value server_config, const Value& config, const AddedContext& added) {
+  const clientcmdv1::Config entries(config);
+  for (const auto entry : entries.clusters()) {
+    const std::string ca = entry.cluster().certificate_authority_data();
+    if (entry.name() != added.name || pki::sha256_hex(ca) != added.ca_digest) continue;
+    for (Value& own : server_config.member("clusters").mutable_items())
+      api::edit<clientcmdv1::Cluster>(own.member("cluster")).set_certificate_authority_data(ca);
+  }
+  return server_config;
+}
+
 }  // namespace
 
 client::KubeconfigFiles user_kubeconfig_files(const std::string& named) {
@@ -87,6 +101,12 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
   if (::access(path.c_str(), F_OK) != 0) added.created_kubeconfig = true;
   Result<void> recorded;
   const auto add = [&](Value& config) {
+    if (const Value old = with_recorded_ca(server_config, config, added); old != server_config) {
+      remove_context(config, old, added.name, added.previous_context, others);
+      if (others.is_object()) remove_context(others, old, added.name, "");
+    }
+    added.ca_digest = pki::sha256_hex(
+        clientcmdv1::Config(server_config).clusters()[0].cluster().certificate_authority_data());
     added.previous_context = context_before(path, config);
     added.name = add_context(config, server_config, added.name, others);
     api::edit<clientcmdv1::Config>(config).set_current_context(added.name);
@@ -113,8 +133,9 @@ Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& server_c
   const auto others = user_kubeconfig();
   bool removed = false;
   SKIFF_CHECK(change_kubeconfig(added.kubeconfig, [&](Value& config) {
-    const bool changed = remove_context(config, server_config, added.name, next_context(added),
-                                        others ? *others : Value());
+    const bool changed =
+        remove_context(config, with_recorded_ca(server_config, config, added), added.name,
+                       next_context(added), others ? *others : Value());
     const clientcmdv1::Config rest(config);
     const bool empty = rest.contexts().empty() && rest.clusters().empty() && rest.users().empty();
     // While the file is locked, or a context that was just added would go with it.

@@ -31,6 +31,7 @@ struct AddedContext {
   std::string name;
   std::string previous_context;     // restored by `skiff down`
   bool created_kubeconfig = false;  // the file did not exist before
+  std::string ca_digest = {};       // identifies its entries after the cluster has got another CA
 };
 
 // --publish HOST-PORT:PORT[/udp]

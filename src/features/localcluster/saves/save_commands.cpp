@@ -13,7 +13,6 @@
 #include "saves/pod_readiness.hpp"
 #include "saves/saved_cluster.hpp"
 #include "saves/tree_archive.hpp"
-#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -22,7 +21,6 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/lock_file.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -172,21 +170,6 @@ Result<void> check_nothing_is_mounted(const cmdutil::LocalCluster& cluster) {
   return {};
 }
 
-// Removes a context whose keys are lost, or the new keys would get a context with another name.
-// Without the keys, only the server's port shows that the entries are still the cluster's.
-Result<void> remove_outdated_context(const cmdutil::AddedContext& added, std::int64_t port) {
-  SKIFF_TRY(const auto file, client::Kubeconfig::load({.paths = {added.kubeconfig}}));
-  api::Value outdated = file.merged();
-  const auto config = api::edit<api::clientcmdv1::Config>(outdated);
-  const auto is_other = [&](auto entry) { return entry.name() != added.name; };
-  config.clusters().erase_if(is_other);
-  config.users().erase_if(is_other);
-  config.clear_contexts();
-  const auto cluster = config.view().clusters()[0].cluster();
-  if (!cluster.server().ends_with(fmt::format(":{}", port))) return {};
-  return cmdutil::unmerge_kubeconfig(added, outdated);
-}
-
 // Replaces the cluster's directory, which is stopped only once the large files are copied.
 Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
                                            const Staging& staging) {
@@ -201,17 +184,11 @@ Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
       cmdutil::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
   const auto replace = [&]() -> Result<InstalledCluster> {
-    SKIFF_TRY(const CarriedOver old, carry_over(cluster, staged));
-    const store::Revision revision =
-        old.revision.value_or(store::revision_after_fork(saved.state.revision, RealClock().wall()));
+    SKIFF_TRY(const auto last_revision, carry_over(cluster, staged));
+    const store::Revision revision = last_revision.value_or(
+        store::revision_after_fork(saved.state.revision, RealClock().wall()));
     SKIFF_TRY(PodNames pods, saved.restore_database(staged, cluster, revision));
-    SKIFF_TRY(InstalledCluster installed, install_cluster(staging, cluster, std::move(pods)));
-    if (old.has_keys) return installed;
-    for (const cmdutil::AddedContext& added : current.contexts) {
-      const Result<void> removed = remove_outdated_context(added, current.port);
-      if (!removed) print_err("warning: {}\n", removed.error().message);
-    }
-    return installed;
+    return install_cluster(staging, cluster, std::move(pods));
   };
   Result<InstalledCluster> replaced = replace();
   if (!replaced) {

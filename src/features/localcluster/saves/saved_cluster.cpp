@@ -178,7 +178,8 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
   return ready;
 }
 
-Result<CarriedOver> carry_over(const cmdutil::LocalCluster& cluster, const std::string& staged) {
+Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& cluster,
+                                                  const std::string& staged) {
   const std::string server_dir = cluster.file("node-1");
   const bool keeps_keys = has_usable_keys(server_dir + "/pki");
   if (!keeps_keys) print_err("warning: the cluster's keys are damaged; creating new ones\n");
@@ -197,9 +198,9 @@ Result<CarriedOver> carry_over(const cmdutil::LocalCluster& cluster, const std::
                                                                        : sys::Transfer::skip;
   };
   SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, of_host));
-  if (!keeps_keys) return CarriedOver();
+  if (!keeps_keys) return std::optional<store::Revision>();
   const auto old = with_database<backup::ClusterState>(server_dir, {}, backup::read_database);
-  return CarriedOver{true, old ? std::optional(old->revision) : std::nullopt};
+  return old ? std::optional<store::Revision>(old->revision) : std::nullopt;
 }
 
 }  // namespace skiff::localcluster

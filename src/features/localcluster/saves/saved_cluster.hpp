@@ -43,12 +43,9 @@ struct SavedCluster {
                                     store::Revision min_revision) const;
 };
 
-struct CarriedOver {
-  bool has_keys = false;                    // false if they are damaged
-  std::optional<store::Revision> revision;  // the last of the database, unless that is damaged
-};
-
 // Gives `staged` the keys, backups, audit logs, ports and proxy settings of the stopped `cluster`.
-Result<CarriedOver> carry_over(const cmdutil::LocalCluster& cluster, const std::string& staged);
+// Returns the last revision of its database, unless that or the keys are damaged.
+Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& cluster,
+                                                  const std::string& staged);
 
 }  // namespace skiff::localcluster
