@@ -104,13 +104,15 @@ Result<void> HostPorts::open_free(ClusterPort wanted,
                                   const std::function<Result<void>(std::uint16_t)>& listen) {
   constexpr int kTries = 1000;
   constexpr int kFirstUnprivileged = 1024;
-  constexpr int kOffset = 9000;  // not 8000: development servers commonly use 8080
+  constexpr int kOffset = 9000;       // not 8000: development servers commonly use 8080
+  constexpr int kWebhookPort = 9443;  // of an operator that runs on the host
   if (!reserved_) reserved_ = read_reserved();
   Result<void> result = unavailable("failed to find a free port");
   for (int i = 0, n = wanted.number; !result && i < kTries && n <= UINT16_MAX; ++i) {
     const ClusterPort port{static_cast<std::uint16_t>(n), wanted.udp};
     if (!reserved_->contains(port)) result = listen(port.number);
     n += n < kFirstUnprivileged ? kOffset : 1;
+    if (n == kWebhookPort) ++n;
   }
   return result;
 }

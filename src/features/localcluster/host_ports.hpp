@@ -41,7 +41,7 @@ class HostPorts {
   Result<HostSockets> open(const std::string& address, ClusterPort wanted,
                            const std::string& purpose);
   // Calls `listen` with each port that is not reserved, until it succeeds: `wanted` and those above
-  // it, or if it needs root, those from 9000 above it.
+  // it, or if it needs root, those from 9000 above it. 9443 is tried only if it is wanted.
   Result<void> open_free(ClusterPort wanted,
                          const std::function<Result<void>(std::uint16_t)>& listen);
   // Stores the choices of open(). Call it after the other functions, before suspending.
