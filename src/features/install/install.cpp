@@ -135,6 +135,8 @@ Result<void> record_binaries() {
   }
   for (const std::string& path : {program, previous_program(program), older_program(program)}) {
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path + ".new"}));
+    // It is either recorded already, or the administrator's.
+    if (path == program && ::access(path.c_str(), F_OK) == 0) continue;
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path}));
   }
   return {};

@@ -25,14 +25,10 @@ DelegatedScope find_delegated_scope() {
   const auto hierarchy = unified_hierarchy();
   if (::geteuid() == 0 || !hierarchy || ::access(kSystemdRun, X_OK) != 0) return {};
   DelegatedScope scope;
-  scope.command = {kSystemdRun,
-                   "--user",
-                   "--scope",
-                   "--quiet",
-                   "--collect",
-                   "--description=skiff cluster",
-                   "--property=Delegate=yes",
-                   "--"};
+  scope.command = {kSystemdRun, "--user", "--scope", "--quiet", "--collect",
+                   "--description=skiff cluster", "--property=Delegate=yes",
+                   // systemd signals all processes at once. Only the supervisor acts on this one.
+                   "--property=KillSignal=SIGURG", "--"};
   // XDG_RUNTIME_DIR is another user's, or unset, after su and sudo.
   scope.environment = {
       fmt::format("DBUS_SESSION_BUS_ADDRESS=unix:path=/run/user/{}/bus", ::geteuid())};

@@ -308,9 +308,10 @@ class Supervisor {
     request_exit();
   }
 
-  // SIGHUP applies changed settings, SIGTERM shuts the nodes down, and SIGINT kills them.
+  // SIGHUP applies changed settings, SIGTERM or SIGURG shuts the nodes down, and SIGINT kills them.
   Task<void> wait_for_signals() {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM, SIGHUP);
+    signals.add(SIGURG);  // see find_delegated_scope()
     release_inherited_lock();
     for (;;) {
       const int number = co_await signals.async_wait(asio::use_awaitable);
@@ -322,7 +323,7 @@ class Supervisor {
         settings_changed_ = true;
       }
       if (number == SIGINT) exiting_ = true;
-      if (number == SIGTERM && !std::exchange(shutting_down_, true))
+      if ((number == SIGTERM || number == SIGURG) && !std::exchange(shutting_down_, true))
         tasks_.spawn("shutdown", shut_down());
       changed_.notify_all();
     }

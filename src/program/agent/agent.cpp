@@ -64,7 +64,7 @@ class Agent {
       } else {
         co_await std::move(signaled);
       }
-      log::info("agent", "stopping; pods keep running");
+      log::info("agent", "stopping");
     }
     supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods_on_host_shutdown();

@@ -274,6 +274,7 @@ Task<void> Worker::kill_pods_on_host_shutdown() {
   if (!kubelet_) co_return;
   const bool shutting_down =
       co_await env_.blocking->run([] { return daemon::host_shutting_down(); });
+  if (!shutting_down) log::info("agent", "pods keep running");
   if (shutting_down) co_await kubelet_->kill_pods();
 }
 

@@ -127,7 +127,11 @@ bool host_shutting_down() {
   // OpenRC enters this runlevel, also for a reboot, before it stops the services.
   const Result<std::string> runlevel = files::read("/run/openrc/softlevel");
   if (runlevel && runlevel->starts_with("shutdown")) return true;
-  const auto state = sys::run_program({.argv = {"systemctl", "is-system-running"}, .timeout = 5s});
+  // systemd is slow while it stops all units. It allows 90 s for this and the pods' termination.
+  const auto state = sys::run_program({.argv = {"systemctl", "is-system-running"}, .timeout = 45s});
+  if (!state && state.error().code != Code::not_found) {
+    log::warn("process", "failed to check for a host shutdown", {{"error", state.error()}});
+  }
   return state && state->output.starts_with("stopping");
 }
 

@@ -63,7 +63,7 @@ class Server {
                 {{"server", node_.local_url()}, {"kubeconfig", node_.kubeconfig()}});
       loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
       co_await wait_for_stop();
-      if (!datastore_.membership->was_removed()) log::info("server", "stopping; pods keep running");
+      if (!datastore_.membership->was_removed()) log::info("server", "stopping");
       *exit_code = exit_code_;
     }
     shutdown_timer_.cancel();  // pods have their own grace periods
