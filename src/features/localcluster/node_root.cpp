@@ -187,6 +187,29 @@ Result<void> change_root(const std::string& root, const std::string& host_root) 
   return r < 0 ? errno_error(-r, "failed to mount /run") : Result<void>();
 }
 
+Result<void> detach_host_root(const cmdutil::LocalCluster& cluster) {
+  // The settings, the save and the executable decide what the next start shares and runs.
+  for (const std::string& path : {cluster.directory(), cmdutil::kHostRoot + cluster.directory()}) {
+    const int r = sys::remount_read_only(sys::real_system(), path.c_str());
+    if (r < 0) return errno_error(-r, "failed to make " + path + " read-only");
+  }
+  if (::umount2(kTemporaryHostRoot, MNT_DETACH) == 0) return {};
+  return errno_error(errno, "failed to unmount the host's file system");
+}
+
+// The manifests of CSI drivers and device plugins name this path. The user's mounts take
+// precedence.
+Result<void> link_kubelet_root(const fs::path& root,
+                               const std::vector<cmdutil::NodeMount>& mounts) {
+  const std::string link = "/var/lib/kubelet";
+  std::error_code ec;
+  if (fs::is_symlink(link, ec)) fs::remove(link, ec);
+  const auto is_below = [&](const auto& m) { return (m.target + "/").starts_with(link + "/"); };
+  if (fs::exists(link, ec) || std::ranges::any_of(mounts, is_below)) return {};
+  fs::create_directory_symlink(root.lexically_relative("/var/lib"), link, ec);
+  return ec ? errno_error(ec.value(), "failed to create " + link) : Result<void>();
+}
+
 }  // namespace
 
 Result<void> enter_node_root(const cmdutil::LocalCluster& cluster, const std::string& node) {
@@ -204,18 +227,15 @@ Result<void> enter_node_root(const cmdutil::LocalCluster& cluster, const std::st
   fs::remove("/etc/resolv.conf", ec);
   fs::create_symlink(cluster.file(kNodeResolvConf), "/etc/resolv.conf", ec);
   if (ec) return errno_error(ec.value(), "failed to create /etc/resolv.conf");
+  SKIFF_CHECK(link_kubelet_root(cluster.file(node + "/kubelet"), mounts));
   for (const cmdutil::NodeMount& mount : mounts) {
     SKIFF_CHECK(bind_into_node(mount, host_root));
     if (mount.squash) SKIFF_CHECK(mount_squashed(mount.target, static_cast<uid_t>(settings.user)));
   }
-  if (keeps_host) return {};
-  // The settings, the save and the executable decide what the next start shares and runs.
-  for (const std::string& path : {cluster.directory(), cmdutil::kHostRoot + cluster.directory()}) {
-    const int r = sys::remount_read_only(sys::real_system(), path.c_str());
-    if (r < 0) return errno_error(-r, "failed to make " + path + " read-only");
-  }
-  if (::umount2(host_root.c_str(), MNT_DETACH) == 0) return {};
-  return errno_error(errno, "failed to unmount the host's file system");
+  if (!keeps_host) SKIFF_CHECK(detach_host_root(cluster));
+  // For the mount propagation of pods. These mounts remain slaves, so none reaches the host.
+  const int r = sys::real_system().mount("none", "/", nullptr, MS_REC | MS_SHARED, nullptr);
+  return r < 0 ? errno_error(-r, "failed to make the node's mounts shared") : Result<void>();
 }
 
 }  // namespace skiff::localcluster

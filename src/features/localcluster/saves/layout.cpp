@@ -31,7 +31,7 @@ constexpr const char* kUnsavedOfNode[] = {
     "*config.json*", "host-changes", "images.lock", "images/builtin", "images/ingest",
     "images/local-node.json*", "logs", "reserve", "run*", "root/etc/group", "root/etc/hosts",
     "root/etc/passwd", "root/etc/resolv.conf", "root/host", "root/.host", "root/var/log/containers",
-    "root/var/run", "kubelet/pods/*/volume-subpaths",
+    "root/var/lib/kubelet", "root/var/run", "kubelet/pods/*/volume-subpaths",
     "kubelet/pods/*/volumes/kubernetes.io~configmap",
     "kubelet/pods/*/volumes/kubernetes.io~downward-api",
     "kubelet/pods/*/volumes/kubernetes.io~projected",
