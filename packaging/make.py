@@ -13,6 +13,7 @@ import json
 import os
 import pathlib
 import re
+import struct
 import subprocess
 import sys
 import tarfile
@@ -41,6 +42,8 @@ Description: lightweight Kubernetes distribution in a single binary
 # packaging/debian/postinst makes the copy that the package's service runs.
 PACKAGED_START = """ExecStartPre=-/usr/lib/skiff/skiff.previous install --packaged --recover
 ExecStart=/usr/lib/skiff/skiff"""
+# RFC 8536, version 1: no transitions, and one local time type with the offset 0.
+UTC_ZONE = struct.pack(">4s32xII6x4s", b"TZif", 1, 4, b"UTC")
 
 
 def git(*arguments):
@@ -124,10 +127,15 @@ def container_image(version, architecture, binary, when):
         {
             "bin/skiff": (binary, 0o755),
             "bin/kubectl": ("skiff", 0o777),
+            "bin/skiff-entrypoint": ("skiff", 0o777),
+            "etc/skiff-image": (b"", 0o644),  # see cmdutil::in_container_image()
+            # Charts mount these from the node, like /lib/modules.
+            "etc/os-release": (f'ID=skiff\nNAME=skiff\nPRETTY_NAME="skiff {version}"\n'.encode(), 0o644),
+            "etc/localtime": (UTC_ZONE, 0o644),
             "etc/passwd": (b"root:x:0:0:root:/root:/bin/skiff\n", 0o644),
             "etc/group": (b"root:x:0:\n", 0o644),
             "etc/ssl/certs/ca-certificates.crt": (public_authorities(), 0o644),
-            **{directory: (None, 0o755) for directory in ("root", "run", "var/lib/skiff", "var/log")},
+            **{directory: (None, 0o755) for directory in ("lib/modules", "root", "run", "var/lib/skiff", "var/log")},
             "tmp": (None, 0o1777),
         },
         when,
@@ -148,9 +156,9 @@ def container_image(version, architecture, binary, when):
                 "os": "linux",
                 "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)),
                 "config": {
-                    "Entrypoint": ["/bin/skiff"],
-                    "Cmd": ["server"],
-                    "Env": ["PATH=/bin"],
+                    "Entrypoint": ["/bin/skiff-entrypoint"],
+                    "Cmd": ["up"],
+                    "Env": ["PATH=/bin", "KUBECONFIG=/var/lib/skiff/kubeconfig"],
                     "ExposedPorts": {"6443/tcp": {}},
                     "Volumes": {"/var/lib/skiff": {}, "/var/log": {}},
                     "Labels": {"org.opencontainers.image.version": version},

@@ -10,6 +10,7 @@
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/http/websocket.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::dashboard {
@@ -144,7 +145,9 @@ Dashboard::~Dashboard() = default;
 Result<void> Dashboard::listen() {
   boost::system::error_code ec;
   const auto address = asio::ip::make_address(impl_->options.address, ec);
-  if (ec || !address.is_loopback()) {
+  // The container engine decides from where the port can be reached.
+  const bool published = impl_->options.address == "0.0.0.0" && cmdutil::in_container_image();
+  if (ec || !(address.is_loopback() || published)) {
     return Error{Code::bad_request,
                  "--address must be a loopback address, such as 127.0.0.1, because the dashboard "
                  "uses plain HTTP. For remote access use ssh -L 8080:127.0.0.1:PORT HOST, or run "
@@ -154,7 +157,8 @@ Result<void> Dashboard::listen() {
 }
 
 std::string Dashboard::new_link(bool owner_only) {
-  const std::string& address = impl_->options.address;
+  const std::string address =
+      impl_->options.address == "0.0.0.0" ? "127.0.0.1" : impl_->options.address;
   // The URL fragment stays in the browser: it appears in no request, log or Referer.
   return "http://" + join_host_port(address, impl_->server->port()) +
          "/#key=" + impl_->sessions.new_key(owner_only);

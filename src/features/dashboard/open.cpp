@@ -1,4 +1,5 @@
 // `skiff open`: opens the dashboard in a browser, with the kubeconfig user's credentials.
+#include <fcntl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -28,11 +29,13 @@ namespace {
 
 using api::Value;
 
+constexpr std::uint16_t kImageDashboardPort = 9800;  // fixed, so that it can be published
+
 struct OpenArguments {
   cmdutil::ClusterSelector cluster;
   std::string scheduler_config;
-  std::string address = "127.0.0.1";
-  std::uint16_t port = 0;
+  std::string address = cmdutil::LocalClusterSettings().address;
+  std::uint16_t port = cmdutil::in_container_image() ? kImageDashboardPort : std::uint16_t{0};
   bool no_browser = false;
 };
 
@@ -277,6 +280,19 @@ Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
   }
 }
 
+// The container image has no other way to end the dashboard that has the published port. The port
+// belongs to this process while the result is open.
+Result<UniqueFd> replace_running_dashboard(std::uint16_t port) {
+  const std::string path = fmt::format("/run/skiff-dashboard-{}.lock", port);
+  UniqueFd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!fd) return errno_error(errno, "failed to open " + path);
+  struct flock holder {};
+  holder.l_type = F_WRLCK;
+  if (::fcntl(fd.get(), F_GETLK, &holder) == 0 && holder.l_pid > 0) ::kill(holder.l_pid, SIGTERM);
+  if (::lockf(fd.get(), F_LOCK, 0) != 0) return errno_error(errno, "failed to lock " + path);
+  return Result<UniqueFd>(std::move(fd));
+}
+
 Task<Result<void>> serve(Env env, OpenArguments arguments) {
   Dashboards dashboards(env, arguments);
   SKIFF_CO_TRY(Dashboards::Instance* const first, co_await dashboards.open(arguments));
@@ -284,7 +300,11 @@ Task<Result<void>> serve(Env env, OpenArguments arguments) {
   print_out("Dashboard for {} ({}); this link works once:\n\n  {}\n\n",
             first->client.access().server, first->version, link);
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
-  print_out("{}Ctrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
+  if (!terminal && cmdutil::in_container_image()) {
+    print_out("For a new link, run skiff open in the container.\n");
+  } else {
+    print_out("{}Ctrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
+  }
   std::fflush(stdout);
   // Other users can read the browser's arguments. The printed link is secret, and must also work
   // where the client's user is different or unknown, as through a tunnel or from a WSL host.
@@ -305,7 +325,8 @@ Result<int> open_main(cmdutil::CommandLine& line) {
   OpenArguments arguments;
   arguments.cluster.add_flags(line);
   line.add("address", &arguments.address, "ADDR", "loopback address to listen on (default {})");
-  line.add("port", &arguments.port, "PORT", "port to listen on (default: any free port)");
+  line.add("port", &arguments.port, "PORT",
+           "port to listen on (default: any free port; 9800 in the container image)");
   line.add("no-browser", &arguments.no_browser, "", "print the link without opening a browser");
   line.add("scheduler-config", &arguments.scheduler_config, "FILE",
            "KubeSchedulerConfiguration file that the server uses, if any");
@@ -317,6 +338,10 @@ Result<int> open_main(cmdutil::CommandLine& line) {
   if (!names.empty()) SKIFF_CHECK(arguments.cluster.set_name(names[0]));
   if (!dashboard::has_dashboard())
     return unavailable("this binary was built without the dashboard; install npm and rebuild");
+  UniqueFd port_lock;
+  if (cmdutil::in_container_image() && arguments.port != 0) {
+    SKIFF_TRY(port_lock, replace_running_dashboard(arguments.port));
+  }
   return cmdutil::run_task([arguments](Env env) { return serve(env, arguments); });
 }
 

@@ -6,6 +6,7 @@
 namespace skiff::localcluster {
 
 Result<int> up_main(cmdutil::CommandLine& line);
+Result<int> entrypoint_main(cmdutil::CommandLine& line);
 Result<int> ls_main(cmdutil::CommandLine& line);
 Result<int> pause_main(cmdutil::CommandLine& line);
 Result<int> resume_main(cmdutil::CommandLine& line);

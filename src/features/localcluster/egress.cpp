@@ -4,7 +4,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-#include "registry.hpp"
+#include "owner_ports.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/resolv_conf.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -40,6 +40,17 @@ std::optional<tcp::endpoint> original_destination(TcpSocket& socket) {
     return std::nullopt;
   }
   return tcp::endpoint(asio::ip::address_v4(ntohl(in.sin_addr.s_addr)), ntohs(in.sin_port));
+}
+
+// In the container image, the ports of owner_ports.hpp are also open on the container's addresses.
+// The kernel selects the destination itself as the source of a packet to one of those. If that
+// cannot be checked, the result is true, and a connection to another address fails.
+bool is_container_address(const Executor& executor, const tcp::endpoint& to) {
+  if (to.address().is_loopback() || !cmdutil::in_container_image()) return false;
+  udp::socket probe(executor);
+  boost::system::error_code ec;
+  probe.connect(udp::endpoint(to.address(), to.port()), ec);
+  return ec || probe.local_endpoint(ec).address() == to.address();
 }
 
 }  // namespace
@@ -147,7 +158,8 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   for (const tcp::endpoint& candidate : candidates) {
     TcpSocket outside(env_.executor);
     boost::system::error_code ec;
-    if (address == kHostLoopbackAddress && to.port() == registry_port_) {
+    if ((address == kHostLoopbackAddress && to.port() == registry_port_) ||
+        is_container_address(env_.executor, candidate)) {
       outside.open(candidate.protocol(), ec);
       if (!ec) outside.bind({asio::ip::make_address(kRelayedFromNodes), 0}, ec);
       if (ec) break;

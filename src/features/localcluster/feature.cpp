@@ -35,6 +35,8 @@ class LocalClusterFeature final : public Feature {
          "stop or start one node of a local cluster, or open a shell on it"},
         {"connect", connect_main, Command::Section::local_clusters,
          "run a program that reaches a local cluster's Services by name"},
+        {"skiff-entrypoint", entrypoint_main, Command::Section::hidden, "",
+         Command::Invocation::executable_name},
         {"keep", supervisor_main}};
   }
 };

@@ -10,6 +10,7 @@
 #include <sstream>
 
 #include "host_ports.hpp"
+#include "owner_ports.hpp"
 #include "registry_prune.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
@@ -18,7 +19,6 @@
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -144,9 +144,9 @@ struct LocalRegistry::Call {
 LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins)
     : env_(env), directory_(std::move(directory)), owner_(owner), logins_(logins) {}
 
-Result<void> LocalRegistry::listen(std::uint16_t port) {
+Result<void> LocalRegistry::listen(const std::string& address, std::uint16_t port) {
   const ClusterPort tcp_port{port, false};
-  SKIFF_TRY(HostSockets sockets, open_host_port("127.0.0.1", tcp_port));
+  SKIFF_TRY(HostSockets sockets, open_host_port(address, tcp_port));
   std::error_code ec;
   fs::remove_all(directory_ + "/uploads", ec);
   for (const char* name : {"/blobs", "/uploads"}) {
@@ -197,10 +197,9 @@ Task<Result<void>> LocalRegistry::authorize(Call* call) {
     co_return Error{Code::forbidden, "this registry must be addressed as localhost"};
   }
   SKIFF_CO_CHECK(check_not_relayed(call->request));
-  const std::optional<uid_t> uid = co_await env_.blocking->run(
-      [connection = *call->request.connection] { return cmdutil::peer_uid(connection); });
-  if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
-  co_return Error{Code::forbidden, "only the cluster's owner and root can use this registry"};
+  co_return co_await env_.blocking->run([connection = *call->request.connection, owner = owner_] {
+    return check_is_owner(connection, owner);
+  });
 }
 
 Task<Result<void>> LocalRegistry::dispatch(Call* call) {

@@ -3,7 +3,7 @@
 // POST /prune[?all=true] with a digest to keep on each line, and gets the number of removed
 // manifests.
 //
-// A pushed image runs in the cluster, so only root and the cluster's owner may connect. Browsers
+// A pushed image runs in the cluster, so only the clients of owner_ports.hpp may connect. Browsers
 // and proxies that run as them are refused, and nodes may only pull.
 //
 //   DIRECTORY/blobs/HEX       layers, configurations and manifests, shared by all repositories
@@ -21,16 +21,13 @@
 
 namespace skiff::localcluster {
 
-// The source address of connections that the supervisor relays from the nodes to the registry.
-inline constexpr const char* kRelayedFromNodes = "127.41.0.1";
-
 class LocalRegistry final : public http::BodyHandler {
  public:
   // Also serves `logins`, which outlives this.
   LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins);
 
   // May be called again if the port is in use.
-  Result<void> listen(std::uint16_t port);
+  Result<void> listen(const std::string& address, std::uint16_t port);
   Task<void> stop();  // before the destructor
 
   bool reads_body(const http::Request& header) override;

@@ -5,9 +5,9 @@
 #include <boost/asio/read_until.hpp>
 #include <boost/asio/write.hpp>
 
+#include "owner_ports.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -248,10 +248,8 @@ Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {
   connection.peer_port = peer.port();
   connection.local_address = outside->local_endpoint(ec).address().to_string();
   connection.local_port = outside->local_endpoint(ec).port();
-  const std::optional<uid_t> uid =
-      co_await env_.blocking->run([connection] { return cmdutil::peer_uid(connection); });
-  if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
-  co_return Error{Code::forbidden, "only the cluster's owner and root can use this port"};
+  co_return co_await env_.blocking->run(
+      [connection, owner = owner_] { return check_is_owner(connection, owner); });
 }
 
 Task<Result<void>> ServiceProxy::connect(Connection* connection) {

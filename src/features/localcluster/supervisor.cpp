@@ -16,6 +16,7 @@
 #include "node_config.hpp"
 #include "node_labels.hpp"
 #include "node_size.hpp"
+#include "owner_ports.hpp"
 #include "port_forwarding.hpp"
 #include "registry.hpp"
 #include "service_proxy.hpp"
@@ -57,7 +58,9 @@ Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cmdutil::LocalCluster& 
   }
   // Another user's cluster may have the same name, but not the same directory.
   const std::string suffix = pki::sha256_hex(cluster.directory()).substr(0, 8);
-  return sys::make_cgroups(system, "", "skiff-up-" + cluster.name() + "-" + suffix);
+  const std::string name = "skiff-up-" + cluster.name() + "-" + suffix;
+  // Containers do have the same directory, so each stays below its own cgroup.
+  return sys::make_cgroups(system, cmdutil::in_container_image() ? name : "", name);
 }
 
 // Creates `group`, and returns the files to which a machine writes "0" to join it.
@@ -115,6 +118,7 @@ class Supervisor {
     tasks_.cancel();
     co_await tasks_.join();
     if (ports_) co_await ports_->stop();
+    if (shutting_down_) ::unlink(cluster_.file("ports").c_str());
     if (registry_) co_await registry_->stop();
     if (egress_) co_await egress_->stop();
   }
@@ -148,7 +152,7 @@ class Supervisor {
                           [this](std::uint16_t port) -> Result<void> {
                             if (choice_.fixed_port && port == settings_.port)
                               return bad_request("--port and --registry-port must differ");
-                            return registry_->listen(port);
+                            return registry_->listen(owner_ports_address(settings_), port);
                           }));
     SKIFF_CHECK(open_port(settings_.port, choice_.fixed_port,
                           [this](std::uint16_t port) { return ports_->open_api_port(port); }));
@@ -158,7 +162,8 @@ class Supervisor {
 
   Result<void> start_forwarding() {
     const ClusterPort wanted{ServiceProxy::kFirstPort, false};
-    SKIFF_TRY(HostSockets sockets, host_ports_.open("127.0.0.1", wanted, "services"));
+    SKIFF_TRY(HostSockets sockets,
+              host_ports_.open(owner_ports_address(settings_), wanted, "services"));
     const std::string address = fmt::format("127.0.0.1:{}", sockets.port);
     service_proxy_.listen(std::move(sockets));
     return ports_->start(settings_, address);
@@ -322,7 +327,7 @@ class Supervisor {
         egress_->allow_host_ports(reloaded->allow_host_ports);
         settings_changed_ = true;
       }
-      if (number == SIGINT) exiting_ = true;
+      if (number == SIGINT) exiting_ = shutting_down_ = true;
       if ((number == SIGTERM || number == SIGURG) && !std::exchange(shutting_down_, true))
         tasks_.spawn("shutdown", shut_down());
       changed_.notify_all();

@@ -75,6 +75,8 @@ constexpr std::string_view kHomeSharingNames[] = {"rw", "ro", "none"};  // in th
 
 }  // namespace
 
+bool in_container_image() { return ::access("/etc/skiff-image", F_OK) == 0; }
+
 Result<HomeSharing> parse_home_sharing(std::string_view text) {
   for (std::size_t i = 0; i < std::size(kHomeSharingNames); ++i) {
     if (text == kHomeSharingNames[i]) return static_cast<HomeSharing>(i);

@@ -91,7 +91,8 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
     SKIFF_TRY(others, user_kubeconfig());
   }
   SKIFF_TRY(Value server_config, cluster.read_kubeconfig());
-  if (::geteuid() == 0) mark_as_root_cluster(server_config, cluster.name());
+  if (::geteuid() == 0 && !in_container_image())
+    mark_as_root_cluster(server_config, cluster.name());
   AddedContext added{path, cluster.context()};
   const auto known = std::ranges::find(settings.contexts, path, &AddedContext::kubeconfig);
   if (known != settings.contexts.end()) {

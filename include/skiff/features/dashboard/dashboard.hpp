@@ -21,7 +21,7 @@
 namespace skiff::dashboard {
 
 struct DashboardOptions {
-  std::string address = "127.0.0.1";  // must be loopback, because there is no TLS
+  std::string address = "127.0.0.1";  // without TLS: loopback, or 0.0.0.0 in the container image
   std::uint16_t port = 0;             // 0: any free port
   // An API client with the user's credentials. Must outlive the dashboard.
   client::HttpClient* cluster = nullptr;

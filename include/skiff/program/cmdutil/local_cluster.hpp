@@ -4,7 +4,7 @@
 //   CLUSTERS/NAME/cluster.yaml   its settings (`LocalClusterSettings`)
 //                 lock           held by its supervisor process
 //                 log            output of the supervisor and the nodes
-//                 ports          forwarded host ports, written by the supervisor
+//                 ports          forwarded host ports, written by the supervisor; stays if it fails
 //                 registry/      images that were pushed to the cluster's registry
 //                 resolv.conf    the nodes' /etc/resolv.conf, written by the supervisor
 //                 saved/         the state of `skiff save`
@@ -24,6 +24,9 @@
 #include "skiff/lib/base/result.hpp"
 
 namespace skiff::cmdutil {
+
+// Whether this process runs in skiff's container image, outside its nodes.
+bool in_container_image();
 
 // A context that `skiff up` added to one of the user's kubeconfig files.
 struct AddedContext {
@@ -61,7 +64,8 @@ struct LocalClusterSettings {
   std::int64_t nodes = 1;
   std::int64_t port = 6443;  // of the API, on this machine and in the cluster
   std::int64_t registry_port = 5005;
-  std::string address = "127.0.0.1";
+  // A container engine cannot publish a port of the loopback interface.
+  std::string address = in_container_image() ? "0.0.0.0" : "127.0.0.1";
   std::string home;       // shared with the nodes; may be empty
   std::int64_t user = 0;  // UID of who created the cluster, also through sudo
   HomeSharing share_home = HomeSharing::read_write;

@@ -136,7 +136,8 @@ Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::str
                             [&](const auto& c) { return std::ranges::count(enabled, c) != 0; }))
       continue;
     int r = system_.write_file(file.c_str(), wanted);
-    if (r == -EBUSY) {
+    constexpr int kMoves = 10;  // `docker exec` can add a process at any time
+    for (int i = 0; r == -EBUSY && i < kMoves; ++i) {
       SKIFF_CHECK(move_to_leaf(group));
       r = system_.write_file(file.c_str(), wanted);
     }

@@ -1,0 +1,43 @@
+#include "owner_ports.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/program/cmdutil/peer_uid.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+// Connections to a port that is published on the host's loopback come from the container's gateway,
+// or from the host's address in the virtual machine of Docker Desktop or Podman.
+bool is_engine_host(const std::string& address) {
+  if (address == "192.168.65.1" || address == "192.168.127.1") return true;
+  auto route = netlink::Route::open();
+  if (!route) return false;
+  const auto routes = route->routes();
+  return routes && std::ranges::any_of(*routes, [&](const netlink::RouteEntry& entry) {
+           return entry.gateway && entry.gateway->to_string() == address;
+         });
+}
+
+}  // namespace
+
+std::string owner_ports_address(const cmdutil::LocalClusterSettings& settings) {
+  return cmdutil::in_container_image() && settings.address == "0.0.0.0" ? "0.0.0.0" : "127.0.0.1";
+}
+
+Result<void> check_is_owner(const http::ConnectionInfo& connection, uid_t owner) {
+  const std::string& peer = connection.peer_address;
+  if (peer == kRelayedFromNodes && connection.local_address != "127.0.0.1")
+    return Error{Code::forbidden, "pods cannot use this port"};
+  const std::optional<uid_t> uid = cmdutil::peer_uid(connection);
+  if (uid && (*uid == 0 || *uid == owner || *uid == ::geteuid())) return {};
+  if (!cmdutil::in_container_image())
+    return Error{Code::forbidden, "only the cluster's owner and root can use this port"};
+  if (is_engine_host(peer)) return {};
+  return Error{Code::forbidden, "only the container's host can use this port, and not " + peer};
+}
+
+}  // namespace skiff::localcluster
