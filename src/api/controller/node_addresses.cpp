@@ -24,6 +24,7 @@ constexpr const char* kK3sEnabled = "svccontroller.k3s.cattle.io/enablelb";
 constexpr const char* kK3sPool = "svccontroller.k3s.cattle.io/lbpool";
 
 bool has_k3s_label(corev1::Node node) { return node.labels().contains(kK3sEnabled); }
+bool is_enabled_for_balancers(corev1::Node node) { return node.labels()[kK3sEnabled] == "true"; }
 
 bool accepts_traffic(corev1::Node node) {
   return !node.labels().contains(kExcluded) && !node.deleting() && api::is_ready(node);
@@ -83,19 +84,22 @@ std::string forwarding_host(std::span<const Ptr<corev1::Node>> nodes) {
   return "";
 }
 
-std::vector<std::string> ignored_balancer_settings(corev1::Service service,
-                                                   std::span<const Ptr<corev1::Node>> nodes) {
-  std::vector<std::string> out;
-  if (!service.spec().load_balancer_ip().empty()) out.emplace_back("spec.loadBalancerIP");
-  if (service.labels().contains(kK3sPool)) out.push_back(std::string("the label ") + kK3sPool);
-  if (std::ranges::any_of(nodes, [](const auto& node) { return has_k3s_label(*node); })) {
-    out.push_back(std::string("the node label ") + kK3sEnabled);
-  }
-  return out;
+std::string balancer_pool(api::ObjectView object) { return object.labels()[kK3sPool]; }
+
+bool keep_labeled_nodes(std::vector<Ptr<corev1::Node>>& nodes, std::string_view pool) {
+  if (!forwarding_host(nodes).empty() ||
+      std::ranges::none_of(nodes, [](const auto& node) { return has_k3s_label(*node); }))
+    return false;
+  std::erase_if(nodes, [&](const auto& node) {
+    return !is_enabled_for_balancers(*node) || (!pool.empty() && balancer_pool(*node) != pool);
+  });
+  return true;
 }
 
 bool affects_balancer_addresses(corev1::Node previous, corev1::Node current) {
-  if (has_k3s_label(previous) != has_k3s_label(current)) return true;  // for the warning
+  if (has_k3s_label(previous) != has_k3s_label(current)) return true;
+  if (is_enabled_for_balancers(previous) != is_enabled_for_balancers(current)) return true;
+  if (balancer_pool(previous) != balancer_pool(current)) return true;
   if (forwarded_ports(previous) != forwarded_ports(current)) return true;
   if (accepts_traffic(previous) != accepts_traffic(current)) return true;
   if (forwarded_from(previous) != forwarded_from(current)) return true;
@@ -140,6 +144,7 @@ Document<corev1::LoadBalancerStatus> node_addresses(
   dual_stack.edit().spec().set_ip_families(std::vector<std::string>{"IPv4", "IPv6"});
   const std::vector<Ptr<corev1::Node>> all = nodes.list();
   std::vector<Ptr<corev1::Node>> serving = all;
+  keep_labeled_nodes(serving, "");
   std::erase_if(serving, [&](const auto& node) {
     return wellknown::runs_upstream_kubelet(*node) || (serves && !serves(*node));
   });

@@ -78,11 +78,13 @@ PodPtr dns_pod_at(const std::string& address) {
 
 std::string dns_denial_reason(const PodPtr& pod, const std::string& address, Policies policies,
                               const NamespaceLabels& labels_of) {
-  const PodPtr dns = dns_pod_at(address);
   const PolicyPod target = dns_server(IpAddress());
-  const std::string names =
-      denied_by(*pod, dns, &target, false, {pod, dns, 53, IPPROTO_UDP}, policies, labels_of);
-  if (names.empty()) return "";
+  std::string names;
+  // An IP block with the pod CIDR also allows DNS. The pod's address stands for that range.
+  for (const PodPtr& dns : {dns_pod_at(address), dns_pod_at(pod->status().pod_ip())}) {
+    names = denied_by(*pod, dns, &target, false, {pod, dns, 53, IPPROTO_UDP}, policies, labels_of);
+    if (names.empty()) return "";
+  }
   return "egress from " + pod->key().to_string() + " is limited by NetworkPolicy " + names +
          ", and no egress rule allows UDP port 53 to cluster DNS";
 }

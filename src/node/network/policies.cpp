@@ -183,6 +183,11 @@ struct PolicyController::State {
     });
     for (const IpAddress& address : options.cluster_dns) {
       set_virtual_pod({"kube-system", "the node's DNS server"}, address, dns_server(address));
+      const Prefix* pod_range = options.cluster_cidr.of(address.v6);
+      for (PolicyTable& table : tables) {
+        if (pod_range != nullptr && table.ip().v6 == address.v6)
+          table.set_cluster_dns(address, *pod_range);
+      }
     }
   }
 

@@ -346,6 +346,13 @@ std::vector<Rule> PolicyTable::match_peers(const PolicyRule& rule, Direction dir
     for (const Prefix& except : block.except) holes.push_back(nft::interval_of(except));
     std::ranges::copy(nft::subtract_intervals(nft::interval_of(block.cidr), std::move(holes)),
                       std::back_inserter(allowed));
+    if (!dns_ || direction == Direction::in) continue;
+    const auto has_pods = [this](const Prefix& p) { return p.contains(dns_->second.address); };
+    if (block.cidr.length <= dns_->second.length && has_pods(block.cidr) &&
+        std::ranges::none_of(block.except, has_pods)) {
+      allowed.push_back(
+          nft::interval_of(Prefix{dns_->first, static_cast<std::uint8_t>(ip_.size * 8)}));
+    }
   }
   match_intervals(Rule().payload(Base::network, offset, ip_.size, Reg{0}),
                   {ip_.part, nft::merge_intervals(std::move(allowed))}, ns, sets, out);

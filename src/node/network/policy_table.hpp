@@ -35,6 +35,9 @@ class PolicyTable {
   explicit PolicyTable(bool v6 = false) : ip_(nft::ip_header(v6)) {}
 
   const nft::IpHeader& ip() const noexcept { return ip_; }
+  // Makes an egress rule whose IP block covers `pods` also allow `dns`, the address of cluster DNS,
+  // which other clusters run in pods. Call before the first policy.
+  void set_cluster_dns(const IpAddress& dns, const Prefix& pods) { dns_.emplace(dns, pods); }
   // A document that is not set, or null labels, mean that the object was deleted.
   void set_policy(const api::NamespacedName& key, api::networkingv1::NetworkPolicy document);
   void set_namespace(const std::string& name, const api::Value* labels);
@@ -94,6 +97,7 @@ class PolicyTable {
   bool in_group(const PolicyPods& group, const std::string& ns, const PolicyPod& pod) const;
 
   nft::IpHeader ip_;
+  std::optional<std::pair<IpAddress, Prefix>> dns_;
   std::map<api::NamespacedName, CompiledPolicy> policies_;
   std::map<std::string, api::Value> namespaces_;  // labels
   std::map<api::NamespacedName, Entry> pods_;

@@ -155,13 +155,24 @@ LocalNode OwnerTracker::apply(LocalNode node) const {
       if (listener.port == port) node.owned.listeners.insert(listener);
     }
   };
+  for (const IpAddress& a : addresses_) check_address(a);
   for (const auto& service : services_.by_index(kByFrontend, kHasExternalAddress)) {
-    for (const std::string& text : service->spec().external_ips()) {
-      if (const auto address = IpAddress::parse(text)) check_address(*address);
-    }
+    std::set<IpAddress> on_host;
+    const auto add = [&](const std::string& text) {
+      const auto address = IpAddress::parse(text);
+      if (address) check_address(*address);
+      if (address && addresses_.contains(*address)) on_host.insert(*address);
+    };
+    for (const std::string& text : service->spec().external_ips()) add(text);
+    for (const auto entry : service->status().load_balancer().ingress()) add(entry.ip());
+    // A change of `owned` recomputes all Services, and most load balancers have these.
+    for (const IpAddress& a : node.internal_ips) on_host.erase(a);
     for (const auto port : service->spec().ports()) {
-      if (const auto protocol = protocol_of(port.protocol()))
-        check_port(*protocol, static_cast<std::uint16_t>(port.port()));
+      const auto protocol = protocol_of(port.protocol());
+      if (!protocol) continue;
+      const auto number = static_cast<std::uint16_t>(port.port());
+      check_port(*protocol, number);
+      for (const IpAddress& a : on_host) node.owned.frontends.emplace(*protocol, Target{a, number});
     }
   }
   for (const auto& pod : pods_.all()) {

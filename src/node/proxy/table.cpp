@@ -11,13 +11,15 @@ constexpr std::size_t kMaxServiceElements = 200'000, kLargeServiceElements = 500
 
 // Addresses, source ranges and endpoints each multiply with the number of ports.
 std::size_t estimate_elements(corev1::Service service,
-                              const std::vector<discoveryv1::EndpointSlice>& slices) {
+                              const std::vector<discoveryv1::EndpointSlice>& slices,
+                              const LocalNode& node) {
   constexpr std::size_t kRangesPerElement = 8;  // by memory use
   const auto spec = service.spec();
   const std::size_t ports = spec.ports().size();
   std::size_t count =
       ports * (1 + spec.external_ips().size() + service.status().load_balancer().ingress().size() +
                spec.load_balancer_source_ranges().size() / kRangesPerElement);
+  if (!service.status().load_balancer().ingress().empty()) count += ports * node.host_ips.size();
   for (const auto slice : slices)
     count += std::min(ports, slice.ports().size()) * slice.endpoints().size();
   return count;
@@ -194,7 +196,7 @@ void Table::update_pod(const api::NamespacedName& key, corev1::Pod pod) {
 void Table::update(const api::NamespacedName& key, corev1::Service service,
                    const std::vector<discoveryv1::EndpointSlice>& slices) {
   std::vector<ServicePort> wanted;
-  const std::size_t elements = estimate_elements(service, slices);
+  const std::size_t elements = estimate_elements(service, slices, node_);
   if (elements > kMaxServiceElements) {
     log_oversized_service(key, "it needs too many nftables elements");
   } else {

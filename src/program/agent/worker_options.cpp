@@ -133,8 +133,8 @@ void WorkerOptions::add_flags(cmdutil::Flags& f) {
                             cmdutil::Choice<ProxyMode>{{"nftables", ProxyMode::nftables},
                                                        {"userspace", ProxyMode::userspace}}));
   f.add("nodeport-addresses", &node_port_addresses, "CIDR,...",
-        "ranges of this node's addresses that serve NodePorts, or primary for --node-ip (default: "
-        "all addresses)");
+        "ranges of this node's addresses that serve NodePorts and load balancers, or primary for "
+        "--node-ip; a load balancer always has the address in its status (default: all addresses)");
   f.add("conntrack-max-per-core", &proxy.conntrack_max_per_core, "COUNT",
         "connections per CPU core for which the kernel's connection tracking table is enlarged; 0 "
         "leaves its size alone (default {})",

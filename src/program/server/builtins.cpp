@@ -16,13 +16,15 @@ using api::Value;
 using api::storagev1::StorageClass;
 using client::Ref;
 
+constexpr const char* kManagedBy = "endpointslice.kubernetes.io/managed-by";
+constexpr const char* kDnsManager = "cluster-dns-controller.skiff";
+
 // Deletes the built-in Service unless it has the wanted address. Its controller recreates it.
 Task<Result<void>> sync_dns(client::Client* client, std::string addresses) {
   const Ref slice_ref = client::resources::kEndpointSlices.at("kube-system", "kube-dns");
   const Result<ObjectPtr> slice = co_await client->get(slice_ref);
   if (!slice && slice.error().code != Code::not_found) co_return slice.error();
-  if (!slice || (*slice)->labels()["endpointslice.kubernetes.io/managed-by"].as_string() !=
-                    "cluster-dns-controller.skiff") {
+  if (!slice || (*slice)->labels()[kManagedBy].as_string() != kDnsManager) {
     co_return Result<void>();
   }
   const std::string first(split(addresses, ',').front());
@@ -30,12 +32,19 @@ Task<Result<void>> sync_dns(client::Client* client, std::string addresses) {
     const auto spec = api::corev1::Service(o.root()).spec();
     return spec.selector().empty() && spec.cluster_ip() != first;
   };
-  const ObjectPredicate outdated_slice = [first](const api::Object& o) {
-    return api::discoveryv1::EndpointSlice(o.root()).endpoints()[0].addresses()[0] != first;
-  };
   const Ref service = client::resources::kServices.at("kube-system", "kube-dns");
   SKIFF_CO_CHECK(co_await remove_builtin_object(client, service, outdated_service));
-  co_return co_await remove_builtin_object(client, slice_ref, outdated_slice);
+  const api::discoveryv1::EndpointSlice own((*slice)->root());
+  if (own.endpoints()[0].addresses()[0] == first) co_return Result<void>();
+  // Also those of the Services that select the DNS pods.
+  const Ref slices = client::resources::kEndpointSlices.in("kube-system");
+  client::ListOptions managed;
+  managed.label_selector = fmt::format("{}={}", kManagedBy, kDnsManager);
+  SKIFF_CO_TRY(const client::List list, co_await client->list(slices, managed));
+  const ObjectPredicate any = [](const api::Object&) { return true; };
+  for (const ObjectPtr& item : list.items)
+    SKIFF_CO_CHECK(co_await remove_builtin_object(client, slices.of(item->root()), any));
+  co_return Result<void>();
 }
 
 // The provisioner keeps running without its class, so that existing volumes can be deleted.

@@ -38,9 +38,11 @@ inline constexpr std::size_t kMaxBalancerAddresses = 32;
 // node; "" in other clusters.
 std::string forwarding_host(std::span<const api::Ptr<api::corev1::Node>> nodes);
 
-// Names the settings that would select the Service's addresses elsewhere, but have no effect here.
-std::vector<std::string> ignored_balancer_settings(
-    api::corev1::Service service, std::span<const api::Ptr<api::corev1::Node>> nodes);
+// The value of k3s' label lbpool on a Node or a Service, or "".
+std::string balancer_pool(api::ObjectView object);
+// If any of `nodes` has k3s' label enablelb, keeps those where it is "true" and that are in `pool`
+// ("": any), and returns true. The labels have no effect with a forwarding_host().
+bool keep_labeled_nodes(std::vector<api::Ptr<api::corev1::Node>>& nodes, std::string_view pool);
 
 // Whether a change of a node may change the addresses of load balancers. Either may be unset.
 bool affects_balancer_addresses(api::corev1::Node previous, api::corev1::Node current);

@@ -5,10 +5,13 @@
 // Otherwise the same is done with the nodes' DNS pods, if there are any, for CNI plugins that
 // translate Service addresses themselves. See docs/decisions/0078-component-pods.md.
 //
-// If the Service has a selector, it belongs to a user's own DNS server and is left alone.
+// Other Services that select the DNS pods get the same endpoints while there are no such pods.
+//
+// If kube-dns has a selector, it belongs to a user's own DNS server and is left alone.
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/wellknown/component_labels.hpp"
 #include "skiff/api/wellknown/upstream_nodes.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -20,10 +23,16 @@ constexpr const char* kName = "kube-dns";
 constexpr const char* kDnsPodPrefix = "skiff-dns-";
 constexpr const char* kDnsSliceManager = "cluster-dns-controller.skiff";
 
-template <class Port>
-void add_dns_ports(api::ListEditor<Port> ports, std::uint16_t number = 53) {
-  ports.add().set_name("dns").set_port(number).set_protocol(corev1::Protocol::kUDP);
-  ports.add().set_name("dns-tcp").set_port(number).set_protocol(corev1::Protocol::kTCP);
+bool selects_dns_pods(corev1::Service service) {
+  return service.ns() == kNamespace && has_managed_endpoints(service) &&
+         service.spec().selector().json() == wellknown::dns_labels();
+}
+
+// A DNS pod has the ports dns and dns-tcp.
+bool targets_dns(corev1::ServicePort port) {
+  const bool udp = port.protocol() == corev1::Protocol::kUDP;
+  return port.target_port().as_int() == 53 ||
+         port.target_port().as_string() == (udp ? "dns" : "dns-tcp");
 }
 
 // A cluster can become dual-stack later.
@@ -45,29 +54,39 @@ Document<corev1::Service> dns_service(const std::vector<std::string>& addresses)
   labels.set("kubernetes.io/cluster-service", "true");
   labels.set("kubernetes.io/name", "CoreDNS");
   set_addresses(service.edit().spec(), addresses);
-  add_dns_ports(service.edit().spec().ports());
+  const auto ports = service.edit().spec().ports();
+  ports.add().set_name("dns").set_port(53).set_protocol(corev1::Protocol::kUDP);
+  ports.add().set_name("dns-tcp").set_port(53).set_protocol(corev1::Protocol::kTCP);
   return service;
 }
 
 // The first address's slice has the name of the Service.
 std::string dns_slice_name(corev1::Service service, const std::string& address) {
   if (service.spec().cluster_ip() == address) return kName;
-  return family_of(address) == "IPv6" ? "kube-dns-ipv6" : "kube-dns-ipv4";
+  return fmt::format("{}-{}", service.name(), lower(family_of(address)));
 }
 
-// `address` is the Service's address in the slice's family.
+// `address` is that of cluster DNS in the slice's family.
 Document<EndpointSlice> empty_dns_slice(corev1::Service service, const std::string& address,
                                         const std::string& name, std::uint16_t port) {
   Document<EndpointSlice> slice;
   const auto metadata = slice.edit().metadata();
   metadata.set_name(name).set_namespace(kNamespace);
-  metadata.labels().set(kServiceName, kName);
+  metadata.labels().set(kServiceName, service.name());
   metadata.labels().set(kManagedBy, kDnsSliceManager);
   Document owner = controller_reference(service);
   owner.edit().clear_block_owner_deletion();
   metadata.owner_references().add(std::move(owner));
   slice.edit().set_address_type(discoveryv1::AddressType::Constant{family_of(address)});
-  add_dns_ports(slice.edit().ports(), port);
+  for (const corev1::ServicePort of_service : service.spec().ports()) {
+    if (!targets_dns(of_service)) continue;
+    slice.edit()
+        .ports()
+        .add()
+        .set_name(of_service.name())
+        .set_port(port)
+        .set_protocol(corev1::Protocol::Constant{protocol_or_tcp(of_service.protocol())});
+  }
   return slice;
 }
 
@@ -93,11 +112,11 @@ class ClusterDnsController final : public LoopController {
       : LoopController(context, "cluster-dns"), addresses_(std::move(addresses)) {
     const NamespacedName key{kNamespace, kName};
     enqueue(key);
-    const auto key_if_own = [key](api::ObjectView object) {
-      return object.ns() == kNamespace && object.name().starts_with(kName) ? key : NamespacedName();
+    const auto key_if_system = [key](api::ObjectView object) {
+      return object.ns() == kNamespace ? key : NamespacedName();
     };
-    watches<corev1::Service>(key_if_own);
-    watches<EndpointSlice>(key_if_own);
+    watches<corev1::Service>(key_if_system);
+    watches<EndpointSlice>(key_if_system);
     watches<corev1::Pod>(
         [key](auto pod) { return is_ready_dns_pod(pod) ? key : NamespacedName(); });
     watches<corev1::Node>(to_key(key), when::differs(wellknown::runs_upstream_kubelet));
@@ -113,34 +132,54 @@ class ClusterDnsController final : public LoopController {
     }
     const corev1::ServiceSpec spec = service->spec();
     const bool managed = spec.selector().empty() && spec.cluster_ip() == addresses_.front();
-    if (!managed || service->deleting()) co_return outcome;
-    if (!std::ranges::equal(spec.cluster_ips(), addresses_)) {
+    if (service->deleting()) co_return outcome;
+    if (managed && !std::ranges::equal(spec.cluster_ips(), addresses_)) {
       Document next(*service);
       set_addresses(next.edit().spec(), addresses_);
       SKIFF_CO_CHECK(co_await services_.update(std::move(next), &outcome));
       co_return outcome;
     }
-    for (const std::string& address : addresses_) {
-      const std::set<std::string> servers = servers_for_upstream_nodes(family_of(address));
-      const std::string name = dns_slice_name(*service, address);
-      Document<EndpointSlice> remote =
-          empty_dns_slice(*service, address, name + "-servers", wellknown::kClusterDnsHostPort);
-      for (const std::string& server : servers) add_dns_endpoint(remote.edit(), server, true);
-      Document<EndpointSlice> pods = empty_dns_slice(*service, address, name + "-pods", 53);
-      if (servers.empty()) {
-        for (const std::string& ip : dns_pod_addresses(family_of(address)))
-          add_dns_endpoint(pods.edit(), ip, true);
-      }
-      Document<EndpointSlice> local = empty_dns_slice(*service, address, name, 53);
-      add_dns_endpoint(local.edit(), address, servers.empty() && pods->endpoints().empty());
-      SKIFF_CO_CHECK(co_await sync_slice(std::move(pods), &outcome));
-      SKIFF_CO_CHECK(co_await sync_slice(std::move(remote), &outcome));
-      SKIFF_CO_CHECK(co_await sync_slice(std::move(local), &outcome));
+    std::vector<Document<EndpointSlice>> desired;
+    for (const auto& one : services_.in_namespace(kNamespace)) {
+      if (!managed || one->deleting() || (one->name() != kName && !selects_dns_pods(*one)))
+        continue;
+      for (const std::string& address : addresses_) add_slices(*one, address, desired);
+    }
+    std::set<std::string> names;
+    for (Document<EndpointSlice>& slice : desired) {
+      if (slice->endpoints().empty() || slice->ports().empty()) continue;
+      names.insert(slice->name());
+      SKIFF_CO_CHECK(co_await sync_slice(std::move(slice), &outcome));
+    }
+    for (const auto& slice : slices_.in_namespace(kNamespace)) {
+      if (slice->labels()[kManagedBy] != kDnsSliceManager || names.contains(slice->name()))
+        continue;
+      if (!managed && service_key(*slice) == key) continue;
+      SKIFF_CO_CHECK(co_await slices_.remove(slice, &outcome));
     }
     co_return outcome;
   }
 
  private:
+  void add_slices(corev1::Service service, const std::string& address,
+                  std::vector<Document<EndpointSlice>>& out) const {
+    const std::string family = family_of(address);
+    const std::set<std::string> servers = servers_for_upstream_nodes(family);
+    std::set<std::string> pods = dns_pod_addresses(family);
+    const bool by_selector = selects_dns_pods(service);
+    if (by_selector && (!pods.empty() || !service.spec().ip_families().contains(family))) return;
+    if (!servers.empty()) pods.clear();
+    const std::string name = dns_slice_name(service, address);
+    out.push_back(empty_dns_slice(service, address, name + "-pods", 53));
+    for (const std::string& ip : pods) add_dns_endpoint(out.back().edit(), ip, true);
+    out.push_back(
+        empty_dns_slice(service, address, name + "-servers", wellknown::kClusterDnsHostPort));
+    for (const std::string& ip : servers) add_dns_endpoint(out.back().edit(), ip, true);
+    out.push_back(empty_dns_slice(service, address, name, 53));
+    add_dns_endpoint(out.back().edit(), address, servers.empty() && pods.empty());
+    if (by_selector) out.back().edit().metadata().labels().set(wellknown::kOnEveryNode, "");
+  }
+
   // Empty if no node needs them.
   std::set<std::string> servers_for_upstream_nodes(std::string_view family) const {
     std::set<std::string> servers;
@@ -166,17 +205,15 @@ class ClusterDnsController final : public LoopController {
     return addresses;
   }
 
-  // A slice without endpoints is deleted.
   Task<Result<void>> sync_slice(Document<EndpointSlice> desired, Outcome* outcome) {
     const Ptr<EndpointSlice> present = slices_.get(desired->key());
     if (present && present->labels()[kManagedBy] != kDnsSliceManager) co_return Result<void>();
-    if (desired->endpoints().empty()) {
-      if (present) SKIFF_CO_CHECK(co_await slices_.remove(present, outcome));
-    } else if (!present) {
+    if (!present) {
       SKIFF_CO_CHECK(co_await slices_.create(std::move(desired), outcome));
-    } else if (present->endpoints() != desired->endpoints()) {
+    } else if (present->endpoints() != desired->endpoints() ||
+               present->ports() != desired->ports()) {
       Document next(*present);
-      next.edit().set_endpoints(desired->endpoints());
+      next.edit().set_endpoints(desired->endpoints()).set_ports(desired->ports());
       SKIFF_CO_CHECK(co_await slices_.update(std::move(next), outcome));
     }
     co_return Result<void>();

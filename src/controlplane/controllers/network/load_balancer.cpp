@@ -4,7 +4,7 @@
 #include "network/endpoint_plan.hpp"
 #include "network/load_balancer_plan.hpp"
 #include "skiff/api/controller/port_users.hpp"
-#include "skiff/lib/base/text.hpp"
+#include "skiff/api/wellknown/component_labels.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -105,40 +105,61 @@ class LoadBalancerController final : public LoopController {
     return out;
   }
 
-  // Describes a port of this Service that an older Service has, or returns "".
-  std::string port_conflict(corev1::Service service) const {
+  // Describes, by pool, a port of this Service that an older Service has. "" stands for all nodes.
+  std::map<std::string, std::string> conflicts_in_pools(corev1::Service service,
+                                                        bool has_pools) const {
+    std::map<std::string, std::string> out;
     for (const std::string& port : balancer_ports(service)) {
       for (const auto& other : services_.by_index(kByPort, port)) {
-        if (other->uid() != service.uid() && is_older(*other, service)) {
-          return port + " belongs to Service " + other->key().to_string();
-        }
+        if (!is_older(*other, service)) continue;
+        out.try_emplace(has_pools ? balancer_pool(*other) : "",
+                        fmt::format("{} belongs to Service {}", port, other->key().to_string()));
+        if (out.contains("")) return out;
       }
     }
-    return "";
+    return out;
+  }
+
+  std::set<std::string> nodes_with_endpoints(corev1::Service service) const {
+    std::set<std::string> out;
+    for (const auto& slice : slices_.by_index(kByService, service.key().to_string())) {
+      if (wellknown::is_on_every_node(*slice)) {
+        for (const auto& node : nodes_.all()) out.insert(node->name());
+      }
+      for (const discoveryv1::Endpoint endpoint : slice->endpoints()) {
+        if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
+        out.insert(endpoint.node_name());
+      }
+    }
+    return out;
   }
 
   Document<corev1::LoadBalancerStatus> desired_status(corev1::Service service) const {
-    const std::string conflict = port_conflict(service);
-    if (!conflict.empty()) {
-      event(service, "Warning", "PortNotAvailable",
-            "no address for this load balancer: port " + conflict);
-      return {};
-    }
-    std::set<std::string> with_endpoints;
-    for (const auto& slice : slices_.by_index(kByService, service.key().to_string())) {
-      for (const discoveryv1::Endpoint endpoint : slice->endpoints()) {
-        if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
-        with_endpoints.insert(endpoint.node_name());
-      }
+    if (!service.spec().load_balancer_ip().empty()) {
+      event(
+          service, "Warning", "SettingsIgnored",
+          "the built-in load balancer uses the nodes' addresses, and ignores spec.loadBalancerIP");
     }
     auto nodes = nodes_.list();
-    if (const auto ignored = ignored_balancer_settings(service, nodes); !ignored.empty()) {
-      event(service, "Warning", "SettingsIgnored",
-            "the built-in load balancer uses the addresses of all nodes, and ignores " +
-                join(ignored, ", "));
-    }
     const std::string host = forwarding_host(nodes);
-    const auto conflicts = conflicts_on_nodes(service);
+    const bool has_pools = keep_labeled_nodes(nodes, balancer_pool(service));
+    if (has_pools && nodes.empty()) {
+      event(service, "Warning", "UnAvailableLoadBalancer",
+            "the labels svccontroller.k3s.cattle.io/enablelb and lbpool select no node");
+    }
+    const auto in_pools = conflicts_in_pools(service, has_pools);
+    if (in_pools.contains("")) {
+      event(service, "Warning", "PortNotAvailable",
+            "no address for this load balancer: port " + in_pools.at(""));
+      return {};
+    }
+    auto on_nodes = conflicts_on_nodes(service);
+    std::map<std::string, std::string> conflicts;
+    for (const auto& node : nodes) {
+      conflicts.insert(on_nodes.extract(node->name()));
+      const auto in_pool = in_pools.find(balancer_pool(*node));
+      if (in_pool != in_pools.end()) conflicts.try_emplace(node->name(), in_pool->second);
+    }
     if (!conflicts.empty()) {
       const auto& [node, conflict_on_node] = *conflicts.begin();
       event(service, "Warning", "PortNotAvailable",
@@ -146,7 +167,7 @@ class LoadBalancerController final : public LoopController {
       if (!host.empty()) return {};
       std::erase_if(nodes, [&](const auto& n) { return conflicts.contains(n->name()); });
     }
-    return balancer_status(service, nodes, with_endpoints, host);
+    return balancer_status(service, nodes, nodes_with_endpoints(service), host);
   }
 
   CachedResource<corev1::Service> services_ = reconciles<corev1::Service>();

@@ -38,14 +38,26 @@ bool may_be_apiserver(const LocalNode& node, const Target& target) {
   return std::ranges::count(node.apiservers, target.port, &Target::port) > 0;
 }
 
-// Behind NAT, packets for the node's external IP arrive with its internal IP.
-void add_translated_ips(const LocalNode& node, ServicePort& port) {
-  const auto is_external = [&](const IpAddress& a) { return has_ip(node.external_ips, a); };
-  if (std::ranges::none_of(port.load_balancer_ips, is_external)) return;
-  for (const IpAddress& internal : node.internal_ips) {
-    if (internal.v6 != port.cluster_ip.v6 || has_ip(port.load_balancer_ips, internal)) continue;
-    port.load_balancer_ips.push_back(internal);
+// The built-in load balancer publishes one address of a node, and answers on the others too.
+std::set<IpAddress> unpublished_ips(const LocalNode& node, const ServicePort& port) {
+  std::set<IpAddress> out;
+  for (const IpAddress& published : port.load_balancer_ips) {
+    // Behind NAT, packets for the node's external IP arrive with its internal IP.
+    if (has_ip(node.external_ips, published))
+      out.insert(node.internal_ips.begin(), node.internal_ips.end());
+    if (port.has_balancer_class || !is_node_ip(node, published)) continue;
+    for (const IpAddress& a : node.host_ips) {
+      const bool allowed = !node.node_port_ips || has_ip(*node.node_port_ips, a);
+      const bool has_owner = node.owned.cluster_ips.contains(a) ||
+                             node.owned.frontends.contains({port.protocol, {a, port.port}}) ||
+                             (a.loopback() && port.port == kStubResolverPort);
+      if (allowed && !has_owner) out.insert(a);
+    }
   }
+  std::erase_if(out, [&](const IpAddress& a) {
+    return a.v6 != port.cluster_ip.v6 || has_ip(port.load_balancer_ips, a);
+  });
+  return out;
 }
 
 // A connection from the node to one of its own addresses has that address as its source.
@@ -89,8 +101,6 @@ bool LocalNode::serves(const HostPort& port) const {
 }
 
 bool LocalNode::adapt(ServicePort& port, const SlicePorts& slices) const {
-  add_translated_ips(*this, port);
-  allow_own_sources(*this, port);
   const std::pair number(port.protocol, port.port);
   const auto taken_on_node = [&](const IpAddress& a) {
     return is_own(*this, a) &&
@@ -109,9 +119,13 @@ bool LocalNode::adapt(ServicePort& port, const SlicePorts& slices) const {
   const auto taken_on_node_ip = [&](const IpAddress& a) {
     return is_node_ip(*this, a) && taken_on_node(a);
   };
-  const bool complete = std::erase_if(port.external_ips, taken) +
-                            std::erase_if(port.load_balancer_ips, taken_on_node_ip) ==
-                        0;
+  std::set<IpAddress> further = unpublished_ips(*this, port);
+  const std::size_t left_out = std::erase_if(port.external_ips, taken) +
+                               std::erase_if(port.load_balancer_ips, taken_on_node_ip) +
+                               std::erase_if(further, taken_on_node);
+  const bool complete = left_out == 0;
+  port.load_balancer_ips.insert(port.load_balancer_ips.end(), further.begin(), further.end());
+  allow_own_sources(*this, port);
   if (reserved_ports.contains({port.protocol, port.node_port})) port.node_port = 0;
   if (!node_port_ips) return complete;
   port.node_port_ips = node_port_ips;

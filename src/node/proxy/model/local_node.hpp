@@ -19,6 +19,7 @@ using PortSet = std::set<std::pair<Protocol, std::uint16_t>>;
 struct Owned {
   std::set<IpAddress> cluster_ips;
   PortSet node_ports;
+  std::set<std::pair<Protocol, Target>> frontends;  // that Services name on the host's addresses
   std::set<Target> listeners;  // TCP, of the host's daemons; the address may be unspecified
   bool operator==(const Owned&) const = default;
 };

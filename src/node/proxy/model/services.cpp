@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 
+#include "skiff/api/wellknown/component_labels.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::proxy {
@@ -80,6 +81,7 @@ ServicePort base_port(corev1::Service service, const IpAddress& ip) {
   for (const std::string& external : spec.external_ips()) {
     if (const auto a = address_of(external, ip.v6)) p.external_ips.push_back(*a);
   }
+  p.has_balancer_class = spec.has_load_balancer_class();
   p.load_balancer_ips = load_balancer_ips(service, ip.v6);
   for (const std::string& range : spec.load_balancer_source_ranges()) {
     const auto prefix = Prefix::parse(trim(range));
@@ -159,7 +161,10 @@ std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& sl
       if (!e) continue;
       // Every skiff node holds the address of cluster DNS. That endpoint is marked as not ready
       // only so that other service proxies use the remaining ones.
-      if (!e->ready && e->target.address == port.cluster_ip && port.ns == "kube-system") {
+      const bool held = wellknown::is_on_every_node(slice) ||
+                        (e->target.address == port.cluster_ip && port.ns == "kube-system");
+      e->local = e->local || wellknown::is_on_every_node(slice);
+      if (held && !e->ready) {
         e->ready = true;
         return {std::move(*e)};
       }

@@ -23,6 +23,9 @@ enum class Protocol : std::uint8_t { tcp = 6, udp = 17, sctp = 132 };
 std::optional<Protocol> protocol_of(corev1::Protocol protocol);  // unset is TCP
 std::string_view name_of(Protocol p);
 
+// On loopback addresses, this port is left to the host, whose name resolution may depend on it.
+inline constexpr std::uint16_t kStubResolverPort = 53;
+
 inline bool is_valid_port(std::int64_t port) { return port > 0 && port < 65'536; }
 
 // One port of a service that has a cluster IP.
@@ -36,6 +39,7 @@ struct ServicePort {
   IpAddress cluster_ip;
   std::vector<IpAddress> external_ips;
   std::vector<IpAddress> load_balancer_ips;
+  bool has_balancer_class = false;
   bool limits_sources = false;  // load balancer addresses are restricted to `source_ranges`
   std::vector<Prefix> source_ranges;
   bool internal_local = false;

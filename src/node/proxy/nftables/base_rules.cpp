@@ -112,12 +112,14 @@ void write_services(nft::Batch& batch, const Options& options, const IpHeader& i
     batch.add_rule("services", outside);
   }
   write_frontend_rules(batch, ip, cluster, FrontendKind::service_ips, FrontendKind::local_ips);
-  // Packets from ::1 cannot leave the host, regardless of sysctls.
-  if (ip.v6) {
-    Rule loopback;
-    nft::match_range(loopback, ip.destination, loopback_of(ip.v6), Compare::eq, kScratch);
-    batch.add_rule("services", loopback.verdict(ret()));
+  Rule loopback;
+  nft::match_range(loopback, ip.destination, loopback_of(ip.v6), Compare::eq, kScratch);
+  // Packets from ::1 cannot leave the host, regardless of sysctls, so that address has no ports.
+  if (!ip.v6) {
+    loopback.payload(Base::transport, kDestinationPort, 2, kScratch)
+        .compare(Compare::eq, kScratch, netlink::Bytes{0, kStubResolverPort});
   }
+  batch.add_rule("services", loopback.verdict(ret()));
   write_frontend_rules(batch, ip, cluster, FrontendKind::node_ports,
                        FrontendKind::local_node_ports);
   const nft::Element empty_pool{netlink::Bytes(8), {}, ret(), ""};
