@@ -25,7 +25,7 @@ api::Value local_path_class() {
 bool replaces_local_path_class(const api::Value& current, const api::Value& next) {
   return api::object_meta(current).name() == "local-path" &&
          storagev1::StorageClass(current).provisioner() == local_path::kProvisioner &&
-         storagev1::StorageClass(next).provisioner() == "rancher.io/local-path";
+         storagev1::StorageClass(next).provisioner() == local_path::kRancherProvisioner;
 }
 
 }  // namespace skiff::wellknown

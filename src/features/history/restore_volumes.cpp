@@ -39,7 +39,9 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   const PersistentVolumeClaim claim(step->before);
   const std::string& volume = claim.spec().volume_name();
   const std::string& node = claim.metadata().annotations()[api::kSelectedNode];
-  if (claim.metadata().annotations()[kStorageProvisioner] != wellknown::local_path::kProvisioner) {
+  const std::string& provisioner = claim.metadata().annotations()[kStorageProvisioner];
+  if (provisioner != wellknown::local_path::kProvisioner &&
+      provisioner != wellknown::local_path::kRancherProvisioner) {
     co_return "volume " + volume + " was deleted";
   }
   SKIFF_CO_TRY(const auto response, co_await s->get("/api/v1/nodes/" + http::percent_encode(node) +

@@ -15,7 +15,6 @@ namespace {
 namespace corev1 = api::corev1;
 namespace local_path = wellknown::local_path;
 
-constexpr std::string_view kK3sProvisioner = "rancher.io/local-path";
 constexpr std::string_view kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 constexpr std::string_view kHostnameLabel = "kubernetes.io/hostname";
 
@@ -91,18 +90,13 @@ Volumes adopt_volumes(std::vector<Object>& objects, const std::string& storage) 
   Volumes out;
   for (Object& object : objects) {
     if (object.is<corev1::PersistentVolume>() &&
-        object.view().annotations()[kProvisionedBy] == kK3sProvisioner) {
+        object.view().annotations()[kProvisionedBy] == local_path::kRancherProvisioner) {
       adopt_volume(object, nodes, storage, out);
     }
-    if (object.is<StorageClass>() &&
-        StorageClass(object.document).provisioner() == kK3sProvisioner) {
+    // Other classes stay as their manifests have them.
+    if (object.is<StorageClass>() && object.view().name() == "local-path" &&
+        StorageClass(object.document).provisioner() == local_path::kRancherProvisioner) {
       api::edit<StorageClass>(object.document).set_provisioner(local_path::kProvisioner);
-    }
-    if (!object.is<corev1::PersistentVolumeClaim>()) continue;
-    for (const char* annotation : {"volume.kubernetes.io/storage-provisioner",
-                                   "volume.beta.kubernetes.io/storage-provisioner"}) {
-      if (object.view().annotations()[annotation] != kK3sProvisioner) continue;
-      object.edit_metadata().annotations().set(annotation, local_path::kProvisioner);
     }
   }
   return out;

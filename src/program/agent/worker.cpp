@@ -12,6 +12,7 @@
 #include "skiff/api/wellknown/autonomous_node.hpp"
 #include "skiff/api/wellknown/cluster_versions.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/users.hpp"
@@ -385,6 +386,9 @@ Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity
   for (const auto& ip : node_.external_ips) o.external_ips.push_back(ip.to_string());
   o.root_dir = node_.data_dir + "/kubelet";
   o.storage_dir = node_.data_dir + "/storage";
+  const std::set<std::string> disks = o.storage_dirs();
+  o.node_annotations[wellknown::local_path::kNodePaths] =
+      disks.size() > 1 ? join(std::vector(disks.begin(), disks.end()), ",") : "";
   o.memory_dir = daemon::runtime_state_dir(node_.data_dir) + "/volumes";
   if (o.cluster_dns == WorkerOptions::kFromCluster) {
     o.cluster_dns =

@@ -7,6 +7,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/empty_means.hpp"
 
 namespace skiff::agent {
@@ -27,6 +28,27 @@ Result<std::string> parse_runtime_endpoint(std::string_view text) {
 
 Result<std::string> parse_default_registry(std::string_view text) {
   return std::string(text == "none" ? "" : text);
+}
+
+Result<std::string> parse_storage_dir(std::string_view text) {
+  if (text.empty()) return std::string();
+  const std::string path = cmdutil::normal_path(std::string(text));
+  if (text.starts_with('/') && path != "/" && path.find(',') == path.npos) return path;
+  return bad_request("expected the absolute path of a directory that is only for volumes");
+}
+
+void add_storage_flags(cmdutil::Flags& f, kubelet::Options& kubelet) {
+  f.add("default-local-storage-path", &kubelet.default_storage_dir, "DIR",
+        "directory of this node for new local-path volumes (default DATA_DIR/storage)",
+        parse_storage_dir);
+  f.add(
+      "local-storage-paths", &kubelet.class_storage_dirs, "DIR,...",
+      "further directories of this node that a StorageClass may choose with the parameter nodePath",
+      parse_storage_dir);
+  f.add("deleted-volume-retention", &kubelet.deleted_volume_retention, "DURATION",
+        "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
+        "it at once (default: --history on a server, {} on an agent)",
+        daemon::empty_means(kubelet.deleted_volume_retention, cmdutil::parse_duration));
 }
 
 // Fails if the API server would reject a Node with this name and these labels.
@@ -107,10 +129,7 @@ void WorkerOptions::add_flags(cmdutil::Flags& f) {
         cmdutil::Choice<Level>{{"privileged", Level::privileged},
                                {"baseline", Level::baseline},
                                {"restricted", Level::restricted}});
-  f.add("deleted-volume-retention", &kubelet.deleted_volume_retention, "DURATION",
-        "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
-        "it at once (default: --history on a server, {} on an agent)",
-        daemon::empty_means(kubelet.deleted_volume_retention, cmdutil::parse_duration));
+  add_storage_flags(f, kubelet);
 
   f.group("Images and registries");
   f.add("default-registry", &images.default_registry, "HOST",

@@ -89,4 +89,22 @@ Task<void> sync_builtins(Env env, client::Client* client, const daemon::NodeOpti
   return retry_builtin_sync(env, [=] { return builtins::sync_once(client, options); });
 }
 
+Task<void> maintain_builtins(Env env, client::Client* client, client::InformerFactory* informers,
+                             const daemon::NodeOptions* options) {
+  const auto deleted = std::make_shared<Signal>(env.executor);
+  const auto due = std::make_shared<bool>(true);
+  const client::TypedInformer<builtins::StorageClass> classes(*informers);
+  classes.add_handler([deleted, due](const auto& before, const auto& now) {
+    if (now || before->name() != "local-path" ||
+        before->provisioner() != wellknown::local_path::kRancherProvisioner)
+      return;
+    *due = true;
+    deleted->notify_all();
+  });
+  for (;;) {
+    while (!std::exchange(*due, false)) co_await deleted->wait();
+    co_await sync_builtins(env, client, options);
+  }
+}
+
 }  // namespace skiff::server

@@ -133,6 +133,7 @@ controllers::Options Leader::controller_options() const {
   o.front_proxy = [this] { return joining::tls_identity(identity_.front_proxy); };
   o.cluster_cidr = options_.cluster.cluster_cidr.to_string();
   o.cluster_dns = daemon::comma_separated(options_.cluster_dns());
+  o.rancher_local_path = !options_.disabled("local-storage");
   o.read_api = [this](std::string path, controllers::ApiQuery query) {
     return autoscaler_api_.get(std::move(path), std::move(query));
   };
@@ -179,8 +180,8 @@ void Leader::start_components() {
   components_->controllers->start(leader_tasks_);
   if (scope_.addons) {
     supervise(env_, "builtin-addons", leader_tasks_, [this](TaskGroup& group) {
-      group.spawn("built-in add-ons",
-                  sync_builtins(env_, &components_->builtins_client, &options_));
+      group.spawn("built-in add-ons", maintain_builtins(env_, &components_->builtins_client,
+                                                        &components_->informers, &options_));
     });
   }
   supervise(scheduler_env, leader_tasks_, &components_->scheduler, make_scheduler);

@@ -5,6 +5,10 @@ namespace skiff::wellknown::local_path {
 
 // The provisioner's name, and the finalizer that a volume's node removes.
 inline constexpr const char* kProvisioner = "skiff.io/local-path";
+// Classes of local-path-provisioner are served too, unless it is installed.
+inline constexpr const char* kRancherProvisioner = "rancher.io/local-path";
+// Annotation of a Node: the comma-separated directories that a class may name as its nodePath.
+inline constexpr const char* kNodePaths = "skiff.io/local-paths";
 // Label of a PersistentVolume: the node whose storage directory holds it.
 inline constexpr const char* kNode = "skiff.io/node";
 // Annotation of a PersistentVolume that all nodes of a local cluster can use: they share a disk.

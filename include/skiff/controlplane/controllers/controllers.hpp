@@ -43,6 +43,7 @@ struct Options {
   // Cluster IPs of the Service kube-system/kube-dns, one per family, comma-separated. Empty if the
   // built-in DNS is disabled.
   std::string cluster_dns;
+  bool rancher_local_path = true;  // serve the StorageClasses of rancher.io/local-path
   // The client identity for APIService availability checks. If unset, they are disabled.
   std::function<http::TlsIdentity()> front_proxy;
   // A node becomes Unknown if neither its Lease nor its status is renewed within this period.

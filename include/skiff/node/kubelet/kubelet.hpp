@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -62,7 +63,11 @@ struct Options {
   std::string root_dir;  // DATA_DIR/kubelet: volumes and termination messages
   // An alias of `root_dir` for CSI drivers, whose manifests expect /var/lib/kubelet; "" for none.
   std::string root_alias;
-  std::string storage_dir;  // DATA_DIR/storage: volumes of the class local-path
+  std::string storage_dir;                      // DATA_DIR/storage: volumes of the class local-path
+  std::string default_storage_dir;              // for new volumes; "": storage_dir
+  std::vector<std::string> class_storage_dirs;  // further ones that a StorageClass may choose
+  // All of the above.
+  std::set<std::string> storage_dirs() const;
   // How long the data of a deleted local-path volume is kept for `skiff undo`; zero: not at all.
   Duration deleted_volume_retention{};
   std::string memory_dir;   // on a tmpfs: volumes that may hold secrets; "": in root_dir

@@ -14,6 +14,20 @@ constexpr const char* kWaitingByNode = "local-path: unbound claims by selected n
 
 bool is_local_path(Pv volume) { return volume.annotations()[kProvisionedBy] == kLocalPath; }
 
+// Whether this is local-path-provisioner under its default provisioner name.
+bool is_rancher_provisioner(api::appsv1::Deployment deployment) {
+  constexpr std::string_view kProgram = "local-path-provisioner";
+  const corev1::Container container = deployment.spec().template_().spec().containers()[0];
+  if (deployment.spec().replicas() == 0 ||
+      (container.name() != kProgram && container.image().find(kProgram) == std::string::npos))
+    return false;
+  // The name can be in the command, the arguments or the environment.
+  const std::string text = api::to_json(container.json());
+  const auto mentions = [&](const char* word) { return text.find(word) != std::string::npos; };
+  return mentions(wellknown::local_path::kRancherProvisioner) ||
+         !(mentions("--provisioner-name") || mentions("PROVISIONER_NAME"));
+}
+
 // Gives the status of the volume's claim the condition DataMissing, or removes it.
 void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv volume,
                          WallTime now) {
@@ -30,7 +44,15 @@ void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv 
 // Keys with a namespace are claims, the others volumes.
 class LocalPathProvisioner final : public LoopController {
  public:
-  explicit LocalPathProvisioner(Context context) : LoopController(context, "local-path") {
+  LocalPathProvisioner(Context context, bool serves_rancher)
+      : LoopController(context, "local-path"), serves_rancher_(serves_rancher) {
+    watches<api::appsv1::Deployment>([this](auto) { return claims_.list(); },
+                                     when::differs(is_rancher_provisioner));
+    watches<api::storagev1::StorageClass>([this](api::storagev1::StorageClass changed) {
+      return all_where(claims_, [&](Pvc claim) {
+        return claim.spec().volume_name().empty() && api::storage_class_of(claim) == changed.name();
+      });
+    });
     watches<Pv>([this](Pv volume) { return claims_.get(claim_key(volume)); },
                 when::matches(is_local_path));
     const auto volumes_on = [this](corev1::Node node) {
@@ -43,7 +65,10 @@ class LocalPathProvisioner final : public LoopController {
     });
     watches<corev1::Node>(
         [this](auto node) { return claims_.by_index(kWaitingByNode, node.name()); },
-        when::changed([](auto node) { return node.annotations()[kLocalDirectory]; }));
+        when::changed([](auto node) {
+          return std::pair(node.annotations()[kLocalDirectory],
+                           node.annotations()[wellknown::local_path::kNodePaths]);
+        }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -58,9 +83,24 @@ class LocalPathProvisioner final : public LoopController {
   }
 
  private:
+  // Both provisioners name a volume after its claim's UID, so no claim gets two.
+  bool serves(Pvc claim) const {
+    const std::string& name = claim.annotations()[kProvisioner];
+    if (name != wellknown::local_path::kRancherProvisioner || !serves_rancher_)
+      return name == kLocalPath;
+    for (const auto& deployment : deployments_.all()) {
+      if (!is_rancher_provisioner(*deployment)) continue;
+      event(claim, "Normal", "ExternalProvisioning",
+            fmt::format("Deployment {} serves {}; the built-in provisioner is {}",
+                        deployment->key().to_string(), name, kLocalPath));
+      return false;
+    }
+    return true;
+  }
+
   Task<Result<Outcome>> provision(Ptr<Pvc> claim) {
     Outcome outcome;
-    if (claim->annotations()[kProvisioner] != kLocalPath) co_return outcome;
+    if (!serves(*claim)) co_return outcome;
     const auto storage_class = classes_.get("", api::storage_class_of(*claim));
     if (!storage_class) co_return Error{Code::not_found, "the PVC's StorageClass no longer exists"};
     const auto node = nodes_.get("", claim->annotations()[kSelectedNode]);
@@ -85,10 +125,11 @@ class LocalPathProvisioner final : public LoopController {
     const auto written = co_await volumes_.create(std::move(*volume), &outcome);
     if (!written && written.error().code != Code::already_exists) co_return written.error();
     if (!written) co_return outcome;
-    if (!storage_class->parameters().empty()) {
+    if (const auto given = storage_class->parameters();
+        given.size() > (given.contains("nodePath") ? 1U : 0U)) {
       event(*claim, "Warning", "SettingsIgnored",
             "the built-in local-path provisioner ignores the parameters of StorageClass \"" +
-                storage_class->name() + "\"");
+                storage_class->name() + "\" other than nodePath");
     }
     event(*claim, "Normal", "ProvisioningSucceeded",
           "Successfully provisioned volume " + (*written)->name());
@@ -140,6 +181,8 @@ class LocalPathProvisioner final : public LoopController {
     co_return outcome;
   }
 
+  bool serves_rancher_;
+  CachedResource<api::appsv1::Deployment> deployments_ = resource<api::appsv1::Deployment>();
   CachedResource<Pvc> claims_ = reconciles<Pvc>();
   CachedResource<Pv> volumes_ = reconciles<Pv>();
   CachedResource<api::storagev1::StorageClass> classes_ = resource<api::storagev1::StorageClass>();
@@ -148,8 +191,8 @@ class LocalPathProvisioner final : public LoopController {
 
 }  // namespace
 
-std::unique_ptr<Controller> make_local_path(Context context, const Options&) {
-  return std::make_unique<LocalPathProvisioner>(context);
+std::unique_ptr<Controller> make_local_path(Context context, const Options& options) {
+  return std::make_unique<LocalPathProvisioner>(context, options.rancher_local_path);
 }
 
 }  // namespace skiff::controllers

@@ -1,11 +1,13 @@
 #include "storage/volume_plan.hpp"
 
 #include <algorithm>
+#include <filesystem>
 
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -33,6 +35,23 @@ void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::
   if (wellknown::is_virtual(node.json())) return;
   metadata.finalizers().add(kLocalFinalizer);
   annotations.set(kDirectory, kUnused);
+}
+
+Result<std::string> volume_directory(api::storagev1::StorageClass storage_class,
+                                     corev1::Node node) {
+  if (wellknown::is_virtual(node.json())) return std::string("/virtual");
+  const std::string& usual = node.annotations()[kLocalDirectory];
+  if (usual.empty())
+    return unavailable(fmt::format("node {} has no directory for local-path volumes", node.name()));
+  const std::filesystem::path given = storage_class.parameters()["nodePath"];
+  if (given.empty()) return usual;
+  const std::string path = (given / "").lexically_normal().parent_path();
+  const auto allowed = split(node.annotations()[wellknown::local_path::kNodePaths], ',');
+  if (path == usual || (given.is_absolute() && std::ranges::count(allowed, path) > 0)) return path;
+  return unavailable(
+      fmt::format("node {} does not offer the nodePath {}; add it to --local-storage-paths there, "
+                  "or limit the class with allowedTopologies",
+                  node.name(), given.string()));
 }
 
 }  // namespace
@@ -85,12 +104,7 @@ Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume)
 Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storage_class,
                                   corev1::Node node) {
   constexpr const char* kHostname = "kubernetes.io/hostname";
-  const std::string directory =
-      wellknown::is_virtual(node.json()) ? "/virtual" : node.annotations()[kLocalDirectory];
-  if (directory.empty()) {
-    return Error{Code::unavailable,
-                 "node " + node.name() + " has no directory for local-path volumes"};
-  }
+  SKIFF_TRY(const std::string directory, volume_directory(storage_class, node));
   SKIFF_CHECK(CString::from(directory, "the directory of node " + node.name()));
   const corev1::PersistentVolumeMode mode = claim.spec().volume_mode();
   if (!mode.empty() && mode != corev1::PersistentVolumeMode::kFilesystem) {

@@ -41,8 +41,8 @@ Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes);
 Document<Pvc> bound_claim(Pvc claim, const std::string& volume);
 Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume);
 
-// Builds a local-path PV on `node` for the PVC. Fails with unavailable if the node advertises no
-// directory.
+// Builds a local-path PV on `node` for the PVC. Fails with unavailable if the node does not
+// advertise the directory.
 Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storage_class,
                                   corev1::Node node);
 

@@ -325,7 +325,9 @@ Document<corev1::Node> NodeReporter::make_node() const {
   for (const auto& [key, value] : options_.node_labels) labels.set(key, value);
   // Publishes the directory in which the local-path provisioner creates volumes.
   if (!options_.upstream_cluster) {
-    metadata.annotations().set("skiff.io/local-path", options_.storage_dir);
+    metadata.annotations().set("skiff.io/local-path", options_.default_storage_dir.empty()
+                                                          ? options_.storage_dir
+                                                          : options_.default_storage_dir);
   }
   // Without it, kube-controller-manager attaches no volumes to the node.
   metadata.annotations().set("volumes.kubernetes.io/controller-managed-attach-detach", "true");

@@ -228,11 +228,14 @@ std::string NodeApi::probe_metrics() const {
 
 // Tells `skiff undo` which deleted volumes it can restore, as "NAMESPACE_VOLUME".
 Task<http::Response> NodeApi::released_volumes() {
-  const Result<std::vector<ReleasedVolume>> volumes =
-      co_await storage_.run("list", kVolumeCallTimeout,
-                            [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
-                              return list_released_volumes(dir);
-                            });
+  const Result<std::vector<ReleasedVolume>> volumes = co_await storage_.run(
+      "list", kVolumeCallTimeout,
+      [dirs = options_.storage_dirs()]() -> Result<std::vector<ReleasedVolume>> {
+        std::vector<ReleasedVolume> all;
+        for (const std::string& dir : dirs)
+          std::ranges::move(list_released_volumes(dir), std::back_inserter(all));
+        return all;
+      });
   if (!volumes) co_return error_response(volumes.error());
   Value names = Value::array();
   for (const ReleasedVolume& volume : *volumes) names.push_back(volume.name);

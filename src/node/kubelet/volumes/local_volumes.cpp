@@ -85,11 +85,30 @@ DirectoryState restore_directory(const std::string& storage, corev1::PersistentV
 
 }  // namespace
 
+std::set<std::string> Options::storage_dirs() const {
+  std::set<std::string> all(class_storage_dirs.begin(), class_storage_dirs.end());
+  all.insert({storage_dir, default_storage_dir});
+  all.erase("");
+  return all;
+}
+
+std::string storage_dir_of(const Options& options, corev1::PersistentVolume volume) {
+  const std::string parent =
+      std::filesystem::path(wellknown::volume_path(volume.spec())).parent_path();
+  return options.storage_dirs().contains(parent) ? parent : options.storage_dir;
+}
+
+void restrict_storage_dir(const std::string& directory) {
+  if (::chmod(directory.c_str(), 0700) == 0 || errno == ENOENT) return;
+  const Error error = errno_error(errno, "failed to set the mode of " + directory);
+  log::warn("kubelet", "local users may be able to read volumes", {{"error", error}});
+}
+
 Result<CString> host_volume_path(const Options& options, corev1::PersistentVolume volume) {
   using wellknown::local_path::kNode;
   if (!is_provisioned(volume))
     return CString::from(wellknown::volume_path(volume.spec()), "the path");
-  std::filesystem::path storage = options.storage_dir;
+  std::filesystem::path storage = storage_dir_of(options, volume);
   if (const std::string& owner = volume.labels()[kNode]; owner != options.node_name) {
     const bool shared = options.node_labels.contains(wellknown::kLocalCluster) &&
                         volume.annotations().contains(wellknown::local_path::kShared);
@@ -98,7 +117,8 @@ Result<CString> host_volume_path(const Options& options, corev1::PersistentVolum
           fmt::format("volume {} belongs to node \"{}\" (label {})", volume.name(), owner, kNode));
     }
     // The data directories of a local cluster have one parent, and the names of their nodes.
-    storage = storage.parent_path().parent_path() / owner / storage.filename();
+    if (storage == options.storage_dir)
+      storage = storage.parent_path().parent_path() / owner / storage.filename();
   }
   return CString::from(storage.string() + "/" + volume.name(), "the path");
 }
@@ -115,20 +135,20 @@ void LocalVolumes::start(TaskGroup& group) {
   if (options_.upstream_cluster) return;
   client::run_reconciler(env_, group, *this, informers_);
   informers_.start(group);
-  group.spawn("released volumes", expire());
+  for (const std::string& directory : directories())
+    group.spawn("released volumes", expire(directory));
   group.spawn("volume directories", check_directories());
 }
 
 Task<void> LocalVolumes::restrict_storage() {
-  auto restrict = [dir = options_.storage_dir]() -> Result<void> {
-    if (dir.empty() || ::chmod(dir.c_str(), 0700) == 0 || errno == ENOENT) return {};
-    return errno_error(errno, "failed to set the mode of " + dir);
+  auto restrict = [all = directories()]() -> Result<void> {
+    for (const std::string& directory : all) restrict_storage_dir(directory);
+    return {};
   };
   IsolatedCalls calls(env_);
   const Result<void> done =
       co_await calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
-  if (!done)
-    log::warn("kubelet", "local users may be able to read volumes", {{"error", done.error()}});
+  if (!done) log::warn("kubelet", "failed to protect volumes", {{"error", done.error()}});
 }
 
 // One call checks all volumes, so an idle node starts one thread per period, or none.
@@ -158,12 +178,13 @@ Task<void> LocalVolumes::check_directories() {
   }
 }
 
-Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offline offline) {
-  auto list = [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
-    return list_released_volumes(dir);
+Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(std::string directory,
+                                                                          Offline offline) {
+  auto list = [directory]() -> Result<std::vector<ReleasedVolume>> {
+    return list_released_volumes(directory);
   };
   SKIFF_CO_TRY(std::vector<ReleasedVolume> released,
-               co_await storage_.run("list", kVolumeCallTimeout, std::move(list)));
+               co_await storage_.run("list " + directory, kVolumeCallTimeout, std::move(list)));
   if (released.empty()) co_return released;
   // The cache can be behind, for example until the watch notices that a snapshot was restored.
   const auto current =
@@ -175,13 +196,12 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
   co_return released;
 }
 
-Task<bool> LocalVolumes::purge(std::string released_name) {
+Task<bool> LocalVolumes::purge(std::string directory, std::string released_name) {
   // A PersistentVolume may have appeared since the caller listed the data.
   if (referenced_names(volumes_.list()).contains(released_name)) co_return false;
   const Result<void> removed = co_await storage_.run(
-      "purge " + released_name, kPurgeTimeout, [dir = options_.storage_dir, released_name] {
-        return purge_released_volume(dir, released_name);
-      });
+      "purge " + released_name, kPurgeTimeout,
+      [directory, released_name] { return purge_released_volume(directory, released_name); });
   if (!removed) {
     log::warn("kubelet", "failed to remove the retained data of a deleted volume",
               {{"volume", released_name}, {"error", removed.error()}});
@@ -189,17 +209,17 @@ Task<bool> LocalVolumes::purge(std::string released_name) {
   co_return removed.has_value();
 }
 
-Task<bool> LocalVolumes::purge_oldest() {
+Task<bool> LocalVolumes::purge_oldest(std::string directory) {
   if (options_.upstream_cluster) co_return false;
   if (!co_await volumes_.wait_synced(kCacheSyncTimeout)) co_return false;
-  const auto released = co_await list_unreferenced(Offline::use_cache);
+  const auto released = co_await list_unreferenced(directory, Offline::use_cache);
   if (!released) {
     log::warn("kubelet", "failed to list retained volume data", {{"error", released.error()}});
     co_return false;
   }
   const TimePoint deadline = env_.clock->now() + kPurgeTimeout;
   for (const ReleasedVolume& volume : *released) {
-    if (co_await purge(volume.name)) co_return true;
+    if (co_await purge(directory, volume.name)) co_return true;
     if (env_.clock->now() >= deadline) break;
   }
   co_return false;
@@ -210,20 +230,20 @@ void LocalVolumes::wake_expiry() {
   changed_.notify_all();
 }
 
-Task<void> LocalVolumes::expire() {
+Task<void> LocalVolumes::expire(std::string directory) {
   const auto retention =
       std::chrono::duration_cast<std::chrono::seconds>(options_.deleted_volume_retention);
   co_await volumes_.wait_synced();
   for (;;) {
     const std::uint64_t seen = changes_;
     const Result<void> finished =
-        co_await storage_.run("finish purges", kPurgeTimeout,
-                              [dir = options_.storage_dir] { return finish_purges(dir); });
+        co_await storage_.run("finish purges in " + directory, kPurgeTimeout,
+                              [directory] { return finish_purges(directory); });
     if (!finished) {
       log::warn("kubelet", "failed to remove the retained data of deleted volumes",
                 {{"error", finished.error()}});
     }
-    const auto released = co_await list_unreferenced(Offline::fail);
+    const auto released = co_await list_unreferenced(directory, Offline::fail);
     if (released && released->empty()) {
       while (changes_ == seen) co_await changed_.wait();
       continue;
@@ -236,7 +256,7 @@ Task<void> LocalVolumes::expire() {
     }
     for (const ReleasedVolume& volume : *released) {
       if (volume.released_at + retention >= env_.clock->wall()) break;
-      co_await purge(volume.name);
+      co_await purge(directory, volume.name);
     }
     // The minimum delay applies when the oldest volume cannot be removed.
     const WallTime next =
@@ -264,7 +284,7 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
 }
 
 Task<Result<client::Outcome>> LocalVolumes::sync_directory(VolumePtr volume) {
-  auto restore = [storage = options_.storage_dir, volume,
+  auto restore = [storage = storage_dir_of(options_, *volume), volume,
                   path = host_volume_path(options_, *volume)]() -> Result<DirectoryState> {
     return restore_directory(storage, *volume, path);
   };
@@ -294,7 +314,7 @@ Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
   if (reclaim) {
     // A call that has timed out could still move the data back.
     SKIFF_CO_CHECK(co_await storage_.drain("restore " + volume->uid(), kVolumeCallTimeout));
-    auto work = [storage = options_.storage_dir, volume, retain] {
+    auto work = [storage = storage_dir_of(options_, *volume), volume, retain] {
       return release_volume(storage, *volume, retain);
     };
     SKIFF_CO_CHECK(

@@ -14,6 +14,13 @@
 
 namespace skiff::kubelet {
 
+// Which of Options::storage_dirs() holds a provisioned volume: the one in its spec, or else
+// storage_dir, because the data directory may have been moved. Pure.
+std::string storage_dir_of(const Options& options, corev1::PersistentVolume volume);
+// Volumes are writable by everyone, for the pods' users. So this denies local users access to a
+// storage directory, even if it is a link to another disk. Logs a failure. Blocks.
+void restrict_storage_dir(const std::string& directory);
+
 // The path of a `local` or `hostPath` volume on this node. The spec of a provisioned volume repeats
 // what some node has reported, so its path is derived from its name instead, and another node's
 // volume is refused. Pure.
@@ -26,13 +33,14 @@ class LocalVolumes final : public client::Reconciler {
   // *this outlives the group.
   void start(TaskGroup& group);
 
-  // Volumes are writable by everyone, for the pods' users. So this denies local users access to the
-  // storage directory, even if it is a link to another disk.
+  std::set<std::string> directories() const { return options_.storage_dirs(); }
+  // Calls restrict_storage_dir() for each.
   Task<void> restrict_storage();
 
-  // Removes the oldest retained data that no PersistentVolume names. Returns false if there is
-  // none, or if the node's PersistentVolumes are not known within a few seconds.
-  Task<bool> purge_oldest();
+  // Removes the oldest retained data in one of directories() that no PersistentVolume names.
+  // Returns false if there is none, or if the node's PersistentVolumes are not known within a few
+  // seconds.
+  Task<bool> purge_oldest(std::string directory);
 
   std::string_view name() const override { return "local volumes"; }
   void watch(client::WorkQueue& queue) override;
@@ -46,13 +54,14 @@ class LocalVolumes final : public client::Reconciler {
   Task<Result<client::Outcome>> release(VolumePtr volume);
   // Periodically enqueues the volumes whose directory has disappeared or reappeared.
   Task<void> check_directories();
-  Task<void> expire();
+  Task<void> expire(std::string directory);
   // What to do if the API server does not answer.
   enum class Offline { fail, use_cache };
   // The retained data that no PersistentVolume names, oldest first. Requires a synced cache.
-  Task<Result<std::vector<ReleasedVolume>>> list_unreferenced(Offline offline);
+  Task<Result<std::vector<ReleasedVolume>>> list_unreferenced(std::string directory,
+                                                              Offline offline);
   // Logs a failure. Returns true if the data is gone.
-  Task<bool> purge(std::string released_name);
+  Task<bool> purge(std::string directory, std::string released_name);
   void wake_expiry();
 
   Env env_;

@@ -325,7 +325,9 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
   const bool creates = type == corev1::HostPathType::kDirectoryOrCreate || (!local && type.empty());
   std::optional<int> mode;
   if (!block && (unused || creates)) mode = provisioned ? 0777 : 0755;
-  auto work = [=, storage = options_.storage_dir]() -> Result<Requirement> {
+  auto work = [=, storage = storage_dir_of(options_, *volume)]() -> Result<Requirement> {
+    if (unused) SKIFF_CHECK(ensure_path(storage, 0700));
+    if (own) restrict_storage_dir(storage);  // its disk may have been mounted after the start
     if (own) SKIFF_CHECK(restore_volume(storage, *volume));
     if (!local && !provisioned) SKIFF_CHECK(ensure_host_path(volume->spec().host_path()));
     SKIFF_CHECK(ensure_path(path.str(), mode));

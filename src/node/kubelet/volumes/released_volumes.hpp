@@ -6,7 +6,7 @@
 //
 // Every change of state is one rename, so a volume is never restored partially. A directory in
 // STORAGE that no PersistentVolume names is never removed. All functions block.
-// `storage` is Options::storage_dir.
+// `storage` is one of Options::storage_dirs().
 #pragma once
 
 #include <string>
