@@ -41,10 +41,9 @@ Result<std::vector<CopiedTree>> copied_trees(const K3sDirectory& k3s, const Plan
   SKIFF_CHECK(add("storage", "storage", [volumes](const std::string& path) {
     return volumes.contains(path.substr(0, path.find('/')));
   }));
-  // A .txt file lists images to pull, and hidden files are k3s' own.
-  SKIFF_CHECK(add("agent/images", "preload", [](const std::string& path) {
-    return !path.starts_with('.') && !path.ends_with(".txt");
-  }));
+  // Hidden files are k3s' own.
+  SKIFF_CHECK(add("agent/images", "preload",
+                  [](const std::string& path) { return !path.starts_with('.'); }));
   SKIFF_CHECK(add("agent/pod-manifests", "static-pods", [](const std::string&) { return true; }));
   if (!plan.has_cluster()) return out;
   SKIFF_CHECK(add("server/manifests", "manifests",

@@ -229,10 +229,9 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
     tasks.spawn("node problems", problems_.run());
     if (test_pods_) tasks.spawn("test pods", test_pods_->remove_expired());
   });
-  if (images_open_) {
+  if (preload_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
-      tasks.spawn("preload images",
-                  preload_images(env_, &node_images(), &problems_, node_.data_dir + "/preload"));
+      tasks.spawn("preload images", preload_->run(&node_images()));
     });
   }
   co_return Result<void>();
@@ -336,7 +335,9 @@ Task<Result<void>> Worker::open_images() {
     images_->register_builtin(runtime::kPauseImage, demo_executable(program), std::move(pause));
   }
   SKIFF_CO_CHECK(co_await images_->open());
-  images_open_ = true;
+  preload_ = std::make_unique<ImagePreload>(env_, node_.data_dir + "/preload");
+  problems_.add_source([this] { return preload_->problem(); });
+  options_.kubelet.wait_for_images = [this] { return preload_->wait_for_archives(); };
   exits_.defer_task("the image store", [this] { return images_->stop(); });
   co_return Result<void>();
 }

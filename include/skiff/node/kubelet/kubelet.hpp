@@ -84,6 +84,7 @@ struct Options {
   network::PolicyController* policies = nullptr;
   std::string version;  // NodeInfo.kubeletVersion
   std::string default_registry;
+  std::function<Task<void>()> wait_for_images;  // awaited before a pod looks for one; may be empty
   std::map<std::string, std::string> node_labels;
   std::map<std::string, std::string> node_annotations;  // "" removes one left by an earlier run
   std::vector<std::string> node_taints;  // "KEY=VALUE:EFFECT"; applied at first registration

@@ -25,6 +25,8 @@
 
 namespace skiff::agent {
 
+class ImagePreload;
+
 struct WorkerAddresses {
   // The node's addresses if it has no other link. They are assigned to the pod bridge.
   std::vector<netlink::IpAddress> node_addresses;
@@ -99,8 +101,8 @@ class Worker {
   client::Client& client_;
   client::InformerFactory informers_;
   NodeProblems problems_;
-  bool nftables_ = true;  // the host supports nftables
-  bool images_open_ = false;
+  bool nftables_ = true;                               // the host supports nftables
+  std::unique_ptr<ImagePreload> preload_;              // once the image store is open
   network::AddressMap server_aliases_;                 // see Proxy::set_apiserver_aliases()
   std::unique_ptr<NodeComponentPods> component_pods_;  // with --pod-network cni
   std::unique_ptr<runtime::ImageStore> images_;

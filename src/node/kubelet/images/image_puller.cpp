@@ -45,6 +45,7 @@ ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageService&
       images_(images),
       objects_(objects),
       events_(events),
+      wait_for_images_(options.wait_for_images),
       default_registry_(options.default_registry),
       node_credentials_(options.root_dir + "/config.json"),
       providers_(env, client, options.credential_providers) {}
@@ -104,6 +105,7 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
     events_.event(*pod, "Warning", "InspectFailed", out.problem.message, request.field_path);
     co_return out;
   }
+  if (wait_for_images_) co_await wait_for_images_();
   std::optional<runtime::Image> local = co_await usable_image(pod, request);
   if (local) {
     // Only for the Event about missing Secrets, which would fail the pod on another node.

@@ -69,6 +69,7 @@ class ImagePuller {
   runtime::ImageService& images_;
   ObjectCache& objects_;
   client::EventRecorder& events_;
+  std::function<Task<void>()> wait_for_images_;
   std::string default_registry_;
   std::string node_credentials_;  // path of a Docker config.json for all pods
   CredentialProviders providers_;
