@@ -75,6 +75,11 @@ Result<void> check_hardened_options(const server::ServerOptions& control_plane,
     return bad_request("--tls-san reserves the name " + agent_name +
                        " for the control plane; give the node another --node-name");
   }
+  if (control_plane.write_kubeconfig == cmdutil::kHardenedKubeconfig) {
+    return bad_request(
+        "--hardened does not share the admin kubeconfig; remove --write-kubeconfig-mode and "
+        "--write-kubeconfig-group");
+  }
   if (control_plane.node.https_port < 1024) {
     return bad_request("--hardened needs an --https-port of 1024 or above");
   }

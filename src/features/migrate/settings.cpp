@@ -5,6 +5,7 @@
 
 #include "k3s_directory.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/k3s_flags.hpp"
 #include "skiff/program/server/options.hpp"
 
 namespace skiff::migrate {
@@ -18,41 +19,14 @@ bool is_one_of(std::string_view name, std::string_view names) {
 constexpr std::string_view kSameScalars =
     "advertise-address bind-address cluster-domain container-runtime-endpoint "
     "image-credential-provider-bin-dir image-credential-provider-config service-node-port-range "
-    "write-kubeconfig";
+    "default-local-storage-path disable-default-registry-endpoint helm-job-image resolv-conf "
+    "write-kubeconfig write-kubeconfig-group write-kubeconfig-mode";
 constexpr std::string_view kSameLists =
     "cluster-cidr cluster-dns node-external-ip node-ip node-label node-taint service-cidr tls-san";
 // Flags whose effect the imported data or skiff's defaults have.
 constexpr std::string_view kWithoutEffect =
     "config data-dir disable-cloud-controller node-name prefer-bundled-bin secrets-encryption "
     "secrets-encryption-provider with-node-id";
-
-struct Translation {
-  std::string_view name;
-  std::string_view value;  // "": any, which is passed on
-  const char* skiff_name;
-  std::string_view skiff_value = "";
-};
-constexpr Translation kTranslations[] = {
-    {"debug", "true", "log-level", "debug"},
-    {"disable", "coredns", "disable", "dns"},
-    {"disable", "local-storage", "disable", "local-storage"},
-    {"disable", "metrics-server", "disable", "metrics-server"},
-    {"disable", "servicelb", "disable", "servicelb"},
-    {"disable", "traefik", "disable", "ingress"},
-    {"disable-default-registry-endpoint", "true", "default-registry", "none"},
-    {"disable-helm-controller", "true", "disable", "helm"},
-    {"disable-kube-proxy", "true", "disable", "proxy"},
-    {"disable-network-policy", "true", "disable", "network-policy"},
-    {"disable-scheduler", "true", "disable", "scheduler"},
-    {"etcd-snapshot-retention", "", "snapshot-retention"},
-    {"flannel-backend", "host-gw", "pod-network", "plain"},
-    {"flannel-backend", "none", "pod-network", "cni"},
-    {"flannel-backend", "vxlan", "pod-network", "vxlan"},
-    {"flannel-backend", "wireguard-native", "pod-network", "wireguard"},
-    {"flannel-external-ip", "true", "pod-network-addresses", "external"},
-    {"https-listen-port", "", "https-port"},
-    {"private-registry", "", "registries"},
-};
 
 // skiff has these flags of kube-apiserver and kube-proxy, with the same meaning. Others, such as
 // --bind-address, share only the name.
@@ -85,13 +59,14 @@ bool translate_flag(const std::string& name, const std::string& value, Settings&
     out.append(name, value);
     return true;
   }
-  for (const Translation& t : kTranslations) {
-    if (t.name != name || (!t.value.empty() && t.value != value)) continue;
-    if (std::string_view(t.skiff_name) == "disable") {
-      out.append(t.skiff_name, t.skiff_value);
-    } else {
-      out.values[t.skiff_name] = t.value.empty() ? value : std::string(t.skiff_value);
-    }
+  if (name == "disable") {
+    if (!is_one_of(value, "coredns local-storage metrics-server servicelb traefik")) return false;
+    out.append(name, value == "traefik" ? "ingress" : value);
+    return true;
+  }
+  if (const auto own = daemon::translate_k3s_flag(name, value)) {
+    if (own->key != "disable" && !is_one_of(own->key, kSameLists)) out.values.erase(own->key);
+    out.append(own->key, own->value);
     return true;
   }
   return is_one_of(name, kWithoutEffect) || (name.starts_with("disable-") && value == "false");
@@ -132,6 +107,8 @@ K3sFlags k3s_flags_of(api::corev1::Node node) {
       if (!variable.name.starts_with("K3S_") || variable.name == "K3S_DATA_DIR") continue;
       std::string name = lower(variable.name.substr(4));
       std::ranges::replace(name, '_', '-');
+      if (name == "kubeconfig-mode" || name == "kubeconfig-group") name.insert(0, "write-");
+      if (name == "kubeconfig-output") name = "write-kubeconfig";
       if (!out.contains(name)) add_flag(out, name, variable.value.as_string());
     }
   }
@@ -175,7 +152,13 @@ std::vector<std::string> Settings::to_flags() const {
 Settings translate_flags(const K3sFlags& flags) {
   Settings out;
   for (const auto& [name, value] : flags) {
-    if (!translate_flag(name, value, out)) out.not_carried.push_back("--" + name + " " + value);
+    // Uninstalling k3s would delete the new volumes.
+    const bool in_k3s =
+        name == "default-local-storage-path" && value.starts_with(data_dir_of(flags));
+    if (!in_k3s && translate_flag(name, value, out)) continue;
+    const std::string advice = daemon::advice_for_k3s_flag(name);
+    out.not_carried.push_back(
+        fmt::format("--{} {}{}{}", name, value, advice.empty() ? "" : ": ", advice));
   }
   // skiff must not write to k3s' directory. Its default is a file in its own.
   const auto audit_log = out.values.find("audit-log-path");

@@ -61,7 +61,7 @@ ResolvConf parse_resolv_conf(std::string_view text) {
 
 ResolvConf read_resolv_conf(const std::string& path) {
   ResolvConf conf = parse_resolv_conf(read_text(path));
-  if (!only_loopback(conf)) return conf;
+  if (!only_loopback(conf) || path != "/etc/resolv.conf") return conf;
   ResolvConf resolved = parse_resolv_conf(read_text(kSystemdResolvConf));
   return resolved.servers.empty() ? conf : resolved;
 }

@@ -16,7 +16,8 @@ bool is_kubelet_flag(std::string_view name) {
       "container-runtime-endpoint data-dir default-registry disable help "
       "image-credential-provider-bin-dir image-credential-provider-config kubeconfig "
       "kubelet-config kubelet-port log-level node-external-ip node-ip node-label node-name "
-      "node-taint registries rotate-server-certificates";
+      "disable-default-registry-endpoint node-taint registries resolv-conf "
+      "rotate-server-certificates";
   return std::ranges::count(split_nonempty<std::string_view>(kFlags, " "), name) != 0;
 }
 

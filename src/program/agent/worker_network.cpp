@@ -144,6 +144,7 @@ Result<void> Worker::make_dns() {
   o.addresses = node_.cluster_dns();
   if (o.addresses.empty()) return {};
   o.node_name = node_.node_name;
+  o.resolv_conf = options_.kubelet.resolv_conf;
   o.domain = node_.cluster.domain;
   o.cluster_cidr = node_.cluster.cluster_cidr;
   o.service_cidr = node_.cluster.service_cidr;

@@ -139,6 +139,8 @@ void WorkerOptions::add_flags(cmdutil::Flags& f) {
   f.add("registries", &registries, "FILE",
         "private registry mirrors, credentials and certificates, in k3s' registries.yaml format "
         "(default /etc/skiff/registries.yaml, if it exists)");
+  f.add("disable-default-registry-endpoint", &images.only_mirrors, "",
+        "never pull from a registry itself if --registries gives it mirrors");
   f.add("image-credential-provider-config", &credential_providers, "FILE",
         "CredentialProviderConfig file that lists image credential provider plugins");
   f.add("image-credential-provider-bin-dir", &credential_provider_dir, "DIR",
@@ -146,6 +148,9 @@ void WorkerOptions::add_flags(cmdutil::Flags& f) {
 
   constexpr cmdutil::Between<std::int64_t> kEntries{0, INT32_MAX};
   f.group("Networking");
+  f.add("resolv-conf", &kubelet.resolv_conf, "FILE",
+        "file with the upstream nameservers and search domains for pods (default {})",
+        daemon::empty_means(kubelet.resolv_conf, cmdutil::parse_flag<std::string>));
   f.add("proxy-mode", &proxy_mode, "MODE",
         "Service proxy mode: nftables or userspace (default: nftables if available)",
         daemon::empty_means(proxy_mode,
@@ -171,10 +176,11 @@ Result<void> WorkerOptions::check(const daemon::NodeOptions& node) const {
     if (entry.range || node_port_addresses.size() == 1) continue;
     return bad_request("--nodeport-addresses: expected CIDRs, or only primary");
   }
-  if (!runtime_socket.empty() && !registries.empty()) {
+  if (!runtime_socket.empty() && (!registries.empty() || images.only_mirrors)) {
     return bad_request(
-        "--registries has no effect with --container-runtime-endpoint; configure registries in "
-        "that runtime");
+        fmt::format("--{} has no effect with --container-runtime-endpoint; configure registries in "
+                    "that runtime",
+                    registries.empty() ? "disable-default-registry-endpoint" : "registries"));
   }
   if (node.disabled("kubelet")) return {};
   return check_node_metadata(node.node_name, labels);
@@ -184,6 +190,10 @@ Result<void> WorkerOptions::load_files(const daemon::NodeOptions& node) {
   if (node.disabled("kubelet")) return {};
   kubelet.cluster_dns = kubelet.cluster_domain = kFromCluster;
   if (cni.plugin_dirs.empty()) cni.plugin_dirs = WorkerOptions().cni.plugin_dirs;
+  if (kubelet.resolv_conf != kubelet::Options().resolv_conf) {
+    const Result<std::string> text = files::read(kubelet.resolv_conf);
+    if (!text) return annotate(text.error(), "--resolv-conf");
+  }
   kubelet.static_pods = node.data_dir + "/static-pods";
   if (kubelet.pod_security == api::pod_security::Level::privileged)
     kubelet.node_log_dir = "/var/log";

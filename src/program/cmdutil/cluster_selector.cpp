@@ -71,7 +71,9 @@ ClusterTarget target_of_own_node() {
   // own.
   const bool is_other_node =
       target.data_dir != installed_data_dir() && is_node_data_dir(target.data_dir);
-  if (!is_other_node && ::access(kHardenedKubeconfig, R_OK) == 0) {
+  const bool is_own_server = ::access((target.data_dir + "/kubeconfig").c_str(), R_OK) == 0 &&
+                             ::access((target.data_dir + "/agent.json").c_str(), F_OK) != 0;
+  if (!is_other_node && !is_own_server && ::access(kHardenedKubeconfig, R_OK) == 0) {
     target.kubeconfig = KubeconfigFiles::named(kHardenedKubeconfig);
   }
   return target;

@@ -94,6 +94,8 @@ std::vector<Flags::Setting> Flags::values() const {
 }
 
 Error Flags::unknown_flag(std::string_view spelling, std::string_view name) const {
+  if (const std::string advice = advice_ != nullptr ? advice_(name) : ""; !advice.empty())
+    return bad_request(fmt::format("unknown flag {}; {}", spelling, advice));
   std::vector<std::string> names;
   for (const Flag& f : flags_) names.push_back(f.name_);
   const std::string closest = closest_match(name, names);

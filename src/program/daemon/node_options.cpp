@@ -85,7 +85,11 @@ void add_disable_flag(cmdutil::Flags& f, NodeOptions& node) {
   }
   f.add("disable", &node.disable, "COMPONENT,...",
         fmt::format("components to disable: {} (NetworkPolicy enforcement)", join(described, ", ")),
-        cmdutil::OneOf(names));
+        [known = cmdutil::OneOf(names)](std::string_view name) -> Result<std::string> {
+          if (name != "runtimes") return known(name);
+          return bad_request(
+              "remove it: a RuntimeClass is created only for a runtime that a node has");
+        });
 }
 
 // The first of `candidates` that can be an endpoint of the Service default/kubernetes.

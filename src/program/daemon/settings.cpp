@@ -7,11 +7,13 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
+#include "skiff/program/daemon/k3s_flags.hpp"
 
 namespace skiff::daemon {
 
 void ProcessOptions::add_flags(cmdutil::Flags& f) {
   using enum log::Level;
+  f.set_advice(advice_for_k3s_flag);
   f.group("General");
   f.add("config", &config, "FILE",
         "YAML configuration file whose keys are flag names without the leading dashes; "
@@ -40,6 +42,12 @@ api::Value settings_in_environment(const cmdutil::Flags& flags,
   api::Value out = api::Value::object();
   for (std::string_view value : environment) {
     const std::string_view variable = next_token(value, '=');
+    if (variable.starts_with("K3S_")) {
+      log::warn("settings",
+                "ignoring a variable of k3s; use SKIFF_ and the flag's name, such as SKIFF_SERVER "
+                "or SKIFF_TOKEN",
+                {{"variable", variable}});
+    }
     if (!variable.starts_with(kPrefix) || value.empty()) continue;
     std::string name = lower(variable.substr(kPrefix.size()));
     std::ranges::replace(name, '_', '-');

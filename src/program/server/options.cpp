@@ -2,10 +2,46 @@
 
 #include <fmt/format.h>
 
+#include <charconv>
+
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/linux/program.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
 
 namespace skiff::server {
+namespace {
+
+struct FileModeFlag {
+  Result<mode_t> operator()(std::string_view digits) const {
+    mode_t mode = 0;
+    const char* const end = digits.data() + digits.size();
+    const bool octal = std::from_chars(digits.data(), end, mode, 8).ptr == end && mode <= 0777;
+    // YAML reads 0644 as 420, which lets others write what the owner cannot.
+    const bool plausible = (mode & 0600U) == 0600 || (mode & ~044U) == 0400;
+    if (octal && plausible) return mode;
+    return bad_request("expected a mode such as \"0640\", in YAML with the quotes");
+  }
+  static std::string text(mode_t mode) { return fmt::format("{:04o}", mode); }
+};
+
+// Blocks. A static executable cannot load NSS modules itself.
+Result<gid_t> parse_group(std::string_view name) {
+  if (const auto id = parse_integer<gid_t>(name)) return *id;
+  sys::Program getent;
+  getent.argv = {"/usr/bin/getent", "group", std::string(name)};
+  getent.timeout = 10s;
+  const auto found = sys::run_program(getent);
+  const Result<std::string> local = files::read("/etc/group");
+  const std::string entries = (found ? found->output : "") + (local ? *local : "");
+  for (const std::string_view line : split(entries, '\n')) {
+    const auto fields = split(line, ':');
+    if (fields.size() > 2 && fields[0] == name) return cmdutil::parse_flag<gid_t>(fields[2]);
+  }
+  return bad_request("there is no such group");
+}
+
+}  // namespace
 
 void ServerOptions::add_flags(cmdutil::Flags& f) {
   node.add_flags(f);
@@ -14,7 +50,14 @@ void ServerOptions::add_flags(cmdutil::Flags& f) {
   f.add("tls-san", &certificates.tls_san, "NAME,...",
         "additional host names or IP addresses (SANs) for the API server certificate");
   f.add("write-kubeconfig", &write_kubeconfig, "FILE",
-        "write a copy of the admin kubeconfig to this file");
+        "write a copy of the admin kubeconfig to this file (default with a mode or group: "
+        "/etc/skiff.kubeconfig)");
+  f.add("write-kubeconfig-mode", &kubeconfig_mode, "MODE",
+        "octal mode of the --write-kubeconfig file; whoever can read it administers the cluster "
+        "(default 0600)",
+        FileModeFlag());
+  f.add("write-kubeconfig-group", &kubeconfig_group, "GROUP",
+        "name or ID of the group that owns the --write-kubeconfig file", parse_group);
   release.add_flags(f);
   worker.add_flags(f);
   membership.add_flags(f);
@@ -42,6 +85,9 @@ Result<ServerOptions> parse_server_options(std::span<const std::string> args,
   cmdutil::Flags flags = daemon::flags_of(o);
   SKIFF_CHECK(daemon::read_settings(flags, o.process, args, environment));
   if (o.process.help) return o;
+  // Other users cannot enter the data directory.
+  if (o.write_kubeconfig.empty() && (o.kubeconfig_mode || o.kubeconfig_group))
+    o.write_kubeconfig = cmdutil::kHardenedKubeconfig;
   SKIFF_CHECK(o.node.complete());
   SKIFF_CHECK(o.membership.complete(o.node));
   SKIFF_CHECK(o.access.complete(o.node.data_dir));

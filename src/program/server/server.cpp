@@ -1,5 +1,8 @@
 #include "skiff/program/server/server.hpp"
 
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <boost/asio/signal_set.hpp>
 
 #include "aggregated_client.hpp"
@@ -10,11 +13,13 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
 #include "skiff/program/agent/options.hpp"
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -134,10 +139,23 @@ class Server {
     const std::string text =
         joining::make_kubeconfig(datastore_.identity.published_ca_pem, "skiff-admin",
                                  datastore_.identity.admin, node_.local_url());
+    const std::string& copy = options_.write_kubeconfig;
+    // Removing --write-kubeconfig-mode must end the access of other users.
+    const auto shared = files::read(cmdutil::kHardenedKubeconfig),
+               own = files::read(node_.kubeconfig());
+    if (shared && own && *shared == *own &&
+        (copy != cmdutil::kHardenedKubeconfig || *own != text) &&
+        ::unlink(cmdutil::kHardenedKubeconfig) != 0)
+      return errno_error(errno, fmt::format("failed to remove {}", cmdutil::kHardenedKubeconfig));
     SKIFF_CHECK(files::write_private(node_.kubeconfig(), text));
-    if (!options_.write_kubeconfig.empty()) {
-      SKIFF_CHECK(cmdutil::export_kubeconfig(options_.write_kubeconfig, text));
-    }
+    if (copy.empty()) return {};
+    if (copy == cmdutil::kHardenedKubeconfig && ::access(copy.c_str(), F_OK) != 0)
+      sys::record_host_change({sys::HostChange::Kind::file, copy});
+    SKIFF_CHECK(cmdutil::export_kubeconfig(copy, text));
+    const auto group = options_.kubeconfig_group;
+    if ((group && ::chown(copy.c_str(), static_cast<uid_t>(-1), *group) != 0) ||
+        ::chmod(copy.c_str(), options_.kubeconfig_mode.value_or(0600)) != 0)
+      return errno_error(errno, "failed to set the group and mode of " + copy);
     return {};
   }
 

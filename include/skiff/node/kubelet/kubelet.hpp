@@ -80,6 +80,7 @@ struct Options {
   // One or two comma-separated cluster DNS addresses; "" gives pods the host's DNS settings.
   std::string cluster_dns;
   std::string cluster_domain = "cluster.local";
+  std::string resolv_conf = "/etc/resolv.conf";  // the DNS settings that pods inherit
   // Applied before a pod sends any packet; must outlive the kubelet.
   network::PolicyController* policies = nullptr;
   std::string version;  // NodeInfo.kubeletVersion

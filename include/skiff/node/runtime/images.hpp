@@ -174,9 +174,10 @@ struct ImageOptions {
   std::string default_registry;
   std::map<std::string, RegistrySettings> registries;  // by "host[:port]", or "*"
   std::map<std::string, std::vector<Mirror>>
-      mirrors;               // same keys, or "*"; tried in order before the registry
-  Keyring keyring;           // the node's own credentials
-  std::string architecture;  // GOARCH; "" is this machine's
+      mirrors;                // same keys, or "*"; tried in order before the registry
+  bool only_mirrors = false;  // a registry that has mirrors is not tried
+  Keyring keyring;            // the node's own credentials
+  std::string architecture;   // GOARCH; "" is this machine's
   UnpackLimits limits;
   // Unpack in a confined child process. It requires a main() that calls unpack_main() (shim.hpp).
   bool confine_unpacking = true;

@@ -85,6 +85,8 @@ class Flags {
   void group(std::string heading);
   // Whether help() marks the flags added from now on as experimental.
   void set_experimental(bool experimental) { experimental_ = experimental; }
+  // `advice(name)` ends the error for an unknown flag, unless it returns "".
+  void set_advice(std::string (*advice)(std::string_view name)) { advice_ = advice; }
 
   // Returns the positional arguments in order. Fails with bad_request and a one-line message, which
   // suggests the closest flag for a misspelled one.
@@ -119,6 +121,7 @@ class Flags {
   std::vector<std::shared_ptr<void>> variables_;
   std::string heading_;
   bool experimental_ = false;
+  std::string (*advice_)(std::string_view name) = nullptr;
 };
 
 template <class T, class Print>

@@ -8,6 +8,7 @@ namespace skiff::cmdutil {
 inline constexpr const char* kInstalledConfig = "/etc/skiff.yaml";
 // The administrator's kubeconfig in a hardened installation. The one in the control plane's data
 // directory must not be used, because the control plane could add a command to it.
+// Other servers write it for --write-kubeconfig-mode.
 inline constexpr const char* kHardenedKubeconfig = "/etc/skiff.kubeconfig";
 
 // The data directory used when none is given.

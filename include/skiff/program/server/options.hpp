@@ -23,8 +23,10 @@ struct ServerOptions {
   AccessOptions access;
   controllers::Options controllers;
   scheduler::Options scheduler;
-  std::string scheduler_config;  // a file
-  std::string write_kubeconfig;  // a second copy; DATA_DIR/kubeconfig is always written
+  std::string scheduler_config;           // a file
+  std::string write_kubeconfig;           // a second copy; DATA_DIR/kubeconfig is always written
+  std::optional<mode_t> kubeconfig_mode;  // of that copy
+  std::optional<gid_t> kubeconfig_group;
 
   void add_flags(cmdutil::Flags& flags);
   // Reads and checks the files that the flags name. Call once. Blocks.

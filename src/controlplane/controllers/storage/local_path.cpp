@@ -3,6 +3,8 @@
 // kube-controller-manager's binder.
 #include "skiff/api/wellknown/local_path.hpp"
 #include "controller.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/views/apps.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "storage/volume_plan.hpp"

@@ -102,8 +102,8 @@ Task<Result<std::string>> PodSandbox::runtime_handler() {
 }
 
 Task<Result<runtime::SandboxConfig>> PodSandbox::make_config() {
-  const sys::ResolvConf host_dns =
-      co_await ctx_.env.blocking->run([] { return sys::read_resolv_conf(); });
+  const sys::ResolvConf host_dns = co_await ctx_.env.blocking->run(
+      [path = ctx_.options.resolv_conf] { return sys::read_resolv_conf(path); });
   auto config = sandbox_config(*pod_, ctx_.options, attempt_);
   if (!config) co_return config.error();
   PodDns dns = pod_dns(*pod_, ctx_.options, host_dns);

@@ -126,14 +126,21 @@ Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> p
   *ref = normalize_reference(std::move(*ref), options.default_registry);
   keyring.add(options.keyring);
   std::string mirror_errors;
+  std::optional<Error> last_error;
   for (const Mirror& mirror : mirrors_of(ref->registry)) {
     auto image = co_await pull_from(pull, *ref, keyring, mirror);
     if (image) co_return std::move(image);
+    last_error = image.error();
     mirror_errors += fmt::format("; mirror {}: {}", mirror.url, image.error().message);
     log::debug("runtime", "failed to pull image from mirror",
                {{"mirror", mirror.url}, {"error", image.error()}});
   }
   const std::string full = ref->to_string();
+  if (last_error && options.only_mirrors) {
+    last_error->message =
+        fmt::format("failed to pull and unpack image \"{}\"{}", full, mirror_errors);
+    co_return *last_error;
+  }
   auto image = co_await pull_from(pull, *ref, std::move(keyring), std::nullopt);
   if (!image) {
     Error error = image.error();
