@@ -128,7 +128,7 @@ class LocalPathProvisioner final : public LoopController {
     if (!written && written.error().code != Code::already_exists) co_return written.error();
     if (!written) co_return outcome;
     if (const auto given = storage_class->parameters();
-        given.size() > (given.contains("nodePath") ? 1U : 0U)) {
+        given.size() > (given.contains(kNodePath) ? 1U : 0U)) {
       event(*claim, "Warning", "SettingsIgnored",
             "the built-in local-path provisioner ignores the parameters of StorageClass \"" +
                 storage_class->name() + "\" other than nodePath");

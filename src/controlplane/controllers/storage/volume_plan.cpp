@@ -43,7 +43,7 @@ Result<std::string> volume_directory(api::storagev1::StorageClass storage_class,
   const std::string& usual = node.annotations()[kLocalDirectory];
   if (usual.empty())
     return unavailable(fmt::format("node {} has no directory for local-path volumes", node.name()));
-  const std::filesystem::path given = storage_class.parameters()["nodePath"];
+  const std::filesystem::path given = storage_class.parameters()[kNodePath];
   if (given.empty()) return usual;
   const std::string path = (given / "").lexically_normal().parent_path();
   const auto allowed = split(node.annotations()[wellknown::local_path::kNodePaths], ',');

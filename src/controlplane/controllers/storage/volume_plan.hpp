@@ -26,6 +26,8 @@ inline constexpr const char* kLocalNode = wellknown::local_path::kNode;
 inline constexpr const char* kLocalFinalizer = "skiff.io/local-path";
 // The Node annotation that names the parent directory of these volumes.
 inline constexpr const char* kLocalDirectory = "skiff.io/local-path";
+// The parameter of a StorageClass that chooses another one.
+inline constexpr const char* kNodePath = "nodePath";
 
 inline constexpr const char* kProvisioner = "volume.kubernetes.io/storage-provisioner";
 inline constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
