@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "skiff/api/record.hpp"
 #include "skiff/controlplane/scheduler/plugin.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 
 namespace skiff::scheduler {
@@ -23,28 +23,70 @@ http::ClientOptions client_options(const ExtenderOptions& o) {
   return out;
 }
 
-// This API uses Go's field names, which Go decodes case-insensitively. Typed views do not.
-const Value& field(const Value& document, std::string_view name) {
-  static const Value none;
-  for (const api::Member& m : document.members()) {
-    if (iequals(m.name, name)) return m.value;
-  }
-  return none;
-}
+// The messages have Go's field names, which Go reads in any case.
+struct MetaPod {
+  std::string uid;
 
-Value encode_victims(const VictimsByNode& candidates, const Snapshot& snapshot, bool only_uids) {
-  Value out = Value::object();
-  for (const auto& [name, uids] : candidates) {
-    const NodeInfo* node = snapshot.find(name);
-    if (node == nullptr) continue;
-    Value pods = Value::array();
-    for (const PodInfoPtr& pod : node->pods) {
-      if (std::ranges::find(uids, pod->uid) == uids.end()) continue;
-      pods.push_back(only_uids ? Value::object({{"UID", pod->uid}}) : pod->object->json());
-    }
-    out.set(name, Value::object({{"Pods", std::move(pods)}}));
+  void json_fields(api::JsonFields& f) { f("UID", uid); }
+};
+
+template <class Pod>
+struct ExtenderVictims {
+  std::vector<Pod> pods;
+
+  void json_fields(api::JsonFields& f) { f("Pods", pods); }
+};
+
+// Both the arguments and the result of preempt.
+struct PreemptionMessage {
+  Value pod;
+  std::map<std::string, ExtenderVictims<Value>> victims;
+  std::map<std::string, ExtenderVictims<MetaPod>> meta_victims;
+
+  void json_fields(api::JsonFields& f) {
+    f.ignore_case();
+    f("Pod", pod);
+    f.omit_empty("NodeNameToVictims", victims);
+    f.omit_empty("NodeNameToMetaVictims", meta_victims);
   }
-  return out;
+};
+
+// The arguments of filter and prioritize, and the results of filter and bind.
+struct ExtenderMessage {
+  Value pod;
+  std::optional<api::ItemList<Value>> nodes;
+  std::optional<std::vector<std::string>> node_names;
+  std::map<std::string, std::string> failed, unresolvable;  // reasons by node
+  std::string error;
+
+  void json_fields(api::JsonFields& f) {
+    f.ignore_case();
+    f("Pod", pod);
+    f.object("Nodes").visit(nodes);  // as upstream, null if empty
+    f.object("NodeNames").visit(node_names);
+    f.omit_empty("FailedNodes", failed);
+    f.omit_empty("FailedAndUnresolvableNodes", unresolvable);
+    f.omit_empty("Error", error);
+  }
+};
+
+struct HostPriority {
+  std::string host;
+  std::int32_t score = 0;
+
+  void json_fields(api::JsonFields& f) {
+    f.ignore_case();
+    f("Host", host);
+    f("Score", score);
+  }
+};
+
+// Go writes an empty list as null.
+template <class T = ExtenderMessage>
+Result<T> decode_reply(const Result<Value>& reply) {
+  if (!reply) return reply.error();
+  if (reply->is_null()) return T();
+  return api::decode_record<T>(*reply);
 }
 
 }  // namespace
@@ -77,24 +119,23 @@ Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
 }
 
 Value Extender::arguments(const PodInfo& pod, const ExtenderNodes& nodes) const {
-  Value out =
-      Value::object({{"Pod", pod.object->json()}, {"Nodes", Value()}, {"NodeNames", Value()}});
-  Value list = Value::array();
+  ExtenderMessage out{pod.object->json()};
   if (options_.node_cache_capable) {
-    for (const auto& node : nodes) list.push_back(node->name());
-    out.set("NodeNames", std::move(list));
+    out.node_names.emplace();
+    for (const auto& node : nodes) out.node_names->push_back(node->name());
   } else {
-    for (const auto& node : nodes) list.push_back(node->json());
-    out.set("Nodes", Value::object({{"metadata", Value::object()}, {"items", std::move(list)}}));
+    out.nodes.emplace();
+    for (const auto& node : nodes) out.nodes->items.push_back(node->json());
   }
-  return out;
+  return api::encode_record(out);
 }
 
 Task<Result<ExtenderNodes>> Extender::filter(PodInfoPtr pod, ExtenderNodes nodes,
                                              std::map<std::string, std::size_t>* reasons) {
   if (options_.filter_verb.empty() || nodes.empty() || !is_interested(*pod)) co_return nodes;
-  const auto result = co_await send_request(options_.filter_verb, arguments(*pod, nodes));
-  const std::string error = result ? field(*result, "Error").as_string() : result.error().message;
+  const auto result =
+      decode_reply(co_await send_request(options_.filter_verb, arguments(*pod, nodes)));
+  const std::string error = result ? result->error : result.error().message;
   if (!error.empty()) {
     if (!options_.ignorable) co_return unavailable(error);
     log::warn("scheduler", "skipping ignorable extender after an error",
@@ -102,15 +143,13 @@ Task<Result<ExtenderNodes>> Extender::filter(PodInfoPtr pod, ExtenderNodes nodes
     co_return nodes;
   }
   std::set<std::string> passed;
-  if (options_.node_cache_capable && !field(*result, "NodeNames").is_null()) {
-    for (const Value& name : field(*result, "NodeNames").items()) passed.insert(name.as_string());
-  } else {
-    for (const Value& node : field(field(*result, "Nodes"), "items").items())
-      passed.insert(corev1::Node(node).name());
+  if (options_.node_cache_capable && result->node_names) {
+    passed.insert(result->node_names->begin(), result->node_names->end());
+  } else if (result->nodes) {
+    for (const Value& node : result->nodes->items) passed.insert(corev1::Node(node).name());
   }
-  for (const char* list : {"FailedNodes", "FailedAndUnresolvableNodes"}) {
-    for (const api::Member& m : field(*result, list).members()) ++(*reasons)[m.value.as_string()];
-  }
+  for (const auto& [node, reason] : result->failed) ++(*reasons)[reason];
+  for (const auto& [node, reason] : result->unresolvable) ++(*reasons)[reason];
   std::erase_if(nodes, [&](const auto& node) { return !passed.contains(node->name()); });
   co_return nodes;
 }
@@ -119,16 +158,15 @@ Task<std::map<std::string, std::int64_t>> Extender::prioritize(PodInfoPtr pod,
                                                                ExtenderNodes nodes) {
   std::map<std::string, std::int64_t> out;
   if (options_.prioritize_verb.empty() || nodes.empty() || !is_interested(*pod)) co_return out;
-  Value body = arguments(*pod, nodes);
-  const auto result = co_await send_request(options_.prioritize_verb, std::move(body));
+  const auto result = decode_reply<std::vector<HostPriority>>(
+      co_await send_request(options_.prioritize_verb, arguments(*pod, nodes)));
   if (!result) {
     log::warn("scheduler", "failed to get scores from extender",
               {{"url", options_.url}, {"error", result.error()}});
     co_return out;
   }
-  for (const Value& item : result->items()) {
-    out[field(item, "Host").as_string()] =
-        field(item, "Score").as_int() * options_.weight * (kMaxNodeScore / kMaxExtenderScore);
+  for (const HostPriority& item : *result) {
+    out[item.host] = kMaxNodeScore / kMaxExtenderScore * item.score * options_.weight;
   }
   co_return out;
 }
@@ -137,18 +175,28 @@ Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode cand
                                               const Snapshot* snapshot) {
   if (options_.preempt_verb.empty() || candidates.empty() || !is_interested(*pod))
     co_return candidates;
-  Value body = Value::object({{"Pod", pod->object->json()}});
-  body.set(options_.node_cache_capable ? "NodeNameToMetaVictims" : "NodeNameToVictims",
-           encode_victims(candidates, *snapshot, options_.node_cache_capable));
-  const auto result = co_await send_request(options_.preempt_verb, std::move(body));
+  PreemptionMessage message{pod->object->json()};
+  for (const auto& [name, uids] : candidates) {
+    const NodeInfo* node = snapshot->find(name);
+    if (node == nullptr) continue;
+    for (const PodInfoPtr& victim : node->pods) {
+      if (std::ranges::count(uids, victim->uid) == 0) continue;
+      if (options_.node_cache_capable) {
+        message.meta_victims[name].pods.push_back({victim->uid});
+      } else {
+        message.victims[name].pods.push_back(victim->object->json());
+      }
+    }
+  }
+  const auto result = decode_reply<PreemptionMessage>(
+      co_await send_request(options_.preempt_verb, api::encode_record(message)));
   if (!result && options_.ignorable) co_return candidates;
   if (!result) co_return result.error();
   VictimsByNode accepted;
-  for (const api::Member& node : field(*result, "NodeNameToMetaVictims").members()) {
-    if (!candidates.contains(node.name)) continue;
-    std::vector<std::string>& uids = accepted[node.name];
-    for (const Value& victim : field(node.value, "Pods").items())
-      uids.push_back(field(victim, "UID").as_string());
+  for (const auto& [node, victims] : result->meta_victims) {
+    if (!candidates.contains(node)) continue;
+    std::vector<std::string>& uids = accepted[node];
+    for (const MetaPod& victim : victims.pods) uids.push_back(victim.uid);
   }
   co_return accepted;
 }
@@ -159,9 +207,9 @@ Task<Result<bool>> Extender::bind(PodInfoPtr pod, std::string node) {
                               {"PodNamespace", pod->key.ns},
                               {"PodUID", pod->uid},
                               {"Node", std::move(node)}});
-  SKIFF_CO_TRY(const Value result, co_await send_request(options_.bind_verb, std::move(body)));
-  const std::string& error_message = field(result, "Error").as_string();
-  if (!error_message.empty()) co_return Error{Code::unavailable, error_message};
+  SKIFF_CO_TRY(const ExtenderMessage result,
+               decode_reply(co_await send_request(options_.bind_verb, std::move(body))));
+  if (!result.error.empty()) co_return unavailable(result.error);
   co_return true;
 }
 

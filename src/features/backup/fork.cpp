@@ -21,6 +21,7 @@
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/server/server.hpp"
 #include "snapshot.hpp"
+#include "state_export.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -56,32 +57,34 @@ bool is_volatile(std::string_view key) {
 
 Result<void> parse_state_line(const std::string& line, State* state) {
   SKIFF_TRY(const Value doc, api::parse_json(line, {.max_bytes = SIZE_MAX, .max_depth = 1000}));
-  if (doc.has("keys")) {
-    state->complete = doc["keys"].as_int() == static_cast<std::int64_t>(state->records.size());
-    if (const std::int64_t corrupt = doc["corrupt"].as_int(); corrupt > 0) {
+  if (state->revision == 0) {
+    SKIFF_TRY(const StateHeader header, api::decode_record<StateHeader>(doc));
+    state->revision = header.revision;
+    state->service_cidr = header.service_cidr;
+    return {};
+  }
+  const std::size_t at = line.find(StateKey::kValue);
+  if (at == std::string::npos) {
+    SKIFF_TRY(const StateTrailer counts, api::decode_record<StateTrailer>(doc));
+    state->complete = counts.keys == state->records.size();
+    if (counts.corrupt > 0) {
       print_err(
           "skiff fork: warning: corrupt records left out of the copy: {}; the server's log lists "
           "their keys\n",
-          corrupt);
+          counts.corrupt);
     }
     return {};
   }
-  if (!doc.has("key")) {
-    state->revision = doc["revision"].as_int();
-    state->service_cidr = doc["serviceCIDR"].as_string();
-    return {};
-  }
+  SKIFF_TRY(const StateKey head, api::decode_record<StateKey>(doc));
   auto item = std::make_shared<store::Item>();
-  item->key = doc["key"].as_string();
-  item->created = doc["created"].as_int();
-  item->modified = doc["modified"].as_int();
-  const auto attributes = doc["attributes"].items();
-  for (std::size_t i = 0; i + 1 < attributes.size(); i += 2) {
-    item->attributes.emplace_back(attributes[i].as_string(), attributes[i + 1].as_string());
+  item->key = head.key;
+  item->created = head.created;
+  item->modified = head.modified;
+  for (std::size_t i = 0; i + 1 < head.attributes.size(); i += 2) {
+    item->attributes.emplace_back(head.attributes[i], head.attributes[i + 1]);
   }
-  // Use the original bytes instead of re-encoding. They are the line's last member.
-  const std::size_t at = line.find(",\"value\":");
-  item->value = line.substr(at + 9, line.size() - at - 10);
+  item->value = line.substr(at + StateKey::kValue.size());
+  item->value.pop_back();  // the line's closing brace
   store::Record record;
   record.is_volatile = is_volatile(item->key);
   record.item = std::move(item);

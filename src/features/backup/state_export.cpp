@@ -2,28 +2,24 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/read_limit.hpp"
 
 namespace skiff::backup {
 namespace {
 
-using api::Value;
-
 constexpr std::size_t kPageItems = 500;
 constexpr std::size_t kPartBytes = 256 * 1024;
 
 std::string line_of(const store::Item& item) {
-  Value head = Value::object({{"key", item.key}, {"created", item.created}});
-  head.set("modified", item.modified);
-  Value attributes = Value::array();
+  StateKey head{item.key, item.created, item.modified};
   for (const auto& [name, value] : item.attributes) {
-    attributes.push_back(name);
-    attributes.push_back(value);
+    head.attributes.emplace_back(name);
+    head.attributes.emplace_back(value);
   }
-  head.set("attributes", std::move(attributes));
-  std::string out = api::to_json(head);
+  std::string out = api::record_json(head);
   out.pop_back();
-  return out + ",\"value\":" + item.value + "}\n";
+  return fmt::format("{}{}{}}}\n", out, StateKey::kValue, item.value);
 }
 
 std::size_t max_held_bytes() { return MemoryMonitor::limit() / 32; }
@@ -57,8 +53,8 @@ Task<Result<void>> stream_state(registry::Registry* registry, apiserver::RouteCa
   store::Store& store = registry->store();
   store::Revision at = store.revision();
   if (const std::string* text = call->request().query.find("revision")) {
-    const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), at);
-    if (error != std::errc() || end != text->data() + text->size() || at < 1) {
+    at = parse_integer<store::Revision>(*text).value_or(0);
+    if (at < 1) {
       co_return Error{Code::bad_request, "revision: expected a revision, not \"" + *text + "\""};
     }
     if (at > store.revision()) {
@@ -71,14 +67,12 @@ Task<Result<void>> stream_state(registry::Registry* registry, apiserver::RouteCa
   store::Range range;
   auto page = co_await read_page(&store, range, at);
   if (!page) co_return page.error();
-  Value header = Value::object({{"revision", at}, {"newest", store.revision()}});
-  header.set("serviceCIDR", registry->options().service_cidr);
+  const StateHeader header{at, store.revision(), registry->options().service_cidr};
   http::Response head = http::Response::make(200, "application/json", {});
   head.compressible = false;
-  head.body.emplace_back(api::to_json(header) + "\n");
+  head.body.emplace_back(api::record_json(header) + "\n");
   SKIFF_CO_CHECK(co_await call->start_stream(std::move(head)));
-  std::int64_t keys = 0;
-  std::int64_t corrupt = 0;
+  StateTrailer counts;
   while (true) {
     std::string text;
     std::size_t bytes = 0;
@@ -91,14 +85,14 @@ Task<Result<void>> stream_state(registry::Registry* registry, apiserver::RouteCa
       if (item->value.empty() || item->value.front() != '{') continue;
       if (registry::object_of(item)->root().empty()) {
         log::warn("backup", "skipping a corrupt record in the export", {{"key", item->key}});
-        ++corrupt;
+        ++counts.corrupt;
         continue;
       }
       text += line_of(*item);
-      ++keys;
+      ++counts.keys;
       if (text.size() >= kPartBytes) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
     }
-    if (!more) text += api::to_json(Value::object({{"keys", keys}, {"corrupt", corrupt}})) + "\n";
+    if (!more) text += api::record_json(counts) + "\n";
     if (!text.empty()) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
     if (!more) co_return Result<void>();
     page = co_await read_page(&store, range, at);

@@ -21,11 +21,11 @@ using api::corev1::Node;
 // A node can write anything there, so both lines name their source.
 void add_reported_problems(Node node, Health& out) {
   for (const char* key : {"skiff.io/quarantine", agent::kProblemsAnnotation}) {
-    const auto listed = api::parse_json(node.annotations()[key]);
+    const auto listed = api::parse_record<cmdutil::StatusWarnings>(node.annotations()[key]);
     if (!listed) continue;
-    for (const Value& problem : listed->items()) {
-      out.warnings.push_back({"node " + node.name() + ": " + problem["what"].as_string(),
-                              "that node suggests: " + problem["advice"].as_string()});
+    for (const cmdutil::StatusWarning& problem : *listed) {
+      out.warnings.push_back(
+          {"node " + node.name() + ": " + problem.what, "that node suggests: " + problem.advice});
     }
   }
 }

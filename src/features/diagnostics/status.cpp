@@ -147,10 +147,7 @@ void print_moved_ports(const Health& health) {
 api::Value describe_health(const Result<Health>& health) {
   if (!health) return api::Value::object({{"unknown", health.error().message}});
   api::Value out = api::Value::object({{"nodes", health->nodes}, {"pods", health->pods}});
-  api::Value& warnings = out.set("warnings", api::Value::array());
-  for (const Health::Warning& w : health->warnings) {
-    warnings.push_back(api::Value::object({{"what", w.what}, {"advice", w.advice}}));
-  }
+  out.set("warnings", api::encode_record(health->warnings));
   out.set("untested", api::Value::array());
   out.set("notes", api::Value::array());
   for (const Measurement& measured : health->unmeasured) {

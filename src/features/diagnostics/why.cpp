@@ -148,10 +148,7 @@ Value report_document(const WhyReport& report) {
   Value out = report.scheduling ? to_document(*report.scheduling, report.pod) : Value::object();
   out.set("healthy", report.warnings.empty());
   if (!report.last_event.empty()) out.set("lastEvent", report.last_event);
-  Value& warnings = out.set("warnings", Value::array());
-  for (const Health::Warning& w : report.warnings) {
-    warnings.push_back(Value::object({{"what", w.what}, {"advice", w.advice}}));
-  }
+  out.set("warnings", api::encode_record(report.warnings));
   return out;
 }
 

@@ -59,41 +59,20 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
                co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  SKIFF_CO_TRY(const Value doc, api::parse_json(response.body, limits));
-  const auto is_custom = [](const Value& v) {
-    return api::find_resource(v["group"].as_string(), v["version"].as_string(),
-                              v["resource"].as_string()) == nullptr;
-  };
-  const bool has_custom = std::ranges::any_of(doc["changes"].items(), is_custom);
-  if (has_custom) SKIFF_CO_CHECK(co_await discover_resources(s));
-  History out;
-  out.revision = doc["revision"].as_int();
-  out.compacted = doc["compacted"].as_int();
-  out.complete_after = doc["completeAfter"].as_int();
+  SKIFF_CO_TRY(History out, api::parse_record<History>(response.body, limits));
+  std::vector<Change> received = std::exchange(out.changes, {});
   std::map<std::string, Value> last;  // each object's state after its previous change
-  for (const Value& v : doc["changes"].items()) {
-    Change c;
-    c.revision = v["revision"].as_int();
-    c.time = v["time"].as_string();
-    c.author = v["author"].as_string();
-    c.verb = v["verb"].as_string();
-    c.resource = api::find_resource(v["group"].as_string(), v["version"].as_string(),
-                                    v["resource"].as_string());
+  for (Change& c : received) {
+    c.resource = api::find_resource(c.group, c.version, c.plural);
+    if (c.resource == nullptr) SKIFF_CO_CHECK(co_await discover_resources(s));
     for (const api::Resource& r : s->discovered_resources) {
-      const bool same = r.is(v["group"].as_string(), v["resource"].as_string());
-      if (c.resource == nullptr && same) c.resource = &r;
+      if (c.resource == nullptr && r.is(c.group, c.plural)) c.resource = &r;
     }
     if (c.resource == nullptr) continue;  // its CRD has been deleted
-    c.object = v["object"];
     const api::ObjectView object(c.object);
-    const std::string key = std::string(c.resource->group) + "/" + std::string(c.resource->plural) +
-                            "/" + object.ns() + "/" + object.name();
-    if (const Value* previous = v.find("previous")) {
-      c.previous = *previous;
-    } else if (const auto found = last.find(key); found != last.end() && c.verb != "created") {
-      c.previous = found->second;
-    }
-    last[key] = c.object;
+    Value& state = last[fmt::format("{}/{}/{}/{}", c.group, c.plural, object.ns(), object.name())];
+    if (c.previous.is_null() && c.verb != "created") c.previous = std::move(state);
+    state = c.object;
     out.changes.push_back(std::move(c));
   }
   co_return out;

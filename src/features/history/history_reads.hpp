@@ -2,6 +2,7 @@
 #pragma once
 
 #include "commands.hpp"
+#include "skiff/api/record.hpp"
 
 namespace skiff::history {
 
@@ -13,7 +14,20 @@ struct Change {
   std::string verb;    // created, modified, deleted, kept
   const api::Resource* resource = nullptr;
   api::Value object;
-  api::Value previous;  // null when there was none, or it is no longer kept
+  api::Value previous;                 // null when there was none, or it is no longer kept
+  std::string group, version, plural;  // of `resource`
+
+  void json_fields(api::JsonFields& f) {
+    f("revision", revision);
+    f("verb", verb);
+    f.omit_empty("time", time);
+    f.omit_empty("author", author);
+    f("group", group);
+    f("version", version);
+    f("resource", plural);
+    f.omit_empty("object", object);
+    f.omit_empty("previous", previous);
+  }
 };
 // Returns true for changes by system components, which derive from user changes.
 bool is_by_system_component(const Change& change);
@@ -25,6 +39,13 @@ struct History {
   std::int64_t revision = 0;
   std::int64_t compacted = 0;       // oldest revision that can be read
   std::int64_t complete_after = 0;  // `changes` lacks none after this revision
+
+  void json_fields(api::JsonFields& f) {
+    f("revision", revision);
+    f("compacted", compacted);
+    f("completeAfter", complete_after);
+    f("changes", changes);  // last, because the server appends to it
+  }
 };
 // The newest `limit` changes (0: as many as the server sends) in the revisions (after, until].
 struct HistoryPage {

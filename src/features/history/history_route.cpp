@@ -4,6 +4,7 @@
 #include <set>
 
 #include "change_log.hpp"
+#include "history_reads.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/memory.hpp"
@@ -92,13 +93,14 @@ std::string identity_json(const registry::ItemPtr& item) {
 // Copies the stored bytes of the objects, without parsing them.
 void append_change(std::string& out, const StoredChange& c, bool with_previous,
                    bool identity_only) {
-  Value fields = Value::object({{"revision", c.revision}, {"verb", verb_name(c.verb)}});
-  if (c.time != WallTime{}) fields.set("time", format_micro_time(c.time));
-  if (!c.author.empty()) fields.set("author", c.author);
-  fields.set("group", c.resource->group);
-  fields.set("version", c.resource->version);
-  fields.set("resource", c.resource->plural);
-  std::string text = api::to_json(fields);
+  std::string text =
+      api::record_json(Change{.revision = c.revision,
+                              .time = c.time == WallTime{} ? "" : format_micro_time(c.time),
+                              .author = std::string(c.author),
+                              .verb = std::string(verb_name(c.verb)),
+                              .group = std::string(c.resource->group),
+                              .version = std::string(c.resource->version),
+                              .plural = std::string(c.resource->plural)});
   text.pop_back();
   out += text + ",\"object\":" + (identity_only ? identity_json(c.item) : c.item->value);
   if (identity_only && c.previous) {
@@ -174,8 +176,8 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex
   }
   if (!target.resource) co_await drop_forbidden_changes(call, &found.changes);
   std::string out =
-      fmt::format("{{\"revision\":{},\"compacted\":{},\"completeAfter\":{},\"changes\":[",
-                  found.revision, found.compacted, found.complete_after);
+      api::record_json(History{{}, found.revision, found.compacted, found.complete_after});
+  out.resize(out.rfind(']'));
   const bool identity_only = q.get("objects") == "heads";
   std::set<std::string_view> seen;  // objects whose previous change is in the response
   for (const StoredChange& change : found.changes) {

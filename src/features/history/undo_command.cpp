@@ -7,6 +7,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/rbac.hpp"
+#include "skiff/controlplane/apiserver/store_status.hpp"
 #include "skiff/features/history/undo.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/confirm.hpp"
@@ -26,7 +27,8 @@ std::string compacted_message(std::int64_t revision, std::int64_t compacted) {
 // Explains a 410 response to a read at `revision`.
 Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
   const Result<Value> store = co_await read_document(s, "/skiff/v1/store");
-  const std::int64_t oldest = store ? (*store)["compacted"].as_int() : 0;
+  const auto status = api::decode_record<apiserver::StoreStatus>(store ? *store : Value());
+  const std::int64_t oldest = status ? status->compacted : 0;
   if (revision < oldest) co_return bad_request(compacted_message(revision, oldest));
   co_return bad_request(
       fmt::format("failed to read revision {}: it has been compacted, or you lack permission for "

@@ -12,6 +12,7 @@
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/node/runtime/local_node_settings.hpp"
 #include "skiff/program/agent/options.hpp"
 #include "skiff/program/cmdutil/yaml_file.hpp"
 #include "skiff/program/server/options.hpp"
@@ -151,14 +152,15 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   SKIFF_CHECK(files::write_private(directory + "/kubelet-config.json", api::to_json(kubelet)));
   config.set("kubelet-config", directory + "/kubelet-config.json");
   SKIFF_CHECK(files::write_private(directory + "/config.json", api::to_json(config)));
-  api::Value images = api::Value::object({{"loopbackHost", kHostLoopbackName}});
+  runtime::LocalNodeSettings images{.loopback_host = std::string(kHostLoopbackName)};
   if (settings.logins) {
-    images.set("loginsUrl", fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port,
-                                        kLoginsPath));
-    images.set("loginsToken", login_token);
+    images.logins_url =
+        fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port, kLoginsPath);
+    images.logins_token = login_token;
   }
-  if (number != 1) images.set("sharedStore", cluster.file("node-1/images"));
-  SKIFF_CHECK(files::write_private(directory + "/images/local-node.json", api::to_json(images)));
+  if (number != 1) images.shared_store = cluster.file("node-1/images");
+  SKIFF_CHECK(
+      files::write_private(directory + "/images/local-node.json", api::record_json(images)));
   return directory + "/config.json";
 }
 

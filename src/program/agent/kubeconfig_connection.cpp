@@ -7,6 +7,7 @@
 #include "certificate_requests.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -29,11 +30,20 @@ constexpr const char* kSelfSigner = "skiff-kubelet-ca";
 
 bool file_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
 
-// DATA_DIR/agent.json, or null.
-Value read_join_record(const std::string& data_dir) {
-  const Result<std::string> text = files::read(data_dir + "/agent.json");
-  Result<Value> record = text ? api::parse_json(*text) : text.error();
-  return record ? std::move(*record) : Value();
+// DATA_DIR/agent.json.
+struct KubeconfigJoin {
+  bool joined = false;
+  std::string cluster_dns;
+
+  void json_fields(api::JsonFields& f) {
+    f("kubeconfig", joined);
+    f("cluster-dns", cluster_dns);
+  }
+};
+
+KubeconfigJoin read_join_record(const std::string& data_dir) {
+  const auto record = api::read_record<KubeconfigJoin>(data_dir + "/agent.json");
+  return record ? *record : KubeconfigJoin();
 }
 
 Result<void> write_if_changed(const std::string& path, const std::string& text) {
@@ -124,7 +134,7 @@ Result<std::string> client_ca_of(const ClusterAccess& access, const std::string&
 }  // namespace
 
 bool has_joined_with_kubeconfig(const std::string& data_dir) {
-  return read_join_record(data_dir)["kubeconfig"].as_bool();
+  return read_join_record(data_dir).joined;
 }
 
 Task<Result<std::string>> KubeconfigConnection::load() {
@@ -139,7 +149,7 @@ Task<Result<std::string>> KubeconfigConnection::load() {
     const auto certificate = saved ? node_certificate_in(*saved, node_.node_name) : saved.error();
     if (!certificate) co_return annotate(certificate.error(), saved_path);
     if (*certificate) access_ = std::move(*saved);
-    cluster_dns_ = read_join_record(node_.data_dir)["cluster-dns"].as_string();
+    cluster_dns_ = read_join_record(node_.data_dir).cluster_dns;
   }
   saved_ = !access_.tls.identity.empty();
   SKIFF_CO_CHECK(co_await read_given_kubeconfig());
@@ -260,8 +270,8 @@ Result<void> KubeconfigConnection::use_certificate() {
 // One file holds the key and the certificate, so a crash cannot separate them.
 Result<void> KubeconfigConnection::save() {
   saved_ = false;
-  const Value record = Value::object({{"kubeconfig", true}, {"cluster-dns", cluster_dns_}});
-  SKIFF_CHECK(write_if_changed(node_.data_dir + "/agent.json", api::to_json(record)));
+  const KubeconfigJoin record{true, cluster_dns_};
+  SKIFF_CHECK(write_if_changed(node_.data_dir + "/agent.json", api::record_json(record)));
   SKIFF_CHECK(write_if_changed(node_.kubeconfig(), kubeconfig_of(access_)));
   const daemon::NodeRecord node{node_.node_name, ""};
   SKIFF_CHECK(node.write(node_.data_dir));

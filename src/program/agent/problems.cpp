@@ -13,26 +13,21 @@ namespace {
 
 constexpr Duration kProblemsPeriod = 10s;
 
-api::Value problem_value(std::string what, std::string advice) {
-  return api::Value::object({{"what", std::move(what)}, {"advice", std::move(advice)}});
-}
-
 }  // namespace
 
 void NodeProblems::add(Problem problem) {
   add_source([problem = std::move(problem)] { return problem; });
 }
 
-api::Value NodeProblems::current() const {
-  api::Value out = api::Value::array();
+cmdutil::StatusWarnings NodeProblems::current() const {
+  cmdutil::StatusWarnings out;
   for (const auto& source : sources_) {
     Problem problem = source();
-    if (!problem.what.empty()) out.push_back(problem_value(problem.what, problem.advice));
+    if (!problem.what.empty()) out.push_back(std::move(problem));
   }
   if (!overlap_.empty()) {
-    out.push_back(problem_value(
-        "the address " + overlap_ + " is in the cluster's pod or Service CIDR",
-        "move that interface to another network; traffic to it may go to pods instead"));
+    out.push_back({"the address " + overlap_ + " is in the cluster's pod or Service CIDR",
+                   "move that interface to another network; traffic to it may go to pods instead"});
   }
   return out;
 }
@@ -57,8 +52,8 @@ Task<void> NodeProblems::run() {
     overlap_ = overlap;
     const auto node = nodes_->get("", node_name_);
     node_expected_ = node_expected_ || node || env_.clock->now() >= registered_by;
-    const api::Value problems = current();
-    const std::string text = problems.empty() ? "" : api::to_json(problems);
+    const cmdutil::StatusWarnings problems = current();
+    const std::string text = problems.empty() ? "" : api::record_json(problems);
     if (node && node->annotations()[kProblemsAnnotation] != text) {
       api::Document<api::corev1::Node> patch;
       api::patch_annotation(patch.edit().metadata(), kProblemsAnnotation, text);
@@ -71,17 +66,15 @@ Task<void> NodeProblems::run() {
   }
 }
 
-void NodeProblems::append_unpublished(api::Value& warnings) const {
+void NodeProblems::append_unpublished(cmdutil::StatusWarnings& warnings) const {
   if (nodes_ && (!node_expected_ || nodes_->get("", node_name_))) return;
-  const api::Value problems = current();
-  for (const api::Value& problem : problems.items()) {
-    warnings.push_back(problem_value("node " + node_name_ + ": " + problem["what"].as_string(),
-                                     problem["advice"].as_string()));
+  for (const Problem& problem : current()) {
+    warnings.push_back({fmt::format("node {}: {}", node_name_, problem.what), problem.advice});
   }
   if (!nodes_) return;
-  warnings.push_back(problem_value(
-      "node " + node_name_ + " is not registered, so no pods run on it",
-      "if the Node was deleted, restart skiff there; otherwise its log has the cause"));
+  warnings.push_back(
+      {"node " + node_name_ + " is not registered, so no pods run on it",
+       "if the Node was deleted, restart skiff there; otherwise its log has the cause"});
 }
 
 sys::Finding check_cgroup_controllers() {
@@ -110,12 +103,11 @@ NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,
               range->to_string() + " lookup main priority 100"};
 }
 
-void append_ca_expiry(const std::string& ca_pem, WallTime now, api::Value& warnings) {
+void append_ca_expiry(const std::string& ca_pem, WallTime now, cmdutil::StatusWarnings& warnings) {
   const auto ca = pki::Certificate::from_pem(ca_pem);
   if (!ca || now + 90 * 24h < ca->not_after()) return;
-  warnings.push_back(
-      problem_value("the cluster's CA certificate expires at " + format_time(ca->not_after()),
-                    "if the clock is right, rotate the CA: see docs/guides/certificates.md"));
+  warnings.push_back({"the cluster's CA certificate expires at " + format_time(ca->not_after()),
+                      "if the clock is right, rotate the CA: see docs/guides/certificates.md"});
 }
 
 }  // namespace skiff::agent

@@ -3,6 +3,7 @@
 
 #include "skiff/api/editors/certificates.hpp"
 #include "skiff/api/editors/rbac.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -199,27 +200,32 @@ Task<Result<void>> remove_user(Env env, UserArguments arguments) {
   co_return Result<void>();
 }
 
+struct UserRole {
+  std::string user, role, ns;
+
+  void json_fields(api::JsonFields& f) {
+    f("user", user);
+    f("role", role);
+    f("namespace", ns);
+  }
+};
+
 Task<Result<void>> list_users(Env env, UserArguments arguments) {
   SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
   std::string prefix = "skiff:user:";
   SKIFF_CO_TRY(const auto found, co_await list_bindings(client.get(), std::move(prefix)));
-  Value items = Value::array();
+  api::ItemList<UserRole> list;
   for (const auto& [resource, binding] : found) {
     const RoleBinding view(binding->root());
-    const auto subject = view.subjects()[0];
-    items.push_back(Value::object({{"user", subject.is_set() ? Value(subject.name()) : Value()},
-                                   {"role", view.role_ref().name()},
-                                   {"namespace", binding->ns()}}));
+    list.items.push_back({view.subjects()[0].name(), view.role_ref().name(), binding->ns()});
   }
   if (arguments.output.json()) {
-    cmdutil::print_json(Value::object({{"items", items}}));
+    cmdutil::print_json(api::encode_record(list));
     co_return Result<void>();
   }
   print_out("{:<24} {:<20} {}\n", "USER", "ROLE", "NAMESPACE");
-  for (const Value& item : items.items()) {
-    const std::string& ns = item["namespace"].as_string();
-    print_out("{:<24} {:<20} {}\n", item["user"].as_string(), item["role"].as_string(),
-              ns.empty() ? "(all)" : ns);
+  for (const auto& [user, role, ns] : list.items) {
+    print_out("{:<24} {:<20} {}\n", user, role, ns.empty() ? "(all)" : ns);
   }
   co_return Result<void>();
 }

@@ -8,6 +8,7 @@
 
 #include <filesystem>
 
+#include "skiff/api/record.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -87,18 +88,19 @@ bool create_reserve(const std::string& data_dir) {
 
 }  // namespace
 
+static void json_fields(api::JsonFields& f, NodeRecord& record) {
+  f("nodeName", record.node_name);
+  f("datastore", record.datastore);
+}
+
 NodeRecord NodeRecord::read(const std::string& data_dir) {
-  const auto text = files::read(node_record_path(data_dir));
-  const auto document = text ? api::parse_json(*text) : text.error();
-  if (!document) return {};
-  return {(*document)["nodeName"].as_string(), (*document)["datastore"].as_string()};
+  const auto record = api::read_record<NodeRecord>(node_record_path(data_dir));
+  return record ? *record : NodeRecord();
 }
 
 Result<void> NodeRecord::write(const std::string& data_dir) const {
   if (read(data_dir) == *this) return {};
-  const api::Value document =
-      api::Value::object({{"nodeName", node_name}, {"datastore", datastore}});
-  return files::write_private(node_record_path(data_dir), api::to_json(document) + "\n");
+  return files::write_private(node_record_path(data_dir), api::record_json(*this) + "\n");
 }
 
 Result<void> forget_datastore(const std::string& data_dir) {

@@ -37,10 +37,6 @@ std::string describe_subject(const Subject& subject) {
          api::NamespacedName{subject.ns, subject.name}.to_string();
 }
 
-api::Value status_warning(std::string what, std::string advice) {
-  return api::Value::object({{"what", std::move(what)}, {"advice", std::move(advice)}});
-}
-
 }  // namespace
 
 Supervision::Supervision(Env env, const std::string& data_dir, std::string node_name)
@@ -147,11 +143,10 @@ Task<void> Supervision::release_if_deleted(Subject subject) {
 Task<bool> Supervision::publish_quarantine() {
   const client::Ref ref = client::resources::kNodes.at("", node_name_);
   const auto node = co_await client_->get(ref);
-  api::Value warnings = quarantine_warnings();
+  cmdutil::StatusWarnings warnings = quarantine_warnings();
   if (!node) co_return warnings.empty() && node.error().code == Code::not_found;
-  if (warnings.size() > kMaxPublishedWarnings)
-    warnings.mutable_items().resize(kMaxPublishedWarnings);
-  const std::string text = warnings.empty() ? "" : api::to_json(warnings);
+  if (warnings.size() > kMaxPublishedWarnings) warnings.resize(kMaxPublishedWarnings);
+  const std::string text = warnings.empty() ? "" : api::record_json(warnings);
   if ((*node)->annotations()[kQuarantineAnnotation].as_string() == text) co_return true;
   api::Value patch = api::Value::object();
   api::patch_annotation(api::edit<api::corev1::Node>(patch).metadata(), kQuarantineAnnotation,
@@ -169,16 +164,16 @@ Result<void> Supervision::check() const {
   return unavailable("restarting " + join(names, ", "));
 }
 
-api::Value Supervision::quarantine_warnings() const {
-  api::Value out = api::Value::array();
+cmdutil::StatusWarnings Supervision::quarantine_warnings() const {
+  cmdutil::StatusWarnings out;
   for (const Subject& subject : supervisor_.quarantined()) {
     std::string advice = "upgrade skiff, or remove " + history_.counts_path() + " and restart it";
     const auto ref = ref_of_subject(subject);
     if (ref && subject.name.empty()) {
-      out.push_back(status_warning(
-          describe_subject(subject) + " is quarantined: several crashed " + subject.component +
-              " on " + node_name_,
-          "delete the objects that are named here, and all others like them; or " + advice));
+      out.push_back(
+          {describe_subject(subject) + " is quarantined: several crashed " + subject.component +
+               " on " + node_name_,
+           "delete the objects that are named here, and all others like them; or " + advice});
       continue;
     }
     if (ref) {
@@ -189,23 +184,22 @@ api::Value Supervision::quarantine_warnings() const {
                (subject.ns.empty() ? "" : " -n " + subject.ns) + (force ? " --force" : "") +
                "; or " + advice;
     }
-    out.push_back(status_warning(describe_subject(subject) + " is quarantined: it crashed " +
-                                     subject.component + " on " + node_name_ + " repeatedly",
-                                 std::move(advice)));
+    out.push_back({describe_subject(subject) + " is quarantined: it crashed " + subject.component +
+                       " on " + node_name_ + " repeatedly",
+                   std::move(advice)});
   }
   return out;
 }
 
-api::Value Supervision::warnings() const {
-  api::Value out = quarantine_warnings();
+cmdutil::StatusWarnings Supervision::warnings() const {
+  cmdutil::StatusWarnings out = quarantine_warnings();
   for (const Supervisor::Failure& failure : supervisor_.failures()) {
-    out.push_back(
-        status_warning(failure.component + " on " + node_name_ + " failed: " + failure.error,
-                       "it restarts automatically; report this as a bug"));
+    out.push_back({failure.component + " on " + node_name_ + " failed: " + failure.error,
+                   "it restarts automatically; report this as a bug"});
   }
   if (!crash_report_.empty() && env().clock->now() - started_ < kCrashWarningPeriod) {
-    out.push_back(status_warning("server " + node_name_ + " was restarted after a crash",
-                                 "report this as a bug, with " + crash_report_));
+    out.push_back({"server " + node_name_ + " was restarted after a crash",
+                   "report this as a bug, with " + crash_report_});
   }
   return out;
 }

@@ -12,22 +12,22 @@ namespace {
 Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken token,
                                         JoinRole role) {
   const std::string context = "cannot join at " + server;
-  SKIFF_CO_TRY(const api::Value proofs, co_await request_unverified(env, server, kTokenProofsPath));
-  std::string ca_pem = proofs["ca"].as_string();
+  SKIFF_CO_TRY(const api::Value reply, co_await request_unverified(env, server, kTokenProofsPath));
+  Result<TokenProofs> proofs = api::decode_record<TokenProofs>(reply);
+  if (!proofs) co_return annotate(proofs.error(), context);
   if (!token.cluster_id.empty()) {
     // After a CA rotation, the proofs are for a newer CA than the token's.
     SKIFF_CO_TRY(const ServerInfo verified, co_await request_ca(env, server, token.cluster_id));
-    ca_pem = verified.ca;
+    proofs->ca = verified.ca;
   }
-  const auto ca = pki::Certificate::from_pem(ca_pem);
+  const auto ca = pki::Certificate::from_pem(proofs->ca);
   if (!ca) co_return annotate(ca.error(), context);
   for (const JoinRole offered : {role, other_role(role)}) {
-    const api::Value offer = proofs[shared_token_id(offered)];
-    if (!offer.is_object()) continue;
-    const std::string key =
-        co_await derive_cluster_key(env, token.secret, offer["salt"].as_string());
+    const std::optional<TokenProof>& offer = proofs->of(offered);
+    if (!offer) continue;
+    const std::string key = co_await derive_cluster_key(env, token.secret, offer->salt);
     const DerivedToken derived = derive_token(key, ca->fingerprint(), offered);
-    if (!pki::constant_time_equal(derived.proof, offer["proof"].as_string())) continue;
+    if (!pki::constant_time_equal(derived.proof, offer->proof)) continue;
     if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
     co_return Error{Code::unauthorized, context + ": this token admits only agents"};
   }

@@ -142,15 +142,12 @@ Task<void> SharedTokens::initialize() {
     }
   }
   initialized_ = true;
-  api::Value warnings = api::Value::array();
+  cmdutil::StatusWarnings warnings;
   append_warnings(warnings);
-  for (const api::Value& warning : warnings.items()) {
-    log::warn("membership", warning["what"].as_string(),
-              {{"advice", warning["advice"].as_string()}});
-  }
+  for (const auto& [what, advice] : warnings) log::warn("membership", what, {{"advice", advice}});
 }
 
-void SharedTokens::append_warnings(api::Value& warnings) const {
+void SharedTokens::append_warnings(cmdutil::StatusWarnings& warnings) const {
   if (!initialized_) return;
   for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
     const bool agent = role == JoinRole::agent;
@@ -165,7 +162,7 @@ void SharedTokens::append_warnings(api::Value& warnings) const {
         "correct or remove the setting and restart that server, or change the cluster's token with "
         "skiff token rotate{} --new-token SECRET, which needs at least 16 characters",
         agent ? " --agent" : "");
-    warnings.push_back(api::Value::object({{"what", what}, {"advice", advice}}));
+    warnings.push_back({what, advice});
   }
 }
 
@@ -180,16 +177,15 @@ Task<void> SharedTokens::handle(http::Request request, http::Exchange& exchange)
     exchange.respond(apiserver::status_response(current.error()));
     co_return;
   }
-  api::Value out = api::Value::object({{"ca", ca_pem_}});
+  joining::TokenProofs out{ca_pem_};
   for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
     const std::string key = stored_field(registry_, role, kKeyField);
     if (key.empty()) continue;
-    api::Value& offer = out.member(joining::shared_token_id(role));
-    offer.set("salt", stored_field(registry_, role, kSaltField));
-    offer.set("proof", joining::derive_token(key, cluster_id_, role).proof);
+    out.of(role) = joining::TokenProof{stored_field(registry_, role, kSaltField),
+                                       joining::derive_token(key, cluster_id_, role).proof};
   }
   http::Buffers body;
-  body.emplace_back(api::to_json(out) + "\n");
+  body.emplace_back(api::record_json(out) + "\n");
   exchange.respond(http::Response::make(200, "application/json", std::move(body)));
 }
 

@@ -83,11 +83,12 @@ void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer&
   mux.mount("/", &served.server);
 
   served.cluster.extend_status([in, env, &identity, &tokens, &tunnels](api::Value& status) {
-    api::Value out = in.supervision.warnings();
+    cmdutil::StatusWarnings out = in.supervision.warnings();
     in.append_node_warnings(out);
     tokens.append_warnings(out);
     agent::append_ca_expiry(identity.ca_pem, env.clock->wall(), out);
-    for (const api::Value& warning : out.items()) status.member("warnings").push_back(warning);
+    for (const auto& warning : out)
+      status.member("warnings").push_back(api::encode_record(warning));
     status.erase("tunnels");
     for (const auto& [node, source] : tunnels.sources()) status.member("tunnels").set(node, source);
   });

@@ -3,6 +3,7 @@
 
 #include "datastore.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/daemon/supervision.hpp"
 #include "skiff/program/server/cluster_api.hpp"
 #include "skiff/program/server/options.hpp"
@@ -25,8 +26,8 @@ struct ApiInputs {
   daemon::Supervision& supervision;
   Datastore& datastore;  // open
   daemon::ExitStack& exits;
-  // Appends {"what", "advice"} for the problems of this server's node.
-  std::function<void(api::Value& warnings)> append_node_warnings;
+  // Appends  the problems of this server's node.
+  std::function<void(cmdutil::StatusWarnings& warnings)> append_node_warnings;
 };
 
 // The API server does not report ready yet.

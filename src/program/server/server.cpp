@@ -109,7 +109,7 @@ class Server {
     SKIFF_CO_CHECK(co_await membership::select_release(env_, datastore_.store.get(),
                                                        node_.node_name, options_.release));
     SKIFF_CO_CHECK(co_await datastore_.encryption->initialize(datastore_.store.get()));
-    const auto node_warnings = [this](api::Value& warnings) {
+    const auto node_warnings = [this](cmdutil::StatusWarnings& warnings) {
       if (worker_) worker_->problems().append_unpublished(warnings);
     };
     SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, access, scope, supervision_,

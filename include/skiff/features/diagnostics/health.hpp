@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/record.hpp"
 #include "skiff/features/diagnostics/measurement.hpp"
 #include "skiff/features/diagnostics/workloads.hpp"
 
@@ -16,6 +17,11 @@ struct Health {
     std::string what;
     std::string advice;     // a command, or what to do
     std::string node = "";  // if it is about one
+
+    void json_fields(api::JsonFields& f) {
+      f("what", what);
+      f("advice", advice);
+    }
   };
   std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last
   // The measurements that are unknown or were skipped. With an unknown one, the cluster is not

@@ -1,5 +1,5 @@
 // Problems of this node that skiff cannot repair, for `skiff status`. They are published in an
-// annotation of the Node, as a JSON list of {"what", "advice"}. Use only on the event loop.
+// annotation of the Node, as a JSON list of Problems. Use only on the event loop.
 #pragma once
 
 #include <functional>
@@ -11,6 +11,7 @@
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/linux/check.hpp"
 #include "skiff/lib/linux/ranges.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 
 namespace skiff::agent {
 
@@ -18,10 +19,7 @@ inline constexpr const char* kProblemsAnnotation = "skiff.io/problems";
 
 class NodeProblems {
  public:
-  struct Problem {
-    std::string what;  // "" for no problem
-    std::string advice;
-  };
+  using Problem = cmdutil::StatusWarning;  // `what` is "" for no problem
 
   // `client` writes as this node and outlives this.
   NodeProblems(Env env, client::Client& client, std::string node_name)
@@ -39,10 +37,10 @@ class NodeProblems {
   // Keeps the annotation up to date. Runs until cancelled.
   Task<void> run();
   // Appends to `warnings` what cannot be published because there is no Node.
-  void append_unpublished(api::Value& warnings) const;
+  void append_unpublished(cmdutil::StatusWarnings& warnings) const;
 
  private:
-  api::Value current() const;
+  cmdutil::StatusWarnings current() const;
 
   Env env_;
   client::Client& client_;
@@ -62,6 +60,6 @@ NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,
                                           const netlink::Ranges& cluster);
 
 // Appends a warning to `warnings` if the first certificate in `ca_pem` expires within 90 days.
-void append_ca_expiry(const std::string& ca_pem, WallTime now, api::Value& warnings);
+void append_ca_expiry(const std::string& ca_pem, WallTime now, cmdutil::StatusWarnings& warnings);
 
 }  // namespace skiff::agent

@@ -38,6 +38,7 @@ struct StatusWarning {
     f("advice", advice);
   }
 };
+using StatusWarnings = std::vector<StatusWarning>;
 
 // GET status. Features may add members.
 struct ClusterStatus {
@@ -53,7 +54,7 @@ struct ClusterStatus {
   std::string served_by, cluster_versions;
   std::int64_t revision = 0, compacted = 0, longest_turn_ms = 0;
   api::Value settings;
-  std::vector<StatusWarning> warnings;
+  StatusWarnings warnings;
   std::vector<std::string> snapshot_troubles;
   std::map<std::string, std::string> tunnels;  // source addresses, by node
 

@@ -6,6 +6,7 @@
 
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/daemon/crash_history.hpp"
 
 namespace skiff::daemon {
@@ -26,8 +27,8 @@ class Supervision {
 
   // Fails with the names of the components that are not running.
   Result<void> check() const;
-  // For `skiff status`: an array of {"what", "advice"}.
-  api::Value warnings() const;
+  // For `skiff status`.
+  cmdutil::StatusWarnings warnings() const;
 
  private:
   struct Incident {
@@ -40,7 +41,7 @@ class Supervision {
   Task<void> watch_quarantine(bool annotate_node);
   Task<void> release_if_deleted(Subject subject);
   Task<bool> publish_quarantine();
-  api::Value quarantine_warnings() const;
+  cmdutil::StatusWarnings quarantine_warnings() const;
 
   Supervisor supervisor_;
   CrashHistory history_;

@@ -7,7 +7,7 @@
 //   proof  = HMAC(key, "proof for ROLE " + the SHA-256 of the CA certificate)
 //   token  = an ordinary join token (token.hpp) whose SECRET comes from HMAC(key, "token for ROLE")
 //
-//   GET /skiff/v1/token-proofs -> {"ca": PEM, ROLE: {"salt", "proof"}}  unauthenticated
+//   GET /skiff/v1/token-proofs -> TokenProofs, unauthenticated
 //
 // A joining machine computes the proof for the CA that it was shown and sends nothing unless it
 // matches, so an on-path attacker cannot substitute a CA. The proofs allow offline guessing, which
@@ -23,6 +23,7 @@
 
 #include <optional>
 #include <string>
+#include "skiff/api/record.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/joining/token.hpp"
 
@@ -42,6 +43,27 @@ std::string pin_shared_token(const std::string& secret, const std::string& clust
 // The bootstrap token's ID, which has six characters.
 std::string shared_token_id(JoinRole role);
 JoinRole other_role(JoinRole role);
+
+struct TokenProof {
+  std::string salt, proof;
+
+  void json_fields(api::JsonFields& f) {
+    f("salt", salt);
+    f("proof", proof);
+  }
+};
+
+struct TokenProofs {
+  std::string ca;  // PEM
+  std::optional<TokenProof> server, agent;
+
+  std::optional<TokenProof>& of(JoinRole role) { return role == JoinRole::server ? server : agent; }
+  void json_fields(api::JsonFields& f) {
+    f("ca", ca);
+    f("server", server);
+    f("agents", agent);
+  }
+};
 
 // Computes `key` above, on the blocking pool.
 Task<std::string> derive_cluster_key(Env env, std::string secret, std::string salt);

@@ -6,6 +6,7 @@
 
 #include "skiff/api/client/client.hpp"
 #include "skiff/lib/http/server.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/options.hpp"
 
@@ -33,8 +34,8 @@ class SharedTokens final : public http::Handler {
   // Stores --token and --agent-token if their role has never had a secret, retrying until it
   // succeeds. Then logs the warnings.
   Task<void> initialize();
-  // Appends {"what", "advice"} for each of these flags that is not in effect.
-  void append_warnings(api::Value& warnings) const;
+  // Appends a warning for each of these flags that is not in effect.
+  void append_warnings(cmdutil::StatusWarnings& warnings) const;
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
  private:

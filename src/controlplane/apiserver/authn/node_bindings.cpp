@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
 
+#include "skiff/api/record.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -91,21 +92,20 @@ struct NodeBindings::Binding {
 
   // An unreadable record has no keys, so it accepts no certificate.
   static Binding parse(const store::Item& item) {
-    Binding out;
+    const Result<Binding> parsed = api::parse_record<Binding>(item.value);
+    Binding out = parsed ? *parsed : Binding();
     out.revision = item.modified;
-    const auto document = api::parse_json(item.value);
-    if (!document) return out;
-    out.server = (*document)["server"].as_bool();
-    for (const api::Value& key : (*document)["keys"].items()) out.keys.push_back(key.as_string());
-    for (const api::Value& h : (*document)["hosts"].items()) out.hosts.push_back(h.as_string());
-    if (const auto time = parse_time((*document)["time"].as_string())) out.time = *time;
     return out;
   }
-  std::string to_json() const {
-    api::Value document = api::Value::object({{"server", server}, {"time", format_time(time)}});
-    for (const std::string& key : keys) document.member("keys").push_back(key);
-    for (const std::string& host : hosts) document.member("hosts").push_back(host);
-    return api::to_json(document);
+  void json_fields(api::JsonFields& f) {
+    f("server", server);
+    if (f.reading()) {
+      f("time", time);
+    } else {
+      f("time", format_time(time));  // in whole seconds
+    }
+    f.omit_empty("keys", keys);
+    f.omit_empty("hosts", hosts);
   }
   bool has(const std::string& key) const { return std::ranges::count(keys, key) > 0; }
 };
@@ -119,7 +119,7 @@ Task<Result<void>> NodeBindings::write(std::string name, Binding binding) {
   binding.time = registry_.env().clock->wall();
   std::vector<store::Op> ops(1);
   ops[0].key = binding_key(name);
-  ops[0].value = binding.to_json();
+  ops[0].value = api::record_json(binding);
   ops[0].expect = binding.revision;
   const auto results = co_await registry_.store().commit(std::move(ops));
   if (!results.front()) co_return results.front().error();

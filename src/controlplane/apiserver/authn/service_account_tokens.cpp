@@ -2,6 +2,7 @@
 #include <set>
 
 #include "authn/legacy_token.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/signature.hpp"
@@ -25,16 +26,48 @@ std::int64_t seconds(WallTime t) {
 
 Error token_error(std::string reason) { return {Code::unauthorized, std::move(reason)}; }
 
-std::vector<std::string> audiences_of(const Value& aud) {
-  std::vector<std::string> out;
-  if (aud.is_string()) out.push_back(aud.as_string());
-  for (const Value& a : aud.items()) out.push_back(a.as_string());
-  return out;
-}
+struct ObjectClaim {
+  std::string name, uid;
 
-Value reference(const std::string& name, const std::string& uid) {
-  return Value::object({{"name", name}, {"uid", uid}});
-}
+  void json_fields(api::JsonFields& f) {
+    f("name", name);
+    f("uid", uid);
+  }
+};
+
+struct TokenClaims {
+  std::vector<std::string> audiences;
+  std::int64_t expires = 0, issued = 0, not_before = 0, warn_after = 0;  // Unix time
+  std::string issuer, id, subject, ns;
+  ObjectClaim account;
+  std::optional<ObjectClaim> node, pod, secret;
+
+  void json_fields(api::JsonFields& f) {
+    if (f.reading() && f.in()["aud"].is_string()) {
+      f("aud", audiences.emplace_back());
+    } else {
+      f("aud", audiences);
+    }
+    f("exp", expires);
+    f("iat", issued);
+    f("iss", issuer);
+    f("jti", id);
+    api::JsonFields own = f.object("kubernetes.io");
+    own("namespace", ns);
+    own("node", node);
+    own("pod", pod);
+    own("secret", secret);
+    own("serviceaccount", account);
+    own.omit_empty("warnafter", warn_after);
+    f("nbf", not_before);
+    f("sub", subject);
+    if (!f.reading() || issuer != kLegacyIssuer) return;
+    f("kubernetes.io/serviceaccount/namespace", ns);
+    f("kubernetes.io/serviceaccount/service-account.name", account.name);
+    f("kubernetes.io/serviceaccount/service-account.uid", account.uid);
+    f("kubernetes.io/serviceaccount/secret.name", secret.emplace().name);
+  }
+};
 
 void add_extra(User& user, std::string_view key, const std::string& value) {
   if (value.empty()) return;
@@ -42,13 +75,16 @@ void add_extra(User& user, std::string_view key, const std::string& value) {
                           std::vector<std::string>{value});
 }
 
-// Fails unless the subject names the ServiceAccount of `out`.
-Result<void> set_user(const Value& claims, ServiceAccountTokens::Verified& out) {
+// Fails unless the subject names the ServiceAccount of the other claims.
+Result<void> set_user(const TokenClaims& claims, ServiceAccountTokens::Verified& out) {
+  out.ns = claims.ns;
+  out.name = claims.account.name;
+  out.uid = claims.account.uid;
   if (out.ns.empty() || out.name.empty() ||
-      claims["sub"].as_string() != std::string(kSubjectPrefix) + out.ns + ":" + out.name) {
+      claims.subject != fmt::format("{}{}:{}", kSubjectPrefix, out.ns, out.name)) {
     return token_error("the token does not identify a service account");
   }
-  out.user.name = claims["sub"].as_string();
+  out.user.name = claims.subject;
   out.user.uid = out.uid;
   out.user.groups = {"system:serviceaccounts", "system:serviceaccounts:" + out.ns,
                      "system:authenticated"};
@@ -56,23 +92,18 @@ Result<void> set_user(const Value& claims, ServiceAccountTokens::Verified& out) 
 }
 
 // A legacy token has no expiration, and its audiences are the API server's.
-Result<ServiceAccountTokens::Verified> from_legacy_claims(const Value& claims,
+Result<ServiceAccountTokens::Verified> from_legacy_claims(const TokenClaims& claims,
                                                           const std::vector<std::string>& own,
                                                           const std::vector<std::string>& wanted) {
-  const auto claim = [&](const char* name) {
-    return claims[std::string("kubernetes.io/serviceaccount/") + name].as_string();
-  };
   ServiceAccountTokens::Verified out;
   for (const std::string& audience : own) {
     if (wanted.empty() || std::ranges::count(wanted, audience)) out.audiences.push_back(audience);
   }
   if (out.audiences.empty()) return token_error("token audiences do not match this server");
-  out.ns = claim("namespace");
-  out.name = claim("service-account.name");
-  out.uid = claim("service-account.uid");
   out.bound_kind = kLegacySecret;
-  out.bound_name = claim("secret.name");
-  if (out.uid.empty() || out.bound_name.empty()) return token_error("the token lacks a claim");
+  out.bound_name = claims.secret->name;
+  if (claims.account.uid.empty() || out.bound_name.empty())
+    return token_error("the token lacks a claim");
   SKIFF_CHECK(set_user(claims, out));
   return out;
 }
@@ -111,76 +142,64 @@ Result<registry::IssuedToken> ServiceAccountTokens::issue(
                       out.audiences == state_->options.audiences;
   if (extend) lifetime = kExtendedSeconds;
 
-  Value private_claims = Value::object({{"namespace", claims.ns}});
-  if (!claims.node_name.empty()) {
-    private_claims.set("node", reference(claims.node_name, claims.node_uid));
-  }
-  if (claims.bound_kind == "Pod")
-    private_claims.set("pod", reference(claims.bound_name, claims.bound_uid));
-  if (claims.bound_kind == "Secret") {
-    private_claims.set("secret", reference(claims.bound_name, claims.bound_uid));
-  }
-  if (claims.bound_kind == "Node") {
-    private_claims.set("node", reference(claims.bound_name, claims.bound_uid));
-  }
-  private_claims.set("serviceaccount", reference(claims.name, claims.uid));
-  if (extend) private_claims.set("warnafter", seconds(out.expires));
-
-  Value aud = Value::array();
-  for (const std::string& a : out.audiences) aud.push_back(a);
-  Value payload = Value::object({{"aud", std::move(aud)},
-                                 {"exp", seconds(now) + lifetime},
-                                 {"iat", seconds(now)},
-                                 {"iss", state_->options.issuer},
-                                 {"jti", state_->env.random->uuid()}});
-  payload.set("kubernetes.io", std::move(private_claims));
-  payload.set("nbf", seconds(now));
-  payload.set("sub", std::string(kSubjectPrefix) + claims.ns + ":" + claims.name);
-  out.token = pki::sign_token(state_->options.signing_key, api::to_json(payload));
+  TokenClaims payload{.audiences = out.audiences,
+                      .expires = seconds(now) + lifetime,
+                      .issued = seconds(now),
+                      .not_before = seconds(now),
+                      .warn_after = extend ? seconds(out.expires) : 0,
+                      .issuer = state_->options.issuer,
+                      .id = state_->env.random->uuid(),
+                      .subject = fmt::format("{}{}:{}", kSubjectPrefix, claims.ns, claims.name),
+                      .ns = claims.ns,
+                      .account = {claims.name, claims.uid}};
+  if (!claims.node_name.empty()) payload.node = ObjectClaim{claims.node_name, claims.node_uid};
+  const ObjectClaim bound{claims.bound_name, claims.bound_uid};
+  if (claims.bound_kind == "Pod") payload.pod = bound;
+  if (claims.bound_kind == "Secret") payload.secret = bound;
+  if (claims.bound_kind == "Node") payload.node = bound;
+  out.token = pki::sign_token(state_->options.signing_key, api::record_json(payload));
   return out;
 }
 
 Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
     std::string_view token, const std::vector<std::string>& audiences) const {
   SKIFF_TRY(const pki::VerifiedToken verified, pki::verify_token(token, state_->keys));
-  SKIFF_TRY(const Value claims, api::parse_json(verified.claims_json));
-  if (claims["iss"].as_string() == kLegacyIssuer) {
+  const Result<TokenClaims> parsed = api::parse_record<TokenClaims>(verified.claims_json);
+  if (!parsed) return token_error("the token has invalid claims: " + parsed.error().message);
+  const TokenClaims& claims = *parsed;
+  if (claims.issuer == kLegacyIssuer) {
     return from_legacy_claims(claims, state_->options.audiences, audiences);
   }
-  if (claims["iss"].as_string() != state_->options.issuer) {
+  if (claims.issuer != state_->options.issuer) {
     return token_error("the token has an unknown issuer");
   }
   const std::int64_t now = seconds(state_->env.clock->wall());
-  if (claims["exp"].as_int() <= now - kLeeway)
-    return token_error("service account token has expired");
-  if (claims["nbf"].as_int() > now + kLeeway) {
+  if (claims.expires <= now - kLeeway) return token_error("service account token has expired");
+  if (claims.not_before > now + kLeeway) {
     return token_error("service account token is not valid yet");
   }
   Verified out;
   const auto& wanted = audiences.empty() ? state_->options.audiences : audiences;
   const std::set<std::string_view> accepted(wanted.begin(), wanted.end());
-  for (const std::string& a : audiences_of(claims["aud"])) {
+  for (const std::string& a : claims.audiences) {
     if (accepted.contains(a)) out.audiences.push_back(a);
   }
   if (out.audiences.empty()) return token_error("token audiences do not match this server");
-  const Value& private_claims = claims["kubernetes.io"];
-  out.ns = private_claims["namespace"].as_string();
-  out.name = private_claims["serviceaccount"]["name"].as_string();
-  out.uid = private_claims["serviceaccount"]["uid"].as_string();
   SKIFF_CHECK(set_user(claims, out));
-  for (const auto& [kind, member] :
-       {std::pair("Pod", "pod"), std::pair("Secret", "secret"), std::pair("Node", "node")}) {
-    if (!out.bound_kind.empty() || !private_claims.has(member)) continue;
-    out.bound_kind = kind;
-    out.bound_name = private_claims[member]["name"].as_string();
-    out.bound_uid = private_claims[member]["uid"].as_string();
+  if (const auto& bound = claims.pod ? claims.pod : claims.secret ? claims.secret : claims.node) {
+    out.bound_kind = claims.pod ? "Pod" : claims.secret ? "Secret" : "Node";
+    out.bound_name = bound->name;
+    out.bound_uid = bound->uid;
   }
-  add_extra(out.user, "credential-id",
-            claims["jti"].is_string() ? "JTI=" + claims["jti"].as_string() : "");
-  add_extra(out.user, "node-name", private_claims["node"]["name"].as_string());
-  add_extra(out.user, "node-uid", private_claims["node"]["uid"].as_string());
-  add_extra(out.user, "pod-name", private_claims["pod"]["name"].as_string());
-  add_extra(out.user, "pod-uid", private_claims["pod"]["uid"].as_string());
+  if (!claims.id.empty()) add_extra(out.user, "credential-id", "JTI=" + claims.id);
+  if (claims.node) {
+    add_extra(out.user, "node-name", claims.node->name);
+    add_extra(out.user, "node-uid", claims.node->uid);
+  }
+  if (claims.pod) {
+    add_extra(out.user, "pod-name", claims.pod->name);
+    add_extra(out.user, "pod-uid", claims.pod->uid);
+  }
   return out;
 }
 

@@ -1,6 +1,7 @@
 #include "handlers/routes.hpp"
 
 #include "skiff/api/codec.hpp"
+#include "skiff/controlplane/apiserver/store_status.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -49,16 +50,13 @@ Task<Result<void>> serve_store_status(registry::Registry* registry, std::string 
                                       RouteCall* call) {
   const store::Store& s = registry->store();
   const registry::Options& o = registry->options();
-  api::Value doc = api::Value::object();
-  doc.set("revision", s.revision());
-  doc.set("compacted", s.compacted());
-  doc.set("window", s.window());
-  doc.set("leader", leader_name(s.leader_role()));
-  if (const auto error = s.append_error()) doc.set("failing", error->message);
-  doc.set("serviceCIDR", o.service_cidr);
-  doc.set("nodePorts", fmt::format("{}-{}", o.node_port_min, o.node_port_max));
-  doc.set("version", version);
-  call->respond(json_text_response(api::to_json(doc)));
+  StoreStatus status{s.revision(), s.compacted(), s.window()};
+  status.leader = leader_name(s.leader_role());
+  if (const auto error = s.append_error()) status.failing = error->message;
+  status.service_cidr = o.service_cidr;
+  status.node_ports = fmt::format("{}-{}", o.node_port_min, o.node_port_max);
+  status.version = std::move(version);
+  call->respond(json_text_response(api::record_json(status)));
   co_return Result<void>();
 }
 

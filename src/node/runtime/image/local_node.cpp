@@ -12,13 +12,9 @@
 namespace skiff::runtime {
 
 Result<LocalNodeSettings> LocalNodeSettings::read(const std::string& root) {
-  const auto text = files::read(root + "/local-node.json");
-  if (!text && text.error().code == Code::not_found) return LocalNodeSettings();
-  if (!text) return text.error();
-  SKIFF_TRY(const api::Value document, api::parse_json(*text));
-  return LocalNodeSettings{document["sharedStore"].as_string(),
-                           document["loopbackHost"].as_string(), document["loginsUrl"].as_string(),
-                           document["loginsToken"].as_string()};
+  auto settings = api::read_record<LocalNodeSettings>(root + "/local-node.json");
+  if (!settings && settings.error().code == Code::not_found) return LocalNodeSettings();
+  return settings;
 }
 
 Result<std::optional<SharedImages>> SharedImages::read(const std::string& root,

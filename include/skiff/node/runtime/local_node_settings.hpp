@@ -1,0 +1,26 @@
+// What the image store does differently on a node of a local cluster. `skiff up` enables it by
+// writing local-node.json into the store's directory.
+#pragma once
+
+#include "skiff/api/record.hpp"
+
+namespace skiff::runtime {
+
+struct LocalNodeSettings {
+  // Another node's store. The images that were imported there are used in place.
+  std::string shared_store;
+  std::string loopback_host;  // where registries on the loopback interface are reached
+  std::string logins_url;     // serves a list of documents like Docker's config.json
+  std::string logins_token;
+
+  // All empty if the store at `root` has no such file. Blocks.
+  static Result<LocalNodeSettings> read(const std::string& root);
+  void json_fields(api::JsonFields& f) {
+    f("loopbackHost", loopback_host);
+    f.omit_empty("loginsUrl", logins_url);
+    f.omit_empty("loginsToken", logins_token);
+    f.omit_empty("sharedStore", shared_store);
+  }
+};
+
+}  // namespace skiff::runtime
