@@ -42,15 +42,10 @@ Result<std::string> read_file(const std::string& path) {
 // --from-literal, --from-file and --from-env-file: key to bytes.
 Result<std::map<std::string, std::string>> read_data(const Options& o) {
   std::map<std::string, std::string> out;
-  for (const std::string& literal : o.from_literal) {
-    const std::size_t equals = literal.find('=');
-    if (equals == std::string::npos || equals == 0) {
-      return bad_request("invalid literal source " + literal + ", expected key=value");
-    }
-    std::string value = literal.substr(equals + 1);
+  for (const auto& [key, value] : o.from_literal) {
     const bool quoted =
         value.size() > 1 && (value[0] == '"' || value[0] == '\'') && value.front() == value.back();
-    out[literal.substr(0, equals)] = quoted ? value.substr(1, value.size() - 2) : value;
+    out[key] = quoted ? value.substr(1, value.size() - 2) : value;
   }
   for (const std::string& file : o.from_file) {
     const std::size_t equals = file.find('=');
@@ -200,16 +195,11 @@ Result<Value> service(const std::string& subtype, const std::string& name, const
   object.edit().metadata().labels().set("app", name);
   const auto spec = object.edit().spec();
   if (type == "ExternalName") spec.set_external_name(r.options.external_name);
-  for (const std::string& pair : r.options.tcp) {
-    const std::size_t colon = pair.find(':');
-    const std::int64_t number = std::atoll(pair.c_str());
-    if (number < 1 || number > 65535) return bad_request("invalid port: " + pair);
-    std::string port_name = pair;
-    std::replace(port_name.begin(), port_name.end(), ':', '-');
-    const auto port = spec.ports().add().set_name(port_name);
+  for (const TcpPort& given : r.options.tcp) {
+    const auto port = spec.ports().add().set_name(given.name);
     if (r.options.node_port > 0) port.set_node_port(r.options.node_port);
-    port.set_port(number).set_protocol(corev1::Protocol::kTCP);
-    port.set_target_port(int_or_string(colon == std::string::npos ? pair : pair.substr(colon + 1)));
+    port.set_port(std::int64_t{given.number}).set_protocol(corev1::Protocol::kTCP);
+    port.set_target_port(given.target);
   }
   spec.selector().set("app", name);
   spec.set_type(corev1::ServiceType::Constant{type});
@@ -264,11 +254,8 @@ Result<Value> role_binding(const char* kind, const std::string& name, const Requ
       subjects.add().set_api_group(kGroup).set_kind(subject_kind).set_name(subject);
     }
   }
-  for (const std::string& account : r.options.serviceaccount) {
-    const std::size_t colon = account.find(':');
-    if (colon == std::string::npos) return bad_request("serviceaccount must be <namespace>:<name>");
-    const auto subject = subjects.add().set_kind("ServiceAccount");
-    subject.set_name(account.substr(colon + 1)).set_namespace(account.substr(0, colon));
+  for (const api::NamespacedName& account : r.options.serviceaccount) {
+    subjects.add().set_kind("ServiceAccount").set_name(account.name).set_namespace(account.ns);
   }
   return object.json();
 }
@@ -283,12 +270,8 @@ Result<Value> quota(const std::string& name, const Request& r) {
 Result<Value> disruption_budget(const std::string& name, const Request& r) {
   auto object = new_object<api::policyv1::PodDisruptionBudget>(name);
   const auto spec = object.edit().spec();
-  if (const std::string& text = r.options.max_unavailable; !text.empty()) {
-    spec.set_max_unavailable(int_or_string(text));
-  }
-  if (const std::string& text = r.options.min_available; !text.empty()) {
-    spec.set_min_available(int_or_string(text));
-  }
+  if (!r.options.max_unavailable.is_null()) spec.set_max_unavailable(r.options.max_unavailable);
+  if (!r.options.min_available.is_null()) spec.set_min_available(r.options.min_available);
   SKIFF_TRY(const Value labels, parse_key_values(r.selector));
   spec.selector().set_match_labels(StringMap(labels));
   const auto status = object.edit().status();
@@ -309,7 +292,6 @@ Result<Value> priority_class(const std::string& name, const Request& r) {
   return object.json();
 }
 
-// A path that ends with * is a prefix.
 Result<Value> ingress(const std::string& name, const Request& r) {
   if (r.options.rule.empty()) return bad_request("an ingress needs a --rule");
   using api::networkingv1::PathType;
@@ -317,35 +299,21 @@ Result<Value> ingress(const std::string& name, const Request& r) {
   object.edit().status().load_balancer();
   const auto spec =
       object.edit().spec().set_ingress_class_name(omit_empty(r.options.ingress_class));
-  for (const std::string& rule : r.options.rule) {
-    std::istringstream in(rule);
-    std::string host, path, service, port, tls, secret;
-    for (const auto& [part, end] : {std::pair{&host, '/'},
-                                    {&path, '='},
-                                    {&service, ':'},
-                                    {&port, ','},
-                                    {&tls, '='},
-                                    {&secret, '\n'}}) {
-      std::getline(in, *part, end);
-    }
-    if (service.empty() || port.empty() || (!tls.empty() && tls != "tls")) {
-      return bad_request("--rule " + rule + ": expected HOST/PATH=SERVICE:PORT[,tls[=SECRET]]");
-    }
-    const bool prefix = path.ends_with('*');
-    if (prefix) path.pop_back();
+  for (const RoutingRule& rule : r.options.rule) {
+    const std::string& host = rule.host;
     auto host_rule = spec.rules().find_if([&](auto other) { return other.host() == host; });
     if (!host_rule) host_rule = spec.rules().add().set_host(omit_empty(host));
-    const auto http_path = host_rule->http().paths().add().set_path("/" + path);
-    http_path.set_path_type(prefix ? PathType::kPrefix : PathType::kExact);
-    const auto backend_port = http_path.backend().service().set_name(service).port();
-    if (const Value number = int_or_string(port); number.is_int()) {
-      backend_port.set_number(number.as_int());
+    const auto http_path = host_rule->http().paths().add().set_path(rule.path);
+    http_path.set_path_type(rule.prefix ? PathType::kPrefix : PathType::kExact);
+    const auto backend_port = http_path.backend().service().set_name(rule.service).port();
+    if (rule.port.is_int()) {
+      backend_port.set_number(rule.port.as_int());
     } else {
-      backend_port.set_name(port);
+      backend_port.set_name(rule.port.as_string());
     }
-    if (tls.empty()) continue;
-    auto entry = spec.tls().find_if([&](auto other) { return other.secret_name() == secret; });
-    if (!entry) entry = spec.tls().add().set_secret_name(omit_empty(secret));
+    if (!rule.tls) continue;
+    auto entry = spec.tls().find_if([&](auto other) { return other.secret_name() == rule.secret; });
+    if (!entry) entry = spec.tls().add().set_secret_name(omit_empty(rule.secret));
     if (!host.empty() && !entry->view().hosts().contains(host)) entry->hosts().add(host);
   }
   return object.json();
@@ -391,22 +359,6 @@ StringMap selector_labels(const Value& object) {
   // All workloads but ReplicationControllers have the selector of a Deployment.
   const StringMap labels = api::appsv1::Deployment(object).spec().selector().match_labels();
   return labels.is_set() ? labels : corev1::Service(object).spec().selector();
-}
-
-Value int_or_string(const std::string& text) {
-  const bool numeric = text.find_first_not_of("0123456789") == std::string::npos;
-  return numeric ? Value(std::atoll(text.c_str())) : Value(text);
-}
-
-Result<Value> parse_key_values(std::string_view text) {
-  Value out = Value::object();
-  for (const std::string& pair : split_nonempty<std::string>(text, ",")) {
-    const std::size_t equals = pair.find('=');
-    if (equals == std::string::npos || equals == 0)
-      return bad_request("unexpected label spec: " + pair);
-    out.set(pair.substr(0, equals), pair.substr(equals + 1));
-  }
-  return out;
 }
 
 Result<Value> generate(const std::vector<std::string>& arguments, const Request& r) {

@@ -17,7 +17,5 @@ Result<api::Value> generate(const std::vector<std::string>& arguments, const Req
 std::string container_name(const std::string& image);
 // The labels by which a workload or a Service selects its pods; they point into `object`.
 api::MapView<std::string> selector_labels(const api::Value& object);
-// An IntOrString: a number if `text` has only digits.
-api::Value int_or_string(const std::string& text);
 
 }  // namespace skiff::kubectl

@@ -5,6 +5,7 @@
 #include "skiff/api/json_path.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/api/views/meta.hpp"
+#include "skiff/features/kubectl/flag_values.hpp"
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/terminal.hpp"
@@ -198,10 +199,7 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
       return bad_request("unexpected custom-columns spec: " + column +
                          ", expected <header>:<json-path-expr>");
     }
-    std::string path = column.substr(colon + 1);
-    if (path.starts_with('{')) path = path.substr(1, path.size() - 2);
-    if (!path.starts_with('.') && !path.starts_with('[')) path.insert(0, ".");
-    SKIFF_TRY(auto parsed, JsonPath::parse(path));
+    SKIFF_TRY(auto parsed, parse_field_path(column.substr(colon + 1)));
     columns.emplace_back(column.substr(0, colon), std::move(parsed));
   }
   std::vector<Row> rows;

@@ -54,14 +54,6 @@ bool lists_verb(std::string_view verbs, std::string_view verb) {
   return std::ranges::count(split_nonempty(verbs, " "), verb) != 0;
 }
 
-VerbFlags::List& VerbFlags::repeated(const char* verbs, const char* name, const char* value_name,
-                                     const char* help) {
-  const auto variable = std::make_shared<List>();
-  variables_.push_back(variable);
-  if (lists_verb(verbs, verb_)) flags_->add(name, variable.get(), value_name, help).keep_commas();
-  return *variable;
-}
-
 Options::Options() : Options(nullptr, "") {}
 Options::Options(cmdutil::Flags* flags, std::string verb_name)
     : VerbFlags(flags, std::move(verb_name)) {}

@@ -1,15 +1,15 @@
 // The flags that only some of kubectl's verbs have, with kubectl's names and defaults.
 #pragma once
 
+#include "skiff/api/patch.hpp"
 #include "skiff/api/schedule.hpp"
+#include "skiff/features/kubectl/flag_values.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::kubectl {
 
 // Whether `verb` is among `verbs`, which are separated by spaces.
 bool lists_verb(std::string_view verbs, std::string_view verb);
-// Parses "a=b,c=d" into an object.
-Result<api::Value> parse_key_values(std::string_view text);
 
 // Declares flags, and owns their variables, which copies share. Each function takes the verbs that
 // have the flag, and then the arguments of Flags::value(). With another verb, the variable keeps
@@ -35,11 +35,21 @@ class VerbFlags {
   Text& text(const char* verbs, const char* name, auto... more) {
     return flag(verbs, name, Text(), more...);
   }
-  List& items(const char* verbs, const char* name, auto... more) {
-    return flag(verbs, name, List(), more...);
+  api::Value& document(const char* verbs, const char* name, auto... more) {
+    return flag(verbs, name, api::Value(), more...);
   }
-  List& repeated(const char* verbs, const char* name, const char* value_name, const char* help);
+  template <class T = Text>
+  std::vector<T>& items(const char* verbs, const char* name, auto... more) {
+    return flag(verbs, name, std::vector<T>(), more...);
+  }
+  template <class T = Text>
+  std::vector<T>& repeated(const char* verbs, const char* name, auto... more) {
+    std::vector<T>& variable = items<T>("", name, more...);
+    if (lists_verb(verbs, verb_)) flags_->add(name, &variable, more...).keep_commas();
+    return variable;
+  }
 
+  static Result<api::Value> parse_yaml_flag(std::string_view yaml) { return api::parse_yaml(yaml); }
   static Result<api::Value> parse_json_flag(std::string_view json) { return api::parse_json(json); }
 
  private:
@@ -53,8 +63,9 @@ struct Options : private VerbFlags {
   // Adds the flags of `verb_name` to `flags`, which must not be parsed after this is destroyed.
   Options(cmdutil::Flags* flags, std::string verb_name);
 
-  const Text& sort_by =
-      text("get", "sort-by", "PATH", "JSONPath to sort by, such as .metadata.name");
+  const std::optional<api::JsonPath>& sort_by = flag<std::optional<api::JsonPath>>(
+      "get", "sort-by", {}, "PATH", "JSONPath to sort by, such as .metadata.name",
+      parse_field_path);
   const List& label_columns =
       items("get", "label-columns", "LABEL,...", "labels to show as additional columns", 'L');
   const bool& show_kind = toggle("get", "show-kind", "prefix each name with its resource type");
@@ -89,14 +100,19 @@ struct Options : private VerbFlags {
   const std::int64_t& port =
       flag<std::int64_t>("create run expose", "port", 0, "PORT", "port to expose",
                          cmdutil::Between<std::int64_t>{0, 65535});
-  const List& from_literal = repeated("create", "from-literal", "KEY=VALUE",
-                                      "key and value to add to a ConfigMap or Secret");
+  const std::vector<KeyValue>& from_literal = repeated<KeyValue>(
+      "create", "from-literal", "KEY=VALUE", "key and value to add to a ConfigMap or Secret");
   const List& from_file =
       repeated("create", "from-file", "[KEY=]FILE", "file to add to a ConfigMap or Secret");
   const List& from_env_file = repeated("create", "from-env-file", "FILE",
                                        "file of KEY=VALUE lines to add to a ConfigMap or Secret");
-  const Text& type = text("create expose patch", "type", "TYPE",
-                          "Secret type, Service type, or patch type (strategic, json, merge)");
+  const Text& type = text("create expose", "type", "TYPE", "type of a Secret or Service");
+  const api::PatchType& patch_type =
+      flag("patch", "type", api::PatchType::strategic, "strategic|json|merge",
+           "type of the patch (default {})",
+           cmdutil::Choice<api::PatchType>{{"strategic", api::PatchType::strategic},
+                                           {"json", api::PatchType::json},
+                                           {"merge", api::PatchType::merge}});
   const Text& cert = text("create", "cert", "FILE", "PEM certificate for a TLS Secret");
   const Text& key = text("create", "key", "FILE", "PEM private key for a TLS Secret");
   const Text& docker_server = flag<Text>("create", "docker-server", "https://index.docker.io/v1/",
@@ -108,15 +124,16 @@ struct Options : private VerbFlags {
   const Text& docker_email =
       text("create", "docker-email", "TEXT", "email address for a docker-registry Secret");
   const Text& from = text("create", "from", "cronjob/NAME", "CronJob to create the Job from");
-  const List& rule = repeated("create", "rule", "HOST/PATH=SERVICE:PORT[,tls=SECRET]",
-                              "routing rule of an Ingress");
+  const std::vector<RoutingRule>& rule = repeated<RoutingRule>(
+      "create", "rule", "HOST/PATH=SERVICE:PORT[,tls=SECRET]", "routing rule of an Ingress");
   const Text& ingress_class = text("create", "class", "NAME", "IngressClass of an Ingress");
   const Text& schedule =
       text("create", "schedule", "CRON", "schedule of a CronJob, in cron format");
   const Text& restart =
-      text("create run", "restart", "POLICY", "restart policy: Always, OnFailure or Never");
-  const List& tcp =
-      items("create", "tcp", "PORT[:TARGET]", "TCP port and target port of a Service");
+      text("create run", "restart", "POLICY", "restart policy: Always, OnFailure or Never",
+           cmdutil::OneOf{"Always", "OnFailure", "Never"});
+  const std::vector<TcpPort>& tcp =
+      items<TcpPort>("create", "tcp", "PORT[:TARGET]", "TCP port and target port of a Service");
   const std::int64_t& node_port =
       flag<std::int64_t>("create", "node-port", 0, "PORT", "node port of a NodePort Service",
                          cmdutil::Between<std::int64_t>{0, 65535});
@@ -136,15 +153,17 @@ struct Options : private VerbFlags {
                                  "ClusterRole that a RoleBinding or ClusterRoleBinding grants");
   const List& user = items("create", "user", "NAME", "user to bind to the role");
   const List& group = items("create", "group", "NAME", "group to bind to the role");
-  const List& serviceaccount =
-      items("create set", "serviceaccount", "NS:NAME", "ServiceAccount to bind to the role");
+  const std::vector<api::NamespacedName>& serviceaccount =
+      items<api::NamespacedName>("create set", "serviceaccount", "NS:NAME",
+                                 "ServiceAccount to bind to the role", parse_account);
   const api::Value& hard =
       flag<api::Value>("create", "hard", api::Value::object(), "NAME=AMOUNT,...",
                        "hard limits of a ResourceQuota", parse_key_values);
-  const Text& min_available =
-      text("create", "min-available", "N", "minAvailable of a PodDisruptionBudget");
-  const Text& max_unavailable =
-      text("create", "max-unavailable", "N", "maxUnavailable of a PodDisruptionBudget");
+  const api::Value& min_available = document(
+      "create", "min-available", "N", "minAvailable of a PodDisruptionBudget", parse_int_or_string);
+  const api::Value& max_unavailable =
+      document("create", "max-unavailable", "N", "maxUnavailable of a PodDisruptionBudget",
+               parse_int_or_string);
   const std::int64_t& value =
       flag<std::int64_t>("create", "value", 0, "N", "priority value of a PriorityClass");
   const bool& global_default =
@@ -156,20 +175,22 @@ struct Options : private VerbFlags {
       flag<std::optional<Duration>>("create", "duration", {}, "DURATION",
                                     "lifetime of a ServiceAccount token", api::parse_go_duration);
   const bool& command = toggle("run", "command", "use the arguments as the container's command");
-  const List& env =
-      repeated("run debug", "env", "NAME=VALUE", "environment variable to set in the container");
+  const std::vector<KeyValue>& env = repeated<KeyValue>(
+      "run", "env", "NAME=VALUE", "environment variable to set in the container");
   const api::Value& labels =
       flag<api::Value>("run expose", "labels", api::Value::object(), "KEY=VALUE,...",
                        "labels for the new object", parse_key_values, 'l');
   const Text& image_pull_policy = text("run debug", "image-pull-policy", "POLICY",
-                                       "image pull policy: Always, IfNotPresent or Never");
+                                       "image pull policy: Always, IfNotPresent or Never",
+                                       cmdutil::OneOf{"Always", "IfNotPresent", "Never"});
   const bool& rm = toggle("run", "rm", "with -i, delete the pod when it exits");
   const bool& interactive =
       toggle("run exec attach debug", "stdin", "pass standard input to the container", 'i');
   const bool& tty = toggle("run exec attach debug", "tty", "allocate a terminal", 't');
   const Text& name = text("expose autoscale", "name", "NAME", "name of the new object");
-  const Text& target_port =
-      text("expose", "target-port", "PORT", "container port that the Service forwards to");
+  const api::Value& target_port =
+      document("expose", "target-port", "PORT", "container port that the Service forwards to",
+               parse_int_or_string);
   const Text& protocol = text("expose", "protocol", "TCP|UDP|SCTP", "protocol of the Service port");
   const Text& cluster_ip =
       text("expose", "cluster-ip", "ADDR", "cluster IP of the Service; None for headless");
@@ -182,10 +203,12 @@ struct Options : private VerbFlags {
   const std::int64_t& cpu_percent =
       flag<std::int64_t>("autoscale", "cpu-percent", -1, "N",
                          "target average CPU utilization, in percent of the request");
-  const Text& cpu =
-      text("autoscale", "cpu", "N%|QUANTITY", "target average CPU utilization or usage");
-  const Text& memory =
-      text("autoscale", "memory", "N%|QUANTITY", "target average memory utilization or usage");
+  const api::Value& cpu =
+      document("autoscale", "cpu", "N%|QUANTITY", "target average CPU utilization or usage",
+               std::bind_front(parse_metric_target, "m"));
+  const api::Value& memory =
+      document("autoscale", "memory", "N%|QUANTITY", "target average memory utilization or usage",
+               std::bind_front(parse_metric_target, "Mi"));
   const api::Value& limits =
       flag<api::Value>("set", "limits", api::Value::object(), "cpu=N,...",
                        "resource limits, for set resources", parse_key_values);
@@ -194,7 +217,8 @@ struct Options : private VerbFlags {
                        "resource requests, for set resources", parse_key_values);
   const std::int64_t& current_replicas = flag<std::int64_t>(
       "scale", "current-replicas", -1, "N", "scale only if the current number of replicas is N");
-  const Text& patch = text("patch", "patch", "DOCUMENT", "patch to apply", 'p');
+  const api::Value& patch =
+      document("patch", "patch", "DOCUMENT", "patch to apply", parse_yaml_flag, 'p');
   const Text& patch_file = text("patch", "patch-file", "FILE", "file with the patch to apply");
   const bool& all_containers =
       toggle("logs", "all-containers", "print the logs of all containers in the pod");
@@ -205,20 +229,24 @@ struct Options : private VerbFlags {
       text("get apply create run expose autoscale label annotate patch replace scale set config",
            "template", "TEMPLATE", "template for -o jsonpath");
   const bool& show_secrets = toggle("diff", "show-secrets", "do not mask the data of Secrets");
+  const std::vector<KeyValue>& debug_env =
+      items<KeyValue>("debug", "env", "NAME=VALUE,...", "environment variables of the container");
   const Text& debug_image = text("debug", "image", "IMAGE", "image of the debug container");
   const Text& target =
       text("debug", "target", "NAME", "container whose processes the debug container sees");
   const Text& profile =
       flag<Text>("debug", "profile", "general", "NAME",
-                 "privileges: general (the default), baseline, restricted, netadmin or sysadmin");
+                 "privileges: general (the default), baseline, restricted, netadmin or sysadmin",
+                 cmdutil::OneOf{"general", "baseline", "restricted", "netadmin", "sysadmin"});
   const bool& attach =
       toggle("debug", "attach", "wait for the container and attach to it; implied by -i");
   const bool& arguments_only =
       toggle("debug", "arguments-only", "pass the arguments to the image's entrypoint");
   const bool& quiet = toggle("debug", "quiet", "omit informational messages", 'q');
   const Text& copy_to = text("debug", "copy-to", "NAME", "debug a copy of the pod with this name");
-  const List& set_image = items("debug", "set-image", "CONTAINER=IMAGE,...",
-                                "with --copy-to, images to change; * means all containers");
+  const std::vector<KeyValue>& set_image =
+      items<KeyValue>("debug", "set-image", "CONTAINER=IMAGE,...",
+                      "with --copy-to, images to change; * means all containers");
   const bool& share_processes =
       flag<bool>("debug", "share-processes", true, "",
                  "with --copy-to, share the process namespace (default {})");
@@ -240,23 +268,29 @@ struct Options : private VerbFlags {
   const std::uint16_t& proxy_port = flag<std::uint16_t>(
       "proxy", "port", 8001, "PORT", "port to listen on; 0 picks one (default {})", 'p');
   const Text& api_prefix =
-      flag<Text>("proxy", "api-prefix", "/", "PATH", "path to serve the API under (default {})");
-  const Text& accept_hosts =
-      flag<Text>("proxy", "accept-hosts", R"(^localhost$,^127\.0\.0\.1$,^\[::1\]$)", "REGEX,...",
-                 "Host headers to accept (default: localhost and its addresses)");
-  const Text& accept_paths =
-      flag<Text>("proxy", "accept-paths", "^.*", "REGEX,...", "paths to accept (default: all)");
-  const Text& reject_paths =
-      flag<Text>("proxy", "reject-paths", "^/api/.*/pods/.*/exec,^/api/.*/pods/.*/attach",
-                 "REGEX,...", "paths to reject (default: exec and attach)");
-  const Text& reject_methods =
-      text("proxy", "reject-methods", "REGEX,...", "HTTP methods to reject (default: none)");
+      flag<Text>("proxy", "api-prefix", "/", "PATH", "path to serve the API under (default {})",
+                 parse_path_prefix);
+  const Patterns& accept_hosts = flag(
+      "proxy", "accept-hosts", Patterns::parse(R"(^localhost$,^127\.0\.0\.1$,^\[::1\]$)").value(),
+      "REGEX,...", "Host headers to accept (default: localhost and its addresses)");
+  const Patterns& accept_paths = flag("proxy", "accept-paths", Patterns::parse("^.*").value(),
+                                      "REGEX,...", "paths to accept (default: all)");
+  const Patterns& reject_paths =
+      flag("proxy", "reject-paths",
+           Patterns::parse("^/api/.*/pods/.*/exec,^/api/.*/pods/.*/attach").value(), "REGEX,...",
+           "paths to reject (default: exec and attach)");
+  const Patterns& reject_methods = flag("proxy", "reject-methods", Patterns(), "REGEX,...",
+                                        "HTTP methods to reject (default: none)");
   const bool& disable_filter =
       toggle("proxy", "disable-filter", "accept all requests, including those of web pages");
-  const Text& subject =
-      text("wait events", "for", "WHAT",
-           "state to wait for (condition=NAME, delete, ...), or TYPE/NAME whose events to show");
-  const List& types = items("events", "types", "TYPE,...", "event types to show: Normal, Warning");
+  const std::optional<WaitCondition>& condition = flag<std::optional<WaitCondition>>(
+      "wait", "for", {}, "WHAT", "state to wait for (condition=NAME, delete, ...)");
+  const Text& subject = text("events", "for", "TYPE/NAME", "object whose events to show");
+  const List& types = items("events", "types", "TYPE,...", "event types to show: Normal, Warning",
+                            cmdutil::Choice<Text>{{"Normal", "Normal"},
+                                                  {"Warning", "Warning"},
+                                                  {"normal", "Normal"},
+                                                  {"warning", "Warning"}});
   const Text& sort_usage_by =
       flag<Text>("top", "sort-by", "", "cpu|memory", "resource to sort by, in descending order",
                  cmdutil::OneOf{"cpu", "memory"});
@@ -284,7 +318,8 @@ struct Options : private VerbFlags {
       toggle("create replace run expose", "save-config", "record the object for a later apply");
   const api::Value& overrides = flag<api::Value>(
       "run", "overrides", {}, "JSON", "merge patch for the generated pod", parse_json_flag);
-  const List& annotations = repeated("run", "annotations", "KEY=VALUE", "annotation for the pod");
+  const std::vector<KeyValue>& annotations =
+      repeated<KeyValue>("run", "annotations", "KEY=VALUE", "annotation for the pod");
   const Text& since_time =
       flag<Text>("logs", "since-time", "", "TIME", "print only lines after this RFC 3339 time",
                  cmdutil::checked_text(parse_time));

@@ -65,10 +65,7 @@ Document<corev1::Pod> generate_pod(const std::string& name, const Request& r,
   command.insert(command.end(), r.after_dashes.begin(), r.after_dashes.end());
   if (!command.empty() && o.command) container.set_command(command);
   if (!command.empty() && !o.command) container.set_args(command);
-  for (std::string_view pair : o.env) {
-    const std::string_view key = next_token(pair, '=');
-    container.env().add().set_name(key).set_value(pair);
-  }
+  for (const auto& [key, value] : o.env) container.env().add().set_name(key).set_value(value);
   container.set_image(image);
   if (const std::string& policy = o.image_pull_policy; !policy.empty()) {
     container.set_image_pull_policy(corev1::PullPolicy::Constant{policy});
@@ -166,8 +163,8 @@ Result<Value> service_for(const Value& object, const Request& r) {
     const std::string& given = o.protocol;
     port.set_port(number).set_protocol(
         corev1::Protocol::Constant{given.empty() ? protocol : given});
-    const std::string& target = o.target_port;
-    port.set_target_port(target.empty() ? Value(number) : int_or_string(target));
+    const Value& target = o.target_port;
+    port.set_target_port(target.is_null() ? Value(number) : target);
   }
   spec.set_selector(StringMap(selector));
   if (const std::string& affinity = o.session_affinity; !affinity.empty()) {
@@ -178,17 +175,16 @@ Result<Value> service_for(const Value& object, const Request& r) {
   return service.json();
 }
 
-// `goal` is a percentage of the request, or a quantity, by default in millicores or MiB.
+// `goal` is a result of parse_metric_target().
 void set_resource_metric(api::Editor<api::autoscalingv2::MetricSpec> metric, std::string_view name,
-                         std::string goal) {
+                         const Value& goal) {
   using api::autoscalingv2::MetricTargetType;
-  if (parse_integer(goal)) goal += name == "cpu" ? "m" : "Mi";
   metric.set_type(api::autoscalingv2::MetricSourceType::kResource);
   const auto target = metric.resource().set_name(name).target();
-  if (const auto percent = parse_integer(trim(goal, "%"))) {
-    target.set_average_utilization(*percent).set_type(MetricTargetType::kUtilization);
+  if (goal.is_int()) {
+    target.set_average_utilization(goal.as_int()).set_type(MetricTargetType::kUtilization);
   } else {
-    target.set_average_value(Value(goal)).set_type(MetricTargetType::kAverageValue);
+    target.set_average_value(goal).set_type(MetricTargetType::kAverageValue);
   }
 }
 
@@ -250,10 +246,8 @@ Task<Result<int>> run_run(Session* s) {
   if (const Value& labels = s->request.options.labels; !labels.empty()) {
     metadata.set_labels(StringMap(labels));
   }
-  for (std::string_view pair : s->request.options.annotations) {
-    const std::string_view key = next_token(pair, '=');
-    metadata.annotations().set(key, pair);
-  }
+  for (const auto& [key, value] : s->request.options.annotations)
+    metadata.annotations().set(key, value);
   if (const Value& patch = s->request.options.overrides; !patch.is_null()) {
     api::merge_patch(pod, patch);
     if (resource_of(*s, pod) == nullptr)
@@ -304,9 +298,9 @@ Task<Result<int>> run_autoscale(Session* s) {
     const std::string& name = o.name;
     autoscaler.edit().metadata().set_name(name.empty() ? t.ref.name : name);
     const auto spec = autoscaler.edit().spec().set_max_replicas(o.max);
-    const std::string cpu = o.cpu_percent > 0 ? fmt::format("{}%", o.cpu_percent) : o.cpu;
-    if (!cpu.empty()) set_resource_metric(spec.metrics().add(), "cpu", cpu);
-    if (!o.memory.empty()) set_resource_metric(spec.metrics().add(), "memory", o.memory);
+    const Value cpu = o.cpu_percent > 0 ? Value(o.cpu_percent) : o.cpu;
+    if (!cpu.is_null()) set_resource_metric(spec.metrics().add(), "cpu", cpu);
+    if (!o.memory.is_null()) set_resource_metric(spec.metrics().add(), "memory", o.memory);
     if (o.min > 0) spec.set_min_replicas(o.min);
     const auto target = spec.scale_target_ref().set_api_version(t.object->api_version());
     target.set_kind(t.object->kind()).set_name(t.ref.name);

@@ -108,34 +108,26 @@ void mask_secret(Value& before, Value& after) {
   }
 }
 
-Result<api::PatchType> patch_type(const std::string& name) {
-  if (name.empty() || name == "strategic") return api::PatchType::strategic;
-  if (name == "merge") return api::PatchType::merge;
-  if (name == "json") return api::PatchType::json;
-  return bad_request("--type must be one of [json merge strategic], not \"" + name + "\"");
-}
-
 }  // namespace
 
 Task<Result<int>> run_patch(Session* s) {
-  std::string text = s->request.options.patch;
+  Value patch = s->request.options.patch;
   const std::string& file = s->request.options.patch_file;
   if (!file.empty()) {
-    SKIFF_CO_TRY(text, files::read(file));
+    SKIFF_CO_TRY(const std::string text, files::read(file));
+    SKIFF_CO_TRY(patch, api::parse_yaml(text));
   }
-  if (text.empty())
+  if (patch.is_null())
     co_return bad_request(
         "must specify --patch or --patch-file containing the contents of the patch");
-  SKIFF_CO_TRY(auto type, patch_type(s->request.options.type));
-  SKIFF_CO_TRY(const Value patch, api::parse_yaml(text));
+  api::PatchType type = s->request.options.patch_type;
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (Target t : targets) {
     const std::string& subresource = s->request.options.subresource;
     if (!subresource.empty()) t.ref.subresource = subresource;
     if (t.resource->type == nullptr && type == api::PatchType::strategic)
       type = api::PatchType::merge;
-    Value copy = patch;
-    SKIFF_CO_CHECK(co_await patch_and_print(s, t, type, std::move(copy), "patched"));
+    SKIFF_CO_CHECK(co_await patch_and_print(s, t, type, patch, "patched"));
   }
   co_return 0;
 }

@@ -43,9 +43,7 @@ Row event_row(const Session& s, Event event) {
 }
 
 bool matches_types(Event event, const std::vector<std::string>& types) {
-  return types.empty() || std::any_of(types.begin(), types.end(), [&](const std::string& type) {
-           return type.find(event.type()) != std::string::npos;
-         });
+  return types.empty() || std::ranges::count(types, event.type()) > 0;
 }
 
 // --- top

@@ -24,7 +24,7 @@ std::string query_of(const Request& r) {
   http::Query query;
   if (!r.selector.empty()) query.add("labelSelector", r.selector);
   if (!r.field_selector.empty()) query.add("fieldSelector", r.field_selector);
-  if (!r.options.sort_by.empty()) query.add("includeObject", "Object");
+  if (r.options.sort_by) query.add("includeObject", "Object");
   return query.empty() ? "" : "?" + query.to_string();
 }
 
@@ -108,19 +108,14 @@ bool natural_less(const Value& a, const Value& b) {
 }
 
 // --sort-by: of the rows of a table, or of the items of a list.
-Result<void> sort_by(const std::string& given, std::vector<Value>& all, bool table_rows) {
-  if (given.empty()) return {};
-  std::string text = given;
-  if (text.starts_with('{') && text.ends_with('}')) text = text.substr(1, text.size() - 2);
-  if (!text.starts_with('.')) text.insert(0, ".");
-  SKIFF_TRY(const auto path, api::JsonPath::parse(text));
+void sort_by(const std::optional<api::JsonPath>& path, std::vector<Value>& all, bool table_rows) {
+  if (!path) return;
   const auto key = [&](const Value& v) {
-    const auto found = path.find(table_rows ? api::metav1::TableRow(v).object() : v);
+    const auto found = path->find(table_rows ? api::metav1::TableRow(v).object() : v);
     return found.empty() ? Value() : *found.front();
   };
   std::stable_sort(all.begin(), all.end(),
                    [&](const Value& a, const Value& b) { return natural_less(key(a), key(b)); });
-  return {};
 }
 
 Task<Result<Value>> fetch(Session* s, NamedResource named, std::string accept) {
@@ -158,7 +153,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       items.push_back(std::move(item));
     }
   }
-  SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, items, false));
+  sort_by(s->request.options.sort_by, items, false);
   const bool single_object = names.size() == 1 && !names[0].name.empty();
   if (single_object && items.empty()) co_return exit_code;
   Value output;
@@ -254,9 +249,8 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     }
     out.revision = Table(*table).metadata().resource_version();
     if (Table(*table).rows().empty()) continue;
-    const std::string& by = s->request.options.sort_by;
     Value sorted = Table(*table).rows().json();
-    SKIFF_CO_CHECK(sort_by(by, sorted.mutable_items(), true));
+    sort_by(s->request.options.sort_by, sorted.mutable_items(), true);
     api::edit<Table>(*table).set_rows(api::ListView<api::metav1::TableRow>(sorted));
     const bool header = !s->request.no_headers && n.resource != last;
     if (last != nullptr && n.resource != last) {

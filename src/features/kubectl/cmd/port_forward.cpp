@@ -35,10 +35,7 @@ Result<std::uint16_t> find_port(const std::string& text, corev1::Pod pod, corev1
     target_port =
         target.is_string() ? target.as_string() : fmt::to_string(target.as_int(port.port()));
   }
-  if (target_port.find_first_not_of("0123456789") == std::string::npos && !target_port.empty()) {
-    const int number = std::atoi(target_port.c_str());
-    if (number >= 1 && number <= 65535) return static_cast<std::uint16_t>(number);
-  }
+  if (const auto number = cmdutil::kPortNumber(target_port)) return *number;
   for (const auto container : pod.spec().containers()) {
     for (const auto port : container.ports()) {
       if (port.name() == target_port) return static_cast<std::uint16_t>(port.container_port());
@@ -55,9 +52,13 @@ Result<PortMapping> parse_port_mapping(const std::string& text, corev1::Pod pod,
             find_port(text.substr(colon == std::string::npos ? 0 : colon + 1), pod, service));
   const std::string local = text.substr(0, colon);
   const bool numeric = !local.empty() && local.find_first_not_of("0123456789") == std::string::npos;
-  mapping.local = numeric      ? static_cast<std::uint16_t>(std::atoi(local.c_str()))
-                  : colon == 0 ? std::uint16_t{0}
-                               : mapping.remote;
+  if (numeric) {
+    const auto number = parse_integer<std::uint16_t>(local);
+    if (!number) return bad_request(fmt::format("invalid port format '{}'", text));
+    mapping.local = *number;
+  } else if (colon != 0) {
+    mapping.local = mapping.remote;
+  }
   return mapping;
 }
 

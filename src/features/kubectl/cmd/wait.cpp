@@ -12,55 +12,11 @@ namespace {
 
 using api::Value;
 
-struct WaitCondition {
-  enum class Type : std::uint8_t { deleted, created, condition, path };
-  Type type = Type::condition;
-  std::string name;        // of the condition, or the path
-  std::string value;       // expected
-  bool any_value = false;  // the path only has to exist
-};
-
-Result<WaitCondition> parse_condition(const std::string& text) {
-  WaitCondition out;
-  if (text == "delete") {
-    out.type = WaitCondition::Type::deleted;
-    return out;
-  }
-  if (text == "create") {
-    out.type = WaitCondition::Type::created;
-    return out;
-  }
-  const std::size_t equals = text.find('=');
-  const std::string kind = text.substr(0, equals);
-  const std::string rest = equals == std::string::npos ? "" : text.substr(equals + 1);
-  if (kind == "condition" && !rest.empty()) {
-    const std::size_t value = rest.find('=');
-    out.name = rest.substr(0, value);
-    out.value = value == std::string::npos ? "true" : rest.substr(value + 1);
-    return out;
-  }
-  if (kind == "jsonpath" && !rest.empty()) {
-    // '{.status.phase}'=Running; the path may have equal signs of its own, in filters.
-    const std::size_t close = rest.rfind('}');
-    if (close == std::string::npos) {
-      return bad_request(
-          "jsonpath wait format must be --for=jsonpath='{.status.readyReplicas}'=3 or "
-          "--for=jsonpath='{.status.readyReplicas}'");
-    }
-    out.type = WaitCondition::Type::path;
-    out.name = rest.substr(0, close + 1);
-    out.any_value = close + 1 == rest.size();
-    if (!out.any_value) out.value = rest.substr(close + 2);
-    return out;
-  }
-  return bad_request("unrecognized condition: \"" + text + "\"");
-}
-
 bool is_met(const WaitCondition& c, const Value& object) {
   if (c.type == WaitCondition::Type::created) return true;
   if (c.type == WaitCondition::Type::path) {
     const auto text = execute_jsonpath(c.name, object);
-    return text && (c.any_value ? !text->empty() : *text == c.value);
+    return text && (c.value ? *text == *c.value : !text->empty());
   }
   const api::commonv1::Object view(object);
   for (const auto condition : view.status().conditions()) {
@@ -68,7 +24,7 @@ bool is_met(const WaitCondition& c, const Value& object) {
     // The view does not tell an absent field from 0, which a custom resource may have.
     const Value& observed = condition.json()["observedGeneration"];
     if (observed.is_int() && observed.as_int() < view.generation()) return false;
-    return iequals(condition.status(), c.value);
+    return iequals(condition.status(), *c.value);
   }
   return false;
 }
@@ -101,7 +57,8 @@ Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref 
 }  // namespace
 
 Task<Result<int>> run_wait(Session* s) {
-  SKIFF_CO_TRY(const WaitCondition condition, parse_condition(s->request.options.subject));
+  if (!s->request.options.condition) co_return bad_request("--for must be specified");
+  const WaitCondition& condition = *s->request.options.condition;
   const Duration timeout = s->request.timeout;
   const TimePoint deadline =
       timeout >= Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();

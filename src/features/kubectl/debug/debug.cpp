@@ -48,10 +48,7 @@ Result<void> check_debug_flags(const Request& r) {
   if (r.dry_run != DryRun::none || !r.output.empty()) {
     return bad_request("debug does not support --dry-run or --output");
   }
-  constexpr std::string_view kProfiles[] = {"general", "baseline", "restricted", "netadmin",
-                                            "sysadmin"};
-  if (std::ranges::count(kProfiles, o.profile) != 0) return {};
-  return bad_request("unknown profile: " + o.profile);
+  return {};
 }
 
 void print_notice(const Session& s, const std::string& line) {
@@ -98,11 +95,8 @@ Result<void> configure_container(ContainerEditor container, const Request& r,
   } else if (!r.after_dashes.empty()) {
     container.set_command(r.after_dashes).clear_args();
   }
-  SKIFF_TRY(const Value env, parse_key_values(join(o.env, ",")));
-  if (!env.empty()) container.clear_env();
-  for (const auto& [name, value] : env.members()) {
-    container.env().add().set_name(std::string(name)).set_value(value.as_string());
-  }
+  if (!o.debug_env.empty()) container.clear_env();
+  for (const auto& [key, value] : o.debug_env) container.env().add().set_name(key).set_value(value);
   container.set_stdin(o.interactive).set_tty(o.tty);
   apply_profile(container, o.profile, on_node);
   return {};
@@ -131,7 +125,8 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
   spec.set_share_process_namespace(o.share_processes);
   if (!o.same_node) spec.clear_node_name();
   if (!o.keep_init_containers) spec.clear_init_containers();
-  SKIFF_TRY(const Value images, parse_key_values(join(o.set_image, ",")));
+  Value images;
+  for (const auto& [key, value] : o.set_image) images.set(key, value);
   for (const ContainerEditor container : spec.containers().items()) {
     const std::string name = container.view().name();
     const Value& image = images[images.has(name) ? name : "*"];

@@ -4,7 +4,6 @@
 // WebSockets and POST requests of other web pages, which the same-origin policy allows.
 #include <cstdio>
 
-#include "skiff/api/regex.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -13,25 +12,6 @@
 
 namespace skiff::kubectl {
 namespace {
-
-// The comma-separated regular expressions of a flag.
-class Patterns {
- public:
-  Result<void> parse(std::string_view patterns, const char* flag) {
-    for (const std::string_view text : split_nonempty(patterns, ",")) {
-      const auto& added = all_.emplace_back(text, api::RegexUse::byte_route);
-      if (added.get() == nullptr) return bad_request(fmt::format("--{}: {}", flag, added.error()));
-    }
-    return {};
-  }
-  bool match(std::string_view text) const {
-    return std::ranges::any_of(all_,
-                               [&](const api::Regex& regex) { return regex.partial_match(text); });
-  }
-
- private:
-  std::list<api::Regex> all_;
-};
 
 std::string_view without_port(std::string_view host) {
   const std::size_t colon = host.rfind(':');
@@ -50,17 +30,6 @@ class ApiProxy final : public http::Handler {
  public:
   explicit ApiProxy(Session* session) : session_(session) {}
 
-  Result<void> configure(const Options& o) {
-    prefix_ = o.api_prefix;
-    if (!prefix_.ends_with('/')) prefix_ += '/';
-    if (!prefix_.starts_with('/')) return bad_request("--api-prefix must start with /");
-    filtered_ = !o.disable_filter;
-    SKIFF_CHECK(accept_hosts_.parse(o.accept_hosts, "accept-hosts"));
-    SKIFF_CHECK(accept_paths_.parse(o.accept_paths, "accept-paths"));
-    SKIFF_CHECK(reject_paths_.parse(o.reject_paths, "reject-paths"));
-    return reject_methods_.parse(o.reject_methods, "reject-methods");
-  }
-
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
     if (!request.target.starts_with(prefix_)) {
       exchange.respond(http::Response::text(404, "404 page not found\n"));
@@ -68,7 +37,7 @@ class ApiProxy final : public http::Handler {
     }
     // As in kubectl, a prefix that starts with /api is a part of the API's own paths.
     if (!prefix_.starts_with("/api")) request.target.erase(0, prefix_.size() - 1);
-    if (filtered_ && !accepts(request)) {
+    if (!options_.disable_filter && !accepts(request)) {
       exchange.respond(http::Response::text(403, "Forbidden\n"));
       co_return;
     }
@@ -89,9 +58,10 @@ class ApiProxy final : public http::Handler {
       cleaned.append("/").append(segment);
     }
     const auto hosts = request.headers.all("Host");
-    return hosts.size() == 1 && accept_hosts_.match(without_port(hosts[0])) &&
-           accept_paths_.match(*path) && !reject_paths_.match(*path) &&
-           !reject_paths_.match(cleaned) && !reject_methods_.match(request.method_name);
+    return hosts.size() == 1 && options_.accept_hosts.match(without_port(hosts[0])) &&
+           options_.accept_paths.match(*path) && !options_.reject_paths.match(*path) &&
+           !options_.reject_paths.match(cleaned) &&
+           !options_.reject_methods.match(request.method_name);
   }
 
   Task<Result<void>> forward(http::Request request, http::Exchange* exchange) {
@@ -132,12 +102,8 @@ class ApiProxy final : public http::Handler {
   }
 
   Session* session_;
-  std::string prefix_;
-  bool filtered_ = true;
-  Patterns accept_hosts_;
-  Patterns accept_paths_;
-  Patterns reject_paths_;
-  Patterns reject_methods_;
+  const Options& options_ = session_->request.options;
+  const std::string& prefix_ = options_.api_prefix;
 };
 
 }  // namespace
@@ -145,7 +111,6 @@ class ApiProxy final : public http::Handler {
 Task<Result<int>> run_proxy(Session* s) {
   const Options& o = s->request.options;
   ApiProxy proxy(s);
-  SKIFF_CO_CHECK(proxy.configure(o));
   if (o.disable_filter) {
     print_err("Warning: the request filter is disabled; web pages can use this proxy\n");
   }
