@@ -74,10 +74,13 @@ class LoopController : public Controller, public client::Reconciler {
   }
 
   // Reconciles `keys_of(T)` of both the old and the new version of a changed T. The result may be
-  // anything that enqueue() takes.
+  // anything that enqueue() takes. If `delay` is set, they wait that long, which batches changes.
   template <class T, class KeysOf, class Filter = when::Always>
-  void watches(client::TypedInformer<T> objects, KeysOf keys_of, Filter filter = {}) {
-    on_each_version(objects, filter, [this, keys_of](T object) { enqueue(keys_of(object)); });
+  void watches(client::TypedInformer<T> objects, KeysOf keys_of, Filter filter = {},
+               std::function<Duration()> delay = nullptr) {
+    on_each_version(objects, filter, [this, keys_of, delay](T object) {
+      enqueue(keys_of(object), delay ? delay() : Duration{});
+    });
   }
   template <class T, class KeysOf, class Filter = when::Always>
   void watches(KeysOf keys_of, Filter filter = {}) {
@@ -99,7 +102,7 @@ class LoopController : public Controller, public client::Reconciler {
     return resource<T>();
   }
 
-  // For changes that update the controller's own state, or need a delay. Calls
+  // For changes that update the controller's own state, or record an Event. Calls
   // `handler(const Ptr<T>& previous, const Ptr<T>& current)`; either may be null.
   template <class T, class Handler>
   void on_change(client::TypedInformer<T> objects, Handler handler) {

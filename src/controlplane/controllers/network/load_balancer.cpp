@@ -32,11 +32,13 @@ class LoadBalancerController final : public LoopController {
     });
     watches<corev1::Pod>([this](auto pod) { return port_users(host_ports_of(pod)); },
                          when::differs(host_ports_of));
-    on_change(nodes_, [this](const auto& previous, const auto& current) {
-      if (affects_balancer_addresses(*previous, *current) ||
-          builtin_ports(*previous) != builtin_ports(*current))
-        enqueue(all_where(services_, wants_balancer), batch_period(nodes_.size()));
-    });
+    watches(
+        nodes_, [this](auto) { return all_where(services_, wants_balancer); },
+        [](corev1::Node previous, corev1::Node current) {
+          return affects_balancer_addresses(previous, current) ||
+                 builtin_ports(previous) != builtin_ports(current);
+        },
+        [this] { return batch_period(nodes_.size()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {

@@ -91,10 +91,11 @@ class AttachDetachController final : public LoopController {
     };
     watches<Pvc>([=](Pvc claim) { return nodes_using(claim.key()); });
     // The PV may reach the cache after its claim and the claim's pods.
-    watches<Pv>([=](Pv pv) { return nodes_using(claim_key(pv)); });
-    on_change(volumes_, [this, node_of](const Ptr<Pv>& previous, const Ptr<Pv>& current) {
-      for (const auto& a : attachments_.by_index(kByVolume, (current ? current : previous)->name()))
-        enqueue(node_of(*a));
+    watches<Pv>([=, this](Pv pv) {
+      Keys nodes = nodes_using(claim_key(pv));
+      for (const auto& a : attachments_.by_index(kByVolume, pv.name()))
+        nodes.push_back(node_of(*a));
+      return nodes;
     });
     // attachRequired changes when a CSIDriver is created or deleted.
     watches(drivers_, [this](auto) { return nodes_.all(); });

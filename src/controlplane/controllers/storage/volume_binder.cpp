@@ -98,14 +98,18 @@ class PvcBinder final : public LoopController {
               "waiting for an external controller to expand this PVC");
       }
     });
-    on_change(pods_, [this](const PodPtr& previous, const PodPtr& pod) {
-      if (previous || !pod->spec().node_name().empty()) return;
-      for (const std::string& name : api::pvc_names(*pod)) {
-        const Ptr<Pvc> claim = claims_.get(pod->ns(), name);
-        if (claim->spec().volume_name().empty() && is_delayed(*claim))
-          enqueue(claim, kWaitingPodDelay);
+    const auto delayed_claims = [this](corev1::Pod pod) {
+      Keys keys;
+      for (const std::string& name : api::pvc_names(pod)) {
+        const Ptr<Pvc> claim = claims_.get(pod.ns(), name);
+        if (claim->spec().volume_name().empty() && is_delayed(*claim)) keys.push_back(claim->key());
       }
-    });
+      return keys;
+    };
+    const auto created_pending = [](corev1::Pod previous, corev1::Pod pod) {
+      return !previous.is_set() && pod.spec().node_name().empty();
+    };
+    watches(pods_, delayed_claims, created_pending, [] { return kWaitingPodDelay; });
     watches<StorageClass>([this](auto c) { return claims_.by_index(kByClass, c.name()); });
     watches<StorageClass>([this](auto) { return claims_.by_index(kByClass, ""); });  // a default
   }

@@ -69,11 +69,13 @@ class GatewayController final : public controllers::LoopController {
     };
     on_change(informers_.services, changed_if_used);
     on_change(informers_.namespaces, changed_if_used);
-    on_change(nodes_, [this, key](const auto& before, const auto& now) {
-      if (informers_.gateways.size() > 0 &&
-          controllers::affects_node_addresses(*before, *now, kPortsAnnotation))
-        enqueue(key, controllers::batch_period(nodes_.size()));
-    });
+    watches(
+        nodes_, controllers::to_key(key),
+        [this](auto before, auto now) {
+          return informers_.gateways.size() > 0 &&
+                 controllers::affects_node_addresses(before, now, kPortsAnnotation);
+        },
+        [this] { return controllers::batch_period(nodes_.size()); });
     watches(config_maps_, [this, key](auto map) {
       return ca_references_.contains(map.key()) ? key : NamespacedName();
     });

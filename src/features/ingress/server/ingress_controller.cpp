@@ -30,10 +30,12 @@ class IngressController final : public controllers::LoopController {
     watches<corev1::Service>([this](auto service) { return ingresses_.in_namespace(service.ns()); },
                              controllers::when::differs(warnings));
     on_delete(ingresses_, [this](auto ingress) { unsupported_.forget(ingress); });
-    on_change(nodes_, [this](const auto& previous, const auto& current) {
-      if (controllers::affects_node_addresses(*previous, *current, kPortsAnnotation))
-        enqueue(ingresses_.all(), controllers::batch_period(nodes_.size()));
-    });
+    watches(
+        nodes_, [this](auto) { return ingresses_.all(); },
+        [](auto previous, auto current) {
+          return controllers::affects_node_addresses(previous, current, kPortsAnnotation);
+        },
+        [this] { return controllers::batch_period(nodes_.size()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
