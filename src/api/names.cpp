@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "name_list.hpp"
+#include "same_name.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::api {
@@ -88,10 +89,7 @@ constexpr std::array<Slot, kSlots> kTable = make_table();
 const char* find_interned(std::string_view text) noexcept {
   for (std::size_t slot = slot_of(text); kTable[slot].size != 0; slot = (slot + 1) % kSlots) {
     const Slot& s = kTable[slot];
-    if (s.size == text.size() &&
-        std::memcmp(kPool.data() + s.offset, text.data(), text.size()) == 0) {
-      return kPool.data() + s.offset;
-    }
+    if (same_name({kPool.data() + s.offset, s.size}, text)) return kPool.data() + s.offset;
   }
   return nullptr;
 }

@@ -6,6 +6,7 @@
 #include <cmath>
 #include <set>
 
+#include "same_name.hpp"
 #include "skiff/api/sharing.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
@@ -31,12 +32,6 @@ std::size_t own_bytes(const std::vector<Member>& members) {
 const Value& shared_null() noexcept {
   static const Value null;
   return null;
-}
-
-// Many names in an object have the same length, and comparing a byte is cheaper than a call.
-bool same_name(std::string_view a, std::string_view b) noexcept {
-  return a.size() == b.size() &&
-         (a.empty() || a.data() == b.data() || (a.front() == b.front() && a == b));
 }
 
 }  // namespace

@@ -229,6 +229,7 @@ Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits 
 
 // Compact JSON; appends. HTML characters are not escaped. indent > 0 pretty-prints.
 void append_json(std::string& out, const Value& v);
+void append_json_string(std::string& out, std::string_view text);
 std::string to_json(const Value& v, int indent = 0);
 // YAML as kubectl prints it: members sorted, two spaces.
 std::string to_yaml(const Value& v);

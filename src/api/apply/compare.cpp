@@ -3,6 +3,7 @@
 
 #include "apply/typed.hpp"
 #include "codec/unset_field.hpp"
+#include "same_name.hpp"
 
 namespace skiff::api {
 namespace {
@@ -44,14 +45,15 @@ class StructReader {
     members_ = object_->members();
     std::size_t at = 0;
     for (const Field& f : type.fields) {
-      if (at < members_.size() && members_[at].name == f.name) ++at;
+      if (at < members_.size() && same_name(members_[at].name, f.name)) ++at;
     }
     in_order_ = at == members_.size();
   }
 
   const Value* next(const Field& f) {
     if (!object_) return nullptr;
-    if (at_ < members_.size() && members_[at_].name == f.name) return &members_[at_++].value;
+    if (at_ < members_.size() && same_name(members_[at_].name, f.name))
+      return &members_[at_++].value;
     const Value* found = in_order_ ? nullptr : object_->find(f.name);
     return found ? found : zero_value(f);
   }
@@ -167,13 +169,13 @@ void diff_items(const Value* before, const Value* after, const Shape& shape, Dif
   for (std::span<const Item> b = old_side, a = new_side; !b.empty() || !a.empty();) {
     const bool old = a.empty() || (!b.empty() && std::string_view(b.front().step) <=
                                                      std::string_view(a.front().step));
-    const Name step = old ? b.front().step : a.front().step;
+    Name step = old ? b.front().step : a.front().step;
     const auto from = matching_prefix(b, step);
     const auto to = matching_prefix(a, step);
     b = b.subspan(from.size());
     a = a.subspan(to.size());
     NodeDifference node = diff_item(from, to, shape.item());
-    record_child(out, step, std::move(node));
+    record_child(out, std::move(step), std::move(node));
   }
 }
 

@@ -4,7 +4,6 @@
 #include <charconv>
 #include <cstring>
 
-#include "codec/json_text.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
@@ -63,7 +62,11 @@ int compare_json(std::string_view a, std::string_view b) {
 
 int compare_steps(std::string_view a, std::string_view b) {
   if (a[0] != b[0]) return step_kind(a[0]) - step_kind(b[0]);
-  if (a[0] == 'f') return a.compare(b);
+  if (a[0] == 'f') {
+    // Most names differ in their first letter, which saves a call.
+    if (a.size() < 3 || b.size() < 3 || a[2] == b[2]) return a.compare(b);
+    return static_cast<unsigned char>(a[2]) - static_cast<unsigned char>(b[2]);
+  }
   return a == b ? 0 : compare_json(a.substr(2), b.substr(2));
 }
 
@@ -85,12 +88,17 @@ void filter(std::vector<Node>& nodes, Keep keep) {
   nodes.resize(kept);
 }
 
-void append_text(std::string& out, std::string_view text) {
-  const char* end = text.data() + text.size();
-  if (skip_plain(text.data(), end) != end) return api::append_json(out, Value(text));
-  out += '"';
-  out += text;
-  out += '"';
+// `member`: the path of the set itself is in its parent.
+void append_nodes(std::string& out, std::span<const Node> nodes, bool member) {
+  out += '{';
+  if (member && !nodes.empty()) out += "\".\":{}";
+  for (const Node& n : nodes) {
+    if (out.back() != '{') out += ',';
+    append_json_string(out, n.step);
+    out += ':';
+    append_nodes(out, n.children.nodes(), n.member);
+  }
+  out += '}';
 }
 
 // Canonicalizes a path element as compact JSON with sorted keys. Returns "" for unknown kinds.
@@ -161,22 +169,7 @@ Result<FieldSet> FieldSet::read(const Value& fields_v1, bool canonical) {
   return out;
 }
 
-void FieldSet::append_json(std::string& out) const {
-  out += '{';
-  for (const Node& n : nodes_) {
-    if (out.back() != '{') out += ',';
-    append_text(out, n.step);
-    out += ':';
-    if (n.children.empty()) {
-      out += "{}";
-      continue;
-    }
-    const std::size_t begin = out.size();
-    n.children.append_json(out);
-    if (n.member) out.insert(begin + 1, "\".\":{},");
-  }
-  out += '}';
-}
+void FieldSet::append_json(std::string& out) const { append_nodes(out, nodes_, false); }
 
 std::string FieldSet::to_json() const {
   std::string out;
@@ -205,6 +198,7 @@ void FieldSet::append(Name step, bool member, FieldSet children) {
 }
 
 void FieldSet::sort() {
+  if (nodes_.size() < 2) return;
   if (!std::is_sorted(nodes_.begin(), nodes_.end(), step_less)) {
     std::stable_sort(nodes_.begin(), nodes_.end(), step_less);
   }

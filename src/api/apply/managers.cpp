@@ -94,9 +94,9 @@ std::string write_managers(Managers managers) {
   const auto add = [&out](std::string_view name, std::string_view value) {
     if (value.empty()) return;
     if (out.back() != '{') out += ',';
-    append_json(out, Value(name));
+    append_json_string(out, name);
     out += ':';
-    append_json(out, Value(value));
+    append_json_string(out, value);
   };
   for (const Manager& m : managers) {
     if (out.size() > 1) out += ',';

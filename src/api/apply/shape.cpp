@@ -25,7 +25,7 @@ std::string quoted_keys(const std::vector<std::string_view>& keys) {
   std::string out = "[";
   for (const std::string_view key : keys) {
     if (out.size() > 1) out += ' ';
-    append_json(out, Value(key));
+    append_json_string(out, key);
   }
   return out + "]";
 }
@@ -143,7 +143,7 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
     StepLimit::charge(implied.size());
     if (!value && implied.empty()) continue;
     if (out.size() > 3) out += ',';
-    append_json(out, Value(key));
+    append_json_string(out, key);
     out += ':';
     if (value) {
       append_json(out, *value);
@@ -155,7 +155,7 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
     return bad_request("associative list with keys has an element that omits all key fields " +
                        quoted_keys(keys) + " (and doesn't have default values for any key fields)");
   }
-  return Name(out + "}");
+  return Name(out += '}');
 }
 
 std::vector<Item> items_of(const Shape& list, const Value& value) {

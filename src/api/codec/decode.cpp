@@ -7,6 +7,7 @@
 #include "codec/scalars.hpp"
 #include "crd/custom.hpp"
 #include "field_reports.hpp"
+#include "same_name.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/lib/base/budget.hpp"
@@ -239,8 +240,8 @@ class Decoder {
   static std::size_t index_of(const Type& type, std::string_view name, std::size_t expected) {
     std::size_t n = type.fields.size();
     for (std::size_t i = 0; i < n; ++i) {
-      std::size_t at = (expected + i) % n;
-      if (type.fields[at].name == name) return at;
+      const std::size_t at = expected + i < n ? expected + i : expected + i - n;
+      if (same_name(type.fields[at].name, name)) return at;
     }
     return n;
   }

@@ -51,6 +51,29 @@ class Writer {
     }
   }
 
+  void string(std::string_view s) {
+    put('"');
+    const char* p = s.data();
+    const char* end = p + s.size();
+    while (p != end) {
+      const char* run = p;
+      std::size_t sequence = 0;
+      do {  // well-formed UTF-8 needs no escape
+        p = skip_plain(p + sequence, end);
+        sequence = p != end && static_cast<signed char>(*p) < 0 ? utf8_length(p, end) : 0;
+      } while (sequence != 0);
+      raw({run, static_cast<std::size_t>(p - run)});
+      if (p == end) break;
+      if (static_cast<signed char>(*p) < 0) {
+        raw("\\ufffd");  // a message may quote client input
+        ++p;
+      } else {
+        escape(*p++);
+      }
+    }
+    put('"');
+  }
+
  private:
   void array(std::span<const Value> items) {
     put('[');
@@ -92,29 +115,6 @@ class Writer {
     --level_;
     if (indent_ > 0 && !first) new_line();
     put('}');
-  }
-
-  void string(std::string_view s) {
-    put('"');
-    const char* p = s.data();
-    const char* end = p + s.size();
-    while (p != end) {
-      const char* run = p;
-      std::size_t sequence = 0;
-      do {  // well-formed UTF-8 needs no escape
-        p = skip_plain(p + sequence, end);
-        sequence = p != end && static_cast<signed char>(*p) < 0 ? utf8_length(p, end) : 0;
-      } while (sequence != 0);
-      raw({run, static_cast<std::size_t>(p - run)});
-      if (p == end) break;
-      if (static_cast<signed char>(*p) < 0) {
-        raw("\\ufffd");  // a message may quote client input
-        ++p;
-      } else {
-        escape(*p++);
-      }
-    }
-    put('"');
   }
 
   void escape(char c) {
@@ -268,6 +268,8 @@ std::string quote_byte(char byte) {
 }
 
 void append_json(std::string& out, const Value& v) { Writer(out, 0).value(v); }
+
+void append_json_string(std::string& out, std::string_view text) { Writer(out, 0).string(text); }
 
 std::string to_json(const Value& v, int indent) {
   std::string out;

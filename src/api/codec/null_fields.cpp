@@ -76,11 +76,7 @@ void append_with_nulls(std::string& out, const NullFields& fields, const Value& 
   out += '{';
   for (const Member& m : value.members()) {
     if (out.back() != '{') out += ',';
-    if (m.name.interned()) {
-      out.append(1, '"').append(m.name) += '"';
-    } else {
-      append_json(out, Value(m.name));
-    }
+    append_json_string(out, m.name);
     out += ':';
     fields.append_value(out, m.name, m.value);
   }

@@ -4,6 +4,7 @@
 #include <unordered_map>
 
 #include "crd/custom.hpp"
+#include "same_name.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/quantity.hpp"
@@ -64,6 +65,7 @@ void default_object(const Type& type, Value& object) {
   const auto& hooks = tables().hooks;
   if (auto hook = hooks.find(&type); hook != hooks.end()) hook->second(type, object);
   for (Member& m : object.mutable_members()) {
+    if (!m.value.is_object() && !m.value.is_array()) continue;
     const Field* f = type.field(m.name);
     if (!f) continue;
     if (f->kind == Kind::map && f->element_kind == Kind::quantity && m.value.is_object() &&
@@ -91,8 +93,8 @@ Value& set_field(const Type& type, Value& object, std::string_view name, Value v
   // Members are in schema order: walk both lists to find the insertion point.
   std::size_t at = 0;
   for (const Field& f : type.fields) {
-    if (f.name == name) break;
-    if (at < members.size() && members[at].name == f.name) ++at;
+    if (same_name(f.name, name)) break;
+    if (at < members.size() && same_name(members[at].name, f.name)) ++at;
   }
   return members
       .insert(members.begin() + static_cast<std::ptrdiff_t>(at), Member{Name(name), std::move(v)})

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <unordered_map>
 
+#include "same_name.hpp"
 #include "schema/schema_tables.hpp"
 #include "skiff/api/object.hpp"
 
@@ -28,7 +29,7 @@ struct TypesByName {
 
 const Field* Type::field(std::string_view wanted) const noexcept {
   for (const Field& f : fields)
-    if (f.name == wanted) return &f;
+    if (same_name(f.name, wanted)) return &f;
   return nullptr;
 }
 

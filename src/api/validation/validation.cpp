@@ -96,9 +96,11 @@ class SchemaValidator {
     if (type.name == kObjectMeta) return;  // validated separately
     if (const StructRule* rule = find_struct_rule(type)) rule->check(errors_, parent->text(), v);
     if (type.name == "io.k8s.api.apps.v1.StatefulSetSpec") in_stateful_set_ = true;
+    std::size_t unseen = v.size();
     for (const Field& f : type.fields) {
       if (in_stateful_set_ && (f.name == "hostname" || f.name == "subdomain")) continue;
-      const Value* now = v.find(f.name);
+      const Value* now = unseen > 0 ? v.find(f.name) : nullptr;
+      if (now) --unseen;
       if (f.unchecked || (!now && !f.required && !old)) continue;
       check_item_limit(type, f.name, now, old, parent);
       field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, parent);
@@ -178,8 +180,9 @@ class SchemaValidator {
     if (kind == Kind::string) {
       const std::string& text = v.as_string();
       if (!f.enums.empty()) enumeration(f, text, v, frame);
-      if (!f.format.empty() && (!text.empty() || f.has_pointer))
-        add_errors(errors_, frame.text(), v, format_errors(f.format, text));
+      if (f.format.empty() || (text.empty() && !f.has_pointer)) return;
+      const auto problems = format_errors(f.format, text);
+      if (!problems.empty()) add_errors(errors_, frame.text(), v, problems);
     } else if (kind == Kind::int32 || kind == Kind::int64) {
       range(f, v, frame);
     }

@@ -22,8 +22,6 @@ class WriteRequest {
  public:
   explicit WriteRequest(const Write& write)
       : head_{{write.type, Value(), write.patch_type, write.delete_options}, write.target} {
-    constexpr std::size_t kTypicalBytes = 4096;
-    body_.reserve(std::min(write.object.footprint() / 4, kTypicalBytes));
     api::append_json(body_, write.object);
   }
 
