@@ -11,7 +11,11 @@ namespace skiff::api {
 using Path = std::string;
 
 inline Path child(const Path& path, std::string_view name) {
-  return path.empty() ? Path(name) : path + "." + std::string(name);
+  Path out;
+  out.reserve(path.size() + 1 + name.size());
+  if (!path.empty()) out.append(path) += '.';
+  out += name;
+  return out;
 }
 inline Path at(const Path& path, std::size_t index) { return fmt::format("{}[{}]", path, index); }
 // at(child(parent, field), index), without the intermediate strings.

@@ -12,6 +12,7 @@
 #include "commands.hpp"
 #include "open_forwards.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/features/dashboard/dashboard.hpp"
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/diagnostics/why.hpp"
@@ -39,6 +40,25 @@ struct OpenArguments {
   bool no_browser = false;
 };
 
+// The arguments of the calls below. Each uses some of them.
+struct CallArguments {
+  std::string resource, ns, name, context;
+  std::int64_t revision = 0, port = 0;
+  bool service = false, stop = false, dry_run = false;
+
+  void json_fields(api::JsonFields& f) {
+    f("resource", resource);
+    f("namespace", ns);
+    f("name", name);
+    f("context", context);
+    f("revision", revision);
+    f("port", port);
+    f("service", service);
+    f("stop", stop);
+    f("dryRun", dry_run);
+  }
+};
+
 // Serves the dashboard requests that the API server does not handle.
 class DashboardBackend {
  public:
@@ -51,7 +71,7 @@ class DashboardBackend {
 
   Task<void> stop() { return forwards_.stop(); }
 
-  Task<Result<Value>> handle_call(std::string name, Value request) {
+  Task<Result<Value>> handle_call(std::string name, CallArguments request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
     if (name == "undo") co_return co_await undo(std::move(request));
@@ -62,17 +82,17 @@ class DashboardBackend {
 
  private:
   // Opens a port forward, or with "stop" closes it.
-  Task<Result<Value>> forward(Value request) {
+  Task<Result<Value>> forward(CallArguments request) {
     kubectl::ForwardTarget target;
-    target.ns = request["namespace"].as_string();
-    target.name = request["name"].as_string();
-    target.service = request["service"].as_bool();
-    const std::int64_t port = request["port"].as_int();
+    target.ns = request.ns;
+    target.name = request.name;
+    target.service = request.service;
+    const std::int64_t port = request.port;
     if (target.ns.empty() || target.name.empty() || port < 1 || port > UINT16_MAX) {
       co_return bad_request("expected a namespace, a name, and a port from 1 to 65535");
     }
     target.port = static_cast<std::uint16_t>(port);
-    if (request["stop"].as_bool()) {
+    if (request.stop) {
       co_await forwards_.close(target);
     } else {
       SKIFF_CO_CHECK(co_await forwards_.open(target));
@@ -80,17 +100,17 @@ class DashboardBackend {
     co_return forwards_.list();
   }
 
-  Task<Result<Value>> explain_scheduling(Value request) {
-    const api::NamespacedName pod{request["namespace"].as_string(), request["name"].as_string()};
+  Task<Result<Value>> explain_scheduling(CallArguments request) {
+    const api::NamespacedName pod{request.ns, request.name};
     SKIFF_CO_TRY(scheduler::Options options, server::load_scheduler_options(scheduler_config_));
     SKIFF_CO_TRY(const scheduler::Explanation e,
                  co_await diagnostics::explain_pod(env_, client_, std::move(options), pod));
     co_return diagnostics::to_document(e, pod);
   }
 
-  Task<Result<Value>> diagnosis(Value request) {
-    const std::string ns = request["namespace"].as_string();
-    const std::int64_t revision = request["revision"].as_int();
+  Task<Result<Value>> diagnosis(CallArguments request) {
+    const std::string ns = request.ns;
+    const std::int64_t revision = request.revision;
     SKIFF_CO_TRY(diagnostics::Workloads workloads,
                  co_await diagnostics::read_workloads(env_, client_, ns, revision));
     std::string path = "/api/v1/nodes";
@@ -121,28 +141,18 @@ class DashboardBackend {
                          {"what", p.what},
                          {"advice", diagnostics::with_cluster_flags(p.advice, cluster_flags_)}}));
     }
-    Value unreadable = Value::array();
-    for (const std::string& message : workloads.unreadable) unreadable.push_back(message);
-    Value out = Value::object();
-    out.set("problems", std::move(problems));
-    out.set("unreadable", std::move(unreadable));
-    co_return out;
+    co_return Value::object({{"problems", std::move(problems)},
+                             {"unreadable", api::encode_record(workloads.unreadable)}});
   }
 
-  Task<Result<Value>> undo(Value request) {
-    history::UndoRequest undo_request;
-    undo_request.resource = request["resource"].as_string();
-    undo_request.name = request["name"].as_string();
-    undo_request.ns = request["namespace"].as_string();
-    undo_request.to_revision = request["revision"].as_int();
-    undo_request.dry_run = request["dryRun"].as_bool();
+  Task<Result<Value>> undo(CallArguments request) {
+    history::UndoRequest undo_request{request.resource, request.name, request.ns, request.revision,
+                                      request.dry_run};
     SKIFF_CO_TRY(const history::UndoReport report,
                  co_await history::undo(env_, client_->access(), std::move(undo_request)));
-    Value rejections = Value::array();
-    for (const std::string& rejection : report.rejections) rejections.push_back(rejection);
-    Value out = Value::object({{"text", report.text}, {"changes", report.changes}});
-    out.set("refusals", std::move(rejections));
-    co_return out;
+    co_return Value::object({{"text", report.text},
+                             {"changes", report.changes},
+                             {"refusals", api::encode_record(report.rejections)}});
   }
 
   Env env_;
@@ -229,21 +239,23 @@ class Dashboards {
  private:
   static constexpr std::size_t kMaxInstances = 32;
 
-  Task<Result<Value>> handle_call(DashboardBackend* backend, std::string name, Value request) {
+  Task<Result<Value>> handle_call(DashboardBackend* backend, std::string name, Value body) {
+    const Result<CallArguments> request = api::decode_record<CallArguments>(body);
+    if (!request) co_return bad_request(request.error().message);
     if (name == "clusters") co_return switchable_clusters(first_.cluster.kubeconfig);
-    if (name == "switch") co_return co_await link_to(std::move(request));
-    co_return co_await backend->handle_call(std::move(name), std::move(request));
+    if (name == "switch") co_return co_await link_to(*request);
+    co_return co_await backend->handle_call(std::move(name), *request);
   }
 
-  Task<Result<Value>> link_to(Value request) {
+  Task<Result<Value>> link_to(CallArguments request) {
     OpenArguments other = first_;
     other.cluster = cmdutil::ClusterSelector();
-    other.cluster.context = request["context"].as_string();
+    other.cluster.context = request.context;
     other.cluster.kubeconfig = first_.cluster.kubeconfig;
     other.port = 0;
     other.scheduler_config.clear();
     const Value clusters = switchable_clusters(other.cluster.kubeconfig);
-    const auto chosen = [&](const Value& c) { return c["context"] == request["context"]; };
+    const auto chosen = [&](const Value& c) { return c["context"].as_string() == request.context; };
     if (std::ranges::none_of(clusters.items(), chosen)) {
       co_return Error{Code::not_found, "the context \"" + other.cluster.context +
                                            "\" is not a running local cluster"};

@@ -9,6 +9,7 @@
 #include "check_security.hpp"
 #include "commands.hpp"
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -100,24 +101,34 @@ void print_writes(const std::string& data_dir) {
   if (rest > 0) print_out("  {:<40} {}\n", "other", format_bytes(rest));
 }
 
+struct Requirement {
+  enum Outcome : std::uint8_t { pass, fail, note };
+  std::string name;
+  Outcome result = pass;
+  std::string detail, advice;
+
+  void json_fields(api::JsonFields& f) {
+    constexpr std::string_view kResults[] = {"pass", "fail", "note"};
+    f("name", name);
+    f("result", api::Named{result, kResults});
+    f("detail", detail);
+    f.omit_empty("advice", advice);
+  }
+};
+
 // Prints `checks` as text or, if `document` is not null, as a part of it. Returns the exit code.
-int report_requirements(const api::Value& checks, api::Value document) {
-  const auto missing = std::ranges::count_if(
-      checks.items(), [](const api::Value& c) { return c["result"].as_string() == "fail"; });
+int report_requirements(const std::vector<Requirement>& checks, api::Value document) {
+  const auto missing = std::ranges::count(checks, Requirement::fail, &Requirement::result);
   if (!document.is_null()) {
     document.set("ok", missing == 0);
-    document.set("checks", checks);
+    document.set("checks", api::encode_record(checks));
     cmdutil::print_json(document);
     return missing == 0 ? 0 : 1;
   }
-  for (const api::Value& c : checks.items()) {
-    const std::string& result = c["result"].as_string();
-    print_out("{:<5} {}: {}\n",
-              result == "pass"   ? "ok"
-              : result == "fail" ? "MISS"
-                                 : "note",
-              c["name"].as_string(), c["detail"].as_string());
-    if (c.has("advice")) print_out("      {}\n", c["advice"].as_string());
+  for (const Requirement& c : checks) {
+    constexpr const char* kLabels[] = {"ok", "MISS", "note"};
+    print_out("{:<5} {}: {}\n", kLabels[c.result], c.name, c.detail);
+    if (!c.advice.empty()) print_out("      {}\n", c.advice);
   }
   if (missing == 0) {
     print_out("\nThis machine meets all requirements.\n");
@@ -129,21 +140,18 @@ int report_requirements(const api::Value& checks, api::Value document) {
   return missing == 0 ? 0 : 1;
 }
 
-api::Value describe_finding(const sys::Finding& f) {
-  api::Value out = api::Value::object(
-      {{"name", f.what}, {"result", f.ok ? "pass" : "fail"}, {"detail", f.detail}});
-  if (!f.ok) out.set("advice", f.advice);
-  return out;
+Requirement describe_finding(const sys::Finding& f) {
+  return {f.what, f.ok ? Requirement::pass : Requirement::fail, f.detail, f.ok ? "" : f.advice};
 }
 
-api::Value check_container() {
+Requirement check_container() {
   const Result<void> ran = run_test_container();
-  api::Value out = describe_finding({"container", ran.has_value(),
-                                     ran ? "started, and ran a command" : ran.error().message,
-                                     "pods cannot run; another failed check may name the cause"});
+  Requirement out = describe_finding({"container", ran.has_value(),
+                                      ran ? "started, and ran a command" : ran.error().message,
+                                      "pods cannot run; another failed check may name the cause"});
   if (!ran && ran.error().code == Code::method_not_allowed) {
-    out.set("result", "note");
-    out.set("advice", "no container was started");
+    out.result = Requirement::note;
+    out.advice = "no container was started";
   }
   return out;
 }
@@ -152,7 +160,7 @@ Task<void> query_cri_version(Env env, std::string socket, Result<std::string>* o
   *out = co_await runtime::check_remote_runtime(env, socket);
 }
 
-api::Value check_cri_runtime(const std::string& socket) {
+Requirement check_cri_runtime(const std::string& socket) {
   Result<std::string> version = std::string();
   run_standalone([&](Env env) { return query_cri_version(env, socket, &version); });
   return describe_finding({"CRI runtime", version.has_value(),
@@ -162,8 +170,8 @@ api::Value check_cri_runtime(const std::string& socket) {
 }
 
 // `rootless` is the scope that a rootless cluster would get, or null for a node that runs as root.
-api::Value check_requirements(const std::string& data_dir,
-                              const localcluster::DelegatedScope* rootless) {
+std::vector<Requirement> check_requirements(const std::string& data_dir,
+                                            const localcluster::DelegatedScope* rootless) {
   std::vector<sys::Finding> findings = sys::check_host();
   findings.push_back(
       finding("pod network", network::check(), "only pods with hostNetwork will run"));
@@ -171,14 +179,14 @@ api::Value check_requirements(const std::string& data_dir,
       finding("services", proxy::check(),
               "the userspace proxy is used: client IPs are not preserved, pod egress is not "
               "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
-  api::Value checks = api::Value::array();
+  std::vector<Requirement> checks;
   for (const sys::Finding& f : findings) {
-    api::Value one = describe_finding(f);
+    Requirement one = describe_finding(f);
     if (rootless && f.what == "cgroups") {
       const std::string limits = localcluster::unenforced_limits(*rootless);
       one = describe_finding(
           {f.what, true, limits.empty() ? "version 2, delegated by systemd" : limits, ""});
-      if (!limits.empty()) one.set("result", "note");
+      if (!limits.empty()) one.result = Requirement::note;
     }
     checks.push_back(std::move(one));
   }
@@ -206,7 +214,7 @@ int check_for_local_clusters(const std::string& data_dir, const api::Value& docu
   const std::string reason = cmdutil::userns_blocker();
   const sys::Finding blocked{"namespaces", false, reason.empty() ? code.error().message : reason,
                              "local clusters cannot start"};
-  return report_requirements(api::Value::array({describe_finding(blocked)}), document);
+  return report_requirements({describe_finding(blocked)}, document);
 }
 
 }  // namespace

@@ -10,6 +10,7 @@
 
 #include "commands.hpp"
 #include "operations.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/api/views/clientcmd.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -26,50 +27,70 @@ namespace {
 
 using api::Value;
 
-Value describe_cluster(const cmdutil::LocalCluster& cluster) {
-  Value out = Value::object({{"name", cluster.name()}, {"directory", cluster.directory()}});
-  const auto s = cluster.settings();
-  out.set("status", !s                          ? "invalid"
-                    : cluster.supervisor() == 0 ? "stopped"
-                    : cluster.paused()          ? "paused"
-                                                : "running");
-  if (!s) return out;
-  out.set("nodes", s->nodes);
-  out.set("server", fmt::format("https://127.0.0.1:{}", s->port));
-  out.set("registry", fmt::format("localhost:{}", s->registry_port));
-  if (!s->contexts.empty()) out.set("context", s->contexts.back().name);
-  Value& ports = out.set("ports", Value::array());
-  for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
-    ports.push_back(Value::object({{"name", port.name}, {"address", port.address}}));
+struct ListedPort {
+  std::string name, address;
+
+  void json_fields(api::JsonFields& f) {
+    f("name", name);
+    f("address", address);
   }
+};
+
+struct ListedCluster {
+  std::string name;
+  std::string directory;  // "" if it belongs to root
+  std::string status;
+  std::int64_t nodes = 0;  // 0 if its settings cannot be read
+  std::optional<std::string> server, registry, context;
+  std::vector<ListedPort> ports;
+
+  void json_fields(api::JsonFields& f) {
+    f("name", name);
+    f.omit_empty("directory", directory);
+    f("status", status);
+    f.omit_empty("nodes", nodes);
+    f("server", server);
+    f("registry", registry);
+    f("context", context);
+    if (nodes != 0) f("ports", ports);
+  }
+};
+
+ListedCluster describe_cluster(const cmdutil::LocalCluster& cluster) {
+  ListedCluster out{cluster.name(), cluster.directory(), "invalid"};
+  const auto s = cluster.settings();
+  if (!s) return out;
+  out.status = cluster.supervisor() == 0 ? "stopped" : cluster.paused() ? "paused" : "running";
+  out.nodes = s->nodes;
+  out.server = fmt::format("https://127.0.0.1:{}", s->port);
+  out.registry = fmt::format("localhost:{}", s->registry_port);
+  if (!s->contexts.empty()) out.context = s->contexts.back().name;
+  for (const auto& port : cluster.forwarded_addresses())
+    out.ports.push_back({port.name, port.address});
   return out;
 }
 
-Value describe_clusters() {
-  Value out = Value::array();
+std::vector<ListedCluster> describe_clusters() {
+  std::vector<ListedCluster> out;
   for (const cmdutil::LocalCluster& cluster : cmdutil::LocalCluster::all())
     out.push_back(describe_cluster(cluster));
   const auto config = cmdutil::user_kubeconfig();
   for (const cmdutil::RootCluster& c : cmdutil::root_clusters(config ? *config : Value())) {
-    out.push_back(Value::object(
-        {{"name", c.name}, {"status", "unknown"}, {"server", c.server}, {"context", c.context}}));
+    out.push_back({.name = c.name, .status = "unknown", .server = c.server, .context = c.context});
   }
   return out;
 }
 
-void print_clusters(const Value& clusters) {
+void print_clusters(const std::vector<ListedCluster>& clusters) {
   static constexpr const char* kRow = "{:<16} {:<8} {:<5} {:<24} {:<15} {:<20} {}\n";
   print_out(kRow, "NAME", "STATUS", "NODES", "SERVER", "REGISTRY", "CONTEXT", "PORTS");
-  for (const Value& c : clusters.items()) {
-    std::string ports = c.has("directory") ? "" : "(belongs to root; see sudo skiff ls)";
-    for (const Value& port : c["ports"].items()) {
-      ports += (ports.empty() ? "" : ", ") + port["address"].as_string() + "=" +
-               port["name"].as_string();
-    }
-    print_out(kRow, c["name"].as_string(), c["status"].as_string(),
-              c.has("nodes") ? fmt::to_string(c["nodes"].as_int()) : "-",
-              c["server"].as_string_or("-"), c["registry"].as_string_or("-"),
-              c["context"].as_string_or("-"), ports.empty() ? "-" : ports);
+  for (const ListedCluster& c : clusters) {
+    std::string ports = c.directory.empty() ? "(belongs to root; see sudo skiff ls)" : "";
+    for (const ListedPort& port : c.ports)
+      ports += fmt::format("{}{}={}", ports.empty() ? "" : ", ", port.address, port.name);
+    print_out(kRow, c.name, c.status, c.nodes != 0 ? fmt::to_string(c.nodes) : "-",
+              c.server.value_or("-"), c.registry.value_or("-"), c.context.value_or("-"),
+              ports.empty() ? "-" : ports);
   }
 }
 
@@ -229,11 +250,11 @@ Result<int> ls_main(cmdutil::CommandLine& line) {
   cmdutil::OutputFlag output;
   output.add_to(line, true);
   SKIFF_CHECK(line.parse("usage: skiff ls      list local clusters and their forwarded ports\n"));
-  const Value clusters = describe_clusters();
+  const std::vector<ListedCluster> clusters = describe_clusters();
   if (output.json()) {
-    cmdutil::print_json(clusters);
+    cmdutil::print_json(api::encode_record(clusters));
   } else if (output.names()) {
-    for (const Value& c : clusters.items()) print_out("{}\n", c["name"].as_string());
+    for (const ListedCluster& c : clusters) print_out("{}\n", c.name);
   } else if (clusters.empty()) {
     print_out("No clusters. Create one with: skiff up\n");
   } else {

@@ -4,6 +4,7 @@
 #include "cri/files.hpp"
 #include "remote/client.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/node/runtime/image_names.hpp"
@@ -12,6 +13,29 @@
 
 namespace skiff::runtime::remote {
 namespace {
+
+// Stored as true if every pod may use the image, and else as the list of identities that may.
+struct StoredAccess {
+  ImageAccess access = ImageAccess::only({});
+
+  void json_fields(api::JsonFields& f) {
+    if (f.reading() && f.in().as_bool()) access = ImageAccess();
+    if (!access.is_restricted()) return f.visit(true);
+    std::vector<std::string> identities(access.identities().begin(), access.identities().end());
+    f.visit(identities);
+    if (f.reading()) access = ImageAccess::only(std::move(identities));
+  }
+};
+
+struct AccessRecords {
+  std::map<std::string, StoredAccess> images;  // by ID
+  std::map<std::string, bool> repositories;    // those that were pulled from with credentials
+
+  void json_fields(api::JsonFields& f) {
+    f.omit_empty("images", images);
+    f.omit_empty("repositories", repositories);
+  }
+};
 
 using ImageStatusResponse = grpc::Wrapper<std::optional<v1::Image>>;
 
@@ -26,7 +50,7 @@ std::string image_request(const std::string& ref) { return grpc::encode(v1::Imag
 class RemoteImages final : public ImageService {
  public:
   RemoteImages(Env env, const std::string& socket, std::string default_registry, std::string path,
-               api::Value records)
+               AccessRecords records)
       : env_(env),
         client_(env, socket),
         default_registry_(std::move(default_registry)),
@@ -85,8 +109,7 @@ class RemoteImages final : public ImageService {
                                           "\"; to remove all of them, name " + image.id};
     }
     SKIFF_CO_CHECK(co_await client_.call("ImageService/RemoveImage", image_request(image.id)));
-    if (!std::as_const(records_)["images"].has(image.id)) co_return Result<void>();
-    records_.member("images").erase(image.id);
+    if (records_.images.erase(image.id) == 0) co_return Result<void>();
     co_return co_await save();
   }
 
@@ -116,16 +139,11 @@ class RemoteImages final : public ImageService {
   }
 
   ImageAccess access_of(const Image& image) const {
-    if (const api::Value& record = records_["images"][image.id]; !record.is_null()) {
-      if (record.as_bool()) return {};
-      std::vector<std::string> identities;
-      for (const api::Value& identity : record.items()) identities.push_back(identity.as_string());
-      return ImageAccess::only(std::move(identities));
-    }
+    if (records_.images.contains(image.id)) return records_.images.at(image.id).access;
     for (const auto* names : {&image.tags, &image.digests}) {
       for (const std::string& text : *names) {
         const auto name = ImageReference::parse(text);
-        if (name && records_["repositories"].has(name->name())) return ImageAccess::only({});
+        if (name && records_.repositories.contains(name->name())) return ImageAccess::only({});
       }
     }
     return {};
@@ -136,10 +154,10 @@ class RemoteImages final : public ImageService {
     const std::vector<std::string> identities = auth.identities();
     const Result<Image> before = co_await resolve(ref);
     // What is open to every pod stays so, whoever has credentials for its repository.
-    if (!identities.empty() && !std::as_const(records_)["repositories"].has(name.name())) {
+    if (!identities.empty() && !records_.repositories.contains(name.name())) {
       SKIFF_CO_TRY(const std::vector<Image> present, co_await list());
       for (const Image& image : present) record(image.id, image.access);
-      records_.member("repositories").set(name.name(), true);
+      records_.repositories[name.name()] = true;
       SKIFF_CO_CHECK(co_await save());
     }
     v1::ImageRequest request{ref};
@@ -156,22 +174,21 @@ class RemoteImages final : public ImageService {
   }
 
   void record(const std::string& id, const ImageAccess& access) {
-    api::Value value = access.is_restricted() ? api::Value::array() : api::Value(true);
-    for (const std::string& identity : access.identities()) value.push_back(identity);
-    records_.member("images").set(id, std::move(value));
+    records_.images[id].access = access;
   }
 
   Task<Result<void>> save() {
     const Mutex::Lock lock = co_await saving_.lock();
-    co_return co_await env_.blocking->run(
-        [path = path_, text = api::to_json(records_)] { return files::write_private(path, text); });
+    co_return co_await env_.blocking->run([path = path_, text = api::record_json(records_)] {
+      return files::write_private(path, text);
+    });
   }
 
   Env env_;
   Client client_;
   std::string default_registry_;
   std::string path_;
-  api::Value records_;
+  AccessRecords records_;
   Mutex saving_;
   std::function<bool(const std::string&)> in_use_;
   std::uint64_t used_bytes_ = 0;  // as of the last list()
@@ -187,8 +204,8 @@ Result<std::unique_ptr<ImageService>> make_remote_images(Env env, const RemoteOp
   SKIFF_CHECK(make_directories(options.data_dir, 0711));
   const std::string path = options.data_dir + "/cri-image-access.json";
   const Result<std::string> text = files::read(path, 64U << 20U);
-  Result<api::Value> records = api::Value::object();
-  if (text) records = api::parse_json(*text);
+  Result<remote::AccessRecords> records = remote::AccessRecords();
+  if (text) records = api::parse_record<remote::AccessRecords>(*text);
   if (!text && text.error().code != Code::not_found) records = text.error();
   if (!records) return annotate(records.error(), "failed to read " + path);
   return std::unique_ptr<ImageService>(std::make_unique<remote::RemoteImages>(
