@@ -25,15 +25,9 @@ void append_event_name(std::string& out, std::string_view name) {
   out.append(1, '"').append(name).append("\":");
 }
 
-void append_event_text(std::string& out, std::string_view text) {
-  const auto plain = [](char c) { return c >= ' ' && c <= '~' && c != '"' && c != '\\'; };
-  if (!std::ranges::all_of(text, plain)) return api::append_json(out, Value(text));
-  out.append(1, '"').append(text) += '"';
-}
-
 void append_event_field(std::string& out, std::string_view name, std::string_view text) {
   append_event_name(out, name);
-  append_event_text(out, text);
+  api::append_json_string(out, text);
 }
 
 void append_event_document(std::string& out, std::string_view name, const Value& value) {
@@ -48,7 +42,7 @@ void append_source_addresses(std::string& out, const http::Request& request) {
   std::optional<std::string_view> last;
   const auto add = [&](std::string_view address) {
     if (last) out += ',';
-    append_event_text(out, address);
+    api::append_json_string(out, address);
     last = address;
   };
   std::string_view rest = request.headers.get("X-Forwarded-For");
@@ -175,9 +169,9 @@ void AuditEntry::emit(AuditStage stage) {
     // A patch reveals object contents, which the Metadata level must not log.
     if (key.starts_with("patch.webhook.") && decision_.level < AuditLevel::request) continue;
     line += std::exchange(annotated, true) ? "," : R"(,"annotations":{)";
-    append_event_text(line, key);
+    api::append_json_string(line, key);
     line += ':';
-    append_event_text(line, value);
+    api::append_json_string(line, value);
   }
   line += annotated ? "}}" : "}";
   audit_.record(std::move(line), tenant_);

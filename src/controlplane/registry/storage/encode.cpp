@@ -16,13 +16,9 @@ constexpr std::array<std::string_view, 8> kMetadataOrder{
     "name",    "generateName", "namespace",         "uid",
     kRevision, "generation",   "creationTimestamp", "labels"};
 
-void append_name(std::string& out, const api::Name& name) {
+void append_name(std::string& out, std::string_view name) {
   if (out.back() != '{') out += ',';
-  if (name.interned()) {
-    out.append(1, '"').append(name) += '"';
-  } else {
-    api::append_json(out, Value(name));
-  }
+  api::append_json_string(out, name);
   out += ':';
 }
 

@@ -21,7 +21,7 @@ struct StoredAccess {
   void json_fields(api::JsonFields& f) {
     if (f.reading() && f.in().as_bool()) access = ImageAccess();
     if (!access.is_restricted()) return f.visit(true);
-    std::vector<std::string> identities(access.identities().begin(), access.identities().end());
+    std::vector<std::string> identities = access.identities();
     f.visit(identities);
     if (f.reading()) access = ImageAccess::only(std::move(identities));
   }
@@ -41,10 +41,7 @@ using ImageStatusResponse = grpc::Wrapper<std::optional<v1::Image>>;
 
 std::string image_request(const std::string& ref) { return grpc::encode(v1::ImageRequest{ref}); }
 
-// A runtime lets every pod use every image, so skiff records who has pulled which (KEP-2535):
-//
-//   {"repositories": {NAME: true}, "images": {ID: [IDENTITY] or true}}
-//
+// A runtime lets every pod use every image, so skiff records who has pulled which (KEP-2535).
 // A repository is recorded before the first pull with a pod's credentials. Its images without a
 // record, as after a crash, are denied to all pods until they are pulled again.
 class RemoteImages final : public ImageService {
