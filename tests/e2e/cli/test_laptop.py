@@ -316,6 +316,15 @@ def test_volumes_are_shared_between_nodes(user, api, shared_volume):
     assert "6379" not in (user.clusters / "default/cluster.yaml").read_text()
 
 
+def test_the_webhook_port_of_operators_stays_free(user, up):
+    (cluster,) = user.listed()
+    assert user.port(cluster, "ingress:https") == 9444
+
+
+def test_a_node_has_what_csi_drivers_need(user, up):
+    assert "shared" in on_node(user, "node-2", "findmnt -no PROPAGATION --target /var/lib/kubelet/.")
+
+
 def test_a_node_has_a_shell(user, up):
     assert on_node(user, "node-3", "hostname; id -u; cat /proc/1/comm").split() == ["node-3", "0", "skiff-machine"]
     assert user.skiff("node shell node-2 -- false", ok=False).returncode == 1

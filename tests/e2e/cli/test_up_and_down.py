@@ -87,6 +87,19 @@ def test_ports_stay_with_their_cluster(user):
 
 
 @pytest.mark.full
+def test_the_context_follows_the_keys_of_a_restored_snapshot(user):
+    passphrase = "--passphrase-file", user.write("passphrase", "correct horse battery staple\n", 0o600)
+    user.skiff("snapshot save other.snapshot.age --cluster precious", *passphrase)
+    for line in "up a", "stop a":
+        user.skiff(line)
+    user.skiff("snapshot restore other.snapshot.age --cluster a", *passphrase)
+    user.skiff("start a")
+    user.api("a").get("node", "node-1")
+    user.skiff("down a")
+    assert contexts(user) == ["skiff-precious", "work"]
+
+
+@pytest.mark.full
 def test_exports_to_one_file_take_turns(user):
     user.at_once(*["export precious same.skiff"] * 3)
     assert [path.name for path in user.home.glob("same.*")] == ["same.skiff"]

@@ -27,6 +27,7 @@ from common import ROOT, wait_for
 KERNEL_PACKAGE = os.environ.get("SKIFF_VM_KERNEL", "linux-image-amd64")
 KERNEL = ROOT / "build" / "tools" / KERNEL_PACKAGE
 APPARMOR = KERNEL.with_name("apparmor")
+DOCKER = KERNEL.with_name("docker")
 RESULT_PORT = "/dev/ttyS1"
 FIRST_MODULES = ["virtio_pci", "9pnet_virtio", "9p", "overlay"]  # needed to load the other modules
 HOST_FILES = "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"
@@ -239,6 +240,10 @@ def main(names):
 
         return vm_systemd.main(names[1:])
     tools.kubectl()  # the guest cannot download it
+    if any(name.startswith("container_image") for name in names) and not DOCKER.exists():
+        for package in "docker.io", "docker-cli":  # Debian 12 has both programs in the first
+            if output("apt-cache", "madison", package):
+                unpack(package, DOCKER)
     commands = [[ROOT / "tests/e2e/run", *shlex.split(name), "--color=no"] for name in names]
     return run(commands, "lsm=selinux" if "selinux" in names else "")
 

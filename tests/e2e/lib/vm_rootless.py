@@ -45,6 +45,14 @@ def limits_are_enforced_and_usage_is_reported():
     machine.until(f"{AS_USER} kubectl top pod idle | grep Mi")
 
 
+def pods_stop_gracefully_at_logout():
+    trace = "/var/lib/skiff/dev/trace"
+    machine.run(f"{AS_USER} kubectl create -f - <<'END'\n{vm_systemd.POD.replace('skiff/test', 'skiff/dev')}\nEND")
+    machine.until(f"grep start {trace}")
+    assert machine.run(f"systemctl stop user@60000; cat {trace}").split() == ["start", "preStop", "term"]
+    machine.run(f"systemctl start user@60000; {AS_USER} start")
+
+
 def no_cgroup_is_left():
     machine.run(f"{AS_USER} down")
     machine.until("test -z \"$(find /sys/fs/cgroup/user.slice -name 'run-*.scope')\"")
@@ -54,5 +62,8 @@ def main():
     global machine
     machine = vm_systemd.Machine()
     sandbox.run_steps(
-        a_cluster_starts_in_a_delegated_scope, limits_are_enforced_and_usage_is_reported, no_cgroup_is_left
+        a_cluster_starts_in_a_delegated_scope,
+        limits_are_enforced_and_usage_is_reported,
+        pods_stop_gracefully_at_logout,
+        no_cgroup_is_left,
     )

@@ -238,6 +238,13 @@ class TestAgent:
         assert "add --agent" in run(SKIFF, "install", "--", *data, ok=False).stderr and not os.path.exists(UNIT)
         run(SKIFF, "uninstall", "--yes", *data)
 
+    def test_a_binary_that_was_in_place_is_kept(self, home):
+        run("cp", SKIFF, INSTALLED)
+        flags = "--server https://127.0.0.1:1 --token chosen-for-the-agents".split()
+        run(INSTALLED, "install", "--agent", "--", "--data-dir", home / DISK, *flags)
+        assert f"Kept {INSTALLED}" in run(INSTALLED, "uninstall", "--yes").stdout
+        os.remove(INSTALLED)
+
     def test_it_is_installed_with_a_kubeconfig(self, home):
         x509.openssl("req", "-x509", *x509.NEW_KEY, "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=ca")
         (home / "join.conf").write_text(kubeconfig("127.0.0.1", home / "ca.crt", token="abcdef.0123456789abcdef"))

@@ -368,6 +368,17 @@ TEST_CASE("leftovers of a crash are removed") {
   CHECK(fs::exists(dir.path / "ingest/abc.part"));  // a later pull resumes it
 }
 
+TEST_CASE("an image of Podman is also imported under its short name") {
+  RealLoop loop;
+  const Scratch dir;
+  const std::vector layers{tar_of({{"file", 'f', "1"}})};
+  write_file(dir.path / "a.tar", docker_archive(layers, "localhost/shop:1"));
+  Store store(loop, dir.path / "images");
+  const auto imported = loop.run(store->import_archive((dir.path / "a.tar").string()));
+  REQUIRE(imported.has_value());
+  CHECK(imported->front().tags == std::vector<std::string>{"localhost/shop:1", "shop:1"});
+}
+
 TEST_CASE("an import keeps a layer that is being removed") {
   RealLoop loop;
   const Scratch dir;
