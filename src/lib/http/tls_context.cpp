@@ -181,7 +181,7 @@ ClientCertificate client_certificate(X509* x) {
   ClientCertificate c;
   X509_NAME* subject = X509_get_subject_name(x);
   auto names = name_entries(subject, NID_commonName);
-  if (!names.empty()) c.common_name = std::move(names.front());
+  if (!names.empty()) c.common_name = std::move(names.back());  // the last, as in Go
   c.organizations = name_entries(subject, NID_organizationName);
   unsigned char* der = nullptr;
   if (const int size = i2d_X509(x, &der); size > 0) {

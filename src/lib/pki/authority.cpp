@@ -24,34 +24,44 @@ using ExtensionsPtr = std::unique_ptr<STACK_OF(X509_EXTENSION), ExtensionsFree>;
 
 void add_entry(X509_NAME* name, int nid, std::string_view value) {
   // As plain UTF-8, which has no upper bound: a node's name may be longer than the 64 characters
-  // that X.520 once gave to common names.
-  ensure_openssl(X509_NAME_add_entry_by_NID(name, nid, V_ASN1_UTF8STRING,
-                                            reinterpret_cast<const unsigned char*>(value.data()),
-                                            static_cast<int>(value.size()), -1, 0) == 1,
+  // that X.520 once gave to common names. RFC 5280 does not allow UTF-8 for two attributes.
+  const int size = static_cast<int>(value.size());
+  const bool printable = (nid == NID_countryName || nid == NID_serialNumber) &&
+                         ASN1_PRINTABLE_type(octets(value), size) == V_ASN1_PRINTABLESTRING;
+  const int type = printable ? V_ASN1_PRINTABLESTRING : V_ASN1_UTF8STRING;
+  ensure_openssl(X509_NAME_add_entry_by_NID(name, nid, type, octets(value), size, -1, 0) == 1,
                  "set a subject name");
 }
 
-void fill_name(X509_NAME* name, const Subject& subject) {
-  for (const std::string& organization : subject.organizations) {
-    add_entry(name, NID_organizationName, organization);
+void fill_name(X509_NAME* name, const Subject& subject, SubjectDetails attributes = {}) {
+  for (const std::string& organization : subject.organizations)
+    attributes.emplace_back(NID_organizationName, organization);
+  attributes.emplace_back(NID_commonName, subject.common_name);
+  for (const int nid : kSubjectAttributes) {
+    for (const auto& [type, value] : attributes) {
+      if (type == nid) add_entry(name, nid, value);
+    }
   }
-  add_entry(name, NID_commonName, subject.common_name);
 }
 
-Result<NamesPtr> alternative_names(const std::vector<std::string>& dns,
-                                   const std::vector<std::string>& ips) {
+Result<NamesPtr> alternative_names(const LeafOptions& options) {
   NamesPtr names(sk_GENERAL_NAME_new_null());
   const auto add = [&](int type, ASN1_STRING* value) {
     GENERAL_NAME* name = GENERAL_NAME_new();
     GENERAL_NAME_set0_value(name, type, value);
     sk_GENERAL_NAME_push(names.get(), name);
   };
-  for (const std::string& text : dns) {
-    ASN1_IA5STRING* value = ASN1_IA5STRING_new();
-    ASN1_STRING_set(value, text.data(), static_cast<int>(text.size()));
-    add(GEN_DNS, value);
-  }
-  for (const std::string& text : ips) {
+  const auto add_texts = [&](int type, const std::vector<std::string>& texts) {
+    for (const std::string& text : texts) {
+      ASN1_IA5STRING* value = ASN1_IA5STRING_new();
+      ASN1_STRING_set(value, text.data(), static_cast<int>(text.size()));
+      add(type, value);
+    }
+  };
+  add_texts(GEN_DNS, options.dns_names);
+  add_texts(GEN_EMAIL, options.email_addresses);
+  add_texts(GEN_URI, options.uris);
+  for (const std::string& text : options.ip_addresses) {
     AddressPtr value(a2i_IPADDRESS(text.c_str()));
     ERR_clear_error();
     if (!value) return Error{Code::bad_request, "\"" + text + "\" is not a valid IP address"};
@@ -177,25 +187,24 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
   if (options.subject.common_name.empty()) {
     return Error{Code::bad_request, "a certificate needs a common name"};
   }
-  SKIFF_TRY(const NamesPtr names, alternative_names(options.dns_names, options.ip_addresses));
+  SKIFF_TRY(const NamesPtr names, alternative_names(options));
   const X509Ptr x509 = new_certificate(random);
   X509* x = x509.get();
   X509* issuer = certificate_.impl().x509.get();
   set_validity(x, clock.wall(), options.backdate, options.lifetime, certificate_.not_after());
   // No earlier than a custom CA, so that the chain verifies at the start of the validity period.
   if (options.valid_from_epoch) X509_set1_notBefore(x, X509_get0_notBefore(issuer));
-  fill_name(X509_get_subject_name(x), options.subject);
+  fill_name(X509_get_subject_name(x), options.subject, options.subject_details);
   X509_set_issuer_name(x, X509_get_subject_name(issuer));
   X509_set_pubkey(x, key.impl().key.get());
   add_extension(x, NID_basic_constraints, "critical,CA:FALSE");
-  // RSA keys from CSRs may be used for key encipherment (TLS 1.2); our own keys only sign.
-  add_extension(x, NID_key_usage, "critical,digitalSignature,keyEncipherment");
-  if (options.server || options.client) {
-    const char* usage = !options.client   ? "serverAuth"
-                        : !options.server ? "clientAuth"
-                                          : "serverAuth,clientAuth";
-    add_extension(x, NID_ext_key_usage, usage);
-  }
+  std::string usages, purposes;
+  if (options.digital_signature) usages += ",digitalSignature";
+  if (options.key_encipherment) usages += ",keyEncipherment";
+  if (!usages.empty()) add_extension(x, NID_key_usage, ("critical" + usages).c_str());
+  if (options.server) purposes += ",serverAuth";
+  if (options.client) purposes += ",clientAuth";
+  if (!purposes.empty()) add_extension(x, NID_ext_key_usage, purposes.substr(1).c_str());
   if (X509_get0_subject_key_id(issuer) != nullptr) {  // a supplied CA may have none
     add_extension(x, NID_authority_key_identifier, "keyid", issuer);
   }
@@ -227,7 +236,7 @@ std::string make_signing_request(const PrivateKey& key, const Subject& subject,
   ensure_openssl(request != nullptr, "allocate");
   fill_name(X509_REQ_get_subject_name(request.get()), subject);
   X509_REQ_set_pubkey(request.get(), key.impl().key.get());
-  const auto names = alternative_names(dns_names, ip_addresses);
+  const auto names = alternative_names(LeafOptions{subject, dns_names, ip_addresses});
   SKIFF_ENSURE(names, "invalid IP address in a certificate signing request");
   if (sk_GENERAL_NAME_num(names->get()) > 0) {
     STACK_OF(X509_EXTENSION)* raw = nullptr;

@@ -53,9 +53,10 @@ std::vector<std::string> entries(const X509_NAME* name, int nid) {
   return values;
 }
 
+// Of several, Go takes the last, so that is the one that kubectl shows to an approver.
 std::string common_name_of(const X509_NAME* name) {
   auto names = entries(name, NID_commonName);
-  return names.empty() ? std::string() : std::move(names.front());
+  return names.empty() ? std::string() : std::move(names.back());
 }
 
 Subject subject_of(const X509_NAME* name) {
@@ -221,7 +222,13 @@ Result<SigningRequest> SigningRequest::from_pem(std::string_view pem) {
     return Error{Code::invalid, "the certificate signing request is not signed with its own key"};
   }
   SigningRequest out;
-  out.subject = subject_of(X509_REQ_get_subject_name(request.get()));
+  const X509_NAME* subject = X509_REQ_get_subject_name(request.get());
+  out.subject = subject_of(subject);
+  for (const int nid : kSubjectAttributes) {
+    if (nid == NID_organizationName || nid == NID_commonName) continue;
+    for (const std::string& value : entries(subject, nid))
+      out.subject_details.emplace_back(nid, value);
+  }
   const PublicKey public_key(
       std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
   out.public_key_pem = public_key.to_pem();

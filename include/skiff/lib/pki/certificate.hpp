@@ -66,6 +66,10 @@ class Certificate {
   std::shared_ptr<const Impl> impl_;
 };
 
+// A subject's country, province, locality, street, postal code, units and serial number, each with
+// OpenSSL's number for its type. Kubernetes gives them no meaning.
+using SubjectDetails = std::vector<std::pair<int, std::string>>;
+
 // A PKCS#10 certificate signing request (CSR, RFC 2986) with a verified self-signature.
 struct SigningRequest {
   Subject subject;
@@ -74,6 +78,7 @@ struct SigningRequest {
   std::vector<std::string> email_addresses;
   std::vector<std::string> uris;
   std::string public_key_pem;
+  SubjectDetails subject_details = {};
 
   static Result<SigningRequest> from_pem(std::string_view pem);
 };
@@ -91,6 +96,11 @@ struct LeafOptions {
   Duration lifetime = std::chrono::hours(24 * 365);
   Duration backdate = std::chrono::hours(1);  // how long before now the validity period starts
   bool valid_from_epoch = false;  // notBefore is the CA's (1970 for skiff's), for slow clocks
+  SubjectDetails subject_details = {};
+  std::vector<std::string> email_addresses = {};
+  std::vector<std::string> uris = {};
+  bool digital_signature = true;  // key usages
+  bool key_encipherment = true;
 };
 
 // Signs certificates. Copies share the key.

@@ -23,10 +23,15 @@ bool has_no_sans(const pki::SigningRequest& r) {
          r.uris.empty();
 }
 
-// Allows "digital signature" and "key encipherment" besides the `required` usages.
-Result<void> check_usages(Csr request, std::initializer_list<std::string> required) {
+std::set<std::string> usages_of(Csr request) {
   std::set<std::string> usages;
   for (const auto usage : request.spec().usages()) usages.insert(usage.str());
+  return usages;
+}
+
+// Allows "digital signature" and "key encipherment" besides the `required` usages.
+Result<void> check_usages(Csr request, std::initializer_list<std::string> required) {
+  std::set<std::string> usages = usages_of(request);
   for (const std::string& usage : required) {
     if (usages.erase(usage) == 0) return invalid("usages did not match: missing \"" + usage + '"');
   }
@@ -85,6 +90,11 @@ Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest
   leaf.subject = parsed.subject;
   leaf.dns_names = parsed.dns_names;
   leaf.ip_addresses = parsed.ip_addresses;
+  leaf.subject_details = parsed.subject_details;
+  leaf.email_addresses = parsed.email_addresses;
+  leaf.uris = parsed.uris;
+  leaf.digital_signature = usages_of(request).contains("digital signature");
+  leaf.key_encipherment = usages_of(request).contains("key encipherment");
   leaf.lifetime = kLifetime;
   if (request.spec().has_expiration_seconds()) {
     leaf.lifetime =

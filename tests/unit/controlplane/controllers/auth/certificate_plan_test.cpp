@@ -105,4 +105,38 @@ TEST_CASE("a CSR is reconciled until it is decided, and signed once") {
   CHECK_FALSE(awaits_signature(*request));
 }
 
+TEST_CASE("a certificate has the subject, names and key usages of its request") {
+  // CN=hidden, C=DE, OU=unit, O=group, UID=7, CN=ann, with an email address and a URI.
+  const auto parsed = pki::SigningRequest::from_pem(R"(
+-----BEGIN CERTIFICATE REQUEST-----
+MIIBVTCB/QIBADBeMQ8wDQYDVQQDDAZoaWRkZW4xCzAJBgNVBAYTAkRFMQ0wCwYD
+VQQLDAR1bml0MQ4wDAYDVQQKDAVncm91cDERMA8GCgmSJomT8ixkAQEMATcxDDAK
+BgNVBAMMA2FubjBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABOnuuQuXApcNIggq
+KfIWj0raIhCsuD6sxwjq9QShm9YS633miZRJp/qGm7QHB1FBjqZqI+3F2jjBSVk8
+FojJQVKgPTA7BgkqhkiG9w0BCQ4xLjAsMCoGA1UdEQQjMCGBCmFubkBhLnRlc3SG
+E3NwaWZmZTovL2EudGVzdC9hbm4wCgYIKoZIzj0EAwIDRwAwRAIgRYSGRZjIZoGS
+LkpWUumFhhYNUnPWYh24jwzu6+39PUgCIFVUQP5WpDGxbPLDG07yGH+PuepoZkw2
+gOilHk0uZj8P
+-----END CERTIFICATE REQUEST-----
+)")
+                          .value();
+  VirtualClock clock;
+  SeededRandom random(1);
+  const auto authority = pki::CertificateAuthority::create(clock, random, "ca");
+  const auto key = pki::PublicKey::from_pem(parsed.public_key_pem).value();
+  const auto sign = [&](const char* usages) {
+    const Value request = request_of({"kube-apiserver-client", "ann", "", usages, "", true, false});
+    const pki::LeafOptions leaf = leaf_options_for(Csr(request), parsed).value();
+    return pki::Certificate::from_pem(authority.sign(clock, random, key, leaf).value()).value();
+  };
+  const std::string key_usage = "\x06\x03\x55\x1d\x0f";  // the extension's OID
+  const std::string only_signature = key_usage + "\x01\x01\xff\x04\x04\x03\x02\x07\x80";
+  const pki::Certificate plain = sign("client auth");
+  CHECK(plain.subject_dn() == "CN=ann,OU=unit,O=group,C=DE");
+  CHECK(plain.der().find("ann@a.test") != std::string::npos);
+  CHECK(plain.der().find("spiffe://a.test/ann") != std::string::npos);
+  CHECK(plain.der().find(key_usage) == std::string::npos);
+  CHECK(sign(kNodeUsages).der().find(only_signature) != std::string::npos);
+}
+
 }  // namespace certificate_plan_test
