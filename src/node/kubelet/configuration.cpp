@@ -67,6 +67,30 @@ Result<void> add_reserved(std::string_view field, const Value& value, Options& o
   return {};
 }
 
+Result<void> set_image_verification(std::string_view field, const Value& value, Options& o) {
+  if (value == Value("")) return {};
+  const auto* name = std::ranges::find(kImageVerificationNames, value.as_string());
+  if (name == std::end(kImageVerificationNames)) {
+    return field_error(field,
+                       "expected NeverVerify, NeverVerifyPreloadedImages, "
+                       "NeverVerifyAllowlistedImages or AlwaysVerify");
+  }
+  o.image_verification = static_cast<ImageVerification>(name - std::begin(kImageVerificationNames));
+  return {};
+}
+
+Result<void> set_image_allowlist(std::string_view field, const Value& value, Options& o) {
+  if (!value.is_array()) return field_error(field, "expected a list of image names");
+  o.image_allowlist.clear();
+  for (const Value& item : value.items()) {
+    std::string example = o.image_allowlist.emplace_back(item.as_string());
+    if (example.ends_with("/*")) example.back() = 'x';
+    if (const auto name = runtime::ImageReference::parse(example); !name || name->name() != example)
+      return field_error(field, "expected a name without a tag, or PREFIX/*: " + item.as_string());
+  }
+  return {};
+}
+
 using Setter = Result<void> (*)(std::string_view field, const Value& value, Options& o);
 
 struct Field {
@@ -116,6 +140,8 @@ constexpr Field kFields[] = {
     {"containerLogMaxFiles", set_integer_option<&Options::log_max_files, 2, 1000>},
     {"imageGCHighThresholdPercent", set_integer_option<&Options::image_gc_high, 0, 100>},
     {"imageGCLowThresholdPercent", set_integer_option<&Options::image_gc_low, 0, 100>},
+    {"imagePullCredentialsVerificationPolicy", set_image_verification},
+    {"preloadedImagesVerificationAllowlist", set_image_allowlist},
     {"evictionHard", set_thresholds<&Options::eviction_hard>},
     {"evictionSoft", set_thresholds<&Options::eviction_soft>},
     {"evictionSoftGracePeriod",
@@ -179,6 +205,10 @@ Result<void> check(const Options& o) {
   if (o.image_gc_low > o.image_gc_high) {
     return field_error("imageGCLowThresholdPercent",
                        "must not be above imageGCHighThresholdPercent");
+  }
+  if (!o.image_allowlist.empty() && o.image_verification != ImageVerification::unless_allowlisted) {
+    return field_error("preloadedImagesVerificationAllowlist",
+                       "requires the policy NeverVerifyAllowlistedImages");
   }
   if (o.shutdown_grace_critical > o.shutdown_grace) {
     return field_error("shutdownGracePeriodCriticalPods", "must not be above shutdownGracePeriod");

@@ -55,6 +55,11 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
 // Quantities or percentages by signal, as in a KubeletConfiguration.
 using EvictionThresholds = std::map<std::string, std::string>;
 
+// When a pod has to show that it could pull an image that is on the node (KEP-2535).
+enum class ImageVerification : std::uint8_t { never, unless_preloaded, unless_allowlisted, always };
+inline constexpr std::string_view kImageVerificationNames[] = {
+    "NeverVerify", "NeverVerifyPreloadedImages", "NeverVerifyAllowlistedImages", "AlwaysVerify"};
+
 struct Options {
   std::string node_name;
   std::string node_ip;
@@ -138,6 +143,8 @@ struct Options {
   // Whether a test pod has this UID, so that its mirror pod is not stale. May be empty.
   std::function<bool(const std::string& uid)> is_test_pod;
   std::vector<CredentialProvider> credential_providers;
+  ImageVerification image_verification = ImageVerification::unless_preloaded;
+  std::vector<std::string> image_allowlist;  // names without a tag, and patterns that end in "/*"
 };
 
 // The default of Options::eviction_hard for a machine with `memory_bytes` of RAM. Upstream's memory

@@ -45,9 +45,7 @@ ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageService&
       images_(images),
       objects_(objects),
       events_(events),
-      wait_for_images_(options.wait_for_images),
-      default_registry_(options.default_registry),
-      node_credentials_(options.root_dir + "/config.json"),
+      options_(options),
       providers_(env, client, options.credential_providers) {}
 
 ImagePuller::PullRequest ImagePuller::request_for(corev1::Pod pod, const std::string& container) {
@@ -62,7 +60,24 @@ bool ImagePuller::always_pulls(const PullRequest& request, const runtime::Image&
   const auto name = runtime::ImageReference::parse(request.image);
   if (!name || !name->registry.empty()) return true;
   const bool has_exact_tag = std::ranges::count(local.tags, name->to_string()) > 0;
-  return !has_exact_tag && !default_registry_.empty();
+  return !has_exact_tag && !options_.default_registry.empty();
+}
+
+runtime::ImageAccess ImagePuller::access_to(const PullRequest& request,
+                                            const runtime::Image& image) const {
+  const auto name = runtime::ImageReference::parse(request.image);
+  const auto matches = [&](std::string_view pattern) {
+    if (!pattern.ends_with('*')) return name->name() == pattern;
+    return name->name().starts_with(pattern.substr(0, pattern.size() - 1));
+  };
+  const bool built_in = image.id.empty() || (image.pinned && has_layer_directories());
+  if (built_in || options_.image_verification == ImageVerification::never ||
+      (name && std::ranges::any_of(options_.image_allowlist, matches)))
+    return {};
+  // The image service does not tell a preloaded image from one that anybody could pull.
+  const bool trusted = options_.image_verification == ImageVerification::unless_preloaded ||
+                       image.access.is_restricted() || public_images_.contains(image.id);
+  return trusted ? image.access : runtime::ImageAccess::only({});
 }
 
 Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
@@ -75,10 +90,11 @@ Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
 Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRequest request) {
   Result<runtime::Image> local = co_await images_.resolve(request.image);
   if (!local || always_pulls(request, *local)) co_return std::nullopt;
-  if (local->access.is_restricted() && !verified_[pod->uid()].contains(local->id)) {
+  const runtime::ImageAccess access = access_to(request, *local);
+  if (access.is_restricted() && !verified_[pod->uid()].contains(local->id)) {
     // The pull that follows reports a malformed Secret.
     const Result<runtime::Keyring> keys = co_await keyring(pod, request.image);
-    if (!keys || !local->access.allows(keys->identities())) co_return std::nullopt;
+    if (!keys || !access.allows(keys->identities())) co_return std::nullopt;
     verified_[pod->uid()].insert(local->id);
   }
   co_return std::move(*local);
@@ -105,7 +121,7 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
     events_.event(*pod, "Warning", "InspectFailed", out.problem.message, request.field_path);
     co_return out;
   }
-  if (wait_for_images_) co_await wait_for_images_();
+  if (options_.wait_for_images) co_await options_.wait_for_images();
   std::optional<runtime::Image> local = co_await usable_image(pod, request);
   if (local) {
     // Only for the Event about missing Secrets, which would fail the pod on another node.
@@ -150,6 +166,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
   const TimePoint start = env_.clock->now();
   Result<runtime::Keyring> keys = co_await keyring(pod, request.image);
   Result<runtime::Image> image = Error{Code::internal, ""};
+  const bool anonymous = keys && keys->identities().empty();
   if (keys) {
     image = co_await images_.pull(request.image, std::move(*keys));
   } else {
@@ -158,7 +175,8 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
   const std::pair key(pod->uid(), request.image);
   if (image) {
     failures_.erase(key);
-    if (image->access.is_restricted()) verified_[pod->uid()].insert(image->id);
+    if (access_to(request, *image).is_restricted())
+      (anonymous ? public_images_ : verified_[pod->uid()]).insert(image->id);
     const std::string took = seconds_text(env_.clock->now() - start);
     events_.event(*pod, "Normal", "Pulled",
                   fmt::format("Successfully pulled image \"{}\" in {} ({} including waiting). "
@@ -169,8 +187,8 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
     co_return out;
   }
   const Result<runtime::Image> local = co_await images_.resolve(request.image);
-  const bool has_usable_copy =
-      request.policy == corev1::PullPolicy::kAlways && local && !local->access.is_restricted();
+  const bool has_usable_copy = request.policy == corev1::PullPolicy::kAlways && local &&
+                               !access_to(request, *local).is_restricted();
   PullFailure& failure = failures_[key];
   failure.until = env_.clock->now() + failure.delay.next();
   failure.message = image.error().message;
@@ -221,17 +239,18 @@ Task<Result<runtime::Keyring>> ImagePuller::pull_secrets(PodPtr pod) {
 
 Task<Result<runtime::Keyring>> ImagePuller::keyring(PodPtr pod, std::string image) {
   SKIFF_CO_TRY(runtime::Keyring keys, co_await pull_secrets(pod));
-  const auto of_node =
-      co_await env_.blocking->run([path = node_credentials_] { return files::read(path); });
+  const std::string path = options_.root_dir + "/config.json";
+  const auto of_node = co_await env_.blocking->run([path] { return files::read(path); });
   const Result<void> added =
       of_node ? keys.add_docker_config_json(*of_node, "") : Result<void>(of_node.error());
   if (!added && added.error().code != Code::not_found) {
     log::warn("kubelet", "failed to read registry credentials",
-              {{"path", node_credentials_}, {"error", added.error()}});
+              {{"path", path}, {"error", added.error()}});
   }
   const auto name = runtime::ImageReference::parse(image);
   if (name) {
-    std::string qualified_name = runtime::normalize_reference(*name, default_registry_).name();
+    std::string qualified_name =
+        runtime::normalize_reference(*name, options_.default_registry).name();
     keys.add(co_await providers_.credentials(pod, std::move(qualified_name)));
   }
   co_return keys;

@@ -58,6 +58,8 @@ class ImagePuller {
   static PullRequest request_for(corev1::Pod pod, const std::string& container);
   // Returns true if the image should be pulled although it exists locally.
   bool always_pulls(const PullRequest& request, const runtime::Image& local) const;
+  // Who may use it under Options::image_verification.
+  runtime::ImageAccess access_to(const PullRequest& request, const runtime::Image& image) const;
   // Returns the image if the pod may use it without asking its registry (KEP-2535).
   Task<std::optional<runtime::Image>> usable_image(PodPtr pod, PullRequest request);
   Task<PullOutcome> ensure_image(PodPtr pod, PullRequest request);
@@ -69,14 +71,13 @@ class ImagePuller {
   runtime::ImageService& images_;
   ObjectCache& objects_;
   client::EventRecorder& events_;
-  std::function<Task<void>()> wait_for_images_;
-  std::string default_registry_;
-  std::string node_credentials_;  // path of a Docker config.json for all pods
+  const Options& options_;
   CredentialProviders providers_;
   std::map<std::pair<std::string, std::string>, PullFailure> failures_;  // (pod uid, image)
   // IDs of the private images that a pod has shown its credentials for, by pod UID. Its containers
   // can then restart while the API server, which has its Secrets, is unreachable.
   std::map<std::string, std::set<std::string>> verified_;
+  std::set<std::string> public_images_;  // IDs that were verified without a pod's credentials
 };
 
 }  // namespace skiff::kubelet

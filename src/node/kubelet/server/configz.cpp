@@ -34,7 +34,10 @@ Value configz(const Options& o) {
       .set_container_log_max_size(fmt::to_string(o.log_max_bytes))
       .set_container_log_max_files(o.log_max_files)
       .set_image_gc_high_threshold_percent(o.image_gc_high)
-      .set_image_gc_low_threshold_percent(o.image_gc_low);
+      .set_image_gc_low_threshold_percent(o.image_gc_low)
+      .set_image_pull_credentials_verification_policy(
+          kImageVerificationNames[static_cast<std::size_t>(o.image_verification)])
+      .set_preloaded_images_verification_allowlist(api::omit_empty(o.image_allowlist));
   for (const std::string& address : split_nonempty<std::string>(o.cluster_dns, ","))
     config.cluster_dns().add(address);
   for (const auto& [signal, text] : o.eviction_hard) config.eviction_hard().set(signal, text);
