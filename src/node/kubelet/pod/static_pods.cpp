@@ -22,16 +22,21 @@ constexpr const char* kMirror = "kubernetes.io/config.mirror";
 constexpr const char* kSource = "kubernetes.io/config.source";
 constexpr Duration kDebounceDelay = 100ms;  // editors write in several steps
 constexpr Duration kStaticPodRetryDelay = 10s;
+constexpr Duration kManifestCheckPeriod = 20s;
 constexpr std::size_t kMaxManifest = 1 << 20;
 
-// `path` is a manifest, or a directory of them.
-std::set<fs::path> manifest_files(const fs::path& path) {
+// By file name. `path` is a manifest, or a directory of them.
+auto read_manifest_files(const fs::path& path, const std::string& node) {
+  std::map<std::string, Result<api::Document<corev1::Pod>>> out;
   std::error_code ec;
-  std::set<fs::path> out;
-  if (fs::is_regular_file(path, ec)) out.insert(path);
+  const auto read = [&](const fs::path& file) {
+    if (!fs::is_regular_file(file, ec)) return;
+    const Result<std::string> text = files::read(file.string(), kMaxManifest);
+    out.emplace(file.string(), text ? static_pod(*text, node) : text.error());
+  };
+  read(path);
   for (const auto& entry : fs::directory_iterator(path, ec)) {
-    if (!entry.path().filename().string().starts_with('.') && entry.is_regular_file(ec))
-      out.insert(entry.path());
+    if (!entry.path().filename().string().starts_with('.')) read(entry.path());
   }
   return out;
 }
@@ -105,30 +110,31 @@ StaticPods::StaticPods(Env env, client::Client& client, client::TypedInformer<co
   });
 }
 
-StaticPods::Manifests StaticPods::read_directory(const std::string& directory,
-                                                 const std::string& node) {
-  Manifests out;
-  for (const fs::path& file : manifest_files(directory)) {
-    const Result<std::string> text = files::read(file.string(), kMaxManifest);
-    Result<api::Document<corev1::Pod>> pod = text ? static_pod(*text, node) : text.error();
-    if (pod && out.contains((*pod)->key())) pod = invalid("an earlier file defines the same pod");
-    if (!pod) {
-      log::warn("kubelet", "invalid static pod manifest",
-                {{"file", file.string()}, {"error", pod.error()}});
-      continue;
-    }
-    const api::NamespacedName key = (*pod)->key();
-    out.insert_or_assign(key, std::move(*pod));
-  }
-  return out;
-}
-
 Task<void> StaticPods::read_manifests() {
   if (options_.static_pods.empty()) co_return;
-  manifests_ =
-      co_await env_.blocking->run([directory = options_.static_pods, node = options_.node_name] {
-        return read_directory(directory, node);
-      });
+  auto read = co_await env_.blocking->run([path = options_.static_pods, node = options_.node_name] {
+    return read_manifest_files(path, node);
+  });
+  const TimePoint now = env_.clock->now();
+  const Manifests previous = std::exchange(manifests_, {});
+  const auto previous_files = std::exchange(files_, {});
+  for (auto& [path, pod] : read) {
+    if (pod && manifests_.contains((*pod)->key()))
+      pod = invalid("an earlier file defines the same pod");
+    if (pod) {
+      files_[path].pod = (*pod)->key();
+      manifests_.emplace(files_[path].pod, std::move(*pod));
+      continue;
+    }
+    log::warn("kubelet", "invalid static pod manifest", {{"file", path}, {"error", pod.error()}});
+    if (!previous_files.contains(path)) continue;
+    // The file may be half written, so its pod stays for one period.
+    ManifestFile file = previous_files.at(path);
+    file.invalid_since = std::min(file.invalid_since, now);
+    if (now - file.invalid_since >= kManifestCheckPeriod) continue;
+    manifests_.emplace(file.pod, previous.at(file.pod));
+    files_[path] = std::move(file);
+  }
   for (const std::string& text : options_.builtin_pods) {
     Result<api::Document<corev1::Pod>> pod = static_pod(text, options_.node_name);
     if (pod) {
@@ -189,8 +195,8 @@ Task<void> StaticPods::watch_manifests() {
     co_await read_manifests();
     pods_changed_.request();
     // inotify does not report changes to the target of a link.
-    const bool polls = !watched || manifests_.size() > options_.builtin_pods.size();
-    co_await watcher.changed(polls ? std::optional<Duration>(20s) : std::nullopt);
+    const bool polls = !watched || !files_.empty();
+    co_await watcher.changed(polls ? std::optional(kManifestCheckPeriod) : std::nullopt);
     co_await env_.clock->sleep_for(kDebounceDelay);
   }
 }

@@ -48,8 +48,11 @@ class StaticPods {
     PodPtr pod;
     std::optional<StatusPatch> status;  // as the worker last reported it
   };
+  struct ManifestFile {
+    api::NamespacedName pod;  // a key of manifests_
+    TimePoint invalid_since = TimePoint::max();
+  };
 
-  static Manifests read_directory(const std::string& directory, const std::string& node);
   bool is_test_mirror(corev1::Pod pod) const;
   Task<void> read_manifests();
   Task<void> watch_manifests();
@@ -67,6 +70,7 @@ class StaticPods {
   const Options& options_;
   Handler handler_;
   Manifests manifests_;
+  std::map<std::string, ManifestFile> files_;  // by path
   std::map<api::NamespacedName, Entry> entries_;
   SyncTrigger pods_changed_{env_}, mirrors_changed_{env_};
 };

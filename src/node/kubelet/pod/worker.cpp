@@ -243,10 +243,14 @@ Observed PodWorker::observe() const {
 
 Task<TimePoint> PodWorker::act(Actions actions) {
   TimePoint next = active_deadline();
+  for (const std::string& name : std::exchange(due_before_kill_, {})) {
+    if (std::ranges::count(actions.start, name) == 0) actions.start.push_back(name);
+  }
   if (actions.restart_all) {
     co_await restart_all();
     pod_.sync_trigger().request();
   } else if (!actions.kill.empty()) {
+    due_before_kill_ = std::move(actions.start);
     co_await stopper_.kill(actions.kill);
     pod_.sync_trigger().request();
     // A container with a new image starts in the next sync. The pod is not reported as unready in

@@ -111,6 +111,8 @@ class PodWorker {
   PodResize resize_{pod_, sandbox_, containers_, stopper_};
   ContainerStarter starter_{pod_, sandbox_, containers_, stopper_, resize_};
   std::optional<WallTime> admitted_at_;
+  // Containers that the next sync starts without waiting for a sidecar that this one has killed.
+  std::vector<std::string> due_before_kill_;
   int sandbox_failures_ = 0;  // consecutive
   TimePoint sandbox_not_before_ = TimePoint::min();
   std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration

@@ -478,4 +478,39 @@ TEST_CASE("a pod with too many projected sources is not set up") {
   CHECK(node.api.lists < 10);
 }
 
+TEST_CASE("a container that is due does not wait for a sidecar that is killed at that moment") {
+  Node node("{" + app() + ", initContainers: [{name: s, restartPolicy: Always, " + kDemo +
+            ", startupProbe: {exec: {command: [check]}, failureThreshold: 100}}]}");
+  node.start();
+  node.loop.run(15s);
+  REQUIRE(node.runtime.running() == 2);
+  node.runtime.exec_exit_code = 1;
+  node.runtime.exit("a", 1);
+  change_image(node, "initContainers");
+  std::erase(node.runtime.history, "exec s check");
+  CHECK(node.runtime.history == History{"run s", "run a", "stop s", "run s", "run a"});
+}
+
+TEST_CASE("a static pod survives a half-written manifest, but not one that stays invalid") {
+  Node node("{" + app() + "}");
+  node.options.static_pods = node.directory.path + "/static.yaml";
+  const std::string manifest = "{kind: Pod, metadata: {name: s}, spec: {" + app() + "}}";
+  std::ofstream(node.options.static_pods) << manifest;
+  client::TypedInformer<corev1::Pod> informer(node.pods);
+  StaticPods pods(node.loop.env, node.api, informer, node.statuses, node.options);
+  skiff::test::Tasks tasks(node.loop);
+  pods.start(tasks.group, [](const PodPtr&, const PodPtr&) {});
+  node.loop.run(1s);
+  // A single file is read every 20 s.
+  const auto runs_with = [&](const std::string& text) {
+    std::ofstream(node.options.static_pods) << text;
+    node.loop.run(21s);
+    return !pods.all().at(0)->deleting();
+  };
+  CHECK(runs_with(manifest.substr(0, 30)));
+  CHECK(runs_with(manifest));
+  CHECK(runs_with(""));
+  CHECK_FALSE(runs_with(""));
+}
+
 }  // namespace interruption_test
