@@ -341,11 +341,13 @@ Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> 
     return std::ranges::count(earlier, checkpoint.name, &CsiCheckpoint::name) == 0;
   };
   SKIFF_CO_TRY(const bool first, co_await env_.blocking->run(std::move(write)));
+  if (first) never_published_.insert(checkpoint.id());
   if (!stages) co_return Result<void>();
   const Result<void> staged =
       co_await driver->stage(mount->volume, checkpoint.staging, std::move(secret));
   if (!staged && first && is_final_csi_error(staged.error())) {
     // Nothing was staged, so there is nothing to undo.
+    never_published_.erase(checkpoint.id());
     auto remove = [&] {
       return remove_csi_checkpoint(root, checkpoint, !csi_volume_used_by_others(root, checkpoint));
     };
@@ -374,9 +376,11 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   const bool in_secrets = mount->csi_driver->spec().service_account_token_in_secrets();
   SKIFF_CO_CHECK(co_await add_tokens(mount, in_secrets ? &secret : &volume.volume_context));
   const std::string target = mount->checkpoint.target;
-  SKIFF_CO_CHECK(
-      co_await driver->publish(volume, staging, target, mount->read_only, std::move(secret)));
-  if (group < 0 || by_driver || !mount->kubelet_applies_fs_group()) co_return Result<void>();
+  auto entry = never_published_.extract(mount->checkpoint.id());
+  const Result<void> done =
+      co_await driver->publish(volume, staging, target, mount->read_only, std::move(secret));
+  if (!done && is_final_csi_error(done.error())) never_published_.insert(std::move(entry));
+  if (!done || group < 0 || by_driver || !mount->kubelet_applies_fs_group()) co_return done;
   const bool always = always_applies_fs_group(*pod);
   co_return co_await ownership_.run(target, kVolumeCallTimeout, [target, group, always] {
     return apply_fs_group(target, group, always);
@@ -551,7 +555,8 @@ Task<Result<void>> CsiVolumes::unpublish(CsiCheckpoint checkpoint) {
   mounted_.erase(checkpoint.id());  // even after a failure, it may no longer be staged
   SKIFF_CO_TRY(const auto driver, drivers_.find(checkpoint.driver));
   const bool published = !checkpoint.target.empty();
-  if (published) SKIFF_CO_CHECK(co_await driver->unpublish(checkpoint.handle, checkpoint.target));
+  if (published && never_published_.erase(checkpoint.id()) == 0)
+    SKIFF_CO_CHECK(co_await driver->unpublish(checkpoint.handle, checkpoint.target));
   bool stays_staged = co_await env_.blocking->run([root = options_.root_dir, checkpoint] {
     return csi_volume_used_by_others(root, checkpoint);
   });

@@ -151,6 +151,8 @@ class CsiVolumes {
   client::EventRecorder& events_;
   const Options& options_;
   std::map<std::string, MountPtr> mounted_;  // by CsiCheckpoint::id()
+  // The IDs of checkpoints for which the driver has rejected every NodePublishVolume, if any.
+  std::set<std::string> never_published_;
   // Pod UID and "DRIVER^HANDLE", from when the pod starts to wait for the attachment.
   std::set<std::pair<std::string, std::string>> in_use_;
   KeyedMutex busy_{env_.executor};           // a volume has at most one call in progress
