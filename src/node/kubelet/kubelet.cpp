@@ -9,6 +9,7 @@
 #include "eviction/eviction_manager.hpp"
 #include "images/peer_mirror.hpp"
 #include "node/node.hpp"
+#include "node/oom_watcher.hpp"
 #include "pod/static_pods.hpp"
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
@@ -295,6 +296,8 @@ class Kubelet::Impl {
     if (options_.autonomous) start_plugins(group);  // pods need their CSI drivers offline too
     group->spawn("runtime events", watch_runtime());
     group->spawn("clock steps", watch_clock());
+    const auto report_oom = std::bind_front(&NodeReporter::event, &node_, "Warning", "SystemOOM");
+    group->spawn("OOM watcher", watch_system_ooms(env_, "/dev/kmsg", report_oom));
     pod_informer_.start(*group);
     local_volumes_.start(*group);  // eviction needs it, also if a full disk blocks the registration
     co_await race(wait_synced(), env_.clock->sleep_for(kApiTimeout));

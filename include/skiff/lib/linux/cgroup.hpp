@@ -73,6 +73,18 @@ struct DeviceRule {
   std::string access = "rwm";
 };
 
+// How long tasks have waited for a resource (Documentation/accounting/psi.rst).
+struct PressureStall {
+  struct Waiting {
+    double avg10 = 0, avg60 = 0, avg300 = 0;  // percent of the last so many seconds
+    std::uint64_t total = 0;                  // microseconds
+  };
+  Waiting some;  // at least one task
+  Waiting full;  // all tasks that are not idle
+};
+// From a file such as cpu.pressure or /proc/pressure/cpu; nullopt if `text` is empty. Pure.
+std::optional<PressureStall> parse_pressure_stall(std::string_view text);
+
 struct CgroupStats {
   std::uint64_t cpu_nanoseconds = 0;     // since the cgroup was created
   std::uint64_t memory_usage = 0;        // bytes, page cache included
@@ -95,7 +107,8 @@ struct CgroupStats {
     std::uint64_t read_bytes = 0;
     std::uint64_t written_bytes = 0;
   };
-  std::map<std::string, Io> io;  // by block device, "MAJOR:MINOR"
+  std::map<std::string, Io> io;                                    // by block device, "MAJOR:MINOR"
+  std::optional<PressureStall> cpu_stall, memory_stall, io_stall;  // only with v2
 };
 
 // How a process joins a cgroup. v1: it writes "0" to each file itself, before it has threads

@@ -7,6 +7,7 @@
 
 #include <cerrno>
 #include <cmath>
+#include <cstdlib>
 
 #include "cgroup/impl.hpp"
 #include "run_in_child.hpp"
@@ -277,6 +278,23 @@ void CgroupsImpl::memory_stats(const std::string& dir, bool unified, CgroupStats
       keyed_value(text(unified ? "/memory.events" : "/memory.oom_control"), "oom_kill");
 }
 
+std::optional<PressureStall> parse_pressure_stall(std::string_view text) {
+  if (text.empty()) return std::nullopt;
+  PressureStall out;
+  for (std::string_view line : split_nonempty(text, "\n")) {
+    PressureStall::Waiting& waiting = next_token(line, ' ') == "some" ? out.some : out.full;
+    for (std::string_view field : split_nonempty(line, " ")) {
+      const std::string_view name = next_token(field, '=');
+      const double percent = std::strtod(std::string(field).c_str(), nullptr);
+      if (name == "avg10") waiting.avg10 = percent;
+      if (name == "avg60") waiting.avg60 = percent;
+      if (name == "avg300") waiting.avg300 = percent;
+      if (name == "total") waiting.total = to_u64(field);
+    }
+  }
+  return out;
+}
+
 Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
   CgroupStats stats;
   if (auto dir = path_of("cpuacct", group)) {
@@ -285,6 +303,9 @@ Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
   } else if (auto cpu = path_of("cpu", group); cpu && is_unified("cpu")) {
     SKIFF_TRY(std::string text, read(*cpu + "/cpu.stat"));
     stats.cpu_nanoseconds = keyed_value(text, "usage_usec") * 1000;
+    stats.cpu_stall = parse_pressure_stall(read_or_empty(*cpu + "/cpu.pressure"));
+    stats.memory_stall = parse_pressure_stall(read_or_empty(*cpu + "/memory.pressure"));
+    stats.io_stall = parse_pressure_stall(read_or_empty(*cpu + "/io.pressure"));
   }
   if (auto dir = path_of("cpu", group)) {
     const std::string text = read_or_empty(*dir + "/cpu.stat");

@@ -46,6 +46,10 @@ PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir
   };
   const auto spec = pod.spec();
   for (const corev1::Volume volume : spec.volumes()) {
+    if (const VolumeType type = volume_type(volume); is_from_api(type)) {
+      const std::string link = volume_directory(root_dir, pod.uid(), type) + volume.name();
+      usage.api_volumes[volume.name()] = sys::tree_usage(link).bytes;
+    }
     const std::string path = volumes + volume.name();
     // What is mounted there is not on this disk: memory, or a container's own file system.
     if (!volume.has_empty_dir() || is_mounted(path)) continue;
@@ -84,17 +88,15 @@ bool has_storage_limits(corev1::Pod pod) {
 }
 
 std::string storage_eviction_message(corev1::Pod pod, const PodStorageUsage& usage) {
-  std::uint64_t total = usage.pod_files;
   for (const corev1::Volume volume : pod.spec().volumes()) {
     const std::uint64_t used = used_by(usage.volumes, volume.name());
-    total += used;
     if (const std::uint64_t limit = limit_of_volume(volume); limit > 0 && used > limit) {
       return "Usage of EmptyDir volume \"" + volume.name() + "\" exceeds the limit \"" +
              volume.empty_dir().size_limit().as_string() + "\". ";
     }
   }
-  for (const auto& [name, used] : usage.containers) total += used;
-  if (const auto limit = limit_of_pod(pod); limit && std::cmp_greater(total, limit->value())) {
+  if (const auto limit = limit_of_pod(pod);
+      limit && std::cmp_greater(usage.total(), limit->value())) {
     return "Pod ephemeral local storage usage exceeds the total limit of containers " +
            limit->to_string() + ". ";
   }

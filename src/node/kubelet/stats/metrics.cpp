@@ -62,6 +62,17 @@ void add_cgroup(Exposition& out, const Labels& labels, const runtime::Usage& u) 
     add({"container_cpu_cfs_throttled_seconds_total", "Time spent throttled, in seconds."},
         in_seconds(u.cpu_throttled_nanoseconds));
   }
+  const auto add_stall = [&](const auto& stall, const char* some, const char* full) {
+    if (!stall) return;
+    add({some, "Seconds in which some tasks waited."}, to_double(stall->some.total) / 1e6);
+    add({full, "Seconds in which all tasks waited."}, to_double(stall->full.total) / 1e6);
+  };
+  add_stall(u.cpu_stall, "container_pressure_cpu_waiting_seconds_total",
+            "container_pressure_cpu_stalled_seconds_total");
+  add_stall(u.memory_stall, "container_pressure_memory_waiting_seconds_total",
+            "container_pressure_memory_stalled_seconds_total");
+  add_stall(u.io_stall, "container_pressure_io_waiting_seconds_total",
+            "container_pressure_io_stalled_seconds_total");
   for (const auto& [number, io] : u.io) {
     const Labels device = with_label(labels, "device", block_device_name(number));
     out.add({"container_fs_reads_total", "Number of reads."}, device, to_double(io.reads), u.at);
@@ -227,7 +238,7 @@ Task<std::string> StatsProvider::kubelet_metrics() {
     actual += volumes_.count_set_up(pod->uid());
     for (const VolumeManager::ClaimUsage& claim : claims[pod->uid()]) {
       const Labels labels{{"namespace", pod->ns()}, {"persistentvolumeclaim", claim.claim}};
-      if (seen.insert(labels).second) add_claim(out, labels, claim.disk);
+      if (!claim.claim.empty() && seen.insert(labels).second) add_claim(out, labels, claim.disk);
     }
   }
   const Metric volumes{"volume_manager_total_volumes", "Number of pod volumes."};

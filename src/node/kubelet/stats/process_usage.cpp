@@ -17,14 +17,16 @@ std::string process_file(const std::string& directory, const char* name) {
   return sys::real_system().read_file(path.c_str(), text, 64 << 10) < 0 ? "" : text;
 }
 
-// The sum of utime, stime, cutime and cstime. The command's name may contain any character.
-std::uint64_t cpu_ticks(std::string_view stat) {
+// The sum of utime and stime, and of cutime and cstime if `with_children`.
+std::uint64_t cpu_nanoseconds_of(const std::string& directory, bool with_children) {
+  const std::string text = process_file(directory, "stat");
+  const std::string_view stat = text;  // the command's name may contain any character
   const auto fields = split_nonempty(stat.substr(stat.rfind(')') + 1), " ");
   std::uint64_t ticks = 0;
-  for (std::size_t i = 11; i < 15 && i < fields.size(); ++i) {
+  for (std::size_t i = 11; i < (with_children ? 15U : 13U) && i < fields.size(); ++i) {
     ticks += parse_integer<std::uint64_t>(fields[i]).value_or(0);
   }
-  return ticks;
+  return ticks * (1'000'000'000 / static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK)));
 }
 
 // Reads a line such as "Pss:   812 kB", in bytes.
@@ -52,8 +54,32 @@ void add_process_memory(const std::string& directory, ProcessUsage& usage) {
 
 }  // namespace
 
+sys::CgroupStats read_own_usage() {
+  const std::string status = process_file("/proc/self", "status");
+  sys::CgroupStats out;
+  out.cpu_nanoseconds = cpu_nanoseconds_of("/proc/self", false);
+  out.memory_usage = out.memory_working_set = memory_field(status, "VmRSS:");
+  out.memory_rss = memory_field(status, "RssAnon:");
+  out.memory_swap = memory_field(status, "VmSwap:");
+  return out;
+}
+
+sys::CgroupStats read_host_counters() {
+  const std::string vmstat = process_file("/proc", "vmstat");
+  sys::CgroupStats out;
+  for (std::string_view line : split_nonempty(vmstat, "\n")) {
+    const std::string_view name = next_token(line, ' ');
+    if (name == "pgfault") out.page_faults = parse_integer<std::uint64_t>(line).value_or(0);
+    if (name == "pgmajfault")
+      out.major_page_faults = parse_integer<std::uint64_t>(line).value_or(0);
+  }
+  out.cpu_stall = sys::parse_pressure_stall(process_file("/proc/pressure", "cpu"));
+  out.memory_stall = sys::parse_pressure_stall(process_file("/proc/pressure", "memory"));
+  out.io_stall = sys::parse_pressure_stall(process_file("/proc/pressure", "io"));
+  return out;
+}
+
 std::optional<ProcessUsage> read_process_usage() {
-  const auto tick = 1'000'000'000 / static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
   const std::string own_cgroup = process_file("/proc/self", "cgroup");
   ProcessUsage usage;
   std::error_code ec;
@@ -61,7 +87,7 @@ std::optional<ProcessUsage> read_process_usage() {
        it.increment(ec)) {
     if (!parse_integer<pid_t>(it->path().filename().string())) continue;
     const std::string directory = it->path();
-    usage.cpu_nanoseconds += cpu_ticks(process_file(directory, "stat")) * tick;
+    usage.cpu_nanoseconds += cpu_nanoseconds_of(directory, true);
     const std::string cgroup = process_file(directory, "cgroup");
     const bool in_pod = cgroup != own_cgroup && cgroup.find("/kubepods/") != std::string::npos;
     if (!in_pod) add_process_memory(directory, usage);

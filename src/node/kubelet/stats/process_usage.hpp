@@ -1,9 +1,10 @@
-// Measures a node that shares its host with other nodes. Such a node has its own PID namespace,
-// which contains its pods, so its processes are those in /proc. Source: proc(5).
+// Usage that has no cgroup of its own. All functions block. Source: proc(5).
 #pragma once
 
 #include <cstdint>
 #include <optional>
+
+#include "skiff/lib/linux/cgroup.hpp"
 
 namespace skiff::kubelet {
 
@@ -15,7 +16,12 @@ struct ProcessUsage {
   std::uint64_t anonymous_memory = 0;
 };
 
-// Returns nullopt if /proc cannot be read. Blocks.
+// The CPU time and memory of this process.
+sys::CgroupStats read_own_usage();
+// The page faults and pressure stalls of the whole machine.
+sys::CgroupStats read_host_counters();
+// Measures a node that shares its host with other nodes. Its PID namespace contains its pods, so
+// its processes are those in /proc. Returns nullopt if that cannot be read.
 std::optional<ProcessUsage> read_process_usage();
 
 }  // namespace skiff::kubelet

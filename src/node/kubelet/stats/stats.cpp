@@ -1,7 +1,8 @@
 #include "stats/stats.hpp"
 
+#include <unistd.h>
+
 #include "eviction/storage_limits.hpp"
-#include "node/pressure.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "stats/process_usage.hpp"
 
@@ -41,26 +42,58 @@ void set_network_stats(api::Editor<statsapi::NetworkStats> out,
   }
 }
 
-void set_memory_stats(api::Editor<statsapi::MemoryStats> out, const runtime::Usage& usage) {
-  out.set_time(format_time(usage.at));
-  if (usage.memory_limit > usage.memory_working_set) {
-    out.set_available_bytes(usage.memory_limit - usage.memory_working_set);
-  }
-  out.set_usage_bytes(usage.memory_usage)
+void set_stall_stats(api::Editor<statsapi::PSIStats> out, const sys::PressureStall& stall) {
+  const auto fill = [](auto data, const sys::PressureStall::Waiting& w) {
+    data.set_total(w.total).set_avg10(w.avg10).set_avg60(w.avg60).set_avg300(w.avg300);
+  };
+  fill(out.full(), stall.full);
+  fill(out.some(), stall.some);
+}
+
+// `T` is NodeStats, PodStats or ContainerStats. `cpu_rate` is in nanoseconds a second.
+template <class T>
+void set_usage_stats(api::Editor<T> out, const runtime::Usage& usage, std::uint64_t cpu_rate) {
+  const std::string at = format_time(usage.at);
+  out.cpu().set_time(at).set_usage_nano_cores(cpu_rate);
+  out.cpu().set_usage_core_nano_seconds(usage.cpu_nanoseconds);
+  out.memory()
+      .set_time(at)
+      .set_usage_bytes(usage.memory_usage)
       .set_working_set_bytes(usage.memory_working_set)
       .set_rss_bytes(usage.memory_rss)
       .set_page_faults(usage.page_faults)
       .set_major_page_faults(usage.major_page_faults);
+  if (usage.memory_limit > usage.memory_working_set)
+    out.memory().set_available_bytes(usage.memory_limit - usage.memory_working_set);
+  out.swap().set_time(at).set_swap_usage_bytes(usage.memory_swap);
+  if (usage.cpu_stall) set_stall_stats(out.cpu().psi(), *usage.cpu_stall);
+  if (usage.memory_stall) set_stall_stats(out.memory().psi(), *usage.memory_stall);
+  if (usage.io_stall) set_stall_stats(out.io().set_time(at).psi(), *usage.io_stall);
 }
 
-void set_volume_stats(api::ListEditor<statsapi::VolumeStats> out, const std::string& ns,
-                      const std::vector<VolumeManager::ClaimUsage>& claims, WallTime at) {
-  out.reset();
-  for (const VolumeManager::ClaimUsage& claim : claims) {
-    const auto volume = out.add();
-    set_disk_stats(volume, claim.disk, claim.disk.used, at);
-    volume.set_name(claim.volume).pvc_ref().set_name(claim.claim).set_namespace(ns);
+void add_memory_usage(runtime::Usage& sum, const runtime::Usage& part) {
+  sum.memory_usage += part.memory_usage;
+  sum.memory_working_set += part.memory_working_set;
+  sum.memory_rss += part.memory_rss;
+  sum.memory_swap += part.memory_swap;
+  sum.page_faults += part.page_faults;
+  sum.major_page_faults += part.major_page_faults;
+}
+
+// The containers of `pod` have the sizes of their writable layers already.
+void set_file_stats(api::Editor<statsapi::PodStats> pod, PodStorageUsage files,
+                    const DiskUsage& disk, WallTime at) {
+  std::uint64_t total = files.total();
+  for (const auto container : pod.containers().items()) {
+    total += static_cast<std::uint64_t>(container.view().rootfs().used_bytes());
+    const std::uint64_t logs = files.containers[container.view().name()];
+    set_disk_stats(container.logs(), disk, logs, at);
   }
+  set_disk_stats(pod.ephemeral_storage(), disk, total, at);
+  pod.ephemeral_storage().set_inodes_used(files.inodes);
+  files.volumes.merge(files.api_volumes);
+  for (const auto& [name, used] : files.volumes)
+    set_disk_stats(pod.volume().add().set_name(name), disk, used, at);
 }
 
 }  // namespace
@@ -75,8 +108,9 @@ StatsProvider::StatsProvider(Env env, const Options& options, runtime::Runtime& 
       pods_(std::move(pods)),
       started_at_(env.clock->wall()) {}
 
-std::uint64_t StatsProvider::update_cpu_rate(const std::string& key, WallTime at,
-                                             std::uint64_t cpu_nanoseconds) {
+std::uint64_t StatsProvider::update_cpu_rate(const std::string& key, const runtime::Usage& usage) {
+  const WallTime at = usage.at;
+  const std::uint64_t cpu_nanoseconds = usage.cpu_nanoseconds;
   Sample& last = samples_[key];
   const auto elapsed_ms =
       std::chrono::duration_cast<std::chrono::milliseconds>(at - last.at).count();
@@ -91,26 +125,20 @@ std::uint64_t StatsProvider::update_cpu_rate(const std::string& key, WallTime at
   return last.rate;
 }
 
-void StatsProvider::set_cpu_stats(api::Editor<statsapi::CPUStats> out, const std::string& key,
-                                  WallTime at, std::uint64_t cpu_nanoseconds) {
-  out.set_time(format_time(at))
-      .set_usage_nano_cores(update_cpu_rate(key, at, cpu_nanoseconds))
-      .set_usage_core_nano_seconds(cpu_nanoseconds);
-}
-
 void StatsProvider::set_container_stats(api::Editor<statsapi::ContainerStats> out,
-                                        const runtime::ContainerUsage& usage) {
+                                        const runtime::ContainerUsage& usage,
+                                        const DiskUsage& disk) {
   const auto status = runtime_.container_status(usage.container_id);
   const WallTime started = status && status->started_at ? *status->started_at : usage.usage.at;
   out.set_name(usage.name).set_start_time(format_time(started));
-  set_cpu_stats(out.cpu(), usage.container_id, usage.usage.at, usage.usage.cpu_nanoseconds);
-  set_memory_stats(out.memory(), usage.usage);
-  out.rootfs().set_time(format_time(usage.usage.at)).set_used_bytes(usage.writable_layer_bytes);
+  set_usage_stats(out, usage.usage, update_cpu_rate(usage.container_id, usage.usage));
+  set_disk_stats(out.rootfs(), disk, usage.writable_layer_bytes, usage.usage.at);
 }
 
 Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) {
   runtime::Usage out;
   if (!options_.node_labels.contains(wellknown::kLocalCluster)) {
+    out = runtime::Usage{co_await env_.blocking->run(read_host_counters), {}};
     out.cpu_nanoseconds = host.cpu_nanoseconds;
     out.memory_usage = host.memory_used;
     out.memory_working_set = host.memory_total - host.memory_available;
@@ -128,25 +156,19 @@ Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) 
     if (sandbox.state != runtime::SandboxState::ready) continue;
     const std::string id = sandbox.id;
     const auto pod = co_await runtime_.sandbox_stats(id);
-    if (!pod) continue;  // without cgroups, its processes were counted
-    out.memory_usage += pod->memory_usage;
-    out.memory_working_set += pod->memory_working_set;
-    out.memory_rss += pod->memory_rss;
+    if (pod) add_memory_usage(out, *pod);  // without cgroups, its processes were counted
   }
   co_return out;
 }
 
 void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,
-                                   const std::optional<runtime::Usage>& node_usage, WallTime at) {
+                                   std::optional<runtime::Usage> node_usage, WallTime at) {
   const std::string now = format_time(at);
   out.set_node_name(options_.node_name).set_start_time(format_time(started_at_));
   out.memory().set_time(now).set_available_bytes(host.memory_available);
   if (node_usage) {
-    set_cpu_stats(out.cpu(), "", at, node_usage->cpu_nanoseconds);
-    out.memory()
-        .set_usage_bytes(node_usage->memory_usage)
-        .set_working_set_bytes(node_usage->memory_working_set)
-        .set_rss_bytes(node_usage->memory_rss);
+    node_usage->at = at;
+    set_usage_stats(out, *node_usage, update_cpu_rate("", *node_usage));
   }
   out.swap()
       .set_time(now)
@@ -156,21 +178,39 @@ void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const N
 }
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
-  const auto containers = co_await runtime_.container_stats("");
   const Signals host = co_await env_.blocking->run(
       [root = options_.root_dir, images = runtime_.info().image_directory] {
         return measure_signals(root, images);
       });
   const auto node_usage = co_await measure_node(host.node);
   const WallTime at = env_.clock->wall();
-  std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
   Document<statsapi::Summary> out;
   set_node_stats(out.edit().node(), host.node, node_usage, at);
   if (!only_cpu_and_memory) {
+    const auto interfaces = co_await network_usage(::getpid());
     const auto node = out.edit().node();
+    set_network_stats(node.network(), interfaces, at);
     set_disk_stats(node.fs(), host.disk, host.disk.capacity - host.disk.available, at);
     set_disk_stats(node.runtime().image_fs(), host.image_disk(), images_.used_bytes(), at);
+    set_disk_stats(node.runtime().container_fs(), host.image_disk(), images_.used_bytes(), at);
   }
+  const runtime::Usage own{co_await env_.blocking->run(read_own_usage), at};
+  const auto process = out.edit().node().system_containers().add().set_name("kubelet");
+  set_usage_stats(process.set_start_time(format_time(started_at_)), own,
+                  update_cpu_rate("kubelet", own));
+  co_await add_pod_stats(&out, host, only_cpu_and_memory);
+  // Only now do all pods have a recent sample.
+  std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
+  co_return std::move(out).release();
+}
+
+Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Signals host,
+                                        bool only_cpu_and_memory) {
+  Document<statsapi::Summary>& out = *summary;
+  const auto containers = co_await runtime_.container_stats("");
+  const WallTime at = env_.clock->wall();
+  runtime::Usage all_pods{{}, at};
+  std::uint64_t pods_rate = 0;
   std::map<std::string, int> pids = network_processes();
   VolumeManager::UsageByPod claims;
   if (!only_cpu_and_memory) claims = co_await volumes_.usage(pods_());
@@ -185,34 +225,41 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
         .set_namespace(sandbox.config.name_space)
         .set_uid(sandbox.config.uid);
     pod.set_start_time(format_time(sandbox.created_at)).containers().reset();
-    std::uint64_t written = 0;
     for (const ContainerUsage& c : containers ? *containers : std::vector<ContainerUsage>()) {
-      if (c.sandbox_id != sandbox.id) continue;
-      set_container_stats(pod.containers().add(), c);
-      written += c.writable_layer_bytes;
+      if (c.sandbox_id == sandbox.id)
+        set_container_stats(pod.containers().add(), c, host.image_disk());
     }
     const std::string id = sandbox.id;
     if (const auto usage = co_await runtime_.sandbox_stats(id)) {
-      set_cpu_stats(pod.cpu(), id, usage->at, usage->cpu_nanoseconds);
-      set_memory_stats(pod.memory(), *usage);
+      const std::uint64_t rate = update_cpu_rate(id, *usage);
+      set_usage_stats(pod, *usage, rate);
       pod.process_stats().set_process_count(usage->processes);
+      pods_rate += rate;
+      add_memory_usage(all_pods, *usage);
+      const std::uint64_t before = std::exchange(samples_[id].counted, usage->cpu_nanoseconds);
+      pods_cpu_ += usage->cpu_nanoseconds - std::min(before, usage->cpu_nanoseconds);
     }
     if (only_cpu_and_memory) continue;
     const auto interfaces = co_await network_usage(pids[id]);
     if (!interfaces.empty()) set_network_stats(pod.network(), interfaces, at);
-    if (const auto found = claims.find(sandbox.config.uid); found != claims.end()) {
-      set_volume_stats(pod.volume(), sandbox.config.name_space, found->second, env_.clock->wall());
+    for (const VolumeManager::ClaimUsage& claim : claims[sandbox.config.uid]) {
+      const auto volume = pod.volume().add().set_name(claim.volume);
+      set_disk_stats(volume, claim.disk, claim.disk.used, at);
+      if (claim.claim.empty()) continue;
+      volume.pvc_ref().set_name(claim.claim).set_namespace(sandbox.config.name_space);
     }
     const PodPtr spec = specs[sandbox.config.uid];
     if (!spec) continue;
+    // The next request gets the result of a slow scan.
     const Result<PodStorageUsage> files = co_await scan_pod_storage(scans_, options_, spec, 2s);
-    if (!files) continue;  // the next request gets the result of a slow scan
-    set_disk_stats(pod.ephemeral_storage(), host.disk, written + files->total(), at);
-    for (const auto& [name, used] : files->volumes) {
-      set_disk_stats(pod.volume().add().set_name(name), host.disk, used, at);
-    }
+    if (files) set_file_stats(pod, *files, host.disk, at);
   }
-  co_return std::move(out).release();
+  all_pods.cpu_nanoseconds = pods_cpu_;
+  const auto limit = limits_of_all_pods(options_).memory_limit_bytes;
+  all_pods.memory_limit = limit > 0 ? static_cast<std::uint64_t>(limit) : host.node.memory_total;
+  const auto system = out.edit().node().system_containers();
+  set_usage_stats(system.add().set_name("pods").set_start_time(format_time(started_at_)), all_pods,
+                  pods_rate);
 }
 
 std::map<std::string, int> StatsProvider::network_processes() const {

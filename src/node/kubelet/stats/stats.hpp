@@ -10,6 +10,7 @@
 #include "common/api_types.hpp"
 #include "common/node_usage.hpp"
 #include "common/pod.hpp"
+#include "node/pressure.hpp"
 #include "skiff/api/editors/kubeletstats.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "volumes/volumes.hpp"
@@ -38,19 +39,21 @@ class StatsProvider {
   struct Sample {
     WallTime at{};
     std::uint64_t cpu_nanoseconds = 0;
-    std::uint64_t rate = 0;  // nanoseconds a second, as last measured
+    std::uint64_t rate = 0;     // nanoseconds a second, as last measured
+    std::uint64_t counted = 0;  // a sandbox's share of pods_cpu_
   };
   // Returns the CPU usage rate since the previous sample of `key`.
-  std::uint64_t update_cpu_rate(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
-  void set_cpu_stats(api::Editor<statsapi::CPUStats> out, const std::string& key, WallTime at,
-                     std::uint64_t cpu_nanoseconds);
+  std::uint64_t update_cpu_rate(const std::string& key, const runtime::Usage& usage);
+  // Also adds their sum, as the system container "pods".
+  Task<void> add_pod_stats(Document<statsapi::Summary>* summary, Signals host,
+                           bool only_cpu_and_memory);
   // The node's CPU and memory usage. It is that of `host`, except on a node of a local cluster.
   // Empty if unknown.
   Task<std::optional<runtime::Usage>> measure_node(NodeUsage host);
   void set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,
-                      const std::optional<runtime::Usage>& node_usage, WallTime at);
+                      std::optional<runtime::Usage> node_usage, WallTime at);
   void set_container_stats(api::Editor<statsapi::ContainerStats> out,
-                           const runtime::ContainerUsage& usage);
+                           const runtime::ContainerUsage& usage, const DiskUsage& disk);
   // Returns a process in the network namespace of each sandbox that has a running container.
   std::map<std::string, int> network_processes() const;
   Task<std::vector<InterfaceUsage>> network_usage(int pid);
@@ -65,6 +68,7 @@ class StatsProvider {
   WallTime started_at_;
   std::uint64_t process_cpu_ = 0;          // nanoseconds, as last read from the node's processes
   std::uint64_t node_cpu_ = 0;             // the sum of its increases
+  std::uint64_t pods_cpu_ = 0;             // nanoseconds of all pods, including ended ones
   std::map<std::string, Sample> samples_;  // by container, sandbox, "": the node
 };
 

@@ -192,7 +192,9 @@ Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<PodPtr> pods) {
     for (const corev1::Volume volume : volumes) {
       const std::string claim = api::pvc_name(*pod, volume);
       const Result<ReadyVolume> ready = find_ready(pod->uid(), volume.name());
-      if (claim.empty() || !ready) continue;
+      const bool own_file_system = !claim.empty() || volume.has_csi() || volume.has_nfs() ||
+                                   !volume.empty_dir().medium().empty();
+      if (!own_file_system || !ready) continue;
       claims.push_back({volume.name(), claim, DiskUsage()});
       measuring.spawn("measure volume", measure_into(pod->uid(), ready->path, &claims.back().disk));
     }

@@ -101,11 +101,11 @@ class VolumeManager {
   std::size_t count_set_up(const std::string& uid) const;
   struct ClaimUsage {
     std::string volume;  // its name in the pod
-    std::string claim;
+    std::string claim;   // "" for an inline volume
     DiskUsage disk;
   };
   using UsageByPod = std::map<std::string, std::vector<ClaimUsage>>;  // by UID
-  // Measures the file systems of the pods' PVCs concurrently. Omits those that cannot be measured
+  // Measures the volumes that are file systems, concurrently. Omits those that cannot be measured
   // within 5 s.
   Task<UsageByPod> usage(std::vector<PodPtr> pods);
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }

@@ -1,0 +1,84 @@
+#include "stats/stats.hpp"
+
+#include <sys/stat.h>
+
+#include "node/oom_watcher.hpp"
+#include "unit/node/kubelet/pod/worker_fixture.hpp"
+
+namespace stats_test {
+
+using namespace skiff;
+using namespace skiff::kubelet;
+
+struct MeasuredRuntime final : builders::FakeRuntime {
+  using FakeRuntime::FakeRuntime;
+  std::vector<runtime::SandboxStatus> list_sandboxes() const override { return listed; }
+  Task<Result<runtime::Usage>> sandbox_stats(std::string) override { co_return usage; }
+  Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string) override {
+    std::vector<runtime::ContainerUsage> out;
+    for (const auto& sandbox : listed) out.push_back({"c1", sandbox.id, "a", usage});
+    co_return out;
+  }
+
+  std::vector<runtime::SandboxStatus> listed;
+  runtime::Usage usage;
+};
+
+Task<void> summarize(StatsProvider* stats, Value* out) { *out = co_await stats->summary(false); }
+
+TEST_CASE("the summary has system containers, stalls, logs and volumes") {
+  builders::Node node("{containers: [{name: a, " + builders::kDemo + ", " + builders::kMountV +
+                      "}], volumes: [{name: v, downwardAPI: {items: [{path: p, fieldRef: "
+                      "{fieldPath: metadata.name}}]}}]}");
+  node.start();
+  REQUIRE(node.runtime.running() == 1);
+  const std::string logs = node.options.log_dir + "/default_web_u1/a";
+  std::filesystem::create_directories(logs);
+  std::ofstream(logs + "/0.log") << std::string(10'000, 'x');
+  MeasuredRuntime measured(node.loop.env);
+  measured.listed.push_back(node.runtime.sandboxes.begin()->second);
+  measured.usage.at = node.loop.clock.wall();
+  measured.usage.cpu_nanoseconds = 70;
+  measured.usage.io_stall = sys::parse_pressure_stall("some avg10=1.50 total=9\nfull total=4\n");
+  StatsProvider stats(node.loop.env, node.options, measured, node.images, node.volumes,
+                      [&] { return std::vector<PodPtr>(1, node.worker->pod()); });
+  Value value;
+  const auto read = [&] {
+    node.tasks.group.spawn("summary", summarize(&stats, &value));
+    node.loop.run(10s);
+    return statsapi::Summary(value);
+  };
+  const auto pod = read().pods()[0];
+  CHECK(pod.io().psi().some().avg10() == 1.5);
+  CHECK(pod.io().psi().full().total() == 4);
+  CHECK(pod.containers()[0].logs().used_bytes() > 0);
+  CHECK(pod.volume()[0].used_bytes() > 0);
+  CHECK(read().node().has_network());
+  measured.listed.clear();
+  const auto system = read().node().system_containers();
+  CHECK(find_named(system, "kubelet").memory().rss_bytes() > 0);
+  CHECK(find_named(system, "pods").cpu().usage_core_nano_seconds() == 70);
+}
+
+TEST_CASE("only OOM kills for the whole machine are reported") {
+  skiff::test::Loop loop;
+  const builders::Directory directory;
+  const std::string path = directory.path + "/kmsg";
+  REQUIRE(::mkfifo(path.c_str(), 0600) == 0);
+  std::fstream kernel(path);
+  std::vector<std::string> reports;
+  skiff::test::Tasks tasks(loop);
+  tasks.group.spawn("watch", watch_system_ooms(loop.env, path, [&](std::string message) {
+                      reports.push_back(std::move(message));
+                    }));
+  for (const char* record :
+       {"eth0: link is up",
+        "oom-kill:constraint=CONSTRAINT_MEMCG,oom_memcg=/a,task=,global_oom,,pid=6,uid=0",
+        "oom-kill:constraint=CONSTRAINT_NONE,global_oom,task_memcg=/a,task=cc,pid=7,uid=0"}) {
+    kernel << "6,812,5140900,-;" << record << std::endl;
+    loop.run(1s);
+  }
+  CHECK(reports == std::vector<std::string>{"System OOM encountered, victim process: cc, pid: 7"});
+}
+
+}  // namespace stats_test
