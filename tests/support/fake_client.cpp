@@ -207,6 +207,8 @@ Result<ObjectPtr> FakeClient::replace(const Ref& ref, Value object, const Object
     next.set("status", object["status"]);
     if (ref.resource == "deployments" && object["metadata"].has("annotations"))
       next.member("metadata").set("annotations", object["metadata"]["annotations"]);
+    if (ref.resource == "services" && (has_finalizers(next) || has_finalizers(object)))
+      next.member("metadata").set("finalizers", object["metadata"]["finalizers"]);
   } else if (ref.subresource == "finalize") {
     next.member("spec").set("finalizers", object["spec"]["finalizers"]);
   } else {

@@ -1,8 +1,9 @@
 #include "skiff/program/feature/builtin_objects.hpp"
 
-#include <algorithm>
+#include <fmt/format.h>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/wellknown/load_balancer.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
 
@@ -16,14 +17,23 @@ using client::Ref;
 // A Service or an Ingress: their status.loadBalancer has the same shape.
 using ServiceOrIngress = api::corev1::Service;
 
-bool has_builtin_addresses(const api::Object& object) {
-  if (ServiceOrIngress(object.root()).status().load_balancer().ingress().empty()) return false;
+// Cloud providers use the same fields, under the names of their own managers.
+Value without_builtin_balancer(const api::Object& object) {
+  using wellknown::kLoadBalancerFinalizer;
+  Value next = object.root();
   const Result<Value> full = api::parse_json(object.json());  // root() omits managedFields
-  if (!full) return false;
-  return std::ranges::any_of(ServiceOrIngress(*full).metadata().managed_fields(), [](auto entry) {
-    return entry.manager() == "kube-controller-manager" &&
-           entry.fields_v1()["f:status"]["f:loadBalancer"].has("f:ingress");
-  });
+  if (!full) return next;
+  const auto editor = api::edit<ServiceOrIngress>(next);
+  for (const auto entry : ServiceOrIngress(*full).metadata().managed_fields()) {
+    if (entry.manager() != "kube-controller-manager") continue;
+    const Value& fields = entry.fields_v1();
+    if (fields["f:status"]["f:loadBalancer"].has("f:ingress"))
+      editor.status().set_load_balancer(api::Document<api::corev1::LoadBalancerStatus>());
+    if (fields["f:metadata"]["f:finalizers"].has(fmt::format("v:\"{}\"", kLoadBalancerFinalizer)))
+      editor.metadata().finalizers().erase_if(
+          [](const auto& f) { return f == kLoadBalancerFinalizer; });
+  }
+  return next;
 }
 
 }  // namespace
@@ -47,10 +57,8 @@ Task<Result<void>> clear_load_balancer_addresses(client::Client* client, Ref res
   const client::ListOptions all;
   SKIFF_CO_TRY(const client::List list, co_await client->list(resource, all));
   for (const ObjectPtr& object : list.items) {
-    if (!has_builtin_addresses(*object)) continue;
-    Value next = object->root();
-    api::edit<ServiceOrIngress>(next).status().set_load_balancer(
-        api::Document<api::corev1::LoadBalancerStatus>());
+    Value next = without_builtin_balancer(*object);
+    if (next == object->root()) continue;
     const Ref status = resource.at(object->key()).sub("status");
     const Result<ObjectPtr> written = co_await client->update(status, std::move(next));
     if (!written) co_return written.error();

@@ -132,11 +132,13 @@ def test_disabled_add_ons_remove_only_their_own_objects_and_come_back(server):
     )
     set_address(api, "other", "192.0.2.9")
     wait_for_addresses(api, [NODE])
+    assert api.get("service", "web")["metadata"]["finalizers"] == ["service.kubernetes.io/load-balancer-cleanup"]
 
     server.restart("--disable", "servicelb,traefik,coredns,local-storage,metrics-server")
     for kind, name in own:
         api.wait_gone(kind, name, "kube-system")
     wait_for_addresses(api, [])
+    assert "finalizers" not in api.get("service", "web")["metadata"]
     set_address(api, "web", "192.0.2.8")
     assert nameservers(server) == [CLUSTER_DNS]
     assert addresses_of(api.get("service", "web")) == ["192.0.2.8"], "the built-in load balancer still runs"

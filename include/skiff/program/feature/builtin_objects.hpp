@@ -15,7 +15,7 @@ using ObjectPredicate = std::function<bool(const api::Object&)>;
 Task<Result<void>> remove_builtin_object(client::Client* client, client::Ref ref,
                                          ObjectPredicate is_builtin);
 
-// Clears the addresses that a built-in controller wrote to the status of Services or Ingresses.
+// Clears the addresses and the finalizer that a built-in controller gave to Services or Ingresses.
 Task<Result<void>> clear_load_balancer_addresses(client::Client* client, client::Ref resource);
 
 // Repeats `sync` with a back-off until it succeeds, and logs its errors.

@@ -1,5 +1,6 @@
 // The built-in load balancer controller: assigns node addresses to Services of type LoadBalancer,
 // without a cloud provider. Services with a loadBalancerClass are left to that class's controller.
+#include "skiff/api/wellknown/load_balancer.hpp"
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
 #include "network/load_balancer_plan.hpp"
@@ -8,6 +9,8 @@
 
 namespace skiff::controllers {
 namespace {
+
+using wellknown::kLoadBalancerFinalizer;
 
 constexpr const char* kByPort = "balancer-port";
 
@@ -44,20 +47,24 @@ class LoadBalancerController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const auto service = services_.get(key);
-    if (!service || service->deleting()) co_return outcome;
-    report_reserved_port_conflict(*service);
-    const auto before = service->status().load_balancer().ingress();
+    if (!service) co_return outcome;
+    if (!service->deleting()) report_reserved_port_conflict(*service);
+    if (service->spec().has_load_balancer_class()) co_return outcome;
+    const bool balanced = wants_balancer(*service) && !service->deleting();
     Document<corev1::LoadBalancerStatus> desired;
-    // Leave the status of another load balancer class alone, but clear it if the type changed.
-    if (wants_balancer(*service)) {
-      desired = desired_status(*service);
-    } else if (service->spec().type() == corev1::ServiceType::kLoadBalancer || before.empty()) {
-      co_return outcome;
-    }
-    if (desired->ingress() == before) co_return outcome;
-    Document status(service->status());
-    status.edit().set_load_balancer(std::move(desired));
-    SKIFF_CO_CHECK(co_await services_.store_status(service, std::move(status), &outcome));
+    if (balanced) desired = desired_status(*service);
+    const auto before = service->status().load_balancer().ingress();
+    const bool same = before.empty() ? desired->ingress().empty() : desired->ingress() == before;
+    const bool has_finalizer = service->has_finalizer(kLoadBalancerFinalizer);
+    if (same && has_finalizer == balanced) co_return outcome;
+    // Upstream's role allows only this subresource, through which finalizers can change too.
+    Document next(*service);
+    next.edit().status().set_load_balancer(std::move(desired));
+    const auto finalizers = next.edit().metadata().finalizers();
+    if (balanced && !has_finalizer) finalizers.add(kLoadBalancerFinalizer);
+    if (!balanced) finalizers.erase_if([](const auto& f) { return f == kLoadBalancerFinalizer; });
+    const auto written = co_await services_.update(std::move(next), &outcome, "status");
+    if (!written && written.error().code != Code::not_found) co_return written.error();
     co_return outcome;
   }
 
