@@ -26,6 +26,7 @@ constexpr const char* kByUniqueName = "driver and handle";
 constexpr const char* kManagedAttach = "volumes.kubernetes.io/controller-managed-attach-detach";
 constexpr Duration kAttachmentCacheRecheck = 1s;
 constexpr Duration kMaxUnmountWait = 6min;
+constexpr Duration kAttachTimeout = 2min;
 
 using Attachments = std::vector<Ptr<VolumeAttachment>>;
 
@@ -116,6 +117,7 @@ class AttachDetachController final : public LoopController {
     AttachmentPlan plan = plan_attachments(key.name, desired_on(key.name), present,
                                            node ? volumes_in_use(*node) : waits_[key.name].in_use);
     const Attachments forced = overdue(key.name, plan.mounted, outcome);
+    for (const auto& attachment : present) report_timeout(*attachment, outcome);
     if (node ? plan.mounted.empty() : present.empty()) waits_.erase(key.name);
     if (!node->annotations().contains(kManagedAttach)) plan.attach.clear();
     outcome->pending = !plan.attach.empty() || !plan.mounted.empty() ||
@@ -166,11 +168,37 @@ class AttachDetachController final : public LoopController {
     return out;
   }
 
+  void report_attach_failure(const Attachable& volume, const std::string& node,
+                             const std::string& cause) const {
+    for (const PodPtr& pod : users_of(volume)) {
+      if (pod->spec().node_name() != node) continue;
+      event(*pod, "Warning", "FailedAttachVolume",
+            fmt::format("AttachVolume.Attach failed for volume \"{}\" : {}", volume.volume, cause));
+    }
+  }
+
+  void report_timeout(VolumeAttachment a, Outcome* outcome) {
+    if (a.deleting() || a.status().attached() || a.status().has_attach_error()) return;
+    const auto volume = attachable(*volumes_.get("", a.spec().source().persistent_volume_name()));
+    const auto created = time_of(a.metadata().creation_timestamp());
+    if (!volume || !created) return;
+    if (const Duration left = *created + kAttachTimeout - now(); left > Duration{}) {
+      outcome->requeue_after = std::min(outcome->requeue_after.value_or(left), left);
+      return;
+    }
+    report_attach_failure(
+        *volume, a.spec().node_name(),
+        fmt::format("timed out waiting for external-attacher of {} CSI driver to attach volume {}",
+                    volume->driver, volume->handle));
+  }
+
   void on_attachment(VolumeAttachment previous, VolumeAttachment current) {
     const auto volume =
         attachable(*volumes_.get("", previous.spec().source().persistent_volume_name()));
     if (!volume) return;
     const auto error = current.status().attach_error();
+    if (error.is_set() && error != previous.status().attach_error() && !current.status().attached())
+      report_attach_failure(*volume, previous.spec().node_name(), error.message());
     for (const PodPtr& pod : users_of(*volume)) {
       const std::string& node = pod->spec().node_name();
       if (!current.is_set() && volume->exclusive) enqueue(NamespacedName{"", node});
@@ -178,10 +206,6 @@ class AttachDetachController final : public LoopController {
       if (current.status().attached() && !previous.status().attached()) {
         event(*pod, "Normal", "SuccessfulAttachVolume",
               fmt::format("AttachVolume.Attach succeeded for volume \"{}\" ", volume->volume));
-      } else if (error.is_set() && error != previous.status().attach_error()) {
-        event(*pod, "Warning", "FailedAttachVolume",
-              fmt::format("AttachVolume.Attach failed for volume \"{}\" : {}", volume->volume,
-                          error.message()));
       }
     }
   }

@@ -156,11 +156,12 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   } else {
     done = co_await sync_named_volume(claim, &outcome);
   }
-  // Removing this annotation is how a Lost claim is made Pending again.
+  // Removing this annotation is how a claim that has lost its volume is made Pending again.
+  const std::string& phase = claim->status().phase();
   if (done && outcome.empty() && !claim->annotations().contains(kBindCompleted) &&
-      claim->status().phase() == "Lost")
+      (phase == "Lost" || phase == "Bound"))
     done = co_await claims_.store_status(claim, status_without_volume(*claim, "Pending"), &outcome);
-  outcome.pending = claim->status().phase() != "Bound";
+  outcome.pending = phase != "Bound";
   if (!done) outcome.retry = done.error();
   co_return outcome;
 }
@@ -212,6 +213,9 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
   Ptr<Pv> volume = best_volume(*claim, candidates);
   // The other binding may fail. If it succeeds, this one is retried after a conflict.
   if (!volume) volume = best_volume(*claim, contended);
+  // An unclaimed volume is about to become Available, which wakes the claim.
+  if (volume && !volume->spec().has_claim_ref() && volume->status().phase() != "Available")
+    co_return Result<void>();
   if (volume) co_return co_await bind(claim, volume, outcome);
   if (api::takes_default_class(*claim)) {
     const std::string name =
@@ -291,6 +295,8 @@ Task<Result<void>> PvcBinder::bind(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outc
   if (!complete) {
     SKIFF_CO_TRY(claim, co_await claims_.update(bound_claim(*claim, volume->name()), outcome));
   }
+  // Clients that wait for the claim then expect a Bound volume. Its change wakes the claim.
+  if (volume->status().phase() != "Bound") co_return Result<void>();
   co_return co_await claims_.store_status(claim, bound_status(*claim, *volume), outcome);
 }
 
