@@ -233,7 +233,14 @@ void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>
   const bool pending = pod->node_name.empty() && !pod->terminal && !pod->deleting;
   if (pending && profile_state_of(pod->scheduler_name) != nullptr)
     return on_pending(old, std::move(pod));
-  if (!pod->node_name.empty()) observe_scheduled(pod->uid);
+  if (!pod->node_name.empty()) {
+    observe_scheduled(pod->uid);
+  } else if (ProfileState* profile = profile_state_of(pod->scheduler_name);
+             profile != nullptr && pod->deleting && !old->deleting() &&
+             !now->metadata().finalizers().empty()) {
+    profile->events->event(*now, "Warning", "FailedScheduling",
+                           "skip schedule deleting pod: " + pod->key.to_string());
+  }
   queue_.remove(pod->uid);
   const bool was_assigned = is_assigned(old);
   const bool ended = pod->terminal && (!old || !api::is_pod_terminal(*old));

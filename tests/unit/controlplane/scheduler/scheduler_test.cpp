@@ -551,4 +551,16 @@ TEST_CASE("pods that share an unbound PVC go to one node") {
   CHECK(f.status_of("q")["nominatedNodeName"].as_string() == node);
 }
 
+TEST_CASE("a terminating pod is skipped with an Event") {
+  Fixture f;
+  f.add(client::resources::kPods.in("a"),
+        "{metadata: {name: p, finalizers: [a.test/b]}, spec: {schedulerName: default-scheduler}}");
+  f.start();
+  REQUIRE(f.api.remove_now(client::resources::kPods.at("a", "p")).has_value());
+  f.loop.run(5s);
+  CHECK(std::ranges::any_of(f.api.all(kEvents), [](const auto& event) {
+    return event->json().find("skip schedule deleting pod: a/p") != std::string_view::npos;
+  }));
+}
+
 }  // namespace scheduler_test
