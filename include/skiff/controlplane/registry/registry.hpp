@@ -110,6 +110,7 @@ struct WriteContext {
   // Receives audit annotations from admission; null if the request is not audited. Must outlive the
   // call.
   AuditAnnotations* audit = nullptr;
+  Duration* waited = nullptr;  // increased by the time in admission webhooks; like `audit`
 
   // Returns the assumed object with this store key, or null. Always null for a real write.
   ItemPtr find_assumed(std::string_view key) const {

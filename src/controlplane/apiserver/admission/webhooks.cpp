@@ -166,8 +166,11 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   call->called = true;
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, call->versioned, request, uid);
+  Duration* const waited = request.context->waited;
+  const TimePoint origin = env_.clock->now() - (waited ? *waited : Duration());
   Result<Value> response =
       co_await client_.call(hook.client_config, std::move(review), hook.timeout);
+  if (waited) *waited = std::max(*waited, env_.clock->now() - origin);  // calls can overlap
   if (response) response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
   if (!response) {
     if (hook.fails_closed) co_return webhook_failure(hook, response.error().message);

@@ -169,6 +169,7 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
   w.recheck_access = c.recheck_access;
   w.warnings = &c.warnings;
   w.audit = c.audit;
+  w.waited = &c.waited;
   SKIFF_TRY(w.manager, manager_of(c.request, options_kind));
   SKIFF_TRY(w.dry_run, parse_dry_run(c.request.query, options_kind));
   SKIFF_TRY(w.field_validation,

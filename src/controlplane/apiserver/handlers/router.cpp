@@ -72,7 +72,9 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
     co_await handlers_.routes.serve(&c, exchange);
     co_return;
   }
+  const TimePoint queued = env_.clock->now();
   const auto seat = co_await acquire_seat(&flow_control_, &c);
+  c.waited = env_.clock->now() - queued;
   if (!seat) {
     metrics_.record_termination(429);
     co_return co_await reject(std::move(context), exchange, seat.error());

@@ -20,6 +20,7 @@ struct Context {
   http::Request request;
   http::Exchange* exchange = nullptr;  // set once the request is authorized
   TimePoint received;
+  Duration waited{};  // in the queues of flow control, and for admission webhooks
   RequestInfo info;
   const Route* route = nullptr;  // null for other paths
   // The result of route->attributes, kept so that the route can serve what was authorized.

@@ -77,7 +77,7 @@ RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_re
       kRequestLabels, series.labels);
   series.sli_durations = &env_.metrics->histogram(
       "apiserver_request_sli_duration_seconds",
-      "Request latency in seconds, with the buckets of the Kubernetes latency objectives.",
+      "Request latency in seconds, without flow control queues and admission webhooks.",
       {0.005, 0.05, 0.1, 0.5, 1, 5, 30}, kRequestLabels, series.labels);
   return series;
 }
@@ -90,7 +90,7 @@ void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
   const bool known = c.resource && (subresource.empty() || c.resource->subresource(subresource));
   Series& series = series_of(c, known);
   series.durations->observe(seconds);
-  series.sli_durations->observe(seconds);
+  series.sli_durations->observe(seconds - std::chrono::duration<double>(c.waited).count());
   metrics::Counter*& counter = series.requests[status];
   if (counter == nullptr) counter = &requests(*env_.metrics, series.labels, status);
   counter->add();
