@@ -47,7 +47,8 @@ struct CompiledCrd {
 };
 
 // Returns the served versions of a valid CRD, in the CRD's order. `document` is the parsed content
-// of `definition`.
+// of `definition`. A terminating CRD without any serves its storage version, so that its objects
+// can be deleted.
 std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& definition);
 
 // Parses a CRD's schema again, including its descriptions, for publishing.

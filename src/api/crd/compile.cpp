@@ -270,6 +270,7 @@ std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& def
     if (stored) d->resources[i].storage_version = stored->version;
     if (versions[i].served()) out.emplace_back(&d->resources[i], d);
   }
+  if (out.empty() && stored && stored->custom->terminating) out.emplace_back(stored, d);
   return out;
 }
 

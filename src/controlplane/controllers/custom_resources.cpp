@@ -11,6 +11,9 @@ std::optional<CustomResource> custom_resource(Crd definition) {
   for (const auto v : spec.versions()) {
     if (v.served() && (!version || v.storage())) version = &v.name();
   }
+  for (const auto v : spec.versions()) {
+    if (!version && v.storage() && definition.deleting()) version = &v.name();  // see compile_crd()
+  }
   if (!version) return std::nullopt;
   return CustomResource{{spec.group(), *version, spec.names().plural()},
                         spec.names().kind(),

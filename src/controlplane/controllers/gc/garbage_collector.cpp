@@ -22,6 +22,7 @@ constexpr const char* kApiServiceNamespace = "server";  // key namespace for API
 constexpr Duration kRecheckPeriod = 1min;               // aggregated discovery has no change events
 constexpr Duration kSyncTimeout = 30s;  // for a first list that depends on another server
 constexpr std::size_t kWorkers = 16;
+constexpr std::size_t kMaxOwnerSearches = 3;  // for one dependent
 
 // An object's owners, classified by how their references are handled.
 struct Owners {
@@ -124,6 +125,8 @@ class GarbageCollector final : public LoopController {
   }
   // Reads an object from the API. Null if it is gone, or if its name now has another UID.
   Task<Result<AnyObject>> get_live(std::uint16_t resource, NamespacedName key, std::string uid);
+  // Searches all namespaces, since the graph lacks most owners. False if that fails.
+  Task<bool> exists_anywhere(std::uint16_t resource, std::string name, std::string uid);
 
   Task<Result<void>> attempt_to_delete(GraphNode node);
   Task<Result<Owners>> classify(AnyObject object, bool namespaced);
@@ -148,6 +151,7 @@ class GarbageCollector final : public LoopController {
   ScanCounter scan_counter_{context_.env, "garbagecollector"};
   OwnerGraph graph_;
   std::set<std::string> unresolved_;  // the UIDs of objects with an owner of an unknown kind
+  std::string last_not_found_;  // an owner's UID, so that its dependents do not all search for it
 };
 
 // A fast check on the raw JSON, so that objects without owners are never parsed. Inside string
@@ -319,6 +323,21 @@ Task<Result<AnyObject>> GarbageCollector::get_live(std::uint16_t resource, Names
   co_return Error{Code::unavailable, live.error().message};
 }
 
+Task<bool> GarbageCollector::exists_anywhere(std::uint16_t resource, std::string name,
+                                             std::string uid) {
+  if (!resources_[resource].namespaced || graph_.is_deleted(uid) || uid == last_not_found_)
+    co_return false;
+  client::ListOptions options;
+  options.field_selector = "metadata.name=" + name;
+  options.limit = 500;
+  const Ref ref = resources_[resource].ref;
+  const Result<client::List> list = co_await context_.client->list(ref, options);
+  const auto is_owner = [&](const ObjectPtr& object) { return object->uid() == uid; };
+  if (list && std::ranges::any_of(list->items, is_owner)) co_return true;
+  last_not_found_ = uid;
+  co_return false;
+}
+
 Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
   if (node.deleting && !node.foreground) co_return Result<void>{};
   SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
@@ -372,13 +391,13 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
   for (const auto reference : object->metadata().owner_references()) {
     const std::string uid = reference.uid();
     const std::optional<std::uint16_t> resource = resource_of(reference);
-    const GraphNode* seen = graph_.find(uid);
-    const bool is_invalid = resource && resources_[*resource].namespaced && !namespaced;
-    if (is_invalid || (seen && !seen->key.ns.empty() && seen->key.ns != object->ns())) {
+    const auto report_invalid_namespace = [&] {
       event(*object, "Warning", "OwnerRefInvalidNamespace",
             fmt::format("The owner {} {} does not exist in namespace \"{}\"", reference.kind(),
                         reference.name(), object->ns()));
-    }
+    };
+    const bool is_invalid = resource && resources_[*resource].namespaced && !namespaced;
+    if (is_invalid) report_invalid_namespace();
     if (!resource) unresolved_.insert(object->uid());
     if (!resource || is_invalid) co_return Owners();  // nothing is decided without all owners
     NamespacedName key{resources_[*resource].namespaced ? object->ns() : "", reference.name()};
@@ -387,6 +406,9 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
       // A slow earlier lookup may have verified the owner after its deletion was seen.
       graph_.mark_unverified(uid);
       owners.dangling.push_back(uid);
+      if (owners.dangling.size() > kMaxOwnerSearches) continue;
+      const bool elsewhere = co_await exists_anywhere(*resource, reference.name(), uid);
+      if (elsewhere) report_invalid_namespace();
       continue;
     }
     graph_.mark_verified(uid, *resource, owner_location(object->ns(), reference));

@@ -68,6 +68,11 @@ void OwnerGraph::mark_unverified(const std::string& owner) {
   if (it != owners_.end()) it->second.verified_resource.reset();
 }
 
+bool OwnerGraph::is_deleted(const std::string& owner) const {
+  const auto it = owners_.find(owner);
+  return it != owners_.end() && it->second.deleted;
+}
+
 bool OwnerGraph::has_any(std::uint16_t resource) const {
   const auto it = counts_.find(resource);
   return it != counts_.end() && it->second > 0;
@@ -147,6 +152,7 @@ GcCandidates OwnerGraph::erase(const std::string& uid) {
   const auto entry = owners_.find(uid);
   if (entry == owners_.end()) return out;
   entry->second.verified_resource.reset();
+  entry->second.deleted = true;
   for (const std::string& dependent : entry->second.dependents) out.push_back({dependent});
   return out;
 }

@@ -68,6 +68,8 @@ class OwnerGraph {
   // it is erased.
   void mark_verified(const std::string& owner, std::uint16_t resource, std::uint32_t location);
   void mark_unverified(const std::string& owner);
+  // Whether erase() was called for an owner that still has dependents.
+  bool is_deleted(const std::string& owner) const;
 
   std::size_t size() const noexcept { return nodes_.size(); }
   bool has_any(std::uint16_t resource) const;
@@ -77,6 +79,7 @@ class OwnerGraph {
     std::set<std::string> dependents;
     std::optional<std::uint16_t> verified_resource;
     std::uint32_t verified_location = 0;
+    bool deleted = false;
   };
   void link(const GraphNode& node, const OwnerEdge& owner, GcCandidates& out);
   void unlink(const std::string& dependent, const std::string& owner, GcCandidates& out);

@@ -55,11 +55,17 @@ TEST_CASE("dependents are examined again when their owners can be") {
   SECTION("a verified owner does not count in another namespace") {
     CHECK_FALSE(server.find(add_dependent("b", "apiVersion: v1, kind: ConfigMap")));
     CHECK(server.find(valid));
+    loop.run(5s);
+    const auto events = server.all(kEvents);
+    REQUIRE(events.size() == 1);
+    CHECK(events[0]->root()["reason"].as_string() == "OwnerRefInvalidNamespace");
   }
   SECTION("the version in a reference need not be served") {
+    const std::size_t lists = server.lists;
     REQUIRE(server.remove_now(kConfigMaps.at("a", "o")).has_value());
     loop.run(1s);
     CHECK_FALSE(server.find(valid));
+    CHECK(server.lists == lists);  // no other namespace is searched for a deleted owner
   }
   SECTION("the owner's kind is defined later") {
     const client::Ref early = add_dependent("b", "apiVersion: a.test/v1, kind: Ship");
@@ -114,6 +120,29 @@ status: {conditions: [{type: Established, status: 'True'}]})");
   CHECK(server.find(kConfigMaps.at("a", "m")));
   loop.run(2min);
   CHECK_FALSE(server.find(kConfigMaps.at("a", "m")));
+}
+
+TEST_CASE("deleting a CRD without a served version deletes its objects and their dependents") {
+  using namespace client::resources;
+  test::Loop loop;
+  test::FakeClient server(loop.env);
+  const test::Manager manager(loop, server, {"garbagecollector", "customresourcedefinition"});
+  const auto create = [&](const client::Ref& at, const char* text) {
+    REQUIRE(server.create_now(at, api::parse_yaml(text).value()).has_value());
+    loop.run(1s);
+  };
+  create(kCustomResourceDefinitions, R"(
+metadata: {name: ships.a.test, finalizers: [customresourcecleanup.apiextensions.k8s.io]}
+spec: {names: {plural: ships, kind: Ship}, group: a.test, versions: [{name: v1, storage: true}]})");
+  const client::Ref ships{"a.test", "v1", "ships"};
+  create(ships, "metadata: {name: s, uid: u1}");
+  create(kSecrets.in("a"),
+         "metadata: {name: d, ownerReferences: [{apiVersion: a.test/v1, kind: Ship, name: s, uid: "
+         "u1}]}");
+  REQUIRE(server.remove_now(kCustomResourceDefinitions.at("", "ships.a.test")).has_value());
+  loop.run(1min);
+  CHECK(server.all(ships).empty());
+  CHECK(server.all(kSecrets).empty());
 }
 
 }  // namespace garbage_collector_test
