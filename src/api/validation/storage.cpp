@@ -202,8 +202,8 @@ void validate_allowed_topologies(FieldErrors& errors,
 
 void check_storage_class(const Subject& s) {
   const storagev1::StorageClass now(s.doc), old(s.before());
-  if (now.reclaim_policy() == corev1::PersistentVolumeReclaimPolicy::kRecycle)
-    s.errors.not_supported("reclaimPolicy", "Recycle", {"Delete", "Retain"});
+  if (!now.reclaim_policy().empty())
+    check_one_of(s.errors, "reclaimPolicy", now.reclaim_policy().str(), {"Delete", "Retain"});
   validate_class(s.errors, "provisioner", now.provisioner(), now.parameters());
   validate_allowed_topologies(s.errors, now.allowed_topologies());
   if (!s.old) return;

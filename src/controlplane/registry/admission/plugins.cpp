@@ -56,6 +56,11 @@ Result<void> validate_node_selector(Call& call, const AdmissionRequest& request)
   return apply_node_selector(call, pod);
 }
 
+Result<void> validate_overhead(Call& call, const AdmissionRequest& request) {
+  if (request.operation != Operation::create || !call.target.subresource.empty()) return {};
+  return check_overhead(call, *request.object);
+}
+
 Result<void> validate_tolerations(Call& call, const AdmissionRequest& request) {
   if (!request.object || !call.target.subresource.empty()) return {};
   return check_tolerations(call, *request.object);
@@ -115,7 +120,7 @@ constexpr Steps kSteps[] = {
     {Plugin::default_storage_class, is_claims, on_create<default_storage_class>, nullptr},
     {Plugin::storage_object_in_use_protection, is_storage, on_create<protect_storage>, nullptr},
     {Plugin::persistent_volume_claim_resize, is_claims, nullptr, check_claim_resize},
-    {Plugin::runtime_class, is_pods, on_create<apply_runtime_class>, nullptr},
+    {Plugin::runtime_class, is_pods, on_create<apply_runtime_class>, validate_overhead},
     {Plugin::default_ingress_class, is_ingresses, on_create<default_ingress_class>, nullptr},
     {Plugin::deny_service_external_ips, is_services, nullptr, check_external_ips},
     {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},

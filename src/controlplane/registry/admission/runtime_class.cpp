@@ -16,19 +16,13 @@ Error rejected(const Call& call, const Value& pod, const std::string& reason) {
   return errors::forbidden(call.resource, api::object_meta(pod).name(), "pod rejected: " + reason);
 }
 
-Result<void> set_overhead(const Call& call, nodev1::RuntimeClass runtime, Value& pod) {
-  const auto fixed = runtime.overhead().pod_fixed();
-  const auto requested = corev1::Pod(pod).spec().overhead();
-  if (fixed.empty()) {
-    if (requested.empty()) return {};
-    return rejected(call, pod,
-                    "Pod Overhead set without corresponding RuntimeClass defined Overhead");
-  }
-  if (!requested.empty() && requested.json() != fixed.json()) {
-    return rejected(call, pod, "Pod's Overhead doesn't match RuntimeClass's defined Overhead");
-  }
-  api::edit<corev1::Pod>(pod).spec().set_overhead(fixed);
-  return {};
+// Null if the pod names none.
+Result<ObjectPtr> runtime_class_of(const Call& call, const Value& pod) {
+  const std::string& name = corev1::Pod(pod).spec().runtime_class_name();
+  if (name.empty()) return ObjectPtr();
+  const ItemPtr item = call.core.find("node.k8s.io", "runtimeclasses", "", name);
+  if (!item) return rejected(call, pod, "RuntimeClass \"" + name + "\" not found");
+  return object_of(item);
 }
 
 Result<void> set_placement(const Call& call, nodev1::Scheduling scheduling, Value& pod) {
@@ -55,15 +49,26 @@ Result<void> set_placement(const Call& call, nodev1::Scheduling scheduling, Valu
 }  // namespace
 
 Result<void> apply_runtime_class(Call& call, Value& pod) {
-  const std::string name = corev1::Pod(pod).spec().runtime_class_name();
-  if (name.empty())
-    return set_overhead(call, api::view_or_null<nodev1::RuntimeClass>(nullptr), pod);
-  const ItemPtr item = call.core.find("node.k8s.io", "runtimeclasses", "", name);
-  if (!item) return rejected(call, pod, "RuntimeClass \"" + name + "\" not found");
-  const ObjectPtr object = object_of(item);
+  SKIFF_TRY(const ObjectPtr object, runtime_class_of(call, pod));
+  if (!object) return {};
   const nodev1::RuntimeClass runtime(object->root());
-  SKIFF_CHECK(set_overhead(call, runtime, pod));
+  if (const auto fixed = runtime.overhead().pod_fixed(); !fixed.empty()) {
+    if (!corev1::Pod(pod).spec().overhead().empty()) SKIFF_CHECK(check_overhead(call, pod));
+    api::edit<corev1::Pod>(pod).spec().set_overhead(fixed);
+  }
   return set_placement(call, runtime.scheduling(), pod);
+}
+
+Result<void> check_overhead(Call& call, const Value& pod) {
+  SKIFF_TRY(const ObjectPtr object, runtime_class_of(call, pod));
+  const auto runtime = api::view_or_null<nodev1::RuntimeClass>(object ? &object->root() : nullptr);
+  const auto fixed = runtime.overhead().pod_fixed();
+  const auto requested = corev1::Pod(pod).spec().overhead();
+  if (fixed.empty() ? requested.empty() : requested.json() == fixed.json()) return {};
+  return rejected(call, pod,
+                  fixed.empty()
+                      ? "Pod Overhead set without corresponding RuntimeClass defined Overhead"
+                      : "Pod's Overhead doesn't match RuntimeClass's defined Overhead");
 }
 
 }  // namespace skiff::registry::admission

@@ -14,6 +14,7 @@ Result<void> default_ingress_class(Call& call, Value& doc);
 Result<void> apply_service_account(Call& call, Value& pod);
 Result<void> resolve_priority(Call& call, Value& pod);
 Result<void> apply_runtime_class(Call& call, Value& pod);
+Result<void> check_overhead(Call& call, const Value& pod);  // against its RuntimeClass
 void add_default_tolerations(Value& pod);
 // Placement constraints from the pod's namespace and requests.
 Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);

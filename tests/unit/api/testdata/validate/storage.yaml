@@ -168,3 +168,13 @@ causes:
 - "webhooks[0].rules[0].operations: Invalid value: [\"*\",\"CREATE\"]: if '*' is present, must not specify other operations"
 - "webhooks[0].sideEffects: Unsupported value: \"Some\": supported values: \"None\", \"NoneOnDryRun\""
 - "webhooks[0].timeoutSeconds: Invalid value: 31: must be between 1 and 30, inclusive"
+---
+base: {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: s}, provisioner: a.test}
+---
+row: an empty reclaim policy
+ops: [{op: add, path: /reclaimPolicy, value: ""}]
+causes: []
+---
+row: an unknown reclaim policy
+ops: [{op: add, path: /reclaimPolicy, value: Keep}]
+causes: ["reclaimPolicy: Unsupported value: \"Keep\": supported values: \"Delete\", \"Retain\""]

@@ -7,6 +7,7 @@
 namespace skiff::test::plugins_test {
 namespace {
 
+using client::resources::kCustomResourceDefinitions;
 using client::resources::kEvents;
 using client::resources::kNamespaces;
 using client::resources::kNodes;
@@ -219,6 +220,49 @@ TEST_CASE("only bound PVCs of expandable classes can be resized") {
   const auto grown = f.run(f.client->patch(kPersistentVolumeClaims.at("default", "c"),
                                            api::PatchType::merge, more, options));
   CHECK(error_of(grown) != "");
+}
+
+TEST_CASE("a pod's overhead is validated before it is compared with its RuntimeClass") {
+  Fixture f;
+  create_default_account(f);
+  CHECK(f.create(kDefaultPods, pod(R"("overhead":{"cpu":"-1"})")).error().code == Code::invalid);
+  CHECK(f.create(kDefaultPods, pod(R"("overhead":{"cpu":"1"})")).error().code == Code::forbidden);
+}
+
+TEST_CASE("no custom resource outlives its CRD") {
+  Fixture f;
+  const client::Ref crd = kCustomResourceDefinitions.at("", "ships.a.test");
+  const client::Ref ships{"a.test", "v1", "ships"};
+  REQUIRE(error_of(f.create(kCustomResourceDefinitions, R"({"metadata":{"name":"ships.a.test"},
+      "spec":{"group":"a.test","scope":"Cluster","names":{"plural":"ships","kind":"Ship"},
+      "versions":[{"name":"v1","served":true,"storage":true,
+                   "schema":{"openAPIV3Schema":{"type":"object"}}}]}})")) == "");
+  const auto patch = [&](const client::Ref& at, api::PatchType type, const char* text) {
+    REQUIRE(error_of(f.run(f.client->patch(at, type, parse(text), {}))) == "");
+  };
+  patch(crd.sub("status"), api::PatchType::merge,
+        R"({"status":{"conditions":[{"type":"Established","status":"True"}]}})");
+  const char* ship = R"({"apiVersion":"a.test/v1","kind":"Ship","metadata":{"name":"s"}})";
+
+  SECTION("its creation waits for a webhook") {
+    f.webhook.slow = true;
+    std::optional<Result<ObjectPtr>> created;
+    asio::co_spawn(f.io, f.client->create(ships, parse(ship), {}),
+                   [&](const std::exception_ptr&, Result<ObjectPtr> r) { created = std::move(r); });
+    while (f.webhook.slow_calls == 0 && !created) f.step();
+    f.webhook.slow = false;
+    REQUIRE(error_of(f.run(f.client->remove(crd, {}))) == "");
+    while (!created) f.step();
+    CHECK(error_of(*created).find("terminating") != std::string::npos);
+  }
+  SECTION("no version is served") {
+    REQUIRE(error_of(f.create(ships, ship)) == "");
+    patch(crd, api::PatchType::json,
+          R"([{"op":"replace","path":"/spec/versions/0/served","value":false}])");
+    CHECK_FALSE(f.get(ships.at("", "s")).has_value());
+    REQUIRE(error_of(f.run(f.client->remove(crd, {}))) == "");
+    CHECK(error_of(f.run(f.client->remove(ships.at("", "s"), {}))) == "");
+  }
 }
 
 }  // namespace skiff::test::plugins_test
