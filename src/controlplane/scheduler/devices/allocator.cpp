@@ -222,7 +222,12 @@ struct DeviceSearch {
     if (known != matching_by_request.end()) return known->second;
     std::vector<const Candidate*> out;
     for (const Candidate& candidate : candidates) {
-      if (matches(*candidate.device, request)) out.push_back(&candidate);
+      const Device& device = *candidate.device;
+      if (!matches(device, request)) continue;
+      // "All" leaves out shared devices that other claims have exhausted.
+      const Amounts wanted = *consumption(device.spec, request.spec.capacity());
+      if (!request.all || has_capacity(device.spec, allocated_devices.consumed(device.id), wanted))
+        out.push_back(&candidate);
     }
     return matching_by_request.emplace(&request, std::move(out)).first->second;
   }
@@ -251,6 +256,8 @@ struct DeviceSearch {
       const Device* representative = &candidate.slice->devices[candidate.device->first_identical];
       const bool interchangeable = !request.admin && !candidate.device->shared;
       if (interchangeable && failed.contains(representative)) continue;
+      charge_search(1);
+      if (!request.admin && allocated_devices.is_exclusive(candidate.device->id)) continue;
       if (!matches(*candidate.device, request)) {
         if (error) return false;
         continue;
@@ -358,7 +365,7 @@ Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
   }
   search.max_cost = selector_cost_left_ + kSelectorCostPerNode;
   // An allocation of all devices would lack those that were not evaluated.
-  const bool found = search.allocate_claims(0) && (!search.error || search.cost <= search.max_cost);
+  const bool found = search.allocate_claims(0) && !search.error;
   selector_cost_left_ = search.max_cost - std::min(search.cost, search.max_cost);
   tries_left_ -= tries - search.tries_left;
   if (found) return std::move(search.selection);

@@ -440,4 +440,36 @@ TEST_CASE("a selector error on one node makes the pod unschedulable") {
         std::string::npos);
 }
 
+TEST_CASE("devices that a selector fails on, or that others use, count as upstream") {
+  NodeInfo node;
+  node.set_node(*builders::node("n1"));
+  Inventory inventory;
+  inventory.set(object<resourcev1::ResourceSlice>(R"(
+metadata: {name: s}
+spec:
+  driver: d
+  nodeName: n1
+  pool: {name: p, resourceSliceCount: 1}
+  devices:
+  - {name: old, allowMultipleAllocations: true, capacity: {ram: {value: '1'}}}
+  - {name: new, attributes: {fast: {bool: true}}})"));
+  // `use` says how another claim has the device "old".
+  const auto allocate = [&](const std::string& request, const std::string& use) {
+    AllocatedDevices allocated;
+    allocated.add(*object<resourcev1::AllocationResult>(
+        "{devices: {results: [{driver: d, pool: p, device: old" + use + "}]}}"));
+    const auto claim = object<resourcev1::ResourceClaim>(
+        "{metadata: {name: c}, spec: {devices: {requests: [{name: r, exactly: {" + request +
+        "}}]}}}");
+    const auto requests = read_requests(claim, [](const std::string&) { return any_class(); });
+    Allocator allocator(inventory, allocated, {requests.value()});
+    const Result<DeviceSelection> found = allocator.allocate(node);
+    return found ? found->at(0).at(0).device->id : "none";
+  };
+  const std::string fast = R"(, selectors: [{cel: {expression: 'device.attributes["d"].fast'}}])";
+  CHECK(allocate("count: 1" + fast, "") == "d/p/new");
+  CHECK(allocate("allocationMode: All" + fast, "") == "none");
+  CHECK(allocate("allocationMode: All", ", shareID: a, consumedCapacity: {ram: '1'}") == "d/p/new");
+}
+
 }  // namespace devices_test
