@@ -11,9 +11,7 @@
 #include "host_root.hpp"
 #include "install_record.hpp"
 #include "service_manager.hpp"
-#include "skiff/api/client/resource.hpp"
-#include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/views/core.hpp"
+#include "service_start.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -30,6 +28,7 @@
 #include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
+#include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/server/options.hpp"
 #include "upgrade.hpp"
 
@@ -40,8 +39,6 @@ namespace fs = std::filesystem;
 using api::Value;
 
 constexpr const char* kOwnProgram = "/proc/self/exe";
-constexpr Duration kServiceTimeout = 60s;
-constexpr Duration kNodeTimeout = 30s;
 
 Error filesystem_error(const std::string& what, const std::error_code& reason) {
   return {Code::unavailable, "failed to " + what + ": " + reason.message()};
@@ -153,86 +150,13 @@ Result<void> stage_binary(files::AtomicFile& program) {
   return program.sync();
 }
 
-bool has_joined(const std::string& data_dir) {
-  return ::access((data_dir + "/agent.json").c_str(), F_OK) == 0;
-}
-
-Task<bool> probe_api(Env env, std::string kubeconfig, const char* path) {
-  cmdutil::ClusterSelector selector;
-  selector.kubeconfig = kubeconfig;
-  const auto client = co_await cmdutil::make_client(env, selector);
-  if (!client) co_return false;
-  http::ClientRequest request;
-  request.url = path;
-  request.timeout = 5s;
-  const auto response = co_await (*client)->request(std::move(request));
-  co_return response && response->status == 200;
-}
-
-// An agent that has not joined yet may wait for its server for any time, so it only has to run,
-// unless that server is on this machine.
-Task<bool> wait_ready(Env env, const ServiceManager* service, daemon::NodeOptions options) {
-  const bool must_join = options.agent && (service->is_hardened() || has_joined(options.data_dir));
-  const TimePoint deadline = env.clock->now() + kServiceTimeout;
-  while (env.clock->now() < deadline) {
-    co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
-    if (!service->active()) continue;
-    if (must_join && (!has_joined(options.data_dir) || is_upgrade_pending(options.data_dir)))
-      continue;
-    if (options.agent) co_return true;
-    if (co_await probe_api(env, options.kubeconfig(), "/readyz")) co_return true;
-  }
-  co_return false;
-}
-
 // Starts the control plane of a hardened installation, and lets a new agent join it.
 Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::string agent_dir) {
-  bool ready = false;
-  const TimePoint deadline = env.clock->now() + kServiceTimeout;
-  const bool started = service->restart_control_plane().has_value();
-  while (started && !ready && env.clock->now() < deadline) {
-    co_await env.clock->sleep_for(100ms);
-    ready = co_await probe_api(env, cmdutil::kHardenedKubeconfig, "/readyz");
-  }
-  if (!ready) {
-    co_return unavailable(
-        "the control plane failed to become ready; see the log (journalctl -u "
-        "skiff-control-plane)");
-  }
+  SKIFF_CO_CHECK(co_await restart_control_plane(env, service));
   if (has_joined(agent_dir)) co_return Result<void>();
   SKIFF_CO_TRY(const std::string token, create_agent_token());
   const std::vector<std::string> flags(1, "--token=" + token);
   co_return write_config(cmdutil::kInstalledConfig, flags);
-}
-
-Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
-  cmdutil::ClusterSelector selector;
-  selector.data_dir = data_dir;
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, selector));
-  const client::Resource<api::corev1::Node> nodes(*client);
-  SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{
-                                    "", daemon::NodeRecord::read(data_dir).node_name}));
-  const auto ready = api::find_condition(node->status(), "Ready");
-  if (ready.status() != "True") co_return unavailable(ready.message());
-  co_return Result<void>();
-}
-
-Task<void> poll_node(Env env, std::string data_dir, Result<void>* latest) {
-  for (;;) {
-    const Result<void> ready = co_await check_node_ready(env, data_dir);
-    co_await yield();  // a cancelled request must not replace the cause
-    *latest = ready;
-    if (ready) co_return;
-    co_await env.clock->sleep_for(200ms);
-  }
-}
-
-// A node that stays unready does not fail the installation: it may be waiting for a CNI plugin.
-Task<void> wait_for_node(Env env, std::string data_dir) {
-  Result<void> ready = unavailable("the API server does not answer");
-  co_await race(poll_node(env, data_dir, &ready), env.clock->sleep_for(kNodeTimeout));
-  if (ready) co_return;
-  print_out("\nThe node is not ready yet: {}\n", ready.error().message);
 }
 
 // Who has written the service and its configuration.
@@ -272,17 +196,15 @@ Result<ServiceOptions> parse_options(bool agent, const std::vector<std::string>&
 }
 
 // Starts the service with the installed configuration and waits until it is ready.
-Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
+Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent,
+                                 Attempts attempts = Attempts::until_timeout) {
   const std::vector<std::string> config_flags{"--config", cmdutil::kInstalledConfig};
   SKIFF_CO_TRY(const ServiceOptions options, parse_options(agent, config_flags));
   daemon::exempt_cluster_from_proxy(options, options.joined_server);
   if (service->is_hardened()) {
     SKIFF_CO_CHECK(co_await start_control_plane(env, service, options.data_dir));
   }
-  const Result<void> started = service->restart();
-  const bool ready = started && co_await wait_ready(env, service, options);
-  if (ready) co_return Result<void>();
-  co_return unavailable("the service failed to become ready; see the log (journalctl -u skiff)");
+  co_return co_await restart_node(env, service, options, attempts);
 }
 
 Result<void> write_settings(const Installation& requested) {
@@ -356,14 +278,14 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   }
   Result<void> done = packaged ? Result<void>() : write_settings(requested);
   if (done) done = program->commit();
-  const std::string cause = done ? "the new version failed to become ready" : done.error().message;
   if (done) done = co_await start_service(env, service, agent);
   if (done) {
     upgrade.finish();
     co_return done;
   }
   if (keep_if_live) {
-    if (co_await probe_api(env, requested.kubeconfig(), "/livez")) {
+    const Result<void> live = co_await probe_api(env, requested.kubeconfig(), "/livez");
+    if (live) {
       upgrade.finish();
       if (service->is_hardened()) SKIFF_CO_CHECK(service->restart());
       co_return unavailable(
@@ -374,10 +296,10 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   SKIFF_CO_CHECK(service->stop());
   SKIFF_CO_CHECK(upgrade.roll_back());
   const Result<void> restored = co_await start_service(env, service, agent);
-  if (restored) co_return unavailable(cause + "; rolled back to the previous version");
-  co_return unavailable(
-      "both the new and the previous version failed to become ready; see the log (journalctl -u "
-      "skiff)");
+  const std::string outcome = restored
+                                  ? "rolled back to the previous version"
+                                  : "the previous version fails too: " + restored.error().message;
+  co_return unavailable(done.error().message + "; " + outcome);
 }
 
 // Rolls back an upgrade whose `skiff install` has ended before the new version started. `service`
@@ -410,20 +332,46 @@ Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent)
   co_return co_await upgrade_service(env, service, &program, requested);
 }
 
+Result<void> check_service_ports(const Installation& requested) {
+  const daemon::NodeOptions& node = requested.options;
+  const daemon::NodeOptions& api = requested.control_plane ? requested.control_plane->node : node;
+  if (requested.has_server()) {
+    SKIFF_CHECK(
+        daemon::check_port_is_free(api.bind_address, api.https_port,
+                                   "-- --https-port; skiff ls shows the ports of local clusters"));
+  }
+  if (node.disabled("kubelet")) return {};
+  return daemon::check_port_is_free(node.bind_address, node.kubelet_port, "-- --kubelet-port");
+}
+
+// A service that has never worked must not go on restarting, and succeed when nobody expects it.
+Task<Result<void>> start_new_service(Env env, ServiceManager* service, bool agent) {
+  const Result<void> started = co_await start_service(env, service, agent, Attempts::one);
+  if (started || started.error().code == Code::timeout) co_return started;
+  const Result<void> removed = service->remove();
+  co_return unavailable(fmt::format(
+      "{}; {}. Correct the cause or {}, and run skiff install again", started.error().message,
+      removed ? "the service was removed" : removed.error().message, cmdutil::kInstalledConfig));
+}
+
 Task<Result<void>> install(Env env, ServiceManager* service, Installation requested) {
   const daemon::NodeOptions& options = requested.options;
   std::error_code ec;
   const bool in_place = fs::equivalent(kOwnProgram, kInstalledProgram, ec);
+  const bool is_first = !service->is_installed() && !service->active();
+  if (is_first) SKIFF_CO_CHECK(check_service_ports(requested));
   SKIFF_CO_CHECK(record_binaries());
   files::AtomicFile program(kInstalledProgram, ".new");
   if (!in_place) SKIFF_CO_CHECK(stage_binary(program));
-  if (!in_place && fs::exists(kInstalledProgram, ec)) {
+  if (!is_first && !in_place && fs::exists(kInstalledProgram, ec)) {
     SKIFF_CO_CHECK(co_await upgrade_service(env, service, &program, requested));
   } else {
     SKIFF_CO_CHECK(write_settings(requested));
     if (!in_place) SKIFF_CO_CHECK(program.commit());
     SKIFF_CO_CHECK(service->install(service_spec(requested)));
-    SKIFF_CO_CHECK(co_await start_service(env, service, options.agent));
+    auto starting = is_first ? start_new_service(env, service, options.agent)
+                             : start_service(env, service, options.agent);
+    SKIFF_CO_CHECK(co_await std::move(starting));
   }
   print_out("skiff is running under {} and starts at boot. Configuration: {}\n", service->name(),
             cmdutil::kInstalledConfig);

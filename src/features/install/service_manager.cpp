@@ -127,6 +127,11 @@ class Systemd final : public ServiceManager {
  public:
   std::string_view name() const override { return "systemd"; }
   bool runs_agent() const override { return is_agent_service(kServiceUnit); }
+  bool is_installed() const override { return ::access(kServiceUnit, F_OK) == 0; }
+  std::string log_command() const override {
+    return fmt::format("journalctl --no-pager -n 20 -u skiff{}",
+                       is_hardened() ? " -u skiff-control-plane" : "");
+  }
   Result<void> install(const ServiceSpec& spec) override {
     const std::string before =
         spec.before_start.empty() ? "" : "ExecStartPre=-" + spec.before_start + "\n";
@@ -192,6 +197,9 @@ class OpenRc final : public ServiceManager {
  public:
   std::string_view name() const override { return "OpenRC"; }
   bool runs_agent() const override { return is_agent_service(kScript); }
+  bool is_installed() const override { return ::access(kScript, F_OK) == 0; }
+  std::string log_command() const override { return "tail -n 20 /var/log/skiff.log"; }
+  void remove_log() override { ::unlink("/var/log/skiff.log"); }
   Result<void> install(const ServiceSpec& spec) override {
     const std::string& command = spec.command;
     const std::string before =
@@ -233,7 +241,6 @@ depend() {
     try_run("rc-service skiff stop");  // it may not run
     SKIFF_CHECK(run("rc-update del skiff default"));
     fs::remove(kScript, ec);
-    fs::remove("/var/log/skiff.log", ec);
     return {};
   }
 

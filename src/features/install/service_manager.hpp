@@ -28,6 +28,7 @@ class ServiceManager {
   virtual std::string_view name() const = 0;
   // Writes the service, to be started at boot.
   virtual Result<void> install(const ServiceSpec& spec) = 0;
+  virtual bool is_installed() const = 0;
   // Whether the installed service runs `skiff agent`.
   virtual bool runs_agent() const = 0;
   virtual bool supports_hardening() const { return false; }
@@ -42,6 +43,10 @@ class ServiceManager {
   virtual bool active() const = 0;
   // Stops the service and removes what install() wrote. Succeeds if it is not installed.
   virtual Result<void> remove() = 0;
+  // Removes a log that only this service writes.
+  virtual void remove_log() {}
+  // A shell command that prints the end of the log.
+  virtual std::string log_command() const = 0;
 };
 
 }  // namespace skiff::install

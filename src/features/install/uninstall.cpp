@@ -96,7 +96,10 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   InstallLock lock;
   if (install_record().exists()) SKIFF_CO_CHECK(lock.acquire());
   // Under another init system, the administrator stops skiff.
-  if (const auto service = ServiceManager::find()) SKIFF_CO_CHECK((*service)->remove());
+  if (const auto service = ServiceManager::find()) {
+    SKIFF_CO_CHECK((*service)->remove());
+    if (install_record().exists()) (*service)->remove_log();
+  }
   const Result<UniqueFd> data_lock = co_await daemon::lock_data_dir(env.clock, data_dir);
   if (!data_lock && data_lock.error().code == Code::conflict) {
     co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +

@@ -1,14 +1,17 @@
 #include "skiff/program/daemon/start_error.hpp"
 
 #include <fmt/format.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
+#include <boost/asio/ip/tcp.hpp>
 #include <cerrno>
 #include <csignal>
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -16,6 +19,8 @@
 
 namespace skiff::daemon {
 namespace {
+
+constexpr const char* kStartFailed = "skiff failed to start on this machine: ";
 
 std::string start_error_path(const std::string& data_dir) {
   return runtime_state_dir(cmdutil::normal_path(data_dir)) + ".error";
@@ -32,8 +37,7 @@ void report_start(const std::string& data_dir, const Result<void>& outcome) {
   print_err("skiff: {}\n", outcome.error().message);
   // Without root, the file is in the data directory, which a failed start must not create.
   if (::access(data_dir.c_str(), F_OK) != 0 && ::geteuid() != 0) return;
-  (void)files::write_private(path,
-                             "skiff failed to start on this machine: " + outcome.error().message);
+  (void)files::write_private(path, kStartFailed + outcome.error().message);
 }
 
 JoinWait::~JoinWait() {
@@ -76,6 +80,25 @@ std::string last_start_error(const std::string& data_dir) {
   const std::optional<int> pid = parse_integer<int>(next_token(rest, ' '));
   if (!pid) return *text;
   return ::kill(*pid, 0) == 0 || errno == EPERM ? std::string(rest) : "";
+}
+
+bool has_failed_start(const std::string& data_dir) {
+  return last_start_error(data_dir).starts_with(kStartFailed);
+}
+
+Result<void> check_port_is_free(const IpAddress& address, std::uint16_t port,
+                                std::string_view flag) {
+  const boost::asio::ip::tcp::endpoint at(boost::asio::ip::make_address(address.to_string()), port);
+  const UniqueFd probe(::socket(at.protocol().family(), SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int on = 1;
+  ::setsockopt(probe.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  if (::bind(probe.get(), at.data(), static_cast<socklen_t>(at.size())) == 0 ||
+      errno != EADDRINUSE) {
+    return {};
+  }
+  return Error{Code::conflict,
+               fmt::format("address already in use: {}:{}; stop the other program, or use {}",
+                           address.to_string(), port, flag)};
 }
 
 }  // namespace skiff::daemon

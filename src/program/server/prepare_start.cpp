@@ -1,35 +1,13 @@
 #include "prepare_start.hpp"
 
-#include <sys/socket.h>
 #include <unistd.h>
 
-#include <boost/asio/ip/tcp.hpp>
-
-#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/agent/addresses.hpp"
+#include "skiff/program/daemon/start_error.hpp"
 #include "skiff/storage/store/format.hpp"
 
 namespace skiff::server {
 namespace {
-
-// Leaves errors other than a port in use to the real listener.
-Result<void> check_port_of_new_server(const daemon::NodeOptions& options) {
-  boost::system::error_code ec;
-  const auto address = boost::asio::ip::make_address(options.bind_address.to_string(), ec);
-  if (ec || ::access((options.data_dir + "/pki").c_str(), F_OK) == 0) return {};
-  const boost::asio::ip::tcp::endpoint at(address, options.https_port);
-  const UniqueFd probe(::socket(at.protocol().family(), SOCK_STREAM | SOCK_CLOEXEC, 0));
-  const int on = 1;
-  ::setsockopt(probe.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  if (::bind(probe.get(), at.data(), static_cast<socklen_t>(at.size())) == 0 ||
-      errno != EADDRINUSE) {
-    return {};
-  }
-  return Error{
-      Code::conflict,
-      fmt::format("address already in use: {}:{}; stop the other program, or use --https-port",
-                  options.bind_address.to_string(), options.https_port)};
-}
 
 agent::WorkerAddresses choose_node_ips(daemon::NodeOptions& node) {
   const netlink::Ranges& pods = node.cluster.cluster_cidr;
@@ -71,7 +49,9 @@ Result<HostChoices> prepare_start(ServerOptions& options) {
     SKIFF_CHECK(feature->add_controllers(node, options.controllers.additional));
   }
   if (state.uses_sqlite()) SKIFF_CHECK(store::reject_obsolete_database(state.sqlite.path));
-  SKIFF_CHECK(check_port_of_new_server(node));
+  if (::access((node.data_dir + "/pki").c_str(), F_OK) != 0) {
+    SKIFF_CHECK(daemon::check_port_is_free(node.bind_address, node.https_port, "--https-port"));
+  }
   return host;
 }
 

@@ -5,6 +5,7 @@
 
 #include <string>
 
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/result.hpp"
 
 namespace skiff::daemon {
@@ -35,5 +36,12 @@ std::string unreachable_advice(const std::string& server, const Error& error);
 // Returns a sentence for the user, or "" if no start has failed since the last successful one and
 // none is waiting.
 std::string last_start_error(const std::string& data_dir);
+// Whether that is about a failure, and not a wait.
+bool has_failed_start(const std::string& data_dir);
+
+// Fails with conflict if another program listens on this TCP port, which `flag` changes. Leaves
+// other errors to the real listener.
+Result<void> check_port_is_free(const IpAddress& address, std::uint16_t port,
+                                std::string_view flag);
 
 }  // namespace skiff::daemon
