@@ -1,6 +1,7 @@
 // `skiff fork`: runs a temporary control plane on a copy of a cluster's state.
 #include <unistd.h>
 
+#include <csignal>
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
@@ -151,10 +152,8 @@ void apply_isolation(ClusterState& state, WallTime now) {
   }
 }
 
-Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
-                                       membership::EncryptionOptions options, State* state,
+Task<Result<void>> build_fork_database(Env env, membership::EncryptionOptions options, State* state,
                                        netlink::Ranges* service_cidr) {
-  SKIFF_CO_CHECK(co_await read_state(env, arguments, state));
   SKIFF_CO_TRY(*service_cidr, netlink::Ranges::parse(state->service_cidr));
   remove_published_keys(*state);
   remove_tokens(*state);
@@ -168,9 +167,19 @@ Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
   co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
 }
 
+// They are blocked from the creation of the directory until the server handles them.
+void mask_stop_signals(int how) {
+  sigset_t signals;
+  ::sigemptyset(&signals);
+  for (const int number : {SIGINT, SIGTERM}) ::sigaddset(&signals, number);
+  ::pthread_sigmask(how, &signals, nullptr);
+}
+
 // Keeps the copy away from the original's machines, and reports pods in place of their kubelets.
 class ForkFeature final : public Feature {
  public:
+  explicit ForkFeature(std::int64_t revision) : revision_(revision) {}
+
   void narrow_scope(ServerScope& scope) const override {
     scope.node = false;
     scope.addons = false;  // the copy has neither the flags nor the files of the original
@@ -186,13 +195,23 @@ class ForkFeature final : public Feature {
     return {};
   }
 
+  void on_ready(const daemon::NodeOptions& options) const override {
+    mask_stop_signals(SIG_UNBLOCK);
+    print_out(
+        "running a copy of revision {}; press Ctrl-C to stop\n"
+        "  kubectl --kubeconfig {} get all -A\n",
+        revision_, options.kubeconfig());
+    std::fflush(stdout);
+  }
+
   void stop_server() override { client_.reset(); }
 
  private:
+  std::int64_t revision_;
   std::unique_ptr<registry::DirectClient> client_;
 };
 
-Result<int> run_fork(const ForkArguments& arguments, const std::string& directory) {
+Result<int> run_fork(const ForkArguments& arguments, State& state, const std::string& directory) {
   // A fork runs no node lifecycle controller, which would remove the taint from new nodes.
   const std::vector<std::string> flags{"--data-dir=" + directory,
                                        "--bind-address=127.0.0.1",
@@ -204,19 +223,12 @@ Result<int> run_fork(const ForkArguments& arguments, const std::string& director
                                        "--disable-admission-plugins=TaintNodesByCondition"};
   auto options = server::parse_server_options(flags);
   if (!options) return options.error();
-  options->node.features.push_back(std::make_shared<ForkFeature>());
-  State state;
+  options->node.features.push_back(std::make_shared<ForkFeature>(state.revision));
   netlink::Ranges service_cidr;
   SKIFF_CHECK(cmdutil::run_task([&](Env env) {
-    return build_fork_database(env, arguments, options->membership.encryption, &state,
-                               &service_cidr);
+    return build_fork_database(env, options->membership.encryption, &state, &service_cidr);
   }));
   options->node.cluster.service_cidr = service_cidr;
-  print_out(
-      "running a copy of revision {}; press Ctrl-C to stop\n"
-      "  kubectl --kubeconfig {}/kubeconfig get all -A\n",
-      state.revision, directory);
-  std::fflush(stdout);
   return server::run_server(std::move(*options));
 }
 
@@ -232,11 +244,14 @@ Result<int> fork_main(cmdutil::CommandLine& line) {
   line.add("log-level", &arguments.log_level, "LEVEL", "log level of the copy (default {})",
            cmdutil::checked_text(log::parse_level));
   SKIFF_CHECK(line.parse(kForkUsage));
+  State state;
+  SKIFF_CHECK(cmdutil::run_task([&](Env env) { return read_state(env, arguments, &state); }));
+  mask_stop_signals(SIG_BLOCK);
   std::string directory = (fs::temp_directory_path() / "skiff-fork-XXXXXX").string();
   if (::mkdtemp(directory.data()) == nullptr) {
     return errno_error(errno, "failed to create a temporary directory");
   }
-  Result<int> code = run_fork(arguments, directory);
+  Result<int> code = run_fork(arguments, state, directory);
   std::error_code ec;
   fs::remove_all(directory, ec);
   return code;

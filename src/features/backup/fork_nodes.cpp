@@ -2,6 +2,7 @@
 
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -21,7 +22,22 @@ api::Document<Pod> running_patch(Pod pod, const std::string& now) {
     container.set_ready(true).set_started(true).set_restart_count(0);
     container.state().running().set_started_at(now);
   }
+  for (const auto c : pod.spec().init_containers()) {
+    const auto container = status.init_container_statuses().add();
+    container.set_name(c.name()).set_image(c.image()).set_image_id("");
+    container.set_ready(true).set_started(api::is_sidecar(c)).set_restart_count(0);
+    if (api::is_sidecar(c)) {
+      container.state().running().set_started_at(now);
+    } else {
+      container.state().terminated().set_exit_code(0).set_reason("Completed");
+    }
+  }
   return patch;
+}
+
+bool has_failed_to_start(api::corev1::ContainerStatus container) {
+  return container.restart_count() > 0 || container.state().terminated().exit_code() != 0 ||
+         !container.state().waiting().message().empty();
 }
 
 Task<void> sync_pod(Env env, client::Client* client, client::ObjectPtr object) {
@@ -37,6 +53,11 @@ Task<void> sync_pod(Env env, client::Client* client, client::ObjectPtr object) {
   }
   const std::string& phase = pod.status().phase();
   if (!phase.empty() && phase != "Pending") co_return;
+  // What fails in the original keeps its status, like a pod that crashes after its start.
+  if (std::ranges::any_of(pod.status().init_container_statuses(), has_failed_to_start) ||
+      std::ranges::any_of(pod.status().container_statuses(), has_failed_to_start)) {
+    co_return;
+  }
   api::Value patch = running_patch(pod, format_time(env.clock->wall())).release();
   (void)co_await client->patch(ref.sub("status"), api::PatchType::merge, std::move(patch));
 }
