@@ -84,9 +84,9 @@ Task<void> EgressProxy::stop() {
   co_await tasks_.join();
 }
 
-void EgressProxy::allow_host_ports(const std::vector<std::string>& ports) {
+void EgressProxy::allow_host_ports(const std::vector<cmdutil::AllowedPort>& ports) {
   host_ports_.clear();
-  for (const auto& port : ports) host_ports_.insert(parse_integer<std::uint16_t>(port).value_or(0));
+  for (const auto& port : ports) host_ports_.insert(port.number);
 }
 
 Task<void> EgressProxy::receive_syns() {

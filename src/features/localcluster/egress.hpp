@@ -23,7 +23,7 @@ class EgressProxy {
   void start();
   Task<void> stop();  // before the destructor
   // Sets the ports of the host's loopback interface that new connections to kHostName may reach.
-  void allow_host_ports(const std::vector<std::string>& ports);
+  void allow_host_ports(const std::vector<cmdutil::AllowedPort>& ports);
   // Redirects the nodes' pulls from these ports of the host to the cluster's own registry.
   void alias_registry(std::vector<std::string> ports) { registry_aliases_ = std::move(ports); }
 

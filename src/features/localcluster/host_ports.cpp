@@ -87,10 +87,7 @@ std::set<ClusterPort> HostPorts::read_reserved() const {
       const auto settings = cluster.settings();
       if (!settings) continue;
       for (const auto& [key, port] : read_port_records(cluster)) out.insert(port);
-      for (const std::string& text : settings->publish) {
-        if (const auto port = cmdutil::PublishedPort::parse(text))
-          out.insert({port->host, port->udp});
-      }
+      for (const auto& port : settings->publish) out.insert({port.host, port.udp});
       if (std::filesystem::equivalent(entry.path(), cluster_.directory(), ec)) continue;
       for (const std::int64_t port : {settings->port, settings->registry_port}) {
         out.insert({static_cast<std::uint16_t>(port), false});

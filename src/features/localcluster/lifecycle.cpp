@@ -9,6 +9,7 @@
 #include <set>
 
 #include "commands.hpp"
+#include "node_readiness.hpp"
 #include "operations.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/views/clientcmd.hpp"
@@ -41,7 +42,7 @@ struct ListedCluster {
   std::string directory;  // "" if it belongs to root
   std::string status;
   std::int64_t nodes = 0;  // 0 if its settings cannot be read
-  std::optional<std::string> server, registry, context;
+  std::optional<std::string> server, registry, context, kubeconfig, log;
   std::vector<ListedPort> ports;
 
   void json_fields(api::JsonFields& f) {
@@ -52,6 +53,8 @@ struct ListedCluster {
     f("server", server);
     f("registry", registry);
     f("context", context);
+    f("kubeconfig", kubeconfig);
+    f("log", log);
     if (nodes != 0) f("ports", ports);
   }
 };
@@ -62,6 +65,8 @@ ListedCluster describe_cluster(const cmdutil::LocalCluster& cluster) {
   if (!s) return out;
   out.status = cluster.supervisor() == 0 ? "stopped" : cluster.paused() ? "paused" : "running";
   out.nodes = s->nodes;
+  out.kubeconfig = cluster.kubeconfig();
+  out.log = cluster.file("log");
   out.server = fmt::format("https://127.0.0.1:{}", s->port);
   out.registry = fmt::format("localhost:{}", s->registry_port);
   if (!s->contexts.empty()) out.context = s->contexts.back().name;
@@ -180,6 +185,11 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
   if (action != LifecycleAction::start) line.add("all", &all, "", "act on all local clusters", 'a');
   selector.add_local_flags(line);
   if (removes) line.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
+  std::optional<std::string> name_in_file;
+  if (removes) {
+    line.add("file", &name_in_file, "FILE", "cluster file of skiff up that has the NAME",
+             name_in_cluster_file, 'f');
+  }
   const char* without_name = removes ? "NAME can be omitted if the only cluster is \"default\"."
                                      : "NAME defaults to the cluster of kubectl's current context.";
   const std::size_t most = action == LifecycleAction::start ? 1 : cmdutil::CommandLine::kUnlimited;
@@ -189,6 +199,9 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
     if (flag.value.empty()) return bad_request("--" + flag.name + ": expected " + flag.value_name);
     if (all) return bad_request("--all cannot be combined with --" + flag.name);
   }
+  if (name_in_file && !names.empty())
+    return bad_request("--file cannot be combined with cluster names");
+  if (name_in_file) names.push_back(*name_in_file);
   if (all && !names.empty()) return bad_request("--all cannot be combined with cluster names");
   if (all) {
     out.clusters = cmdutil::LocalCluster::all();
@@ -283,11 +296,12 @@ Result<int> stop_main(cmdutil::CommandLine& line) {
 }
 
 Result<int> start_main(cmdutil::CommandLine& line) {
+  UpArguments requested;
+  add_wait_flag(line, &requested.wait);
   SKIFF_TRY(const Selection selection,
             parse_clusters(line, "usage: skiff start [NAME]      start a stopped local cluster",
                            LifecycleAction::start));
   SKIFF_TRY(const auto settings, selection.clusters.front().settings());
-  UpArguments requested;
   requested.name = selection.clusters.front().name();
   requested.create = false;
   if (!settings.contexts.empty()) requested.kubeconfig = settings.contexts.back().kubeconfig;

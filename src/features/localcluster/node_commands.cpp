@@ -74,20 +74,18 @@ Task<Result<void>> stop_node(Env env, cmdutil::LocalCluster cluster, std::string
   co_return Result<void>();
 }
 
-Task<Result<void>> start_node(Env env, cmdutil::LocalCluster cluster, std::string node) {
+Task<Result<void>> start_node(Env env, cmdutil::LocalCluster cluster, std::string node,
+                              std::optional<Duration> wait) {
+  SKIFF_CO_TRY(const Duration usual, default_wait());
   SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, cluster.file("node-1")));
+  NodeWaiter waiter(env, cluster);
   SKIFF_CO_CHECK(set_stopped(cluster, node, false));
+  if (wait == Duration::zero()) co_return Result<void>();
   const std::int64_t number = cmdutil::node_number(node);
-  for (const TimePoint deadline = env.clock->now() + kNodeTimeout; env.clock->now() < deadline;
-       co_await env.clock->sleep_for(50ms)) {
-    const bool responds = co_await node_responds(client.get(), number);
-    if (!responds) continue;
-    print_out("{} is ready.\n", node);
-    co_return Result<void>();
-  }
-  co_return Error{Code::timeout,
-                  node + " did not become ready within a minute; see " + cluster.file("log")};
+  const auto ready = co_await waiter.wait(number, number, NodeStage::ready, wait.value_or(usual));
+  if (!ready) co_return unavailable(ready.error().message + "\nLog: " + cluster.file("log"));
+  print_out("{} is ready.\n", node);
+  co_return Result<void>();
 }
 
 // `kinds` are names in /proc/PID/ns. Also enters the user namespace of a rootless cluster.
@@ -177,12 +175,14 @@ Result<void> use_cluster_dns(const cmdutil::LocalCluster& cluster) {
 
 Result<int> node_main(cmdutil::CommandLine& line) {
   const bool& force = line.value("force", false, "", "stop the node at once, as a power cut would");
+  std::optional<Duration> wait;
+  add_wait_flag(line, &wait);
   cmdutil::ClusterSelector selector;
   selector.add_local_flags(line);
   std::vector<std::string> command = line.take_after_dashes();
   SKIFF_TRY(const auto words,
-            line.parse_subcommand(kNodeUsage,
-                                  {{"stop", {1}, {"force"}}, {"start", {1}}, {"shell", {1}}}));
+            line.parse_subcommand(
+                kNodeUsage, {{"stop", {1}, {"force"}}, {"start", {1}, {"wait"}}, {"shell", {1}}}));
   const std::string& verb = words[0];
   if (!command.empty() && verb != "shell") return line.usage_error();
   SKIFF_TRY(const cmdutil::LocalCluster cluster, running_cluster(selector));
@@ -194,7 +194,8 @@ Result<int> node_main(cmdutil::CommandLine& line) {
   }
   if (verb == "shell") return run_node_shell(cluster, node, std::move(command));
   return cmdutil::run_task([&](Env env) {
-    return verb == "stop" ? stop_node(env, cluster, node, force) : start_node(env, cluster, node);
+    return verb == "stop" ? stop_node(env, cluster, node, force)
+                          : start_node(env, cluster, node, wait);
   });
 }
 

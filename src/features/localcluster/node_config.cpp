@@ -1,5 +1,7 @@
 #include "node_config.hpp"
 
+#include <unistd.h>
+
 #include <filesystem>
 #include <set>
 
@@ -137,6 +139,7 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   labels.push_back(std::string(wellknown::kLocalCluster) + "=" + cluster.name());
   labels.push_back(std::string(wellknown::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
+  labels.push_back(fmt::format("{}={}", wellknown::kRootless, ::geteuid() != 0));
   config.set("node-label", join(labels, ","));
   if (number == 1) {
     std::vector<std::string> names = api_server_names(settings);
@@ -147,7 +150,7 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   const std::string directory = cluster.file(cmdutil::node_name(number));
   SKIFF_TRY(api::Value kubelet, kubelet_configuration(options.worker.kubelet_config));
   for (const auto& [resource, amount] : size_of_node(settings, number)) {
-    kubelet.member("skiff.io/capacity").set(resource, amount);
+    kubelet.member("skiff.io/capacity").set(resource, amount.to_string());
   }
   SKIFF_CHECK(files::write_private(directory + "/kubelet-config.json", api::to_json(kubelet)));
   config.set("kubelet-config", directory + "/kubelet-config.json");

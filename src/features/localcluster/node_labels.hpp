@@ -11,7 +11,7 @@
 namespace skiff::localcluster {
 
 // Sets the node labels of `after`, and removes those that only `before` has.
-Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<cmdutil::NodeLabel> before,
                                 cmdutil::LocalClusterSettings after);
 
 // Sets the cluster's labels on one Node. Retries until that succeeds or the Node is gone.

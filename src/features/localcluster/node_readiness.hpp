@@ -1,12 +1,40 @@
-// Whether a node of a local cluster is ready for pods.
+// Waits for the nodes of a local cluster, and finds the cause if they do not start.
 #pragma once
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
-// Also asks the kubelet, because after a restart, a Node's stored status is Ready before its
-// kubelet runs. `client` outlives the task.
-Task<bool> node_responds(client::HttpClient* client, std::int64_t number);
+// A duration, or a number of seconds.
+Result<Duration> parse_wait(std::string_view text);
+// $SKIFF_WAIT, or else a minute. Never zero.
+Result<Duration> default_wait();
+void add_wait_flag(cmdutil::Flags& flags, std::optional<Duration>* wait);
+
+enum class NodeStage : std::uint8_t { registered, ready };
+
+// Create it before the nodes are started: it ignores what the log has until then.
+class NodeWaiter {
+ public:
+  NodeWaiter(Env env, cmdutil::LocalCluster cluster);
+
+  // Waits for the nodes from `first` to `last`. Fails with unavailable as soon as the cluster or
+  // the node has exited, and with timeout at `limit` after the construction. Errors name the cause.
+  Task<Result<void>> wait(std::int64_t first, std::int64_t last, NodeStage stage, Duration limit);
+  // The administrator's. Valid once a wait() has succeeded.
+  client::HttpClient* admin() const { return admin_.get(); }
+
+ private:
+  Task<Result<void>> check(std::string node, NodeStage stage);
+
+  Env env_;
+  cmdutil::LocalCluster cluster_;
+  TimePoint start_;
+  std::int64_t log_offset_ = 0;
+  std::shared_ptr<client::HttpClient> admin_;
+  bool connected_ = false;  // admin_ has had an answer
+};
 
 }  // namespace skiff::localcluster

@@ -133,8 +133,8 @@ Result<std::vector<cmdutil::NodeMount>> plan_mounts(const cmdutil::LocalCluster&
     share(home, settings.share_home == cmdutil::HomeSharing::read_only);
   }
   std::vector<cmdutil::NodeMount> requested;
-  for (const std::string& text : settings.mounts) {
-    SKIFF_TRY(cmdutil::NodeMount mount, cmdutil::NodeMount::parse(text));
+  for (cmdutil::NodeMount mount : settings.mounts) {
+    const std::string text = mount.to_string();
     mount.source = existing_source(mount.source);
     if (mount.source.empty()) return bad_request("--mounts " + text + ": the source is missing");
     out.push_back(mount);

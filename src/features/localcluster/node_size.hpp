@@ -10,9 +10,7 @@
 namespace skiff::localcluster {
 
 // Quantities for "cpu" and "memory". A node has all of the host's if one is absent.
-using NodeSize = std::map<std::string, std::string>;
-
-Result<void> check_node_sizes(const cmdutil::LocalClusterSettings& settings);
+using NodeSize = std::map<std::string, api::Quantity>;
 
 // An entry for this node takes precedence over one for all nodes.
 NodeSize size_of_node(const cmdutil::LocalClusterSettings& settings, std::int64_t number);

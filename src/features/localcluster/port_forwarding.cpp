@@ -87,14 +87,13 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
                                   std::string service_proxy_address) {
   service_proxy_address_ = std::move(service_proxy_address);
   PortPlan& fixed = owners_[""].plan;
-  for (const std::string& text : settings.publish) {
-    SKIFF_TRY(const cmdutil::PublishedPort published, cmdutil::PublishedPort::parse(text));
+  for (const cmdutil::PublishedPort& published : settings.publish) {
     const ClusterPort port{published.cluster, published.udp};
     const PortTarget target{PortTarget::Kind::node, fmt::format("node-1:{}", port.number),
                             machine_address(1), port.number};
     add_target(fixed, port, target);
     auto sockets = open_host_port(address_, {published.host, port.udp});
-    if (!sockets) return annotate(sockets.error(), "--publish " + text);
+    if (!sockets) return annotate(sockets.error(), "--publish " + published.to_string());
     forward(port, std::move(*sockets), target);
   }
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));

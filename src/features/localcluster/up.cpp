@@ -9,7 +9,6 @@
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
-#include <fstream>
 #include <set>
 #include <sstream>
 
@@ -29,6 +28,7 @@
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/spawn.hpp"
@@ -88,44 +88,6 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   return sys::spawn_program(command, {.environment = variables,
                                       .streams = {start.lock->fd(), log.get(), log.get()},
                                       .group = sys::SpawnOptions::Group::new_session});
-}
-
-// Returns the last fatal error in the log.
-std::string last_fatal_log(const cmdutil::LocalCluster& cluster) {
-  std::ifstream in(cluster.file("log"));
-  std::string found;
-  for (std::string line; std::getline(in, line);) {
-    if (line.starts_with("skiff: ")) found = line.substr(7);
-  }
-  return found.empty() ? "see " + cluster.file("log") : found;
-}
-
-using AdminClient = std::shared_ptr<client::HttpClient>;
-
-Task<Result<AdminClient>> wait_until_ready(Env env, cmdutil::LocalCluster cluster,
-                                           std::int64_t nodes) {
-  constexpr Duration kPollInterval = 10ms;
-  constexpr Duration kTimeout = 60s;
-  const TimePoint deadline = env.clock->now() + kTimeout;
-  const std::string data_dir = cluster.file("node-1");
-  AdminClient client;
-  std::int64_t next = 1;
-  for (; env.clock->now() < deadline; co_await env.clock->sleep_for(kPollInterval)) {
-    if (cluster.supervisor() == 0) co_return Error{Code::unavailable, last_fatal_log(cluster)};
-    if (next == 1) {  // the server may not have written its current port yet
-      auto connected = co_await cmdutil::make_admin_client(env, data_dir);
-      if (!connected) continue;
-      client = std::move(*connected);
-    }
-    for (; next <= nodes; ++next) {
-      const bool responds = co_await node_responds(client.get(), next);
-      if (!responds) break;
-    }
-    if (next > nodes) co_return client;
-  }
-  co_return Error{Code::timeout,
-                  cmdutil::node_name(next) +
-                      " did not become ready within a minute: " + last_fatal_log(cluster)};
 }
 
 // Saves the settings and has the supervisor apply them, starting it if necessary.
@@ -251,35 +213,60 @@ Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<st
   co_return Result<void>();
 }
 
+// The cluster runs with its new settings, and is kept.
+constexpr ErrorReason kNodeNotReady{"NodeNotReady"};
+
+struct StartGoal {
+  NodeStage stage;
+  Duration limit;
+};
+
+Result<StartGoal> start_goal(const UpArguments& requested, bool is_new) {
+  SKIFF_TRY(const Duration usual, default_wait());
+  bool waits = requested.wait != Duration::zero();
+  if (is_new && !requested.wait) {  // the user has yet to install the plugin
+    SKIFF_TRY(const auto options, server::parse_server_options(requested.values.server_flags));
+    waits = !options.node.cluster.uses_cni();
+  }
+  if (!waits) return StartGoal{NodeStage::registered, usual};
+  return StartGoal{NodeStage::ready, requested.wait.value_or(usual)};
+}
+
 // Changes the cluster from the settings `before` to `after`.
 Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
                                      cmdutil::LocalClusterSettings before,
-                                     cmdutil::LocalClusterSettings after, SupervisorStart start) {
+                                     cmdutil::LocalClusterSettings after, SupervisorStart start,
+                                     StartGoal goal) {
   // Fewer nodes and new labels are recorded only after checks that need the API server.
   cmdutil::LocalClusterSettings first = after;
   first.nodes = std::max(before.nodes, after.nodes);
   first.labels = before.labels;
+  NodeWaiter waiter(env, cluster);
   SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first, start));
-  SKIFF_CO_TRY(const AdminClient client, co_await wait_until_ready(env, cluster, after.nodes));
+  SKIFF_CO_CHECK(co_await waiter.wait(1, after.nodes, NodeStage::registered, goal.limit));
+  const Result<void> ready = co_await waiter.wait(1, after.nodes, goal.stage, goal.limit);
+  if (!ready && ready.error().code != Code::timeout) co_return ready;
+  client::HttpClient* client = waiter.admin();
   SKIFF_CO_TRY(const cmdutil::LocalClusterSettings running, cluster.settings());
   after.port = running.port;
   after.registry_port = running.registry_port;
   if (after.nodes < first.nodes) {
-    SKIFF_CO_CHECK(co_await check_volumes(client.get(), cluster, after.nodes));
+    SKIFF_CO_CHECK(co_await check_volumes(client, cluster, after.nodes));
   }
-  SKIFF_CO_CHECK(co_await apply_labels(client.get(), before.labels, after));
+  SKIFF_CO_CHECK(co_await apply_labels(client, before.labels, after));
   if (after.nodes < first.nodes || after.labels != first.labels) {
     SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after, start));
   }
   for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
     const std::string name = cmdutil::node_name(number);
     if (::access(cluster.file(name).c_str(), F_OK) != 0) continue;
-    SKIFF_CO_CHECK(co_await remove_node(env, cluster, client.get(), name));
+    SKIFF_CO_CHECK(co_await remove_node(env, cluster, client, name));
   }
-  SKIFF_CO_CHECK(co_await add_standard_class(client.get(), after.server_flags));
+  SKIFF_CO_CHECK(co_await add_standard_class(client, after.server_flags));
   // A conflict means that the user has pointed the ConfigMap at another registry.
-  const Result<void> published = co_await publish_registry(client.get(), after.registry_port);
+  const Result<void> published = co_await publish_registry(client, after.registry_port);
   if (!published && published.error().code != Code::conflict) co_return published;
+  if (!ready) co_return make_error(Code::timeout, kNodeNotReady, ready.error().message);
   co_return Result<void>();
 }
 
@@ -344,9 +331,28 @@ Result<cmdutil::LocalCluster> resolve_cluster(const std::string& name) {
   return cluster;
 }
 
-Result<void> discard_cluster(const cmdutil::LocalCluster& cluster) {
-  SKIFF_CHECK(stop_supervisor(cluster, SIGINT));
-  return remove_cluster(cluster);
+// Returns the path of a private copy.
+Result<std::string> copy_cluster_log(const cmdutil::LocalCluster& cluster) {
+  constexpr std::string_view kSuffix = ".log";
+  SKIFF_TRY(const std::string text, files::read(cluster.file("log"), 64U << 20U));
+  std::error_code ec;
+  std::string path =
+      fs::temp_directory_path(ec) / fmt::format("skiff-{}-XXXXXX{}", cluster.name(), kSuffix);
+  const UniqueFd file(::mkostemps(path.data(), kSuffix.size(), O_CLOEXEC));
+  if (file && ::write(file.get(), text.data(), text.size()) == std::ssize(text)) return path;
+  return errno_error(errno, "failed to copy it to " + path);
+}
+
+// Deletes a new cluster that has failed to start, and adds to `cause` where its log is kept.
+Error discard_cluster(const cmdutil::LocalCluster& cluster, Error cause) {
+  Result<void> removed = stop_supervisor(cluster, SIGINT);
+  if (cause.code != Code::canceled && ::access(cluster.file("log").c_str(), F_OK) == 0) {
+    const Result<std::string> copy = copy_cluster_log(cluster);
+    cause.message += "\nThe cluster was not created. Log: " + (copy ? *copy : copy.error().message);
+  }
+  if (removed) removed = remove_cluster(cluster);
+  if (!removed) print_err("warning: {}\n", removed.error().message);
+  return cause;
 }
 
 // Reverts the settings of a failed command, except for what a running cluster depends on.
@@ -388,7 +394,10 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   }
   const bool is_new = requested.create && !cluster.exists();
   if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
-  SKIFF_CO_TRY(cmdutil::LocalClusterSettings settings, settings_for(cluster, requested));
+  Result<cmdutil::LocalClusterSettings> wanted = settings_for(cluster, requested);
+  if (!wanted && requested.is_new_copy) co_return discard_cluster(cluster, wanted.error());
+  SKIFF_CO_TRY(cmdutil::LocalClusterSettings settings, std::move(wanted));
+  SKIFF_CO_TRY(const StartGoal goal, start_goal(requested, is_new));
   SKIFF_CO_TRY(const cmdutil::LocalClusterSettings before,
                is_new ? Result<cmdutil::LocalClusterSettings>(cmdutil::LocalClusterSettings())
                       : cluster.settings());
@@ -401,22 +410,27 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   const TimePoint start_time = env.clock->now();
   const SupervisorStart start{
       {requested.given.contains("port"), requested.given.contains("registry-port")}, held};
-  const Result<void> ready =
-      co_await unless_interrupted(env, reconcile_cluster(env, cluster, before, settings, start));
-  if (!ready) {
+  const Result<void> ready = co_await unless_interrupted(
+      env, reconcile_cluster(env, cluster, before, settings, start, goal));
+  const std::string log_line = "\nLog: " + cluster.file("log");
+  if (!ready && ready.error().reason != kNodeNotReady) {
     const bool ended = cluster.supervisor() == 0 && ready.error().code != Code::canceled;
-    const Result<void> undone =
-        is_new ? discard_cluster(cluster) : restore_settings(cluster, before);
+    const std::string blocker = ended ? cmdutil::userns_blocker() : "";
+    Error cause = blocker.empty() ? ready.error() : Error{Code::forbidden, blocker};
+    if (is_new || requested.is_new_copy) co_return discard_cluster(cluster, cause);
+    const Result<void> undone = restore_settings(cluster, before);
     if (!undone) print_err("warning: {}\n", undone.error().message);
-    const std::string reason = ended ? cmdutil::userns_blocker() : "";
-    if (!reason.empty()) co_return Error{Code::forbidden, reason};
-    co_return ready.error();
+    if (cause.code == Code::unavailable || cause.code == Code::timeout) cause.message += log_line;
+    co_return cause;
   }
   SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
   const Result<void> merged = cmdutil::merge_kubeconfig(cluster, settings, requested.kubeconfig);
   const double seconds = std::chrono::duration<double>(env.clock->now() - start_time).count();
-  print_out("Cluster \"{}\" is ready: {} node{}, after {:.2f} s.\n", cluster.name(), settings.nodes,
+  print_out("Cluster \"{}\" is {}: {} node{}, after {:.2f} s.\n", cluster.name(),
+            ready && goal.stage == NodeStage::ready ? "ready" : "running", settings.nodes,
             settings.nodes == 1 ? "" : "s", seconds);
+  if (goal.stage == NodeStage::registered && !requested.wait)
+    print_out("Its nodes become ready once a CNI plugin is installed.\n");
   if (is_new) print_out("{}", unavailable_features());
   for (const std::string& line : range_overlaps(settings)) {
     print_err("warning: {}\n", line);
@@ -427,6 +441,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   } else {
     print_next_steps(cluster, settings);
   }
+  if (!ready) co_return unavailable(ready.error().message + log_line);
   co_return Result<void>();
 }
 

@@ -7,17 +7,18 @@
 
 #include "host_ports.hpp"
 #include "node_config.hpp"
+#include "node_readiness.hpp"
 #include "node_size.hpp"
 #include "operations.hpp"
-#include "skiff/api/selector.hpp"
 #include "skiff/api/version.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/yaml_file.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -30,6 +31,34 @@ Result<std::string> parse_listen_address(std::string_view text) {
   const auto address = netlink::IpAddress::parse(text);
   if (!address || address->v6) return bad_request("expected an IPv4 address");
   return std::string(text);
+}
+
+Result<std::string> parse_host_path(std::string_view text) {
+  const std::string path(text);
+  if (path.empty()) return path;
+  std::error_code ec;
+  return fs::absolute(path.starts_with("~/") ? cmdutil::user_home() + path.substr(1) : path, ec)
+      .lexically_normal()
+      .string();
+}
+
+Result<cmdutil::NodeMount> parse_existing_mount(std::string_view text) {
+  const std::size_t end = std::min(text.find(':'), text.size());
+  SKIFF_TRY(const std::string source, parse_host_path(text.substr(0, end)));
+  SKIFF_TRY(cmdutil::NodeMount mount,
+            cmdutil::NodeMount::parse(source + std::string(text.substr(end))));
+  if (::access(mount.source.c_str(), F_OK) != 0) return errno_error(errno, mount.source);
+  std::error_code ec;
+  if (mount.squash && !fs::is_directory(source, ec)) return bad_request("squash needs a directory");
+  return mount;
+}
+
+Result<std::string> parse_image_source(std::string_view text) {
+  SKIFF_TRY(std::string path, parse_host_path(text));
+  std::error_code ec;
+  if (text.find_first_of("./~") != 0 && !fs::is_regular_file(path, ec)) return std::string(text);
+  if (::access(path.c_str(), R_OK) != 0) return errno_error(errno, path);
+  return path;
 }
 
 // The flags without a variable are server flags, which normalize_arguments() passes on.
@@ -56,13 +85,12 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
   f.add("address", &v.address, "ADDR", "IPv4 address that forwarded ports listen on (default {})",
         parse_listen_address);
   f.add("publish", &v.publish, "HOST-PORT:PORT[/udp],...",
-        "fixed host ports for ports of the cluster, such as 8080:80 for Ingresses",
-        cmdutil::checked_text(cmdutil::PublishedPort::parse));
+        "fixed host ports for ports of the cluster, such as 8080:80 for Ingresses");
   f.add("allow-host-ports", &v.allow_host_ports, "PORT,...",
-        "TCP ports on the host's localhost that pods can reach as host.skiff.internal",
-        cmdutil::checked_text(cmdutil::kPortNumber));
+        "TCP ports on the host's localhost that pods can reach as host.skiff.internal");
   f.add("mounts", &v.mounts, "SOURCE[:TARGET[:MODE]],...",
-        "host paths to share with all nodes; MODE is ro, or squash to let every user write as you");
+        "host paths to share with all nodes; MODE is ro, or squash to let every user write as you",
+        parse_existing_mount);
   f.add("share-home", &v.share_home, "MODE",
         "share your home directory with the nodes: rw (default), ro or none; ro and none also hide "
         "/host",
@@ -75,32 +103,21 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
   f.value<std::string>(
       "registries", {}, "FILE",
       "private registry mirrors, credentials and certificates, in k3s' registries.yaml format");
-  f.add("images", &a.images, "NAME|FILE,...", "images to load from Docker, Podman or archives");
+  f.add("images", &a.images, "NAME|FILE,...", "images to load from Docker, Podman or archives",
+        parse_image_source);
   f.value<std::vector<std::string>>("manifests", {}, "DIR,...",
                                     "directories of manifests to deploy automatically");
   f.add("kubeconfig", &a.kubeconfig, "FILE",
-        "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
+        "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)",
+        parse_host_path);
+  add_wait_flag(f, &a.wait);
   f.add("yes", &a.yes, "", "do not ask before deleting nodes", 'y');
 }
 
-// Resolves the paths in `a` against the working directory, records which flags were given, and adds
-// `server_args` to its server flags. Those that it already has take precedence.
+// Records which flags were given, and adds `server_args` to the server flags of `a`. Those that it
+// already has take precedence.
 Result<void> normalize_arguments(UpArguments& a, const cmdutil::Flags& flags,
                                  std::vector<std::string> server_args) {
-  std::error_code ec;
-  const auto absolute = [&](const std::string& path) {
-    const std::string expanded =
-        path.starts_with("~/") ? cmdutil::user_home() + path.substr(1) : path;
-    return fs::absolute(expanded, ec).lexically_normal().string();
-  };
-  for (std::string& mount : a.values.mounts) {
-    const std::size_t end = std::min(mount.find(':'), mount.size());
-    if (end > 0) mount.replace(0, end, absolute(mount.substr(0, end)));
-  }
-  for (std::string& image : a.images) {
-    if (image.starts_with('.') || fs::is_regular_file(absolute(image), ec)) image = absolute(image);
-  }
-  if (!a.kubeconfig.empty()) a.kubeconfig = absolute(a.kubeconfig);
   for (const cmdutil::Flags::Setting& flag : flags.settings()) {
     const bool shortcut = flag.name == "sim-nodes" || flag.name == "registries" ||
                           flag.name == "manifests" || flag.name == "emulated-version" ||
@@ -113,60 +130,46 @@ Result<void> normalize_arguments(UpArguments& a, const cmdutil::Flags& flags,
   return {};
 }
 
-Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_name_argument) {
-  SKIFF_TRY(const std::string text, files::read(a.file));
-  auto document = api::parse_yaml(text);
-  if (!document) return annotate(document.error(), a.file);
-  if (!document->is_object()) return bad_request(a.file + ": expected a mapping");
-  if (document->has("apiVersion")) {
+Result<Value> read_cluster_file(const std::string& path) {
+  SKIFF_TRY(const Value document, cmdutil::read_yaml_file(path));
+  if (!document.is_object()) return bad_request(path + ": expected a mapping");
+  if (document.has("apiVersion")) {
     return bad_request(
-        a.file + " is not a cluster file; for one of kind or k3d, see docs/migrating-from-kind.md");
+        path + " is not a cluster file; for one of kind or k3d, see docs/migrating-from-kind.md");
   }
-  const Value& name = (*document)["name"];
-  const Value& list = (*document)["server-flags"];
+  const Value& name = document["name"];
+  const Value& list = document["server-flags"];
   if ((!name.is_null() && !name.is_string()) || (!list.is_null() && !list.is_array())) {
-    return bad_request(a.file + ": expected a string for name and a list for server-flags");
+    return bad_request(path + ": expected a string for name and a list for server-flags");
   }
-  if (!has_name_argument) a.name = name.as_string_or(a.name);
+  return document;
+}
+
+Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_name_argument) {
+  SKIFF_TRY(Value document, read_cluster_file(a.file));
+  if (!has_name_argument) a.name = document["name"].as_string_or(a.name);
   std::vector<std::string> server_args;
-  for (const Value& argument : list.items()) {
+  for (const Value& argument : document["server-flags"].items()) {
     server_args.push_back(argument.is_string() ? argument.as_string() : api::to_json(argument));
   }
-  for (const char* key : {"name", "server-flags"}) document->erase(key);
-  SKIFF_CHECK(flags.load(*document, a.file));
+  for (const char* key : {"name", "server-flags"}) document.erase(key);
   // Paths in the file are relative to it. Those from the command line are absolute by now.
   std::error_code ec;
   const fs::path before = fs::current_path(ec);
   fs::current_path(fs::absolute(a.file, ec).parent_path(), ec);
   if (ec) return errno_error(ec.value(), "failed to enter the directory of " + a.file);
-  const Result<void> resolved = normalize_arguments(a, flags, std::move(server_args));
-  fs::current_path(before, ec);
-  return resolved;
+  const ScopeExit leave([&] { fs::current_path(before, ec); });
+  SKIFF_CHECK(flags.load(document, a.file));
+  return normalize_arguments(a, flags, std::move(server_args));
 }
 
-Result<void> check_mount_sources(const cmdutil::LocalClusterSettings& v) {
-  for (const std::string& text : v.mounts) {
-    SKIFF_TRY(const cmdutil::NodeMount mount, cmdutil::NodeMount::parse(text));
-    if (::access(mount.source.c_str(), F_OK) != 0) return errno_error(errno, "--mounts " + text);
-    std::error_code ec;
-    if (mount.squash && !fs::is_directory(mount.source, ec)) {
-      return bad_request("--mounts " + text + ": squash needs a directory");
-    }
-  }
-  return {};
-}
-
-Result<void> check_labels(const cmdutil::LocalClusterSettings& s) {
-  for (const std::string& label : s.labels) {
-    std::string_view rest = label;
-    const std::int64_t node = cmdutil::node_number(next_token(rest, ':'));
-    if (const auto valid = api::LabelSelector::parse(rest); !valid) {
-      return annotate(valid.error(), "--labels " + label);
-    }
-    if (node >= 1 && node <= s.nodes && rest.find('=') != std::string_view::npos) continue;
-    return bad_request("--labels " + label +
-                       ": expected NODE:KEY=VALUE, with a node from node-1 to " +
-                       cmdutil::node_name(s.nodes));
+template <class Entry>
+Result<void> check_nodes_exist(const char* flag, const std::vector<Entry>& entries,
+                               std::int64_t nodes) {
+  for (const Entry& entry : entries) {
+    if (entry.node <= nodes) continue;
+    return bad_request(fmt::format("{} {}: expected a node from node-1 to {}", flag,
+                                   entry.to_string(), cmdutil::node_name(nodes)));
   }
   return {};
 }
@@ -218,12 +221,12 @@ Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line) {
   if (!names.empty()) a.name = names.front();
   SKIFF_CHECK(normalize_arguments(a, line, std::move(server_args)));
   if (!a.file.empty()) SKIFF_CHECK(load_cluster_file(a, line, !names.empty()));
-  SKIFF_CHECK(check_mount_sources(a.values));
-  for (const std::string& image : a.images) {
-    if (!image.starts_with('/') || ::access(image.c_str(), R_OK) == 0) continue;
-    return errno_error(errno, "--images " + image);
-  }
   return a;
+}
+
+Result<std::string> name_in_cluster_file(std::string_view path) {
+  SKIFF_TRY(const Value document, read_cluster_file(std::string(path)));
+  return std::string(document["name"].as_string_or("default"));
 }
 
 Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
@@ -248,15 +251,13 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   if (is_set("share-home")) s.share_home = v.share_home;
   if (is_set("logins")) s.logins = v.logins;
   s.stopped_nodes.clear();
-  for (std::vector<std::string>* by_node : {&s.labels, &s.node_sizes}) {
-    std::erase_if(*by_node, [&](const std::string& entry) {
-      return cmdutil::node_number(entry.substr(0, entry.find(':'))) > s.nodes;
-    });
-  }
+  const auto is_of_removed_node = [&](const auto& entry) { return entry.node > s.nodes; };
+  std::erase_if(s.labels, is_of_removed_node);
+  std::erase_if(s.node_sizes, is_of_removed_node);
   if (is_set("node-size")) s.node_sizes = v.node_sizes;
-  SKIFF_CHECK(check_node_sizes(s));
+  SKIFF_CHECK(check_nodes_exist("--node-size", s.node_sizes, s.nodes));
   if (is_set("labels")) s.labels = v.labels;
-  SKIFF_CHECK(check_labels(s));
+  SKIFF_CHECK(check_nodes_exist("--labels", s.labels, s.nodes));
   if (from_file) s.server_flags.clear();
   SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, v.server_flags));
   SKIFF_CHECK(check_server_flags(s.server_flags));

@@ -1,6 +1,7 @@
 // The flags and the cluster file of `skiff up`, and how they change a cluster's settings.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -17,8 +18,10 @@ struct UpArguments {
   std::string kubeconfig;
   std::string file;  // a cluster file describes everything: what it omits is reset
   bool yes = false;
-  bool create = true;           // false: fail if the cluster does not exist
-  std::set<std::string> given;  // names of the flags that were set
+  bool create = true;            // false: fail if the cluster does not exist
+  bool is_new_copy = false;      // it exists, but is deleted like a new one if it fails to start
+  std::optional<Duration> wait;  // for the nodes to be ready; unset: default_wait()
+  std::set<std::string> given;   // names of the flags that were set
   // The values of those flags, with absolute paths.
   cmdutil::LocalClusterSettings values;
   std::vector<std::string> images;  // image names, and absolute paths of archives
@@ -26,6 +29,9 @@ struct UpArguments {
 
 // Reads the command line and then the cluster file.
 Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line);
+
+// The name of the cluster that a cluster file describes.
+Result<std::string> name_in_cluster_file(std::string_view path);
 
 // Returns the settings that the cluster should have. Fails with bad_request if a running cluster
 // would have to be restarted.

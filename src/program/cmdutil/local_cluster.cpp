@@ -13,9 +13,11 @@
 
 #include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/api/record.hpp"
+#include "skiff/api/selector.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/flag_types.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -94,6 +96,10 @@ Result<PublishedPort> PublishedPort::parse(std::string_view text) {
   return bad_request("expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
 }
 
+std::string PublishedPort::to_string() const {
+  return fmt::format("{}:{}{}", host, cluster, udp ? "/udp" : "");
+}
+
 Result<NodeMount> NodeMount::parse(std::string_view text) {
   const auto parts = split(text, ':');
   NodeMount out{std::string(parts[0]), std::string(parts[parts.size() > 1 ? 1 : 0]),
@@ -102,9 +108,54 @@ Result<NodeMount> NodeMount::parse(std::string_view text) {
       out.target.starts_with('/') && fs::path(out.target).lexically_normal() != "/";
   if (valid_target && !out.source.empty() && (parts.size() < 3 || out.read_only || out.squash))
     return out;
-  return bad_request(
-      "--mounts " + std::string(text) +
-      ": expected SOURCE[:TARGET[:ro|squash]], with an absolute TARGET other than /");
+  return bad_request("expected SOURCE[:TARGET[:ro|squash]], with an absolute TARGET other than /");
+}
+
+std::string NodeMount::to_string() const {
+  return fmt::format("{}:{}{}", source, target, read_only ? ":ro" : squash ? ":squash" : "");
+}
+
+Result<AllowedPort> AllowedPort::parse(std::string_view text) {
+  SKIFF_TRY(const std::uint16_t port, kPortNumber(text));
+  return AllowedPort{port};
+}
+
+std::string AllowedPort::to_string() const { return fmt::to_string(number); }
+
+Result<NodeLabel> NodeLabel::parse(std::string_view text) {
+  const std::int64_t number = node_number(next_token(text, ':'));
+  const auto parts = split(text, '=');
+  // Without its other operators, a selector has the syntax of a label.
+  if (number < 1 || parts.size() != 2 || text.find_first_of("!, \t\r\n") != text.npos)
+    return bad_request("expected NODE:KEY=VALUE, such as node-2:zone=b");
+  SKIFF_CHECK(api::LabelSelector::parse(text));
+  return NodeLabel{number, std::string(parts[0]), std::string(parts[1])};
+}
+
+std::string NodeLabel::to_string() const {
+  return fmt::format("{}:{}={}", node_name(node), key, value);
+}
+
+Result<NodeResource> NodeResource::parse(std::string_view text) {
+  const bool names_node = text.find(':') != text.npos;
+  const std::int64_t number = names_node ? node_number(next_token(text, ':')) : 0;
+  if (names_node && number < 1) return bad_request("expected a node such as node-2");
+  const std::string resource(next_token(text, '='));
+  const auto quantity = api::Quantity::parse(text);
+  const auto within = [&](const char* least, const char* most) {
+    return quantity && *api::Quantity::parse(least) <= *quantity &&
+           *quantity <= *api::Quantity::parse(most);
+  };
+  // The minimum leaves room for the node's own processes.
+  if ((resource == "cpu" && within("100m", "4096")) ||
+      (resource == "memory" && within("256Mi", "64Ti"))) {
+    return NodeResource{number, resource, *quantity};
+  }
+  return bad_request("expected cpu=100m to 4096, or memory=256Mi to 64Ti");
+}
+
+std::string NodeResource::to_string() const {
+  return fmt::format("{}{}={}", node == 0 ? "" : node_name(node) + ":", name, amount.to_string());
 }
 
 std::string node_name(std::int64_t number) { return fmt::format("node-{}", number); }

@@ -180,7 +180,7 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
     }
     return nullptr;
   };
-  const std::string command = argc > 1 ? argv[1] : "";
+  std::string command = argc > 1 ? argv[1] : "";
   if (const Command* helper = find(Command::Invocation::helper_process, command)) {
     return cmdutil::run_command(helper->run, {"skiff " + command, {argv + 2, argv + argc}});
   }
@@ -193,6 +193,11 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
     return cmdutil::run_command(linked->run, {name, std::move(args)});
   }
   if (!args.empty()) args.erase(args.begin());
+  if (command == "help" && !args.empty() && !args.front().starts_with('-')) {
+    command = args.front();
+    args.erase(args.begin());
+    args.emplace_back("--help");
+  }
   if (command == "--version") {
     args.emplace_back("--short");
     return cmdutil::run_command(version_main, {"skiff version", std::move(args)});

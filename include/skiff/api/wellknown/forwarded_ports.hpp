@@ -5,6 +5,8 @@ namespace skiff::wellknown {
 
 // A label of its nodes: the cluster's name.
 inline constexpr const char* kLocalCluster = "skiff.io/local-cluster";
+// Label of those nodes: "true" if the cluster runs without root.
+inline constexpr const char* kRootless = "skiff.io/rootless";
 
 // A label of its nodes: the host's IPv4 address from which their ports are forwarded.
 inline constexpr const char* kForwardedFrom = "skiff.io/forwarded-from";

@@ -20,6 +20,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/result.hpp"
 
@@ -43,6 +44,8 @@ struct PublishedPort {
   std::uint16_t cluster = 0;
   bool udp = false;
   static Result<PublishedPort> parse(std::string_view text);
+  std::string to_string() const;
+  bool operator==(const PublishedPort&) const = default;
 };
 
 // --mounts SOURCE[:TARGET[:ro|squash]]
@@ -52,6 +55,36 @@ struct NodeMount {
   bool read_only = false;
   bool squash = false;  // all users of the node act as the cluster's owner
   static Result<NodeMount> parse(std::string_view text);
+  std::string to_string() const;
+  bool operator==(const NodeMount&) const = default;
+};
+
+// --allow-host-ports PORT
+struct AllowedPort {
+  std::uint16_t number = 0;
+  static Result<AllowedPort> parse(std::string_view text);
+  std::string to_string() const;
+  bool operator==(const AllowedPort&) const = default;
+};
+
+// --labels NODE:KEY=VALUE
+struct NodeLabel {
+  std::int64_t node = 0;
+  std::string key;
+  std::string value;
+  static Result<NodeLabel> parse(std::string_view text);
+  std::string to_string() const;
+  bool operator==(const NodeLabel&) const = default;
+};
+
+// --node-size [NODE:]RESOURCE=QUANTITY
+struct NodeResource {
+  std::int64_t node = 0;  // 0: all nodes
+  std::string name;       // "cpu" or "memory"
+  api::Quantity amount;
+  static Result<NodeResource> parse(std::string_view text);
+  std::string to_string() const;
+  bool operator==(const NodeResource&) const = default;
 };
 
 // --share-home. Only with read_write do nodes also have the host's whole file system.
@@ -70,12 +103,12 @@ struct LocalClusterSettings {
   std::int64_t user = 0;  // UID of who created the cluster, also through sudo
   HomeSharing share_home = HomeSharing::read_write;
   bool logins = true;  // nodes pull with the registry logins of Docker and Podman
-  std::vector<std::string> node_sizes;
+  std::vector<NodeResource> node_sizes;
   std::vector<std::string> stopped_nodes;  // names, from `skiff node stop`
-  std::vector<std::string> labels;
-  std::vector<std::string> publish;
-  std::vector<std::string> allow_host_ports;
-  std::vector<std::string> mounts;
+  std::vector<NodeLabel> labels;
+  std::vector<PublishedPort> publish;
+  std::vector<AllowedPort> allow_host_ports;
+  std::vector<NodeMount> mounts;
   std::vector<std::string> server_flags;  // each "--NAME=VALUE"
   // The registry ports of the clusters that this is a copy of. Its image names contain them.
   std::vector<std::string> original_registry_ports;

@@ -33,7 +33,9 @@ bool is_suspended(pid_t pid) {
 }
 
 // A process cannot stop while it waits for this server, which changes only the host's files.
-bool serves_squash_mount(pid_t pid) {
+// Any process can take its name, but those of pods are not children of a node's init process.
+bool serves_squash_mount(pid_t pid, pid_t namespace_init) {
+  if (cmdutil::parent_process(cmdutil::parent_process(pid)) != namespace_init) return false;
   const Result<std::string> name = files::read(fmt::format("/proc/{}/comm", pid));
   return name && *name == kSquashProcessName + std::string("\n");
 }
@@ -69,7 +71,7 @@ class Freezer {
       pid_t running = 0;
       // The supervisor and the namespace init go on, so that clients wait and do not fail.
       for (std::size_t i = 2; i < tree.size(); ++i) {
-        if (is_suspended(tree[i]) || serves_squash_mount(tree[i])) continue;
+        if (is_suspended(tree[i]) || serves_squash_mount(tree[i], tree[1])) continue;
         running = tree[i];
         stopped_.insert(running);
         ::kill(running, SIGSTOP);

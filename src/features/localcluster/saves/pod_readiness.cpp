@@ -8,6 +8,7 @@
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -17,6 +18,17 @@ struct PodProgress {
   std::vector<std::string> waiting;
   std::vector<std::string> failed;
 };
+
+std::string unready_cause(api::corev1::PodStatus status) {
+  for (const auto list : {status.init_container_statuses(), status.container_statuses()}) {
+    for (const auto container : list) {
+      const auto waiting = container.state().waiting();
+      if (waiting.is_set()) return std::string(trim(waiting.reason() + " " + waiting.message()));
+    }
+  }
+  const auto ready = api::find_condition(status, "Ready");
+  return ready.status() == "True" ? "not in its Service yet" : ready.message();
+}
 
 Task<Result<PodProgress>> read_progress(client::HttpClient* client, const PodNames* wanted) {
   const client::ListOptions all;
@@ -41,7 +53,8 @@ Task<Result<PodProgress>> read_progress(client::HttpClient* client, const PodNam
     } else if (api::is_ready(pod) && !unpublished.contains(pod.uid())) {
       ++out.ready;
     } else {
-      out.waiting.push_back(wanted->at(pod.uid()));
+      out.waiting.push_back(fmt::format("{} ({})", wanted->at(pod.uid()),
+                                        cmdutil::one_line(unready_cause(pod.status()))));
     }
   }
   co_return out;

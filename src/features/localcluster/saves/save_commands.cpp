@@ -7,6 +7,7 @@
 
 #include "commands.hpp"
 #include "node_config.hpp"
+#include "node_readiness.hpp"
 #include "saves/cluster_root.hpp"
 #include "saves/copy_settings.hpp"
 #include "saves/layout.hpp"
@@ -38,16 +39,32 @@ constexpr const char* kStagedSave = "cluster/saved";
 struct SaveArguments {
   std::vector<std::string> names;
   std::string kubeconfig;
-  std::int64_t wait_seconds = 120;
+  Duration wait{};  // for the pods
+  Duration least_node_wait{};
   bool current = false;
   bool allow_host_paths = false;
   bool yes = false;
 };
 
-void add_wait_flag(cmdutil::Flags& flags, SaveArguments& a) {
-  flags.add("wait", &a.wait_seconds, "SECONDS",
-            "how long to wait for the pods that were ready; 0 does not wait (default {})",
-            cmdutil::Between<std::int64_t>{0, 86'400});
+Result<void> add_pod_wait_flag(cmdutil::Flags& flags, SaveArguments& a) {
+  SKIFF_TRY(a.least_node_wait, default_wait());
+  a.wait = 2 * a.least_node_wait;
+  flags.add("wait", &a.wait, "DURATION",
+            "how long to wait for the nodes, and then for the pods that were ready; 0 does not "
+            "wait for pods (default {})",
+            parse_wait);
+  return {};
+}
+
+// Not the current context's: both commands discard data, and any other may have changed that.
+Result<std::vector<std::string>> parse_name_or_only_cluster(cmdutil::CommandLine& line,
+                                                            const std::string& usage) {
+  SKIFF_TRY(auto names,
+            line.parse(usage + "NAME can be omitted if there is only one cluster.\n", {0, 1}));
+  const std::vector<cmdutil::LocalCluster> all = cmdutil::LocalCluster::all();
+  if (names.empty() && all.size() != 1) return line.usage_error();
+  if (names.empty()) names.push_back(all.front().name());
+  return names;
 }
 
 void add_current_flag(cmdutil::Flags& flags, SaveArguments& a) {
@@ -122,22 +139,17 @@ Result<InstalledCluster> install_cluster(const Staging& staging,
   return InstalledCluster{std::move(lock), std::move(pods)};
 }
 
-// Both return the exit code.
-Result<int> start_cluster(const cmdutil::LocalCluster& cluster, const std::string& kubeconfig,
-                          const ClusterLock& lock) {
-  UpArguments requested;
+// Returns the exit code.
+Result<int> start_installed(const cmdutil::LocalCluster& cluster, InstalledCluster installed,
+                            UpArguments requested, const SaveArguments& a) {
   requested.name = cluster.name();
   requested.create = false;
-  requested.kubeconfig = kubeconfig.empty() ? "" : cmdutil::normal_path(kubeconfig);
-  return bring_up(requested, &lock);
-}
-
-Result<int> await_pods(const cmdutil::LocalCluster& cluster, const PodNames& pods,
-                       const SaveArguments& a) {
-  if (pods.empty() || a.wait_seconds == 0) return 0;
-  return cmdutil::run_task([&](Env env) {
-    return wait_for_pods(env, cluster, pods, std::chrono::seconds(a.wait_seconds));
-  });
+  requested.wait = std::max(a.wait, a.least_node_wait);
+  SKIFF_CHECK(bring_up(requested, &*installed.lock));
+  installed.lock.reset();
+  if (installed.pods.empty() || a.wait == Duration::zero()) return 0;
+  return cmdutil::run_task(
+      [&](Env env) { return wait_for_pods(env, cluster, installed.pods, a.wait); });
 }
 
 Result<int> save_cluster(const SaveArguments& a) {
@@ -214,11 +226,9 @@ Result<int> reset_cluster(const SaveArguments& a) {
   SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
   SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging));
   SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
-  SKIFF_CHECK(start_cluster(cluster,
-                            settings.contexts.empty() ? "" : settings.contexts.back().kubeconfig,
-                            *installed.lock));
-  installed.lock.reset();
-  return await_pods(cluster, installed.pods, a);
+  UpArguments requested;
+  if (!settings.contexts.empty()) requested.kubeconfig = settings.contexts.back().kubeconfig;
+  return start_installed(cluster, std::move(installed), requested, a);
 }
 
 Result<void> check_is_new(const cmdutil::LocalCluster& cluster) {
@@ -294,15 +304,10 @@ Result<int> clone_cluster(const SaveArguments& a) {
   }
   SKIFF_TRY(const cmdutil::LocalCluster target, cmdutil::LocalCluster::named(a.names[1]));
   SKIFF_TRY(InstalledCluster installed, create_clone(source, target, a));
-  Result<int> started = start_cluster(target, a.kubeconfig, *installed.lock);
-  if (started) {
-    installed.lock.reset();
-    return await_pods(target, installed.pods, a);
-  }
-  // Like a new cluster of `skiff up`, one that fails to start is not kept.
-  Result<void> removed = stop_supervisor(target, SIGINT);
-  if (removed) removed = remove_cluster(target);
-  return removed ? started.error() : annotate(removed.error(), started.error().message);
+  UpArguments requested;
+  requested.is_new_copy = true;
+  if (!a.kubeconfig.empty()) requested.kubeconfig = cmdutil::normal_path(a.kubeconfig);
+  return start_installed(target, std::move(installed), requested, a);
 }
 
 Result<int> export_cluster(const SaveArguments& a) {
@@ -342,19 +347,20 @@ Result<int> export_cluster(const SaveArguments& a) {
 Result<int> save_main(cmdutil::CommandLine& line) {
   SaveArguments a;
   const char* usage =
-      "usage: skiff save NAME      save the local cluster NAME with its volumes and images\n\n"
+      "usage: skiff save [NAME]      save the local cluster NAME with its volumes and images\n\n"
       "A cluster has one saved state, which this replaces. It is suspended while it is copied.\n";
-  SKIFF_TRY(a.names, line.parse(usage, {1}));
+  SKIFF_TRY(a.names, parse_name_or_only_cluster(line, usage));
   return save_cluster(a);
 }
 
 Result<int> reset_main(cmdutil::CommandLine& line) {
   SaveArguments a;
-  add_wait_flag(line, a);
+  SKIFF_CHECK(add_pod_wait_flag(line, a));
   line.add("yes", &a.yes, "", "do not ask for confirmation on a terminal", 'y');
-  SKIFF_TRY(a.names, line.parse("usage: skiff reset NAME      discard all changes since skiff save "
-                                "or skiff clone, and start\n",
-                                {1}));
+  const char* usage =
+      "usage: skiff reset [NAME]      discard all changes since skiff save or skiff clone, and "
+      "start\n\n";
+  SKIFF_TRY(a.names, parse_name_or_only_cluster(line, usage));
   return reset_cluster(a);
 }
 
@@ -366,7 +372,7 @@ Result<int> clone_main(cmdutil::CommandLine& line) {
            "file be privileged");
   line.add("kubeconfig", &a.kubeconfig, "FILE",
            "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
-  add_wait_flag(line, a);
+  SKIFF_CHECK(add_pod_wait_flag(line, a));
   const char* usage =
       "usage: skiff clone FROM NAME      start the new local cluster NAME as a copy of FROM\n\n"
       "FROM is a local cluster, whose saved state is used if it has one, or a file of skiff "

@@ -113,10 +113,9 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
     shared.emplace_back(cmdutil::kHostRoot);
     if (!settings.home.empty()) shared.push_back(settings.home);
   }
-  for (const std::string& text : settings.mounts) {
-    const auto mount = cmdutil::NodeMount::parse(text);
-    if (!mount || mount->read_only) continue;
-    shared.insert(shared.end(), {mount->target, cmdutil::kHostRoot + mount->source});
+  for (const cmdutil::NodeMount& mount : settings.mounts) {
+    if (mount.read_only) continue;
+    shared.insert(shared.end(), {mount.target, cmdutil::kHostRoot + mount.source});
   }
   std::vector<std::string> out;
   std::set<std::string> named;
@@ -142,6 +141,11 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
             std::string(T::kResource.kind) + " " + workload->key().to_string());
   };
   backup::edit_objects<api::appsv1::Deployment>(state, add_workload);
+  backup::edit_objects<api::appsv1::ReplicaSet>(state, [&](const auto& set) {
+    // The others are revisions of a Deployment.
+    if (set->metadata().owner_references()[0].kind() != "Deployment") add_workload(set);
+  });
+  backup::edit_objects<corev1::ReplicationController>(state, add_workload);
   backup::edit_objects<api::appsv1::StatefulSet>(state, add_workload);
   backup::edit_objects<api::appsv1::DaemonSet>(state, add_workload);
   backup::edit_objects<api::batchv1::Job>(state, add_workload);
