@@ -4,11 +4,12 @@
 
 #include <algorithm>
 
+#include "node_probes.hpp"
 #include "probe_plan.hpp"
 #include "skiff/api/client/resource.hpp"
-#include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/discovery.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -20,8 +21,6 @@ namespace {
 
 // Nodes probe each other within groups, which are tested one after another.
 constexpr std::size_t kMaxGroupSize = 16, kMaxTestedNodes = 256;
-// The time that a node has for a request, in addition to the timeout of the probes.
-constexpr Duration kNodeTimeoutMargin = 10s;
 
 Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client) {
   const api::NamespacedName key{"default", "kubernetes"};
@@ -90,22 +89,8 @@ class GroupTest {
     co_await wait_for_all(&tasks);
   }
 
-  Task<Result<api::Value>> send(std::size_t node, http::Method method, std::string suffix,
-                                std::string body = "") {
-    http::ClientRequest request;
-    request.method = method;
-    request.url = client::path_of(client::resources::kNodes.at("", nodes_[node].name)) +
-                  "/proxy/test-pods" + suffix;
-    request.timeout = kNodeTimeoutMargin + 2 * timeout_;  // from the pod, then from the host
-    request.body = std::move(body);
-    SKIFF_CO_TRY(const auto response, co_await client_.request(std::move(request)));
-    if (response.status == 200) co_return api::parse_json(response.body);
-    Error error = client::error_from_response(response.status, response.body);
-    // The API server sends a Status, and the node plain text.
-    if (response.headers.get("Content-Type").starts_with("text/plain")) {
-      error.message = trim(response.body.substr(0, 1000));
-    }
-    co_return error;
+  Task<Result<api::Value>> send(std::size_t node, http::Method method, std::string suffix) {
+    return call_test_pods(&client_, nodes_[node].name, method, std::move(suffix), timeout_);
   }
 
   void add_error(std::size_t node, const Error& error) {
@@ -124,7 +109,8 @@ class GroupTest {
     const auto tunnel = server_.tunnels.find(nodes_[node].name);
     std::string source = tunnel != server_.tunnels.end() ? tunnel->second : "";
     if (nodes_[node].has_external_ip) source.clear();
-    const std::string query = source.empty() ? "" : "?source=" + http::percent_encode(source);
+    const std::string query =
+        fmt::format("?source={}&outside={}", http::percent_encode(source), !nodes_[node].first_pod);
     SKIFF_CO_TRY(const api::Value info, co_await send(node, http::Method::post, query));
     co_return api::decode_record<agent::TestPodInfo>(info);
   }
@@ -167,10 +153,7 @@ class GroupTest {
     std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
     if (plan.subjects.empty()) co_return;
     plan.request.timeout = timeout_;
-    const Result<api::Value> list =
-        co_await send(index, http::Method::post, "/" + pod_id, api::record_json(plan.request));
-    const auto results = list ? agent::parse_probe_results(*list, plan.subjects.size())
-                              : Result<std::vector<agent::ProbeResult>>(list.error());
+    const auto results = co_await probe_from(&client_, nodes_[index].name, pod_id, plan.request);
     if (!results) {
       add_error(index, results.error());
       co_return;
@@ -186,7 +169,7 @@ class GroupTest {
       if (node.second_pod) node.second_pod->addresses.clear();
       co_return;
     }
-    std::ranges::move(summarize_probes(nodes_[index].name, plan, *results),
+    std::ranges::move(summarize_probes(nodes_[index], plan, *results),
                       std::back_inserter(found_[index]));
   }
 
@@ -224,6 +207,7 @@ std::vector<TestedNode> nodes_to_test(Random& random, const cmdutil::ClusterStat
     }
     TestedNode& tested = out.emplace_back();
     tested.name = node.name();
+    tested.in_local_cluster = node.labels().contains(wellknown::kLocalCluster);
     tested.uses_wireguard = node.annotations().contains(network::kKeyAnnotation);
     for (const auto address : node.status().addresses()) {
       if (address.type() == "ExternalIP") tested.has_external_ip = true;

@@ -38,6 +38,13 @@ TargetText text_of(Target target) {
               "endpointslice -n default kubernetes"};
     case Target::dns:
       return {"cluster DNS", "check that node's log, and its firewall rules for port 53"};
+    case Target::upstream_dns:
+      return {"the upstream nameserver",
+              "check the nameservers in that node's resolv.conf or in the ConfigMap "
+              "kube-system/kube-dns, and firewalls on the way to them"};
+    case Target::outside:
+      return {"hosts outside the cluster",
+              "the node itself reaches them, so check its rules for forwarding and masquerading"};
     case Target::ingress:
       break;
   }
@@ -77,6 +84,26 @@ class PlanBuilder {
       add(Target::dns, {agent::Probe::Kind::udp_dns, server, kDnsPort});
       add(Target::dns, {agent::Probe::Kind::tcp_dns, server, kDnsPort});
     }
+  }
+
+  void add_outside() {
+    if (!pod_.outside || pod_.addresses.empty()) return;
+    std::vector<std::string> untested;
+    if (!pod_.outside->has_nameserver) untested.emplace_back("outside names");
+    for (const netlink::IpAddress& server : pod_.dns_servers) {
+      if (!pod_.outside->has_nameserver) break;
+      add(Target::upstream_dns, {agent::Probe::Kind::outside_dns, server, kDnsPort},
+          "through cluster DNS");
+    }
+    const std::size_t before = plan_.subjects.size();
+    for (const agent::Probe& probe : pod_.outside->probes) add(Target::outside, probe);
+    if (plan_.subjects.size() == before) untested.emplace_back("outside hosts");
+    if (untested.empty()) return;
+    plan_.skipped.push_back(
+        {Measurement::Outcome::skipped,
+         fmt::format(
+             "{} were not tested on node {}, for lack of a nameserver or gateway to test with",
+             join(untested, " and "), node_.name)});
   }
 
   void add_local_pod() {
@@ -159,6 +186,7 @@ ProbePlan plan_own_probes(const TestedNode& node, const ApiAddresses& api) {
   PlanBuilder builder(node);
   builder.add_node_services(api);
   builder.add_local_pod();
+  builder.add_outside();
   builder.add_ingress_ports();
   return std::move(builder).finish();
 }
@@ -169,25 +197,36 @@ ProbePlan plan_remote_probes(const TestedNode& node, std::span<const TestedNode>
   return std::move(builder).finish();
 }
 
-std::vector<Measurement> summarize_probes(const std::string& node, const ProbePlan& plan,
+std::vector<Measurement> summarize_probes(const TestedNode& tested, const ProbePlan& plan,
                                           std::span<const ProbeResult> results) {
+  const std::string& node = tested.name;
+  std::vector<Measurement> out;
   std::map<Target, ProbeFailures> targets;
   for (std::size_t i = 0; i < results.size(); ++i) {
     const auto& [target, name] = plan.subjects[i];
+    const bool refused = results[i].outcome == ProbeResult::Outcome::refused;
+    if (refused && tested.in_local_cluster) {  // its host is offline
+      out = {{Measurement::Outcome::skipped, "outside names do not resolve on node " + node +
+                                                 ": its host has no nameserver for them"}};
+      continue;
+    }
     ProbeFailures& failures = targets[target];
     if (results[i].outcome == ProbeResult::Outcome::passed) continue;
     if (failures.subjects.empty()) {
       const agent::Probe& probe = plan.request.probes[i];
-      const bool udp =
-          probe.kind == agent::Probe::Kind::udp_echo || probe.kind == agent::Probe::Kind::udp_dns;
+      const bool udp = probe.kind == agent::Probe::Kind::udp_echo ||
+                       probe.kind == agent::Probe::Kind::udp_dns ||
+                       probe.kind == agent::Probe::Kind::outside_dns;
       failures.first_error = fmt::format("{}{}: {}", udp ? "UDP" : "TCP",
                                          probe.address.v6 ? " over IPv6" : "", results[i].error);
     }
     if (std::ranges::count(failures.subjects, name) == 0) failures.subjects.push_back(name);
-    if (results[i].outcome == ProbeResult::Outcome::failed) failures.only_large_packets = false;
+    if (refused || results[i].outcome == ProbeResult::Outcome::failed)
+      failures.only_large_packets = false;
     failures.from_host = results[i].outcome == ProbeResult::Outcome::only_from_pods;
   }
-  std::vector<Measurement> out;
+  if (targets.contains(Target::dns) && !targets[Target::dns].subjects.empty())
+    targets.erase(Target::upstream_dns);  // it was not asked
   for (const auto& [target, failures] : targets) {
     const TargetText text = text_of(target);
     if (failures.subjects.empty()) {

@@ -17,6 +17,7 @@ struct TestedNode {
   bool has_external_ip = false;  // at which other nodes should reach it, even behind NAT
   // Each is absent if it failed to start.
   std::optional<agent::TestPodInfo> first_pod, second_pod;
+  bool in_local_cluster = false;
 };
 
 struct ApiAddress {
@@ -31,7 +32,16 @@ struct ApiAddresses {
 };
 
 struct ProbePlan {
-  enum class Target : std::uint8_t { local_pods, remote_pods, services, api_server, dns, ingress };
+  enum class Target : std::uint8_t {
+    local_pods,
+    remote_pods,
+    services,
+    api_server,
+    dns,
+    upstream_dns,
+    outside,
+    ingress
+  };
   struct Subject {
     Target target;
     std::string name;  // "node b", "10.43.0.10:53"
@@ -48,7 +58,7 @@ ProbePlan plan_own_probes(const TestedNode& node, const ApiAddresses& api);
 ProbePlan plan_remote_probes(const TestedNode& node, std::span<const TestedNode> group);
 
 // One measurement for each target of the plan. `results` has an element for each probe.
-std::vector<Measurement> summarize_probes(const std::string& node, const ProbePlan& plan,
+std::vector<Measurement> summarize_probes(const TestedNode& tested, const ProbePlan& plan,
                                           std::span<const agent::ProbeResult> results);
 
 }  // namespace skiff::diagnostics

@@ -236,6 +236,7 @@ Task<void> EgressProxy::serve_dns() {
 
 Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Shares::Lease lease) {
   constexpr Duration kTimeout = 2s;
+  bool offline = true;
   for (const auto& server : resolvers()) {
     const udp::endpoint to(server, kDnsPort);
     udp::socket socket(env_.executor, to.protocol());
@@ -255,11 +256,19 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Sha
     Task<void> deadline = race(env_.clock->sleep_for(kTimeout), lease.revoked());
     const auto text = co_await race_for(std::move(waiting), std::move(deadline));
     if (!lease) co_return;
+    if (!text) offline = false;
     if (!text || text->empty()) continue;
     const std::string translated = HostNames::translate(*text);
     dns_udp_socket_.send_to(asio::buffer(translated), from, 0, ec);
     co_return;
   }
+  if (!offline || !dns::queried_name(query)) co_return;
+  // Like programs on the host, pods need not wait for a timeout if no nameserver can be asked.
+  constexpr char kRecursionAvailableAndRefused = '\x85';
+  std::string refusal = dns::respond_with(query, {});
+  refusal[3] = kRecursionAvailableAndRefused;
+  boost::system::error_code ignored;
+  dns_udp_socket_.send_to(asio::buffer(refusal), from, 0, ignored);
 }
 
 }  // namespace skiff::localcluster

@@ -518,6 +518,10 @@ Result<void> Server::listen() {
   return {};
 }
 
+Task<std::vector<netlink::IpAddress>> Server::upstream_nameservers() const {
+  return Upstream::addresses_of(state_->upstream);
+}
+
 void Server::start(TaskGroup& group) {
   state_->tasks = &group;
   group.spawn("DNS address watcher", state_->watch_addresses());

@@ -100,6 +100,7 @@ Task<void> Upstream::reload_resolv_conf() {
     return path.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(path);
   });
   read_at_ = now;
+  has_listed_servers_ = !conf.servers.empty();
   if (conf.servers.empty()) conf.servers = {"127.0.0.1"};  // the default in resolv.conf(5)
   std::vector<Nameserver> servers;
   for (std::string_view text : conf.servers) {
@@ -111,6 +112,16 @@ Task<void> Upstream::reload_resolv_conf() {
   if (servers == host_servers_) co_return;
   host_servers_ = std::move(servers);
   preferred_ = 0;
+}
+
+Task<std::vector<netlink::IpAddress>> Upstream::addresses_of(Upstream copy) {
+  copy.read_at_.reset();
+  co_await copy.reload_resolv_conf();
+  std::vector<Nameserver> servers = copy.settings_.servers;
+  if (servers.empty() && copy.has_listed_servers_) servers = copy.host_servers_;
+  std::vector<netlink::IpAddress> out;
+  for (const Nameserver& server : servers) out.push_back(server.address);
+  co_return out;
 }
 
 Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet, QueryKey key,

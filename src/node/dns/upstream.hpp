@@ -50,6 +50,9 @@ class Upstream {
   // networks. Fails if none responds.
   Task<Result<Message>> exchange(QueryKey key);
 
+  // The nameservers for names outside stub domains, as they are configured now.
+  static Task<std::vector<netlink::IpAddress>> addresses_of(Upstream copy);
+
   void configure(Settings settings) { settings_ = std::move(settings); }
   const Settings& settings() const { return settings_; }
 
@@ -65,6 +68,7 @@ class Upstream {
   std::vector<Nameserver> host_servers_;  // from resolv.conf
   std::size_t preferred_ = 0;             // index of the one that answered last
   bool failed_ = false;                   // none of them answered the last query
+  bool has_listed_servers_ = false;       // host_servers_ is not just the default
   std::optional<TimePoint> read_at_;
 };
 

@@ -1,4 +1,5 @@
 // `skiff network-probe`: the echo server and the probes that run inside a test pod.
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <netinet/tcp.h>
 
@@ -15,6 +16,7 @@
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -133,6 +135,7 @@ class Prober {
       co_await yield();
       if (done) break;
       result_.error = done.error().message;
+      if (result_.outcome == ProbeResult::Outcome::refused) co_return;
       co_await env_.clock->sleep_for(backoff.next());
     }
     result_ = {ProbeResult::Outcome::passed, ""};
@@ -149,6 +152,11 @@ class Prober {
         return resolve();
       case Probe::Kind::api_server:
         return call_api_server();
+      case Probe::Kind::outside_dns:
+        return resolve_outside_name();
+      case Probe::Kind::tcp_port:
+      case Probe::Kind::tcp_host:
+        return connect_only();
       case Probe::Kind::http:
       case Probe::Kind::tls:
         break;
@@ -255,6 +263,39 @@ class Prober {
                           request_.dns_answer.to_string());
   }
 
+  // The name is in no cache, and needs no Internet: it cannot exist (RFC 6761).
+  Task<Result<void>> resolve_outside_name() {
+    constexpr int kNoError = 0, kNoSuchName = 3, kRefused = 5;
+    const std::string id = env_.random->name_suffix(2);
+    const std::string name = fmt::format("skiff-{}.invalid", env_.random->name_suffix(8));
+    SKIFF_CO_TRY(const std::string reply, co_await exchange_datagram(dns_query(id, name, false)));
+    if (reply.size() < 4 || !reply.starts_with(id)) co_return unavailable("the reply is not DNS");
+    const int code = reply[3] & 0x0f;
+    if (code == kNoError || code == kNoSuchName) co_return Result<void>();
+    if (code != kRefused) co_return unavailable("the nameserver fails or does not answer");
+    result_.outcome = ProbeResult::Outcome::refused;
+    co_return unavailable("the nameserver refuses queries");
+  }
+
+  Task<Result<void>> connect_only() {
+    error_code ec;
+    tcp::socket socket(env_.executor);
+    const tcp::endpoint endpoint(address_, probe_.port);
+    socket.open(endpoint.protocol(), ec);
+    // A firewall's ICMP error reads as a refusal too, but unlike a reset, it is also queued.
+    const int fd = socket.native_handle(), on = 1;
+    ::setsockopt(fd, probe_.address.v6 ? SOL_IPV6 : SOL_IP,
+                 probe_.address.v6 ? IPV6_RECVERR : IP_RECVERR, &on, sizeof on);
+    if (!ec) co_await socket.async_connect(endpoint, error_into(ec));
+    if (!ec) co_return Result<void>();
+    if (ec != asio::error::connection_refused) co_return unavailable(lower(ec.message()));
+    if (char byte = 0; ::recv(fd, &byte, 1, MSG_ERRQUEUE | MSG_DONTWAIT) >= 0)
+      co_return unavailable("a firewall rejects the connection");
+    if (probe_.kind == Probe::Kind::tcp_host) co_return Result<void>();
+    result_.outcome = ProbeResult::Outcome::refused;
+    co_return unavailable("connection refused");
+  }
+
   // Any status will do: the probe has no credentials.
   Task<Result<void>> call_api_server() {
     constexpr std::size_t kPadding = 12'000;  // more than a jumbo frame
@@ -317,6 +358,11 @@ Task<std::vector<ProbeResult>> send_probes(Env env, ProbeRequest request) {
 
 Result<int> network_probe_main(cmdutil::CommandLine& line) {
   const std::vector<std::string>& args = line.args();
+  if (args.size() > 1) {
+    const UniqueFd file(::open(args[1].c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+    if (!file || ::write(file.get(), "\n", 1) != 1)
+      return errno_error(errno, "failed to write to its volume");
+  }
   return cmdutil::run_task([&](Env env) {
     return args.empty() ? serve_echo(env) : print_probe_results(env, args.front());
   });

@@ -9,18 +9,19 @@ namespace {
 
 // In the order of the enumerators.
 constexpr std::string_view kProbeKinds[] = {"tcpEcho",   "udpEcho", "udpDNS", "tcpDNS",
-                                            "apiServer", "http",    "tls"};
+                                            "apiServer", "http",    "tls",    "outsideDNS",
+                                            "tcpPort",   "tcpHost"};
 constexpr std::string_view kProbeOutcomes[] = {"passed", "failed", "onlySmallPackets",
-                                               "onlyFromPods"};
+                                               "onlyFromPods", "refused"};
 constexpr std::size_t kMaxProbeRequestBytes = 64 * 1024;  // it is passed as an argument
 
 }  // namespace
 
-static void json_fields(api::JsonFields& f, Probe& probe) {
-  f.required("kind", api::Named{probe.kind, kProbeKinds});
-  f.required("address", probe.address);
-  f("port", probe.port);
-  if (probe.port == 0) f.fail("needs a port from 1 to 65535");
+void Probe::json_fields(api::JsonFields& f) {
+  f.required("kind", api::Named{kind, kProbeKinds});
+  f.required("address", address);
+  f("port", port);
+  if (port == 0) f.fail("needs a port from 1 to 65535");
 }
 
 void ProbeRequest::json_fields(api::JsonFields& f) {

@@ -1,6 +1,7 @@
 #include "skiff/program/agent/test_pods.hpp"
 
 #include <sys/auxv.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -10,6 +11,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
@@ -19,6 +21,8 @@ namespace {
 constexpr std::size_t kMaxTestPods = 16;
 constexpr Duration kTestPodLifetime = 2min;
 constexpr Duration kExecAllowance = 20s;  // beyond the timeout of the probes
+
+constexpr const char* kTestVolume = "/volume";
 
 // The image has no libraries.
 bool can_run_in_container() {
@@ -53,6 +57,14 @@ runtime::ContainerConfig test_container(const runtime::Image& image,
   return config;
 }
 
+Result<runtime::Mount> create_test_volume(const std::string& pod_directory) {
+  const std::string path = pod_directory + "/volumes/kubernetes.io~empty-dir/test";
+  std::error_code ec;
+  std::filesystem::create_directories(path, ec);
+  if (ec) return errno_error(ec.value(), "failed to create a volume in " + pod_directory);
+  return runtime::Mount{.container_path = kTestVolume, .host_path = path, .relabel = true};
+}
+
 int status_of_test_pod_error(const Error& error) {
   constexpr std::pair<Code, int> kStatuses[] = {{Code::bad_request, 400},
                                                 {Code::not_found, 404},
@@ -73,6 +85,7 @@ Task<Result<api::Value>> repeat_from_host(Env env, ProbeRequest request, api::Va
   const std::vector<Probe> all = std::exchange(request.probes, {});
   std::vector<ProbeResult*> repeated;
   for (std::size_t i = 0; i < all.size(); ++i) {
+    if (all[i].kind == Probe::Kind::outside_dns) continue;
     if (results[i].outcome != ProbeResult::Outcome::passed) co_return list;
     if (all[i].kind != Probe::Kind::tcp_echo && all[i].kind != Probe::Kind::api_server) continue;
     request.probes.push_back(all[i]);
@@ -98,6 +111,11 @@ std::string demo_executable(std::string own_path) {
   return own_path;
 }
 
+void OutsideTargets::json_fields(api::JsonFields& f) {
+  f("probes", probes);
+  f("hasNameserver", has_nameserver);
+}
+
 void TestPodInfo::json_fields(api::JsonFields& f) {
   f("id", id);
   f("addresses", addresses);
@@ -111,6 +129,7 @@ void TestPodInfo::json_fields(api::JsonFields& f) {
   f("servicePort", service_port);
   f("behindNAT", behind_nat);
   f("ca", ca_pem);
+  f("outside", outside);
   // It becomes part of a URL that is requested with the user's credentials.
   if (id.empty() || id.find_first_not_of("0123456789abcdef-") != std::string::npos)
     f.fail("has no valid test pod ID");
@@ -154,6 +173,14 @@ Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* inf
   if (options_.check_node) {
     SKIFF_CO_CHECK(co_await options_.check_node());
   }
+  runtime::ContainerConfig container = test_container(image, options_);
+  std::string file;
+  if (!options_.pods_dir.empty()) {
+    auto make = [path = options_.pods_dir + "/" + info->id] { return create_test_volume(path); };
+    SKIFF_CO_TRY(const runtime::Mount volume, co_await env_.blocking->run(std::move(make)));
+    container.mounts.push_back(volume);
+    file = volume.container_path + "/file";
+  }
   if (options_.on_create) co_await options_.on_create(info);
   runtime::SandboxConfig sandbox;
   sandbox.name = sandbox.hostname = test_pod_name(info->id);
@@ -167,11 +194,11 @@ Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* inf
   SKIFF_CO_CHECK(co_await attach(sandbox_id, info));
   if (options_.on_attached) co_await options_.on_attached(info);
   SKIFF_CO_TRY(const std::string container_id,
-               co_await runtime_.create_container(sandbox_id, test_container(image, options_)));
+               co_await runtime_.create_container(sandbox_id, std::move(container)));
   SKIFF_CO_CHECK(co_await runtime_.start_container(container_id));
   ProbeRequest self;
   self.probes.push_back({Probe::Kind::tcp_echo, netlink::IpAddress::v4(0x7f000001), kEchoPort});
-  SKIFF_CO_TRY(const api::Value list, co_await run_probes(container_id, std::move(self)));
+  SKIFF_CO_TRY(const api::Value list, co_await run_probes(container_id, std::move(self), file));
   SKIFF_CO_TRY(const auto results, parse_probe_results(list, 1));
   if (results[0].outcome == ProbeResult::Outcome::passed) co_return container_id;
   co_return unavailable("its container does not respond: " + results[0].error);
@@ -200,8 +227,10 @@ Task<Result<void>> TestPods::attach(std::string sandbox_id, TestPodInfo* info) {
   co_return Result<void>();
 }
 
-Task<Result<api::Value>> TestPods::run_probes(std::string container_id, ProbeRequest request) {
+Task<Result<api::Value>> TestPods::run_probes(std::string container_id, ProbeRequest request,
+                                              std::string file_to_write) {
   std::vector<std::string> command{"/skiff", kProbeCommand, api::record_json(request)};
+  if (!file_to_write.empty()) command.push_back(file_to_write);
   SKIFF_CO_TRY(const runtime::ExecResult result,
                co_await runtime_.exec_sync(container_id, std::move(command),
                                            request.timeout + kExecAllowance));
@@ -221,6 +250,13 @@ Task<Result<void>> TestPods::remove(std::string id) {
   }
   if (options_.on_removed) {
     co_await options_.on_removed(id);
+  }
+  auto remove_volume = [path = options_.pods_dir + "/" + id] {
+    // On a read-only disk, even the removal of what does not exist fails.
+    return ::access(path.c_str(), F_OK) == 0 ? sys::remove_tree(path) : Result<void>();
+  };
+  if (!options_.pods_dir.empty()) {
+    SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(remove_volume)));
   }
   pods_.erase(id);
   co_return Result<void>();
@@ -255,7 +291,14 @@ Task<Result<api::Value>> TestPods::serve(const http::Request* request) {
     SKIFF_CO_TRY(TestPodInfo info, co_await create());
     const std::string source(request->query.get("source"));
     info.behind_nat = !source.empty() && source_address_for(source) != source;
+    if (options_.find_outside && request->query.get("outside") == "true")
+      info.outside = co_await options_.find_outside();
     co_return api::encode_record(info);
+  }
+  if (path.size() == 2 && path[1] == "host" && request->method == http::Method::post) {
+    SKIFF_CO_TRY(ProbeRequest from_host, ProbeRequest::parse(request->body));
+    const std::vector<ProbeResult> found = co_await send_probes(env_, std::move(from_host));
+    co_return api::encode_record(found);
   }
   const auto pod = path.size() == 2 ? pods_.find(path[1]) : pods_.end();
   if (pod == pods_.end()) co_return Error{Code::not_found, "no such test pod"};

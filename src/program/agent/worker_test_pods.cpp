@@ -2,11 +2,14 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "prober.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/discovery.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/route_source.hpp"
 #include "skiff/program/agent/worker.hpp"
 
 namespace skiff::agent {
@@ -32,9 +35,9 @@ Result<void> check_writable(const std::string& directory) {
 
 // Other pods come from the API, and have images, volumes and logs.
 Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
-                                           const kubelet::Options* kubelet,
-                                           std::string image_root) {
-  constexpr Duration kApiTimeout = 8s;  // less than `skiff status` waits for a test pod
+                                           const kubelet::Options* kubelet, std::string image_root,
+                                           std::shared_ptr<IsolatedCalls> calls) {
+  constexpr Duration kCheckTimeout = 8s;  // less than `skiff status` waits for a test pod
   auto write = [kubelet, image_root]() -> Result<void> {
     for (const char* part : {"", "/ingest", "/blobs/sha256", "/layers", "/checksums"}) {
       const std::string directory = image_root + part;
@@ -45,11 +48,49 @@ Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
     return check_writable(kubelet->log_dir);
   };
   SKIFF_CO_CHECK(co_await env.blocking->run(std::move(write)));
+  const auto storage = kubelet->storage_dirs();
+  for (const std::string& directory : storage) {
+    auto check = [directory] { return check_writable(directory); };
+    const Result<void> written = co_await calls->run(directory, kCheckTimeout, std::move(check));
+    if (!written) co_return annotate(written.error(), "volumes in " + directory);
+  }
   const auto node =
-      co_await with_timeout(*env.clock, kApiTimeout, "waiting",
+      co_await with_timeout(*env.clock, kCheckTimeout, "waiting",
                             client->get(client::resources::kNodes.at("", kubelet->node_name)));
   if (!node) co_return annotate(node.error(), "failed to read its Node from the API server");
   co_return Result<void>();
+}
+
+// Only what answers the node itself can show that its pods are cut off.
+Task<OutsideTargets> find_outside_targets(Env env, const std::unique_ptr<dns::Server>* dns) {
+  constexpr std::uint16_t kNameserverPort = 53;  // which routers rarely filter
+  std::vector<netlink::IpAddress> nameservers;
+  if (*dns) nameservers = co_await (*dns)->upstream_nameservers();
+  ProbeRequest request;
+  request.timeout = 300ms;
+  bool has_default_route = false;
+  auto netlink_route = netlink::Route::open();
+  const auto routes = netlink_route ? netlink_route->routes() : netlink_route.error();
+  for (const auto& route : routes ? *routes : std::vector<netlink::RouteEntry>()) {
+    if (route.destination && route.destination->length > 0) continue;
+    has_default_route = true;
+    if (route.gateway && !route.gateway->v6_link_local())
+      request.probes.push_back({Probe::Kind::tcp_host, *route.gateway, kNameserverPort});
+  }
+  OutsideTargets out;
+  for (const netlink::IpAddress& server : nameservers) {
+    const auto source = netlink::route_source(server);
+    // A resolver on the node has no answers while the node is offline.
+    const bool is_remote = source && *source != server && !server.loopback();
+    if (is_remote || has_default_route) out.has_nameserver = true;
+    if (is_remote && !server.v6_link_local())
+      request.probes.push_back({Probe::Kind::outside_dns, server, kNameserverPort});
+  }
+  const std::vector<ProbeResult> results = co_await send_probes(env, request);
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    if (results[i].outcome == ProbeResult::Outcome::passed) out.probes.push_back(request.probes[i]);
+  }
+  co_return out;
 }
 
 // Calico refuses a pod that is not in the API, and Cilium drops its packets.
@@ -94,12 +135,6 @@ Task<void> delete_test_mirror(Env env, client::Client* client, std::string id) {
   (void)co_await with_timeout(
       *env.clock, kTestObjectTimeout, "waiting",
       client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)), at_once));
-}
-
-netlink::IpAddress first_address(netlink::Prefix range) {
-  const netlink::Bytes mask = range.mask();
-  for (std::size_t i = 0; i < mask.size(); ++i) range.address.bytes[i] &= mask[i];
-  return range.address;
 }
 
 void set_test_service(proxy::Proxy& proxy, const TestPodInfo& pod) {
@@ -149,8 +184,11 @@ void Worker::make_test_pods(std::string image) {
   o.uses_cni = cni_ != nullptr;
   o.uses_cri = uses_cri();
   o.image = [this, image] { return images_->resolve(image); };
-  o.check_node = [this] {
-    return check_pod_prerequisites(env_, &client_, &options_.kubelet, node_.data_dir + "/images");
+  o.pods_dir = options_.kubelet.root_dir + "/pods";
+  o.find_outside = [this] { return find_outside_targets(env_, &dns_); };
+  o.check_node = [this, calls = std::make_shared<IsolatedCalls>(env_)] {
+    return check_pod_prerequisites(env_, &client_, &options_.kubelet, node_.data_dir + "/images",
+                                   calls);
   };
   const bool has_cni_plugin = !network_ && pod_network() != nullptr;
   // A plugin may translate Service addresses itself, and would not know this Service.
@@ -178,7 +216,7 @@ void Worker::make_test_pods(std::string image) {
     info.has_cni_plugin = has_cni_plugin;
     // No Service is given the first address of a range.
     for (const netlink::Prefix& range : node_.cluster.service_cidr.list) {
-      if (has_service) info.service_addresses.push_back(first_address(range));
+      if (has_service) info.service_addresses.push_back(network_of(range).address);
     }
     info.has_service_proxy = !node_.disabled("proxy");
     info.ca_pem = options_.kubelet.tls.client_ca_pem;

@@ -61,6 +61,8 @@ class Server {
   Result<void> listen();
   // Spawns the serving tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);
+  // Where queries are forwarded to. The task may outlive *this.
+  Task<std::vector<netlink::IpAddress>> upstream_nameservers() const;
 
  private:
   struct State;

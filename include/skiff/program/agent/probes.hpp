@@ -27,13 +27,18 @@ struct Probe {
     udp_echo,
     udp_dns,  // ProbeRequest::dns_name resolves to ProbeRequest::dns_answer
     tcp_dns,
-    api_server,  // a small and a large request to a server that ProbeRequest::ca_pem vouches for
-    http,        // a malformed request, which reaches no backend, gets an HTTP response
-    tls,         // the server reads the same request, and so ends the handshake
+    api_server,   // a small and a large request to a server that ProbeRequest::ca_pem vouches for
+    http,         // a malformed request, which reaches no backend, gets an HTTP response
+    tls,          // the server reads the same request, and so ends the handshake
+    outside_dns,  // a name that only an upstream nameserver knows about is answered, over UDP
+    tcp_port,     // the port accepts a connection, on which nothing is sent
+    tcp_host,     // the same, or its host resets the connection
   };
   Kind kind = Kind::tcp_echo;
   netlink::IpAddress address;
   std::uint16_t port = 0;
+
+  void json_fields(api::JsonFields& f);
 };
 
 struct ProbeRequest {
@@ -50,7 +55,13 @@ struct ProbeRequest {
 };
 
 struct ProbeResult {
-  enum class Outcome : std::uint8_t { passed, failed, only_small_packets, only_from_pods };
+  enum class Outcome : std::uint8_t {
+    passed,
+    failed,
+    only_small_packets,
+    only_from_pods,
+    refused,  // of outside_dns and tcp_port, which are then not repeated
+  };
   Outcome outcome = Outcome::failed;
   std::string error;  // unless it passed
 
@@ -62,7 +73,8 @@ struct ProbeResult {
 Result<std::vector<ProbeResult>> parse_probe_results(const api::Value& list, std::size_t count);
 
 // The program of a test pod. `skiff network-probe` serves kEchoPort for a few minutes, and
-// `skiff network-probe REQUEST` prints the results of a request. Returns the exit code.
+// `skiff network-probe REQUEST [FILE]` writes FILE and prints the results of the request. Returns
+// the exit code.
 inline constexpr const char* kProbeCommand = "network-probe";
 Result<int> network_probe_main(cmdutil::CommandLine& line);
 

@@ -4,9 +4,11 @@
 //
 // The kubelet serves these paths to those who may create and delete `nodes/proxy`:
 //
-//   POST   /test-pods?source=IP    starts one, and returns a TestPodInfo
+//   POST   /test-pods?source=IP    starts one, and returns a TestPodInfo; with outside=true, that
+//                                  includes its OutsideTargets
 //   POST   /test-pods/ID           runs the ProbeRequest in the body, once; returns its results
 //   DELETE /test-pods/ID
+//   POST   /test-pods/host         runs a ProbeRequest from the node itself, without a pod
 //
 // 405 means that this node cannot run test pods, 429 that it has too many, and 500 that it failed.
 // Use only on the event loop.
@@ -22,6 +24,14 @@
 #include "skiff/program/agent/probes.hpp"
 
 namespace skiff::agent {
+
+// What pods should reach beyond their node.
+struct OutsideTargets {
+  std::vector<Probe> probes;    // of gateways and nameservers; each passes from the node itself
+  bool has_nameserver = false;  // cluster DNS has an upstream one, to which there is a route
+
+  void json_fields(api::JsonFields& f);
+};
 
 // A test pod, and what it should be able to reach on its node.
 struct TestPodInfo {
@@ -40,6 +50,7 @@ struct TestPodInfo {
   // The request's `source`, from which the server sees the node connect, is not the node's own.
   bool behind_nat = false;
   std::string ca_pem;
+  std::optional<OutsideTargets> outside;
 
   void json_fields(api::JsonFields& f);
 };
@@ -56,6 +67,9 @@ class TestPods final : public http::Handler {
     std::function<Task<Result<runtime::Image>>()> image;
     // Returns the members of a TestPodInfo that describe the node.
     std::function<TestPodInfo()> describe_node = [] { return TestPodInfo(); };
+    std::function<Task<OutsideTargets>()> find_outside;  // may be empty
+    // The kubelet's directory of pods, in which each gets a volume; "" for none.
+    std::string pods_dir;
     // Tries what other pods need and a test pod does not. May be empty.
     std::function<Task<Result<void>>()> check_node;
     // Called before a pod gets its addresses, once it has them, and after its removal. May be
@@ -90,7 +104,8 @@ class TestPods final : public http::Handler {
   Task<Result<api::Value>> serve(const http::Request* request);
   Task<Result<std::string>> start(runtime::Image image, TestPodInfo* info);
   Task<Result<void>> attach(std::string sandbox_id, TestPodInfo* info);
-  Task<Result<api::Value>> run_probes(std::string container_id, ProbeRequest request);
+  Task<Result<api::Value>> run_probes(std::string container_id, ProbeRequest request,
+                                      std::string file_to_write = "");
   Task<Result<void>> remove(std::string id);
 
   Env env_;
