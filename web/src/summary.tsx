@@ -65,7 +65,7 @@ function Conditions({ doc }: { doc: Doc }): JSX.Element | null {
       {all.map((c) => (
         <div class="line" key={c.type}>
           <State tone={bad(c.type, c.status) ? "wait" : "good"}>{c.type}</State>
-          <span class="dim grow">{c.message || c.reason || c.status}</span>
+          <span class="dim grow">{[c.status, c.message || c.reason].filter(Boolean).join(": ")}</span>
           <span class="dim">{age(c.lastTransitionTime, now.value)}</span>
         </div>
       ))}

@@ -94,7 +94,8 @@ export function toneOf(column: string, value: unknown): Tone {
 export function widths(columns: Column[], rows: Row[]): number[] {
   const max = 44;
   return columns.map((c, i) => {
-    let wide = c.name.length + 2;
+    // Ages grow while the list is shown, and "m" is wider than a digit.
+    let wide = Math.max(c.name.length + 2, /^(Age|Duration)$/.test(c.name) ? 8 : 0);
     for (const row of rows.slice(0, 200)) wide = Math.max(wide, String(row.cells[i] ?? "").length);
     return Math.min(wide, max);
   });

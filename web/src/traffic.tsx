@@ -2,9 +2,11 @@
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import { callDashboard } from "./api";
 import { findKind, type Kind, pathOf } from "./kinds";
 import { type Doc, objects, useLive } from "./live";
 import { Empty, Page } from "./components";
+import { usePolled } from "./poll";
 import { linkToObject, viewRevision, namespace } from "./state";
 import { countOf } from "./text";
 import { podSource, type Pod } from "./cluster-model";
@@ -21,6 +23,12 @@ interface Edge {
   from: string;
   to: string;
   policy: boolean;
+}
+
+// What `skiff why` finds. The keys of `problems` are IDs of boxes.
+interface Checks {
+  problems: Record<string, string>;
+  untested: string[];
 }
 
 type Labels = Record<string, string>;
@@ -87,7 +95,7 @@ export function graphOf(ingresses: Doc[], services: Doc[], policies: Doc[], pods
 
   for (const s of services) {
     const { name, namespace: ns = "" } = s.metadata;
-    const id = `service/${ns}/${name}`;
+    const id = `services/${ns}/${name}`;
     const ports = ((s.spec.ports ?? []) as { port: number }[]).map((p) => p.port).join(", ");
     boxes.set(id, { id, column: 1, title: name, note: `${s.spec.type} ${ports}`, href: linkToObject(kinds.services!, ns, name) });
     const targets = s.spec.selector ? selected(ns, { matchLabels: s.spec.selector }) : [];
@@ -101,11 +109,11 @@ export function graphOf(ingresses: Doc[], services: Doc[], policies: Doc[], pods
   for (const i of ingresses) {
     const { name, namespace: ns = "" } = i.metadata;
     const rules = (i.spec.rules ?? []) as { host?: string; http?: { paths: { backend: Backend }[] } }[];
-    const id = `ingress/${ns}/${name}`;
+    const id = `ingresses/${ns}/${name}`;
     const hosts = rules.map((r) => r.host ?? "*").join(", ");
     boxes.set(id, { id, column: 0, title: name, note: hosts, href: linkToObject(kinds.ingresses!, ns, name) });
     const backends = [i.spec.defaultBackend as Backend, ...rules.flatMap((r) => (r.http?.paths ?? []).map((p) => p.backend))];
-    for (const b of backends) if (b?.service) link(id, `service/${ns}/${b.service.name}`);
+    for (const b of backends) if (b?.service) link(id, `services/${ns}/${b.service.name}`);
   }
   for (const p of policies) {
     const ns = p.metadata.namespace ?? "";
@@ -134,7 +142,14 @@ export function Traffic(): JSX.Element {
   const services = useKind(kinds.services);
   const ingresses = useKind(kinds.ingresses);
   const policies = useKind(kinds.policies);
-  const graph = useMemo(() => graphOf(ingresses, services, policies, pods, kinds), [[...ingresses, ...services, ...policies].map((d) => d.metadata.resourceVersion).join(), pods]);
+  const versions = [...ingresses, ...services, ...policies].map((d) => d.metadata.resourceVersion).join();
+  const graph = useMemo(() => graphOf(ingresses, services, policies, pods, kinds), [versions, pods]);
+  const check = async (): Promise<Checks> =>
+    viewRevision.value ? { problems: {}, untested: ["connections at an earlier revision"] } : callDashboard<Checks>("traffic", { namespace: namespace.value });
+  const checks = usePolled(check, 10_000, `${namespace.value}/${viewRevision.value}`).value;
+  const { problems, untested }: Checks = !checks || checks instanceof Error ? { problems: {}, untested: [`connections (${checks?.message ?? "checking…"})`] } : checks;
+  const isBroken = (e: Edge) => e.from in problems || e.to in problems;
+  const toneOf = (b: Box) => (b.id in problems || (b.column === 0 && b.href && graph.edges.some((e) => e.from === b.id && isBroken(e))) ? "bad" : b.tone);
   const lines = useSignal<(Edge & { d: string })[]>([]);
   const hovered = useSignal("");
   const place = useRef<HTMLDivElement>(null);
@@ -162,7 +177,7 @@ export function Traffic(): JSX.Element {
     observer.observe(element);
     measure();
     return () => observer.disconnect();
-  }, [graph]);
+  }, [graph, checks]);
 
   const near = new Set(graph.edges.filter((e) => e.from === hovered.value || e.to === hovered.value).flatMap((e) => [e.from, e.to]));
   const linked = new Set(graph.edges.flatMap((e) => [e.from, e.to]));
@@ -171,6 +186,7 @@ export function Traffic(): JSX.Element {
     <Page title="Traffic" note="dashed: allowed by NetworkPolicy">
       <div class="scroll" tabIndex={0}>
         {!graph.boxes.length && <Empty>No Services or pods found.</Empty>}
+        {untested.length > 0 && <p class="dim">Not tested: {untested.join("; ")}.</p>}
         <div class="traffic" ref={place}>
           <svg width={sizes.value.width} height={sizes.value.height} aria-hidden="true">
             <marker id="arrow" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" orient="auto">
@@ -181,7 +197,7 @@ export function Traffic(): JSX.Element {
                 key={l.from + l.to}
                 d={l.d}
                 marker-end={l.policy ? "url(#arrow)" : undefined}
-                class={(l.policy ? "policy" : "") + (hovered.value && l.from !== hovered.value && l.to !== hovered.value ? " faint" : "")}
+                class={(l.policy ? "policy" : isBroken(l) ? "broken" : "") + (hovered.value && l.from !== hovered.value && l.to !== hovered.value ? " faint" : "")}
               />
             ))}
           </svg>
@@ -193,8 +209,9 @@ export function Traffic(): JSX.Element {
                 .sort((a, b) => Number(linked.has(b.id)) - Number(linked.has(a.id)) || (a.id.slice(a.id.indexOf("/")) < b.id.slice(b.id.indexOf("/")) ? -1 : 1))
                 .map((b) => (
                   <a key={b.id} data-box={b.id} href={b.href} class={"box" + (faint(b.id) ? " faint" : "")} onMouseEnter={() => (hovered.value = b.id)} onMouseLeave={() => (hovered.value = "")}>
-                    <b class={b.tone ? "state " + b.tone : ""}>{b.title}</b>
-                    <span>{b.note}</span>
+                    <b class={toneOf(b) ? "state " + toneOf(b) : ""}>{b.title}</b>
+                    <span>{[!namespace.value && b.id.split("/")[1], b.note].filter(Boolean).join(" · ")}</span>
+                    {b.id in problems && <span>{problems[b.id]}</span>}
                   </a>
                 ))}
             </div>

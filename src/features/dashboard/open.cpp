@@ -15,6 +15,7 @@
 #include "skiff/api/record.hpp"
 #include "skiff/features/dashboard/dashboard.hpp"
 #include "skiff/features/diagnostics/health.hpp"
+#include "skiff/features/diagnostics/traffic.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/history/undo.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -74,6 +75,7 @@ class DashboardBackend {
   Task<Result<Value>> handle_call(std::string name, CallArguments request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
+    if (name == "traffic") co_return co_await traffic(request.ns);
     if (name == "undo") co_return co_await undo(std::move(request));
     if (name == "forwards") co_return forwards_.list();
     if (name == "forward") co_return co_await forward(std::move(request));
@@ -143,6 +145,21 @@ class DashboardBackend {
     }
     co_return Value::object({{"problems", std::move(problems)},
                              {"unreadable", api::encode_record(workloads.unreadable)}});
+  }
+
+  Task<Result<Value>> traffic(std::string ns) {
+    SKIFF_CO_TRY(const auto workloads, co_await diagnostics::read_workloads(env_, client_, ns, 0));
+    const Result<Value> listed = co_await diagnostics::read_list(client_, "/api/v1/nodes");
+    const Value nodes = listed ? *listed : Value();
+    diagnostics::TrafficReport report = co_await diagnostics::check_traffic(
+        env_, client_, ns, &workloads, &nodes, diagnostics::ConnectTo::proxy_backends);
+    std::ranges::move(diagnostics::diagnose(workloads), std::back_inserter(report.problems));
+    Value problems = Value::object();
+    for (const diagnostics::WorkloadProblem& p : report.problems) {
+      problems.set(fmt::format("{}/{}/{}", p.resource, p.ns, p.name), p.what);
+    }
+    co_return Value::object(
+        {{"problems", std::move(problems)}, {"untested", api::encode_record(report.untested)}});
   }
 
   Task<Result<Value>> undo(CallArguments request) {

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "commands.hpp"
+#include "ingress_backends.hpp"
 #include "probe_timeout_flag.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/client/resource.hpp"
@@ -261,16 +262,7 @@ bool accepts_port(corev1::Service service, std::uint16_t port) {
 // The port of the pod that a Service's port targets.
 std::uint16_t target_port(corev1::Service service, corev1::Pod pod, std::uint16_t port) {
   for (const auto p : service.spec().ports()) {
-    if (port != 0 && p.port() != port) continue;
-    const Value& target = p.target_port();
-    if (target.is_int()) return static_cast<std::uint16_t>(target.as_int());
-    for (const auto container : pod.spec().containers()) {
-      for (const auto named : container.ports()) {
-        if (named.name() == target.as_string())
-          return static_cast<std::uint16_t>(named.container_port());
-      }
-    }
-    return static_cast<std::uint16_t>(p.port());
+    if (port == 0 || p.port() == port) return pod_port_of(p, pod);
   }
   return port;
 }

@@ -12,8 +12,9 @@
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/common.hpp"
-#include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/policy.hpp"
+#include "skiff/api/wellknown/component_labels.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/features/ingress/views/gateway.hpp"
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -69,8 +70,6 @@ class StatusCheck {
     }
     if (r.is("batch", "jobs")) return check_suspension(api::batchv1::Job(object_));
     if (r.is("batch", "cronjobs")) return check_suspension(api::batchv1::CronJob(object_));
-    if (r.is("networking.k8s.io", "ingresses"))
-      return check_ingress(api::networkingv1::Ingress(object_));
     if (r.is("", "nodes")) return;  // machine_warnings() has the rules
     check_webhooks(related);
     // The kind is not known here. The Gateway API has conditions for each parent and listener.
@@ -171,18 +170,15 @@ class StatusCheck {
       if (selects_pod(service, pod) && !api::is_pod_terminal(pod)) pods.push_back(pod);
     }
     if (pods.empty()) {
+      // The built-in DNS server is its endpoint.
+      if (service.ns() == "kube-system" && spec.selector().json() == wellknown::dns_labels())
+        return;
       return add("has no pods: none that runs has the labels " + selector.to_string(),
                  "correct the selector or the labels; skiff kubectl get pods --show-labels -n " +
                      cmdutil::shell_word(service.ns()));
     }
     if (std::ranges::none_of(pods, [](corev1::Pod pod) { return api::is_ready(pod); })) {
       add("has no ready pods");
-    }
-    for (const auto port : spec.ports()) {
-      const std::string& name = port.target_port().as_string();
-      const auto has_it = [&](corev1::Pod pod) { return has_named_port(pod, name); };
-      if (name.empty() || std::ranges::any_of(pods, has_it)) continue;
-      add("has the target port " + name + ", but none of its pods has a port of that name");
     }
     check_target_numbers(spec, pods);
   }
@@ -216,14 +212,6 @@ class StatusCheck {
     }
   }
 
-  void check_ingress(api::networkingv1::Ingress ingress) {
-    if (!ingress.status().load_balancer().ingress().empty()) return;
-    const std::string& name = ingress.spec().ingress_class_name();
-    add("has no address: no controller serves " + (name.empty() ? "it" : "its class " + name) +
-            ", or its ports are not open",
-        "set spec.ingressClassName to one of: skiff kubectl get ingressclasses");
-  }
-
   static std::vector<corev1::ContainerPort> declared_ports(corev1::Pod pod) {
     std::vector<corev1::ContainerPort> out;
     for (const auto containers : api::container_lists(pod.spec())) {
@@ -232,10 +220,6 @@ class StatusCheck {
       }
     }
     return out;
-  }
-
-  static bool has_named_port(corev1::Pod pod, const std::string& name) {
-    return std::ranges::any_of(declared_ports(pod), [&](auto port) { return port.name() == name; });
   }
 
   void check_conditions(api::ListView<api::metav1::Condition> conditions) {
@@ -271,6 +255,38 @@ std::set<std::string> relevant_nodes(const Subject& subject, const Workloads& re
   return out;
 }
 
+// A setting of the pod that works only in part without root, or "".
+std::string setting_that_needs_root(corev1::PodSpec spec) {
+  if (spec.has_host_users() && !spec.host_users()) return "hostUsers: false";
+  const auto confines = [](auto context) {
+    const auto profile = context.app_armor_profile();
+    return profile.is_set() && profile.type().str() != "Unconfined";
+  };
+  for (const auto containers : api::container_lists(spec)) {
+    for (const auto container : containers) {
+      if (container.security_context().privileged()) return "privileged: true";
+      if (confines(container.security_context())) return "appArmorProfile";
+    }
+  }
+  return confines(spec.security_context()) ? "appArmorProfile" : "";
+}
+
+void add_rootless_hint(const Workloads& related, const Value& nodes,
+                       std::vector<Health::Warning>& out) {
+  for (const auto pod : corev1::PodList(related.pods).items()) {
+    const std::string setting = setting_that_needs_root(pod.spec());
+    if (setting.empty() || api::is_ready(pod) || pod.status().phase() == "Succeeded") continue;
+    const auto node = corev1::NodeList(nodes).items().find_if(
+        [&](auto one) { return one.name() == pod.spec().node_name(); });
+    if (node.labels()[wellknown::kRootless] != "true") continue;
+    out.push_back({cmdutil::one_line(fmt::format(
+                       "pod {} sets {}, which may need more than a rootless cluster can do",
+                       pod.key().to_string(), setting)),
+                   "create the cluster with: sudo skiff up"});
+    return;
+  }
+}
+
 }  // namespace
 
 std::vector<Health::Warning> explain_health(const Subject& subject, const Workloads& related,
@@ -292,6 +308,7 @@ std::vector<Health::Warning> explain_health(const Subject& subject, const Worklo
   for (WorkloadProblem& problem : diagnose(related, job_pods)) {
     out.push_back({std::move(problem.what), std::move(problem.advice)});
   }
+  add_rootless_hint(related, nodes, out);
   for (const std::string& message : related.unreadable) {
     out.push_back({cmdutil::one_line(message), "use credentials that can list them"});
   }

@@ -70,15 +70,6 @@ class RelatedObjects {
   std::set<std::string> uids_;
 };
 
-bool is_backend_of(api::corev1::Service service, const api::Value& ingresses) {
-  for (const auto ingress : api::networkingv1::IngressList(ingresses).items()) {
-    for (const auto backend : service_backends(ingress)) {
-      if (ingress.ns() == service.ns() && backend.name() == service.name()) return true;
-    }
-  }
-  return false;
-}
-
 }  // namespace
 
 bool selects_pod(api::corev1::Service service, api::corev1::Pod pod) {
@@ -108,10 +99,14 @@ Workloads related_workloads(const Subject& subject, const Workloads& all,
   RelatedObjects related(subject);
   Workloads out{.events = all.events, .now = all.now, .unreadable = all.unreadable};
   out.ingresses = related.keep(all.ingresses);
-  const auto called = webhook_services(*subject.resource, subject.object);
-  out.services = related.keep<corev1::Service>(all.services, [&](corev1::Service service) {
-    return is_backend_of(service, out.ingresses) || called.contains(service.key());
-  });
+  auto called = webhook_services(*subject.resource, subject.object);
+  if (subject.resource->group == "gateway.networking.k8s.io") out.route = subject.object;
+  for (const ServiceBackend& backend : route_backends(out.route)) called.insert(backend.service);
+  for (const auto ingress : api::networkingv1::IngressList(out.ingresses).items()) {
+    for (const ServiceBackend& backend : service_backends(ingress)) called.insert(backend.service);
+  }
+  out.services = related.keep<corev1::Service>(
+      all.services, [&](corev1::Service service) { return called.contains(service.key()); });
   related.keep(deployments);
   out.replica_sets = related.keep(all.replica_sets);
   out.stateful_sets = related.keep(all.stateful_sets);

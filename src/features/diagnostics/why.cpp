@@ -1,5 +1,6 @@
 // `skiff why`: explains why an object is not healthy, and runs the scheduler's plugins for a pod
-// that has no node. It needs only permissions to get and list, so it works with any cluster.
+// that has no node. It works with any cluster, and needs only permissions to get and list.
+// With nodes/proxy, it also tests connections.
 #include <fmt/format.h>
 
 #include <cstdio>
@@ -11,6 +12,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/views/networking.hpp"
+#include "skiff/features/diagnostics/traffic.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -43,6 +45,7 @@ struct WhyArguments {
 struct WhyReport {
   std::string subject;  // "deployment.apps/web in shop"
   std::vector<Health::Warning> warnings;
+  std::set<std::string> untested;
   std::string last_event;  // the message of the subject's last Event
   api::NamespacedName pod;
   std::optional<Explanation> scheduling;  // of `pod`
@@ -137,6 +140,7 @@ void print_report(const WhyReport& report, const WhyArguments& arguments) {
   }
   if (!report.last_event.empty())
     print_out("Last event: {}\n", cmdutil::one_line(report.last_event));
+  for (const std::string& what : report.untested) print_out("Not tested: {}\n", what);
   if (!report.scheduling) return;
   print_out("\n{} ({}).\n", cmdutil::one_line(summary_of(*report.scheduling, report.pod)),
             cmdutil::one_line(report.scheduling->scheduler));
@@ -148,6 +152,7 @@ Value report_document(const WhyReport& report) {
   Value out = report.scheduling ? to_document(*report.scheduling, report.pod) : Value::object();
   out.set("healthy", report.warnings.empty());
   if (!report.last_event.empty()) out.set("lastEvent", report.last_event);
+  if (!report.untested.empty()) out.set("untested", api::encode_record(report.untested));
   out.set("warnings", api::encode_record(report.warnings));
   return out;
 }
@@ -233,7 +238,14 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   WhyReport report;
   report.subject = kubectl::display_name(*subject->resource, object.name()) +
                    (object.ns().empty() ? "" : " in " + object.ns());
-  report.warnings = explain_health(*subject, related, nodes ? *nodes : Value());
+  const Value node_list = nodes ? *nodes : Value();
+  report.warnings = explain_health(*subject, related, node_list);
+  const ConnectTo connect_to =
+      subject->resource->is("", "namespaces") ? ConnectTo::proxy_backends : ConnectTo::all_services;
+  const TrafficReport traffic =
+      co_await check_traffic(session->env, client, ns, &related, &node_list, connect_to);
+  for (const WorkloadProblem& p : traffic.problems) report.warnings.push_back({p.what, p.advice});
+  report.untested = traffic.untested;
   co_await check_tls_secrets(client, subject, &report);
   const bool lacks_cause = report.warnings.size() <= 1;  // the first is usually only the symptom
   if (lacks_cause) {

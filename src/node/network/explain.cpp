@@ -51,7 +51,7 @@ std::string denied_by(api::corev1::Pod pod, const PodPtr& peer, const PolicyPod*
     names += (names.empty() ? "" : ", ") + document->key().to_string();
     for (const PolicyRule& rule : ingress ? policy.in : policy.out) {
       const bool peer_matches =
-          rule.all_peers ||
+          rule.all_peers || c.from_anyone ||
           std::ranges::any_of(rule.pods,
                               [&](const PolicyPods& p) { return selects(p, peer, labels_of); }) ||
           std::ranges::any_of(rule.blocks, [&](const PolicyBlock& b) { return selects(b, peer); });
@@ -65,9 +65,8 @@ std::string denied_by(api::corev1::Pod pod, const PodPtr& peer, const PolicyPod*
   return names;
 }
 
-// The pod that cluster DNS is treated as.
-PodPtr dns_pod_at(const std::string& address) {
-  const api::Value labels = wellknown::dns_labels();
+// The pod that cluster DNS or the Ingress proxy is treated as.
+PodPtr component_pod_at(const std::string& address, const api::Value& labels) {
   api::Document<api::corev1::Pod> pod;
   pod.edit().metadata().set_namespace("kube-system").set_labels(api::MapView<std::string>(labels));
   pod.edit().status().set_pod_ip(address).pod_ips().add().set_ip(address);
@@ -81,7 +80,8 @@ std::string dns_denial_reason(const PodPtr& pod, const std::string& address, Pol
   const PolicyPod target = dns_server(IpAddress());
   std::string names;
   // An IP block with the pod CIDR also allows DNS. The pod's address stands for that range.
-  for (const PodPtr& dns : {dns_pod_at(address), dns_pod_at(pod->status().pod_ip())}) {
+  for (const std::string& at : {address, pod->status().pod_ip()}) {
+    const PodPtr dns = component_pod_at(at, wellknown::dns_labels());
     names = denied_by(*pod, dns, &target, false, {pod, dns, 53, IPPROTO_UDP}, policies, labels_of);
     if (names.empty()) return "";
   }
@@ -95,7 +95,7 @@ std::string denial_reason(const Connection& c, Policies policies,
   if (!destination) destination = policy_pod(*c.to, true);
   const PolicyPod* target = destination ? &*destination : nullptr;
   const std::string port = fmt::format("port {}", c.port);
-  if (c.from) {
+  if (c.from && !c.from->name().empty()) {  // the Ingress proxy has no name, and no egress rules
     const std::string names = denied_by(*c.from, c.to, target, false, c, policies, labels_of);
     if (!names.empty()) {
       return "egress from " + c.from->key().to_string() + " is limited by NetworkPolicy " + names +
@@ -106,10 +106,25 @@ std::string denial_reason(const Connection& c, Policies policies,
     const std::string names = denied_by(*c.to, c.from, target, true, c, policies, labels_of);
     if (!names.empty()) {
       return "ingress to " + c.to->key().to_string() + " is limited by NetworkPolicy " + names +
-             ", and no ingress rule allows " + port + " from the source";
+             ", and no ingress rule allows " + port + " from " +
+             (c.from_anyone ? "any client" : "the source");
     }
   }
   return "";
+}
+
+std::string proxy_denial_reason(Connection c, api::corev1::Node node, Policies policies,
+                                const NamespaceLabels& labels_of) {
+  std::vector<std::string> sources = {c.to->status().host_ip()};
+  for (const IpAddress& address : node_source_addresses(node))
+    sources.push_back(address.to_string());
+  std::string reason;
+  for (const std::string& source : sources) {
+    c.from = component_pod_at(source, wellknown::ingress_labels());
+    reason = denial_reason(c, policies, labels_of);
+    if (reason.empty()) break;
+  }
+  return reason;
 }
 
 }  // namespace skiff::network

@@ -37,20 +37,6 @@ NamespacedName local_key(Pod pod) {
   return {pod.ns(), pod.name() + "/local/" + (mirrored.empty() ? pod.uid() : mirrored)};
 }
 
-// The source addresses of a node's host traffic: its node IPs and the first address of each pod
-// CIDR.
-std::vector<IpAddress> node_source_addresses(Node node) {
-  std::vector<IpAddress> out;
-  for (const auto entry : node.status().addresses()) {
-    if (const auto address = IpAddress::parse(entry.address())) out.push_back(*address);
-  }
-  for (const std::string& cidr : node.spec().pod_cidrs()) {
-    const auto range = Prefix::parse(cidr);
-    if (range) out.push_back(netlink::nth_address(*range, 1));
-  }
-  return out;
-}
-
 std::vector<PolicyTable> tables_for(const netlink::Ranges& cluster) {
   std::vector<PolicyTable> tables;
   if (cluster.empty() || cluster.of(false) != nullptr) tables.emplace_back(false);

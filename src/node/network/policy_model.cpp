@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/lib/linux/ranges.hpp"
 
 namespace skiff::network {
 
@@ -148,6 +149,18 @@ PolicyPod dns_server(const IpAddress& address) {
   PolicyPod pod{address, wellknown::dns_labels(), {}};
   pod.ports = {{"dns", IPPROTO_UDP, 53}, {"dns-tcp", IPPROTO_TCP, 53}};
   return pod;
+}
+
+std::vector<IpAddress> node_source_addresses(api::corev1::Node node) {
+  std::vector<IpAddress> out;
+  for (const auto entry : node.status().addresses()) {
+    if (const auto address = IpAddress::parse(entry.address())) out.push_back(*address);
+  }
+  for (const std::string& cidr : node.spec().pod_cidrs()) {
+    const auto range = Prefix::parse(cidr);
+    if (range) out.push_back(netlink::nth_address(*range, 1));
+  }
+  return out;
 }
 
 }  // namespace skiff::network

@@ -81,4 +81,8 @@ std::optional<PolicyPod> policy_pod(api::corev1::Pod pod, bool v6,
 // The addresses in the status of a pod that uses the pod network and has not ended.
 std::vector<IpAddress> claimed_addresses(api::corev1::Pod pod);
 
+// The source addresses of a node's host traffic: its node IPs and the first address of each pod
+// CIDR.
+std::vector<IpAddress> node_source_addresses(api::corev1::Node node);
+
 }  // namespace skiff::network

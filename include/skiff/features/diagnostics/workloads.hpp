@@ -32,6 +32,7 @@ struct Workloads {
   api::Value ingresses;
   WallTime now{};
   std::vector<std::string> unreadable;  // one message for each list that is null
+  api::Value route;                     // one object of the Gateway API, or null
 };
 
 // Reads a list of any size.

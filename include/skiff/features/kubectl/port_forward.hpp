@@ -20,7 +20,8 @@ struct ForwardTarget {
 // Fails if there is no pod to connect to, or if `access` lacks the permission.
 Task<Result<void>> check_forward(Env env, client::ClusterAccess access, ForwardTarget target);
 
-// Copies between `socket` and the target until either closes its end.
+// Copies between `socket` and the target until the target closes its end, or ten seconds after the
+// client has.
 Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, ForwardTarget target,
                                       asio::ip::tcp::socket socket);
 

@@ -72,6 +72,12 @@ Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
   }
 }
 
+// The protocol has no half-close, and a client that has ended its request may still be reading.
+Task<void> send_and_linger(Env env, ChannelClient* channels, tcp::socket* socket) {
+  co_await send_data(channels, socket);
+  co_await env.clock->sleep_for(10s);
+}
+
 Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
   std::size_t prefix_bytes[2] = {2, 2};  // each channel begins with the port's number
   for (;;) {
@@ -164,7 +170,8 @@ Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, For
                                       tcp::socket socket) {
   Session session(env, std::move(access), Request());
   SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
-  co_await race(send_data(channels.get(), &socket), receive_data(channels.get(), &socket));
+  co_await race(send_and_linger(env, channels.get(), &socket),
+                receive_data(channels.get(), &socket));
   channels->close();
   co_return Result<void>();
 }
