@@ -146,7 +146,15 @@ int unknown_command(const std::string& name, const std::vector<Command>& command
   for (const Command& command : commands) {
     if (command.section != Command::Section::hidden) names.push_back(command.name);
   }
-  const std::string suggestion = cmdutil::closest_match(name, names);
+  std::string suggestion = cmdutil::closest_match(name, names);
+  constexpr std::pair<const char*, const char*> kOfK3s[] = {{"check-config", "check"},
+                                                            {"crictl", "image"},
+                                                            {"ctr", "image"},
+                                                            {"etcd-snapshot", "snapshot"},
+                                                            {"secrets-encrypt", "encryption"}};
+  for (const auto& [k3s, own] : kOfK3s) {
+    if (name == k3s) suggestion = own;
+  }
   print_err("skiff: unknown command \"{}\"{}{}\n", name,
             suggestion.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
             suggestion);

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <sys/utsname.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cctype>
@@ -164,6 +165,12 @@ Result<void> NodeOptions::complete() {
   if (!agent) {
     if (ips.size() == 1 && ips[0].v6) cluster.default_to_ipv6();
     SKIFF_CHECK(check_cidrs(*this));
+    // In k3s these are manifests, which a .skip file keeps out.
+    for (const char* name : {"coredns", "local-storage", "traefik"}) {
+      const std::string file = fmt::format("{}/manifests/{}.yaml", data_dir, name);
+      if (::access((file + ".skip").c_str(), F_OK) == 0 && ::access(file.c_str(), F_OK) != 0)
+        disable.emplace_back(name);
+    }
     // As in k3s, pods keep using the usual address, where the replacement is expected.
     if (disabled("coredns") && cluster.nameservers.empty())
       cluster.nameservers = cluster.dns_addresses();

@@ -149,8 +149,6 @@ class Server {
       return errno_error(errno, fmt::format("failed to remove {}", cmdutil::kHardenedKubeconfig));
     SKIFF_CHECK(files::write_private(node_.kubeconfig(), text));
     if (copy.empty()) return {};
-    if (copy == cmdutil::kHardenedKubeconfig && ::access(copy.c_str(), F_OK) != 0)
-      sys::record_host_change({sys::HostChange::Kind::file, copy});
     SKIFF_CHECK(cmdutil::export_kubeconfig(copy, text));
     const auto group = options_.kubeconfig_group;
     if ((group && ::chown(copy.c_str(), static_cast<uid_t>(-1), *group) != 0) ||
@@ -221,6 +219,8 @@ class Server {
       if (!made) co_return Error{Code::canceled, "stopped while waiting for the CRI runtime"};
       if (!*made) co_return made->error();
     }
+    if (options_.write_kubeconfig == cmdutil::kHardenedKubeconfig)  // make() begins the record
+      sys::record_host_change({sys::HostChange::Kind::file, options_.write_kubeconfig});
     co_return co_await worker_->start(tasks_);
   }
 

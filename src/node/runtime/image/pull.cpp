@@ -126,7 +126,7 @@ Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> p
   *ref = normalize_reference(std::move(*ref), options.default_registry);
   keyring.add(options.keyring);
   std::string mirror_errors;
-  std::optional<Error> last_error;
+  Error last_error = unavailable("");
   for (const Mirror& mirror : mirrors_of(ref->registry)) {
     auto image = co_await pull_from(pull, *ref, keyring, mirror);
     if (image) co_return std::move(image);
@@ -136,10 +136,11 @@ Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> p
                {{"mirror", mirror.url}, {"error", image.error()}});
   }
   const std::string full = ref->to_string();
-  if (last_error && options.only_mirrors) {
-    last_error->message =
-        fmt::format("failed to pull and unpack image \"{}\"{}", full, mirror_errors);
-    co_return *last_error;
+  if (options.only_mirrors &&
+      (options.mirrors.contains(ref->registry) || options.mirrors.contains("*"))) {
+    last_error.message = fmt::format(
+        "failed to pull and unpack image \"{}\": only mirrors are allowed{}", full, mirror_errors);
+    co_return last_error;
   }
   auto image = co_await pull_from(pull, *ref, std::move(keyring), std::nullopt);
   if (!image) {

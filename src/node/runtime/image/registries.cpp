@@ -102,9 +102,10 @@ Result<void> read_registries(std::string_view yaml, ImageOptions& options) {
     SKIFF_CHECK(check_keys(m.value, where, {"endpoint", "rewrite"}));
     if (m.value["endpoint"].is_string())
       return registries_error(where + ".endpoint: expected a list");
+    std::vector<Mirror>& mirrors = options.mirrors[canonical_registry(m.name)];  // even if empty
     for (const Value& endpoint : m.value["endpoint"].items()) {
       SKIFF_TRY(Mirror mirror, read_mirror(endpoint.as_string(), m.value["rewrite"]));
-      options.mirrors[canonical_registry(m.name)].push_back(std::move(mirror));
+      mirrors.push_back(std::move(mirror));
     }
   }
   for (const api::Member& m : (*document)["configs"].members()) {
