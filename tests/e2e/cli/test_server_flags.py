@@ -3,7 +3,7 @@ import re
 
 import pytest
 
-from common import run
+from common import ROOT, run
 from nodes import Agent, Server
 
 # Every other flag that takes a value must refuse "?", so a new flag needs a check or an entry here.
@@ -58,3 +58,19 @@ def test_every_flag_checks_its_value(role, flags):
 )
 def test_a_plausible_but_wrong_value_is_refused(flag):
     assert flag.partition("=")[0] in refusal(Server(), flag)
+
+
+def test_each_flag_of_k3s_exists_or_gets_the_advice_of_the_guide():
+    guide = (ROOT / "docs/migrating-from-k3s.md").read_text()
+    same, table = re.search(r"These flags have the same name(.*)These flags differ:(.*?)\n## ", guide, re.S).groups()
+    server, agent = Server(), Agent()
+    own = set(re.findall(r"^  (?:-.,|   ) (--\S+)", run(*server.command_line("--help")).stdout, re.M))
+    assert set(re.findall(r"`(--\S+)`", same)) <= own
+    rows = re.findall(r"^\| (-.*) \| (.*) \|$", table.replace("`", ""), re.M)[1:]
+    assert len(rows) > 50
+    for flags, advice in rows:
+        assert set(re.findall(r"--[a-z0-9-]+", advice)) <= own
+        for flag in flags.split(", "):
+            assert refusal(server, flag).lower().endswith(f"{flag}; {advice}".lower())
+    assert "--kubelet-config" in refusal(agent, "--config", agent.write("k3s.yaml", "kubelet-arg: [max-pods=9]"))
+    assert "quotes" in refusal(server, "--config", server.write("k3s.yaml", "write-kubeconfig-mode: 0644"))

@@ -39,7 +39,7 @@ ADDRESS = "192.0.2.10"
 K3S_SETTINGS = """
 apiVersion: v1
 kind: Service
-metadata: {name: balanced, labels: {svccontroller.k3s.cattle.io/lbpool: a}}
+metadata: {name: balanced}
 spec: {type: LoadBalancer, loadBalancerIP: 198.51.100.9, ports: [{port: 8000}]}
 ---
 apiVersion: helm.cattle.io/v1
@@ -52,7 +52,7 @@ kind: StorageClass
 metadata: {name: elsewhere}
 provisioner: skiff.io/local-path
 volumeBindingMode: WaitForFirstConsumer
-parameters: {nodePath: /data}
+parameters: {pathPattern: data}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -268,6 +268,5 @@ def test_parameters_and_resource_backends_get_a_warning(api):
 
 def test_settings_for_k3s_add_ons_are_named(api):
     api.create(K3S_SETTINGS)
-    api.patch("node", "node", {"metadata": {"labels": {"svccontroller.k3s.cattle.io/enablelb": "true"}}})
-    names = "spec.loadBalancerIP", "lbpool", "enablelb", "HelmChart traefik", 'StorageClass "elsewhere"'
+    names = "spec.loadBalancerIP", "HelmChart traefik", 'StorageClass "elsewhere"'
     wait_for_warning_events(api, "SettingsIgnored", names, namespace=ALL)

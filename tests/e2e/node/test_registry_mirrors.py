@@ -241,3 +241,15 @@ class TestWithoutAServer:
     def test_mistake_in_the_file_is_refused(self, text, cause):
         server = Server()
         assert cause in server.refused("--registries", server.write("registries.yaml", text))
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_the_registry_itself_can_be_ruled_out(server, pull):
+    only = server.write("only.yaml", {"mirrors": {"127.0.0.1:5000": {"endpoint": ["http://127.0.0.1:5001"]}}})
+    server.stop()
+    server.start_node("--registries", only)
+    pull("127.0.0.1:5000", "direct")
+    server.stop()
+    server.start_node("--registries", only, "--disable-default-registry-endpoint")
+    assert "only mirrors" in server.skiff("image", "pull", "127.0.0.1:5000/direct:1", ok=False).stderr
