@@ -92,7 +92,7 @@ def test_the_context_follows_the_keys_of_a_restored_snapshot(user):
     user.skiff("snapshot save other.snapshot.age --cluster precious", *passphrase)
     for line in "up a", "stop a":
         user.skiff(line)
-    user.skiff("snapshot restore other.snapshot.age --cluster a", *passphrase)
+    user.skiff("snapshot restore other.snapshot.age --cluster a --force", *passphrase)
     user.skiff("start a")
     user.api("a").get("node", "node-1")
     user.skiff("down a")
