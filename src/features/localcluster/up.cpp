@@ -377,9 +377,10 @@ Task<void> store_outcome(Task<Result<void>> work, Result<void>* result) {
   *result = std::move(done);
 }
 
-// Turns SIGINT and SIGTERM into a failure of `work`, so that the caller undoes its changes.
+// Turns SIGINT, SIGTERM and SIGHUP into a failure of `work`, so that the caller undoes its changes.
 Task<Result<void>> unless_interrupted(Env env, Task<Result<void>> work) {
   boost::asio::signal_set signals(env.executor, SIGINT, SIGTERM);
+  if (std::signal(SIGHUP, SIG_IGN) != SIG_IGN) signals.add(SIGHUP);  // nohup ignores it
   Result<void> result = Error{Code::canceled, "interrupted"};
   co_await race(store_outcome(std::move(work), &result), wait_for_interruption(&signals));
   co_return result;

@@ -183,10 +183,13 @@ def test_a_failed_up_leaves_no_cluster(user, up):
     assert "--images" in user.refused("up new --images ./missing.tar")
     assert "maxPods" in user.refused("up new -- --kubelet-config kubelet.yaml")
     # The command keeps the server from becoming ready.
-    process = user.spawn("up interrupted -- --encryption-keys-command 'sleep 100'")
-    wait_for("the new cluster", lambda: "interrupted" in user.listed())
-    process.send_signal(signal.SIGINT)
-    assert "skiff up: interrupted" in process.communicate()[1]
+    previous = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
+    for number in signal.SIGINT, signal.SIGHUP:
+        process = user.spawn("up interrupted -- --encryption-keys-command 'sleep 100'")
+        wait_for("the new cluster", lambda: "interrupted" in user.listed())
+        process.send_signal(number)
+        assert "skiff up: interrupted" in process.communicate()[1]
+    signal.signal(signal.SIGHUP, previous)
     assert list(user.listed()) == ["default"]
 
 
