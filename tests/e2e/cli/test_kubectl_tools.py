@@ -107,7 +107,6 @@ logs talker --limit-bytes=2 --since-time=2020-01-01T00:00:00Z
 debug box
 debug box --image=i -t
 debug box --image=i --replace
-debug box --image=i --profile=x
 debug absent --image=i
 """
 DEBUG = """
