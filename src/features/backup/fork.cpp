@@ -15,7 +15,6 @@
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -186,12 +185,11 @@ class ForkFeature final : public Feature {
     scope.reaches_cluster = false;
   }
 
-  Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
-    client_ = std::make_unique<registry::DirectClient>(server.registry,
-                                                       registry::master_user("skiff:fork"));
-    supervise(server.env, "fork-kubelets", group, [this, env = server.env](TaskGroup& tasks) {
-      tasks.spawn("pods of a fork", simulate_kubelets(env, client_.get(), &tasks));
-    });
+  Result<void> add_controllers(const daemon::NodeOptions&, Controllers& out) const override {
+    out.push_back({.name = "fork-kubelets",
+                   .account = "fork-kubelets",
+                   .make = make_fork_kubelets,
+                   .privileged = true});
     return {};
   }
 
@@ -204,11 +202,8 @@ class ForkFeature final : public Feature {
     std::fflush(stdout);
   }
 
-  void stop_server() override { client_.reset(); }
-
  private:
   std::int64_t revision_;
-  std::unique_ptr<registry::DirectClient> client_;
 };
 
 Result<int> run_fork(const ForkArguments& arguments, State& state, const std::string& directory) {

@@ -40,41 +40,41 @@ bool has_failed_to_start(api::corev1::ContainerStatus container) {
          !container.state().waiting().message().empty();
 }
 
-Task<void> sync_pod(Env env, client::Client* client, client::ObjectPtr object) {
-  const Pod pod(object->root());
-  if (pod.spec().node_name().empty()) co_return;
-  const client::Ref ref = client::resources::kPods.at(pod.key());
-  if (pod.deleting()) {
-    client::DeleteOptions options;
-    options.grace_period_seconds = 0;
-    options.uid = pod.uid();
-    (void)co_await client->remove(ref, options);  // NotFound is fine
-    co_return;
+class ForkKubelets final : public controllers::LoopController {
+ public:
+  explicit ForkKubelets(controllers::Context context) : LoopController(context, "fork-pods") {}
+
+  Task<Result<client::Outcome>> reconcile(api::NamespacedName key) override {
+    const api::Ptr<Pod> pod = pods_.get(key);
+    if (pod->spec().node_name().empty()) co_return client::Outcome();
+    const client::Ref ref = client::resources::kPods.at(key);
+    const std::string phase = pod->status().phase();
+    // What fails in the original keeps its status, like a pod that crashes after its start.
+    const bool fails =
+        std::ranges::any_of(pod->status().init_container_statuses(), has_failed_to_start) ||
+        std::ranges::any_of(pod->status().container_statuses(), has_failed_to_start);
+    if (pod->deleting()) {
+      client::DeleteOptions options;
+      options.grace_period_seconds = 0;
+      options.uid = pod->uid();
+      const auto removed = co_await context_.client->remove(ref, options);
+      if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    } else if (!fails && (phase.empty() || phase == "Pending")) {
+      api::Value patch = running_patch(*pod, format_time(now())).release();
+      SKIFF_CO_CHECK(co_await context_.client->patch(ref.sub("status"), api::PatchType::merge,
+                                                     std::move(patch)));
+    }
+    co_return client::Outcome();
   }
-  const std::string& phase = pod.status().phase();
-  if (!phase.empty() && phase != "Pending") co_return;
-  // What fails in the original keeps its status, like a pod that crashes after its start.
-  if (std::ranges::any_of(pod.status().init_container_statuses(), has_failed_to_start) ||
-      std::ranges::any_of(pod.status().container_statuses(), has_failed_to_start)) {
-    co_return;
-  }
-  api::Value patch = running_patch(pod, format_time(env.clock->wall())).release();
-  (void)co_await client->patch(ref.sub("status"), api::PatchType::merge, std::move(patch));
-}
+
+ private:
+  client::CachedResource<Pod> pods_ = reconciles<Pod>();
+};
 
 }  // namespace
 
-Task<void> simulate_kubelets(Env env, client::Client* client, TaskGroup* group) {
-  client::WorkQueue queue(env, "fork-pods");
-  client::Informer pods(env, *client, client::resources::kPods);
-  pods.add_handler([&queue](const api::ObjectPtr&, const api::ObjectPtr& pod) {
-    if (pod) queue.add(pod->key());
-  });
-  pods.start_scoped(*group);
-  while (const auto key = co_await queue.get()) {
-    if (const api::ObjectPtr pod = pods.get(*key)) co_await sync_pod(env, client, pod);
-    queue.done(*key);
-  }
+std::unique_ptr<controllers::Controller> make_fork_kubelets(controllers::Context context) {
+  return std::make_unique<ForkKubelets>(context);
 }
 
 }  // namespace skiff::backup

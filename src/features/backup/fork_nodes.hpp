@@ -1,13 +1,12 @@
 // Fake kubelets for `skiff fork`, which report pods as running without running them.
 #pragma once
 
-#include "skiff/api/client/client.hpp"
+#include "skiff/api/controller/controller.hpp"
 
 namespace skiff::backup {
 
-// Until cancelled, marks bound pods Running and Ready and removes terminating pods immediately. No
-// other node behavior is simulated. `client` must outlive this.
-// `group` is the one that runs this task.
-Task<void> simulate_kubelets(Env env, client::Client* client, TaskGroup* group);
+// Marks bound pods Running and Ready, and removes terminating pods immediately. No other node
+// behavior is simulated.
+std::unique_ptr<controllers::Controller> make_fork_kubelets(controllers::Context context);
 
 }  // namespace skiff::backup
