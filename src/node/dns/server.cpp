@@ -88,7 +88,7 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
 Result<bool> assign_address(const netlink::IpAddress& address) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto lo, route.link("lo"));
-  const netlink::Prefix wanted{address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
+  const netlink::Prefix wanted = host_prefix(address);
   SKIFF_TRY(const auto present, route.addresses(lo.index));
   if (std::ranges::find(present, wanted) != present.end()) return false;
   sys::record_host_change({sys::HostChange::Kind::loopback_address, wanted.to_string()});

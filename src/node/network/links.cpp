@@ -86,10 +86,6 @@ bool has_route(const std::vector<RouteEntry>& routes, const Prefix& range) {
       routes, [&](const RouteEntry& r) { return r.destination == network_of(range); });
 }
 
-bool is_link_local(const IpAddress& a) {
-  return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
-}
-
 // Removes the addresses of a former pod CIDR only if no pod can still use one as its gateway.
 Result<void> sync_addresses(netlink::Route& route, int link, const std::vector<Prefix>& wanted,
                             bool have_pods) {
@@ -101,7 +97,7 @@ Result<void> sync_addresses(netlink::Route& route, int link, const std::vector<P
     if (!is_in(prefix, present)) SKIFF_CHECK(route.add_address(link, prefix));
   }
   for (const auto& prefix : present) {
-    if (have_pods || is_link_local(prefix.address) || is_in(prefix, wanted)) continue;
+    if (have_pods || prefix.address.v6_link_local() || is_in(prefix, wanted)) continue;
     SKIFF_CHECK(route.delete_address(link, prefix));
   }
   return {};
@@ -227,8 +223,6 @@ Result<void> prepare_v6(const std::string& link) {
 }
 
 }  // namespace
-
-Prefix host_prefix(const IpAddress& a) { return {a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)}; }
 
 Result<KernelState> read_kernel_state(netlink::Route& route) {
   KernelState kernel;

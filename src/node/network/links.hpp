@@ -14,7 +14,6 @@
 
 namespace skiff::network {
 
-Prefix host_prefix(const IpAddress& address);  // with /32 or /128
 Result<KernelState> read_kernel_state(netlink::Route& route);
 // Makes the network addresses of this node's pod CIDRs the only ones of a tunnel link. Masqueraded
 // packets get them as their source, so that the replies return through the tunnel.

@@ -37,15 +37,11 @@ IpAddress to_ip_address(const sockaddr* from) {
   return IpAddress::v4(ntohl(reinterpret_cast<const sockaddr_in*>(from)->sin_addr.s_addr));
 }
 
-bool is_link_local(const IpAddress& a) {
-  return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
-}
-
 // "" if there is no default route, or it has only a link-local source.
 std::string default_route_source(bool v6) {
   // These addresses are reserved for documentation (RFC 5737, RFC 3849).
   const auto found = netlink::route_source(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
-  return found && !is_link_local(*found) ? found->to_string() : "";
+  return found && !found->v6_link_local() ? found->to_string() : "";
 }
 
 // Links of the pod network: `bridge`, and those that skiff makes when it needs them.
@@ -71,7 +67,7 @@ std::string any_address(const std::string& pod_bridge, bool v6) {
     if ((a->ifa_flags & IFF_LOOPBACK) != 0 || is_pod_link(a->ifa_name, pod_bridge)) continue;
     if (is_local_bridge(a->ifa_name)) continue;
     const IpAddress address = to_ip_address(a->ifa_addr);
-    if (!is_link_local(address)) out = address.to_string();
+    if (!address.v6_link_local()) out = address.to_string();
   }
   ::freeifaddrs(list);
   return out;

@@ -28,6 +28,9 @@ struct IpAddress {
   bool loopback() const noexcept;
   bool v4_mapped() const noexcept;  // in ::ffff:0:0/96
   bool unspecified() const noexcept;
+  bool v6_link_local() const noexcept {
+    return v6 && bytes[0] == 0xfe && (bytes[1] & 0xc0U) == 0x80;
+  }
   std::string to_string() const;
   auto operator<=>(const IpAddress&) const = default;
 };
@@ -44,6 +47,10 @@ struct Prefix {
   auto operator<=>(const Prefix&) const = default;
 };
 
+// The prefix that contains only `address`.
+inline Prefix host_prefix(const IpAddress& address) noexcept {
+  return {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
+}
 // `range` with the host bits of its address cleared.
 Prefix network_of(const Prefix& range) noexcept;
 

@@ -38,10 +38,6 @@ Result<std::string> iptables(Backend backend, bool v6, const std::string& argume
   return Error{Code::unavailable, fmt::format("{}: {}", join(program.argv, " "), done->errors)};
 }
 
-Prefix host_prefix(const netlink::IpAddress& address) {
-  return {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
-}
-
 // As `iptables -S` prints them. Other machines reach pods only through Services and host ports.
 std::vector<std::string> forward_rules(const PodTraffic& traffic, const Prefix& cidr) {
   const std::string pods = network_of(cidr).to_string();

@@ -33,8 +33,6 @@ Prefix link_address(bool v6, std::uint64_t which) {
   return {netlink::nth_address(range, which), range.length};
 }
 
-Prefix host_prefix(const IpAddress& a) { return {a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)}; }
-
 Result<void> set_link_up(Route& route, int link) { return route.change_link(link, {.up = true}); }
 
 // Enables IPv6 without autoconfiguration and without the delay of duplicate address detection.
