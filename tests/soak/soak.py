@@ -146,7 +146,7 @@ def leftovers(node):
     return {
         "shims": len(node.shims()),
         "cgroups": pod_groups(node.state),
-        "links": node.network.sh("ip -o link").count(": skf"),
+        "links": node.network.sh("ip -o link").count(": vethskf"),
         "mounts": sum(f" {node.state}/" in line or f" {node.data}/" in line for line in mounts),
         **{d: count(node.data / d) for d in ("kubelet/pods", "runtime/containers", "storage", "logs")},
         **{d: count(f"{node.state}/{d}") for d in ("sandboxes", "netns")},

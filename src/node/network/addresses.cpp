@@ -44,7 +44,9 @@ bool AddressPool::reserve(const IpAddress& address) { return taken_.insert(addre
 void AddressPool::deallocate(const IpAddress& address) { taken_.erase(address); }
 
 std::string host_interface(std::string_view sandbox_id) {
-  return fmt::format("{}{:012x}", kHostInterfacePrefix, fnv1a_64(sandbox_id) >> 16U);
+  const std::uint64_t hash = fnv1a_64(sandbox_id);
+  return fmt::format("{}{:08x}", kHostInterfacePrefix,
+                     static_cast<std::uint32_t>(hash ^ (hash >> 32U)));
 }
 
 netlink::MacAddress mac_of(const IpAddress& address) {

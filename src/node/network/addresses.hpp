@@ -37,8 +37,10 @@ class AddressPool {
   std::set<netlink::IpAddress> taken_;
 };
 
-inline constexpr std::string_view kHostInterfacePrefix = "skf";
-// The name of a pod's host-side veth: kHostInterfacePrefix and twelve hex digits of a hash of the
+// Hosts tell their network managers to ignore "veth*". Docker and the CNI plugins continue with hex
+// digits, so rules that match this prefix leave their links alone.
+inline constexpr std::string_view kHostInterfacePrefix = "vethskf";
+// The name of a pod's host-side veth: kHostInterfacePrefix and eight hex digits of a hash of the
 // sandbox ID.
 std::string host_interface(std::string_view sandbox_id);
 // Derives a locally administered MAC from the address, so that neighbor caches stay valid when the

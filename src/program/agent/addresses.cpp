@@ -46,7 +46,8 @@ std::string default_route_source(bool v6) {
 
 // Links of the pod network: `bridge`, and those that skiff makes when it needs them.
 bool is_pod_link(std::string_view link, const std::string& bridge) {
-  return !bridge.empty() && (link == bridge || link.starts_with("skiff-"));
+  return !bridge.empty() &&
+         (link == bridge || link.starts_with("skiff-") || link == "veth-skiff-svc");
 }
 
 // Bridges of other container engines and of virtual machines, which no other machine can reach.

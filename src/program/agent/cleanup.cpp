@@ -55,9 +55,9 @@ Task<Result<void>> remove_node_pods(Env env, std::string data_dir) {
 
 // The host's end of a pod's veth pair names its owner in its alias.
 bool is_skiff_link(const netlink::Link& link) {
-  constexpr std::string_view kNames[] = {"skiff0", "skiff-vxlan", "skiff-wg", "skiff-services"};
+  constexpr std::string_view kNames[] = {"skiff0", "skiff-vxlan", "skiff-wg", "veth-skiff-svc"};
   return std::ranges::count(kNames, link.name) != 0 ||
-         (link.name.starts_with("skf") && link.alias.starts_with("skiff "));
+         (link.name.starts_with("vethskf") && link.alias.starts_with("skiff "));
 }
 
 Result<void> remove_links(std::vector<std::string>& report) {

@@ -124,7 +124,7 @@ def traces_of_pods(node):
     return {
         "mounts": sum(mount.startswith((node.state, f"{node.data}/")) for mount in mounts),
         "groups": pod_groups(node.state),
-        "links": links.count(": skf"),
+        "links": links.count(": vethskf"),
         "directories": len([*node.data.glob("kubelet/pods/*"), *node.data.glob("runtime/containers/*")]),
         "sandboxes": len([*pathlib.Path(node.state).glob("sandboxes/*"), *network_namespaces(node.state)]),
         "shims": len(node.shims()),

@@ -82,7 +82,7 @@ def test_a_service_without_endpoints_refuses_connections():
 
 @pytest.mark.parametrize(
     "damage",
-    ["link del skiff-services", "link set skiff-services down", "addr flush dev skiff-services", f"route del {TCP}"],
+    ["link del veth-skiff-svc", "link set veth-skiff-svc down", "addr flush dev veth-skiff-svc", f"route del {TCP}"],
 )
 def test_the_link_to_service_ips_is_restored(server, damage):
     before = server.log().count("restored the link")

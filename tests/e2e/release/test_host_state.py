@@ -53,7 +53,7 @@ status: {addresses: [{type: InternalIP, address: 203.0.113.7}]}
 # Turning forwarding on or off overwrites the sysctls.
 OWN_SETTINGS = f"""set -e
 ip route add default via {EXTERNAL}
-ip link add skiff-vpn type bridge; ip link add skfirewall type veth peer name skfirewall2
+ip link add skiff-vpn type bridge; ip link add vethskfirewall type veth peer name veth0123abc
 ip addr add 192.0.2.1/32 dev lo scope host
 iptables -P FORWARD DROP; nft add table ip skiff-mine
 cd /proc/sys/net
@@ -215,7 +215,7 @@ def test_uninstall_of_a_manually_started_node_keeps_foreign_files(foreign_files,
         use(DISK, ports=[30080])
         wait_for("route_localnet", localnet)
     with started_by_hand("--proxy-mode", "userspace"):  # a proxy without rules turns route_localnet off
-        wait_for("the proxy", lambda: "skiff-services" in sh("ip link") and "skiff-proxy" not in sh("nft list tables"))
+        wait_for("the proxy", lambda: "veth-skiff-svc" in sh("ip link") and "skiff-proxy" not in sh("nft list tables"))
         check_loopback_is_closed(neighbor)
         assert "manually started" in uninstall(DISK, ok=False).stderr
         run("skiff", "uninstall")  # of the default directory, which has no node

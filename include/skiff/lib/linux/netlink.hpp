@@ -149,6 +149,8 @@ struct LinkChange {
   std::optional<std::uint32_t> mtu;
   std::optional<MacAddress> mac;
   std::optional<std::string> alias;
+  std::optional<std::string> name;  // older kernels rename only a link that is down
+  std::optional<std::uint32_t> group;
 };
 
 struct VethPair {

@@ -18,7 +18,7 @@ using netlink::IpAddress;
 struct PodAddress {
   IpAddress address;                // the first of status.podIPs
   std::optional<IpAddress> second;  // dual-stack: the other family's address
-  std::string host_interface;       // "skf..." in skiff's namespace; "" under CNI
+  std::string host_interface;       // "veth..." in skiff's namespace; "" under CNI
 
   std::vector<IpAddress> all() const {
     return second ? std::vector{address, *second} : std::vector{address};

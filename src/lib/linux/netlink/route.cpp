@@ -303,6 +303,8 @@ Result<void> Route::change_link(int index, const LinkChange& change) {
   if (change.master) w.u32(IFLA_MASTER, static_cast<std::uint32_t>(*change.master));
   if (change.mtu) w.u32(IFLA_MTU, *change.mtu);
   if (change.mac) w.attribute(IFLA_ADDRESS, ByteView(*change.mac));
+  if (change.name) w.attribute(IFLA_IFNAME, std::string_view(*change.name));
+  if (change.group) w.u32(IFLA_GROUP, *change.group);
   if (change.alias) {
     w.attribute(IFLA_IFALIAS, ByteView(reinterpret_cast<const std::uint8_t*>(change.alias->data()),
                                        change.alias->size()));

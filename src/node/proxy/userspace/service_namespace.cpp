@@ -19,7 +19,7 @@ using netlink::RouteEntry;
 
 namespace {
 
-constexpr const char* kOuter = "skiff-services";
+constexpr const char* kOuter = "veth-skiff-svc";
 constexpr const char* kInner = "eth0";
 
 // The link's own network: the node has its first host address, the namespace the second. Neither

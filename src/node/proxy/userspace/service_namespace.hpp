@@ -1,5 +1,5 @@
 // A network namespace that holds the Service IPs for the userspace proxy, reached through the link
-// "skiff-services". It keeps Service ports apart from the node's, so host programs neither conflict
+// "veth-skiff-svc". It keeps Service ports apart from the node's, so host programs neither conflict
 // with Services nor answer on their addresses.
 //
 // The kernel removes it when the last descriptor is closed, however skiff exits.
