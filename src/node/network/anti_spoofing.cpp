@@ -2,6 +2,8 @@
 
 #include <netinet/in.h>
 
+#include <algorithm>
+
 #include "addresses.hpp"
 
 namespace skiff::network {
@@ -70,8 +72,45 @@ Rule match_port_target(Rule rule) {
       .in_set("neighbors", Reg{1});
 }
 
-Rule not_for_host(Rule rule) {
-  return rule.meta(Meta::pkttype, Reg{0}).compare(Compare::neq, Reg{0}, Bytes{0});
+Rule for_host(Rule rule, Compare op) {
+  return rule.meta(Meta::pkttype, Reg{0}).compare(op, Reg{0}, Bytes{0});
+}
+
+// Only UDP: an IGMP or MLD query would make the bridge withhold neighbor solicitations from pods.
+Rule udp_from_multicast_group(Rule rule) {
+  return rule.meta(Meta::iifgroup, Reg{0})
+      .compare_u32(Compare::eq, Reg{0}, kMulticastGroup)
+      .meta(Meta::l4proto, Reg{0})
+      .compare(Compare::eq, Reg{0}, Bytes{IPPROTO_UDP});
+}
+
+// Matches the destinations from 224.0.0.0 or ff00:: on, which includes 255.255.255.255.
+Rule multicast_from_own_address(bool v6) {
+  const Field& source = v6 ? kIpv6Source : kIpv4Source;
+  Bytes lowest(source.size);
+  lowest.front() = v6 ? 0xff : 224;
+  const Rule udp = udp_from_multicast_group(frame_of(v6 ? kEtherIpv6 : kEtherIpv4));
+  return match_port_address(udp, source, v6 ? "neighbors" : "senders")
+      .payload(source.base, source.offset + source.size, source.size, Reg{0})
+      .compare(Compare::gte, Reg{0}, lowest);
+}
+
+void write_routed_range(nft::Batch& batch, const RoutedRange& range) {
+  const nft::IntervalSet family{range.v6 ? Part::ipv6 : Part::ipv4, {}};
+  Bytes port;
+  nft::append_ifname(port, range.port);
+  const auto accept = [&](Rule rule, const Field& source) {
+    rule.meta(Meta::iifname, Reg{0})
+        .compare(Compare::eq, Reg{0}, port)
+        .payload(source.base, source.offset, source.size, Reg{0})
+        .compare(Compare::gte, Reg{0}, family.encode(range.addresses.first))
+        .compare(Compare::lte, Reg{0}, family.encode(range.addresses.last));
+    batch.add_rule("routed", rule.verdict(kAcceptFrame));
+  };
+  accept(for_host(frame_of(range.v6 ? kEtherIpv6 : kEtherIpv4), Compare::eq),
+         range.v6 ? kIpv6Source : kIpv4Source);
+  // A pod that has such an address itself also asks for its gateway from it.
+  if (!range.v6) accept(match_port_address(frame_of(kEtherArp), kArpSenderMac, "macs"), kArpSender);
 }
 
 void write_prerouting(nft::Batch& batch) {
@@ -92,10 +131,14 @@ void write_prerouting(nft::Batch& batch) {
   add(match_port_target(match_port_address(advertisement, kIpv6Source, "neighbors")), kAcceptFrame,
       "the pod's own neighbor advertisement; the second saddr stands for the target");
   add(icmpv6(kRouterSolicitation, kRedirect), kDrop, "other neighbor discovery");
-  add(not_for_host(Rule()), kDrop, "not addressed to the gateway");
-  add(match_port_address(frame_of(kEtherIpv4), kIpv4Source, "senders"), kAcceptFrame, "");
-  add(match_port_address(frame_of(kEtherIpv6), kIpv6Source, "senders6"), kAcceptFrame, "");
-  add(Rule(), kDrop, "spoofed source, VLAN tag or unknown protocol");
+  add(match_port_address(for_host(frame_of(kEtherIpv4), Compare::eq), kIpv4Source, "senders"),
+      kAcceptFrame, "");
+  add(match_port_address(for_host(frame_of(kEtherIpv6), Compare::eq), kIpv6Source, "senders6"),
+      kAcceptFrame, "");
+  for (const bool v6 : {false, true})
+    add(multicast_from_own_address(v6), kAcceptFrame, "multicast");
+  add(Rule(), {nft::Verdict::Type::jump, "routed"}, "subnets that the host routes to a pod");
+  add(Rule(), kDrop, "not for the gateway, spoofed source, VLAN tag or unknown protocol");
 }
 
 // The address that the kernel derives from a MAC address (RFC 4291, appendix A).
@@ -129,17 +172,57 @@ void write_port(nft::Batch& batch, const Port& port, bool add) {
 
 }  // namespace
 
-nft::Batch anti_spoofing_table(const std::vector<Port>& ports) {
+std::vector<RoutedRange> routed_ranges(const KernelState& kernel, const std::vector<Port>& ports,
+                                       std::vector<Prefix> reserved) {
+  for (const netlink::LinkAddress& own : kernel.addresses)
+    reserved.push_back(host_prefix(own.prefix.address));
+  std::vector<RoutedRange> out;
+  for (const netlink::RouteEntry& route : kernel.routes) {
+    if (!route.gateway) continue;
+    const IpAddress& via = *route.gateway;
+    const auto port = std::ranges::find_if(
+        ports, [&](const Port& p) { return std::ranges::count(p.addresses, via) != 0; });
+    if (port == ports.end()) continue;
+    const Prefix subnet = route.destination.value_or(Prefix{IpAddress{via.v6, {}}, 0});
+    nft::Intervals holes;
+    const auto exclude = [&](const Prefix& range) {
+      if (range.address.v6 == via.v6) holes.push_back(nft::interval_of(range));
+    };
+    std::ranges::for_each(reserved, exclude);
+    for (const netlink::RouteEntry& other : kernel.routes) {
+      if (other.destination && other.destination->length > subnet.length)
+        exclude(*other.destination);
+    }
+    for (const nft::Interval& rest :
+         nft::subtract_intervals(nft::interval_of(subnet), std::move(holes)))
+      out.push_back({port->name, via.v6, rest});
+  }
+  return out;
+}
+
+nft::Batch anti_spoofing_table(const std::vector<Port>& ports,
+                               const std::vector<RoutedRange>& routed) {
   nft::Batch batch(nft::Family::bridge, kTable);
   batch.replace_table();
   batch.add_set({.name = "macs", .key = {Part::ifname, Part::mac}});
   batch.add_set({.name = "senders", .key = {Part::ifname, Part::ipv4}});
   batch.add_set({.name = "senders6", .key = {Part::ifname, Part::ipv6}});
   batch.add_set({.name = "neighbors", .key = {Part::ifname, Part::ipv6}});
+  batch.add_chain("routed");
+  for (const RoutedRange& range : routed) write_routed_range(batch, range);
   write_prerouting(batch);
   // Frames for the gateway pass, because br_netfilter bridges them to a pod after DNAT.
   batch.add_chain("forward", nft::BaseChain{"filter", nft::Hook::forward, nft::kPriorityRaw});
-  batch.add_rule("forward", not_for_host(from_pod(Compare::eq))
+  batch.add_rule("forward",
+                 udp_from_multicast_group(Rule())
+                     .meta(Meta::oifgroup, Reg{0})
+                     .compare_u32(Compare::eq, Reg{0}, kMulticastGroup)
+                     .meta(Meta::oifname, Reg{0})
+                     .payload(kSourceMac.base, kSourceMac.offset, kSourceMac.size, Reg{4})
+                     .in_set("macs", Reg{0}, true)
+                     .verdict(kAcceptFrame)
+                     .comment("multicast to the other pods that no NetworkPolicy selects"));
+  batch.add_rule("forward", for_host(from_pod(Compare::eq), Compare::neq)
                                 .verdict(kDrop)
                                 .comment("ARP and neighbor discovery do not reach other pods"));
   batch.add_chain("output", nft::BaseChain{"filter", nft::Hook::output, nft::kPriorityRaw});
@@ -151,6 +234,13 @@ nft::Batch anti_spoofing_table(const std::vector<Port>& ports) {
                      .verdict(kDrop)
                      .comment("pods must not be redirected to a direct path"));
   for (const Port& port : ports) write_port(batch, port, true);
+  return batch;
+}
+
+nft::Batch replace_routed_ranges(const std::vector<RoutedRange>& routed) {
+  nft::Batch batch(nft::Family::bridge, kTable);
+  batch.flush_chain("routed");
+  for (const RoutedRange& range : routed) write_routed_range(batch, range);
   return batch;
 }
 

@@ -63,11 +63,6 @@ nft::Batch masquerade_table(const Options& options, const Prefix& pod_cidr) {
   return batch;
 }
 
-Result<void> commit_batch(nft::Batch batch) {
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  return nft::commit(*socket, std::move(batch));
-}
-
 std::vector<Prefix> wanted_addresses(const Options& options, const Ranges& pod_cidrs) {
   std::vector<Prefix> addresses;
   for (const Prefix& range : pod_cidrs.list) {
@@ -147,11 +142,17 @@ Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {
   return pods;
 }
 
+// No route lets a pod send from these.
+std::vector<Prefix> cluster_ranges(const Options& options, const Ranges& pod_cidrs) {
+  std::vector<Prefix> out;
+  for (const Ranges* ranges : {&pod_cidrs, &options.cluster_cidr, &options.service_cidr})
+    out.insert(out.end(), ranges->list.begin(), ranges->list.end());
+  return out;
+}
+
 // Returns true if the anti-spoofing table was installed.
-bool install_anti_spoofing(const std::vector<VethOwner>& pods, std::vector<Port> ports) {
-  for (const VethOwner& pod : pods)
-    ports.push_back({host_interface(pod.sandbox_id), pod.addresses});
-  const Result<void> anti_spoofing = commit_batch(anti_spoofing_table(ports));
+bool install_anti_spoofing(const std::vector<Port>& ports, const std::vector<RoutedRange>& routed) {
+  const Result<void> anti_spoofing = commit_batch(anti_spoofing_table(ports, routed));
   if (anti_spoofing) return true;
   log::warn("network",
             "failed to install anti-spoofing rules; pods can spoof source addresses and bypass "
@@ -228,6 +229,11 @@ Result<void> prepare_v6(const std::string& link) {
 
 }  // namespace
 
+Result<void> commit_batch(nft::Batch batch) {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return nft::commit(*socket, std::move(batch));
+}
+
 Result<KernelState> read_kernel_state(netlink::Route& route) {
   KernelState kernel;
   SKIFF_TRY(kernel.links, route.links());
@@ -252,7 +258,11 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
   if (pod_cidrs.of(true) != nullptr) SKIFF_CHECK(prepare_v6(options.bridge));
   SKIFF_CHECK(write_ipv6_sysctl(options.bridge, "accept_ra", "0"));
   SKIFF_TRY(auto pods, list_attachments(route));
-  const bool anti_spoofing = options.nftables && install_anti_spoofing(pods, std::move(known));
+  for (const VethOwner& pod : pods)
+    known.push_back({host_interface(pod.sandbox_id), pod.addresses});
+  std::vector<RoutedRange> routed =
+      routed_ranges(kernel, known, cluster_ranges(options, pod_cidrs));
+  const bool anti_spoofing = options.nftables && install_anti_spoofing(known, routed);
   SKIFF_CHECK(
       sync_addresses(route, link.index, wanted_addresses(options, pod_cidrs), !pods.empty()));
   LinkChange change;
@@ -277,7 +287,7 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
     const Result<void> connected = connect_port(route, pod.link, link.index, pod);
     if (!connected && connected.error().code != Code::not_found) return connected.error();
   }
-  return Bridge{link.index, mtu, std::move(pods), anti_spoofing};
+  return Bridge{link.index, mtu, std::move(pods), anti_spoofing, std::move(routed)};
 }
 
 std::string sysctl_drift(const Options& options, const Ranges& pod_cidrs) {
@@ -316,12 +326,39 @@ Result<std::string> link_drift(const Options& options, const Ranges& pod_cidrs, 
 }
 
 Result<std::string> table_drift(const Options& options, const Ranges& pod_cidrs,
-                                const std::vector<Port>* ports, nft::Check check) {
+                                const Bridge& bridge, const std::vector<Port>& ports,
+                                nft::Check check) {
   nft::ExpectedTables expected;
   for (const Prefix& range : pod_cidrs.list) expected.record(masquerade_table(options, range));
-  if (ports != nullptr) expected.record(anti_spoofing_table(*ports));
+  if (bridge.anti_spoofing) expected.record(anti_spoofing_table(ports, bridge.routed));
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
   return expected.compare(*socket, check);
+}
+
+Result<HostRoutes> read_host_routes(const Options& options, const Ranges& pod_cidrs, int bridge,
+                                    const std::vector<Port>& ports) {
+  SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const KernelState kernel, read_kernel_state(route));
+  HostRoutes out;
+  out.routed = routed_ranges(kernel, ports, cluster_ranges(options, pod_cidrs));
+  std::set<Prefix> seen;  // of the routes to one destination, the kernel lists the best first
+  for (const RouteEntry& r : kernel.routes) {
+    if (r.gateway && pod_cidrs.contains(*r.gateway)) out.gateways.insert(*r.gateway);
+    if (!r.destination || !pod_cidrs.contains(r.destination->address)) continue;
+    const Prefix& to = *r.destination;
+    if (to.length < pod_cidrs.of(to.address.v6)->length || !seen.insert(to).second) continue;
+    // A tunnel has the range's first address, and with IPv6 a route to it.
+    if (r.interface == bridge || r.protocol == RTPROT_KERNEL) continue;
+    const auto link = std::ranges::find(kernel.links, r.interface, &netlink::Link::index);
+    out.conflict = to.to_string() + (link == kernel.links.end() ? "" : " dev " + link->name);
+  }
+  return out;
+}
+
+Result<void> set_link_multicast(const std::string& host_interface, bool allowed) {
+  SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const auto link, route.link(host_interface));
+  return route.change_link(link.index, {.group = allowed ? kMulticastGroup : 0U});
 }
 
 Result<void> delete_unmasqueraded_flows(const Options& options, const Ranges& pod_cidrs) {
@@ -345,6 +382,7 @@ Port port_of(const VethConfig& veth) { return {veth.host_interface, veth.owner.a
 Result<void> set_up_host_veth(netlink::Route& route, const VethConfig& veth) {
   SKIFF_TRY(const auto link, route.link(veth.host_interface));
   if (veth.anti_spoofing) SKIFF_CHECK(commit_batch(allow_port(port_of(veth))));
+  if (veth.multicast) SKIFF_CHECK(set_link_multicast(veth.host_interface, true));
   return connect_port(route, link.index, veth.bridge, veth.owner);
 }
 
@@ -425,6 +463,7 @@ bool adopt_veth(const VethConfig& veth) {
   if (!addresses) return false;
   if (std::ranges::count(*addresses, veth.owner.addresses.front(), &Prefix::address) == 0)
     return false;
+  if (veth.multicast && !set_link_multicast(veth.host_interface, true)) return false;
   if (port->mtu == veth.mtu) return true;
   Result<void> changed = pod->change_link(eth0->index, {.mtu = veth.mtu});
   if (changed) changed = host->change_link(port->index, {.mtu = veth.mtu});

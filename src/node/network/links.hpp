@@ -22,8 +22,9 @@ Result<void> assign_tunnel_addresses(netlink::Route& route, int link, const Rang
 struct Bridge {
   int index = 0;
   std::uint32_t mtu = 0;
-  std::vector<VethOwner> pods;  // attached already
-  bool anti_spoofing = false;   // see anti_spoofing.hpp
+  std::vector<VethOwner> pods;      // attached already
+  bool anti_spoofing = false;       // see anti_spoofing.hpp
+  std::vector<RoutedRange> routed;  // as in the anti-spoofing table
 };
 
 // Creates or completes the shared network state, and reconnects the pods. `known` are pods that may
@@ -34,9 +35,21 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
 // These describe how the kernel's state differs from what set_up() leaves, or return "".
 std::string sysctl_drift(const Options& options, const Ranges& pod_cidrs);
 Result<std::string> link_drift(const Options& options, const Ranges& pod_cidrs, int bridge);
-// `ports` is null if the anti-spoofing table is not in use.
 Result<std::string> table_drift(const Options& options, const Ranges& pod_cidrs,
-                                const std::vector<Port>* ports, nft::Check check);
+                                const Bridge& bridge, const std::vector<Port>& ports,
+                                nft::Check check);
+
+// What the routes that others have added to the main table mean for this node's pods.
+struct HostRoutes {
+  std::vector<RoutedRange> routed;
+  std::set<IpAddress> gateways;  // those in the pod CIDRs
+  std::string conflict;          // see Network::conflicting_route()
+};
+Result<HostRoutes> read_host_routes(const Options& options, const Ranges& pod_cidrs, int bridge,
+                                    const std::vector<Port>& ports);
+Result<void> commit_batch(nft::Batch batch);
+// Adds a pod's link to kMulticastGroup, or removes it. Fails with not_found if the link is gone.
+Result<void> set_link_multicast(const std::string& host_interface, bool allowed);
 
 // Deletes the conntrack entries of UDP flows that left the cluster without being masqueraded. A
 // client that keeps sending would never get a reply.
@@ -51,6 +64,7 @@ struct VethConfig {
   std::string bridge_name;
   std::uint32_t mtu = 1500;
   bool anti_spoofing = false;
+  bool multicast = false;
   Bandwidth bandwidth;
 };
 

@@ -32,6 +32,8 @@ struct Network::State {
   std::map<std::string, PodAddress> pods;
   std::map<std::string, Sandbox> sandboxes;  // of the attached pods, to recreate their veth pairs
   std::set<std::string> busy;
+  std::map<std::string, bool> multicast;  // by sandbox, as last set on its link
+  HostRoutes host_routes;
   client::Informer* node_pods = nullptr;  // may be null
 
   static PodAddress address_of(const VethOwner& owner) {
@@ -51,6 +53,7 @@ struct Network::State {
     veth.bridge_name = options.bridge;
     veth.mtu = bridge.mtu;
     veth.anti_spoofing = bridge.anti_spoofing;
+    veth.multicast = multicast.contains(sandbox_id) ? multicast.at(sandbox_id) : options.multicast;
     return veth;
   }
 
@@ -79,7 +82,8 @@ struct Network::State {
 
   // Allocates an address of each IP family, or none at all. `owner` is the pod, if known.
   Result<std::vector<IpAddress>> allocate(const api::ObjectPtr& owner) {
-    std::set<IpAddress> claimed;
+    // A route that has outlived its pod must not give its subnet to another.
+    std::set<IpAddress> claimed = host_routes.gateways;
     if (node_pods != nullptr) {
       for (const auto& [key, pod] : node_pods->all()) {
         if (owner && owner->uid() == pod->uid()) continue;
@@ -101,6 +105,7 @@ struct Network::State {
 
   void forget(const std::string& sandbox_id) {
     sandboxes.erase(sandbox_id);
+    multicast.erase(sandbox_id);
     const auto it = pods.find(sandbox_id);
     if (it == pods.end()) return;
     deallocate(it->second.all());
@@ -120,6 +125,7 @@ struct Network::State {
   Task<void> reconcile(bool check_links);
   Task<std::vector<VethConfig>> find_missing_veths();
   Task<void> restore_veths();
+  Task<Result<void>> follow_host_routes();
   Task<void> watch_links();
   Task<void> watch_sysctls();
   Task<void> watch_ruleset();
@@ -214,6 +220,18 @@ Task<void> Network::State::restore_veths() {
   }
 }
 
+Task<Result<void>> Network::State::follow_host_routes() {
+  auto read = [o = options, cidrs = pod_cidrs, index = bridge.index, known = ports()] {
+    return read_host_routes(o, cidrs, index, known);
+  };
+  SKIFF_CO_TRY(host_routes, co_await env.blocking->run(std::move(read)));
+  if (!bridge.anti_spoofing || host_routes.routed == bridge.routed) co_return Result<void>();
+  const Mutex::Lock guard = co_await lock();
+  bridge.routed = host_routes.routed;
+  auto write = [routed = bridge.routed] { return commit_batch(replace_routed_ranges(routed)); };
+  co_return co_await env.blocking->run(std::move(write));
+}
+
 Task<void> Network::State::watch_links() {
   while (pools.empty()) co_await started.wait();
   const auto monitor = netlink::RouteMonitor::open(env.executor);
@@ -224,6 +242,11 @@ Task<void> Network::State::watch_links() {
   for (;;) {
     if (!repair_failed) co_await reconcile(true);
     if (!repair_failed) co_await restore_veths();
+    if (const Result<void> followed = co_await follow_host_routes(); !followed) {
+      log::warn("network", "failed to apply the host's routes to pods; retrying",
+                {{"error", followed.error()}});
+      repair_failed = true;
+    }
     co_await (*monitor)->next();
     co_await env.clock->sleep_for(kLinkEventDelay);
   }
@@ -256,9 +279,9 @@ Task<void> Network::State::watch_ruleset() {
     if (full) guard = co_await lock();
     if (!full && check == nft::Check::contents) watcher.postpone();
     if (!full) check = nft::Check::existence;
-    auto work = [o = options, cidrs = pod_cidrs, known = ports(),
-                 anti_spoofing = bridge.anti_spoofing,
-                 check] { return table_drift(o, cidrs, anti_spoofing ? &known : nullptr, check); };
+    auto work = [o = options, cidrs = pod_cidrs, known = ports(), installed = bridge, check] {
+      return table_drift(o, cidrs, installed, known, check);
+    };
     const Result<std::string> change = co_await env.blocking->run(std::move(work));
     if (!change) {
       log::debug("network", "failed to verify nftables rules", {{"error", change.error()}});
@@ -299,6 +322,30 @@ bool Network::ready() const noexcept { return !state_->pools.empty(); }
 std::string Network::not_ready_reason() const { return "this node has no pod CIDR yet"; }
 
 std::string Network::failure() const { return state_->repair_error; }
+
+std::string Network::conflicting_route() const { return state_->host_routes.conflict; }
+
+Task<Result<void>> Network::set_multicast(std::map<IpAddress, bool> allowed) {
+  const auto state = state_;
+  std::map<std::string, bool> changes;
+  for (const auto& [id, pod] : state->pods) {
+    const auto wanted = allowed.find(pod.address);
+    const auto current = state->multicast.find(id);
+    if (wanted == allowed.end()) continue;
+    if (current == state->multicast.end() || current->second != wanted->second)
+      changes[id] = wanted->second;
+  }
+  for (const auto& [id, on] : changes) {
+    const Mutex::Lock guard = co_await state->mutex.lock();  // excludes restore_veths()
+    auto write = [link = host_interface(id), value = on] {
+      return set_link_multicast(link, value);
+    };
+    const Result<void> done = co_await state->env.blocking->run(std::move(write));
+    if (!done && done.error().code != Code::not_found) co_return done;
+    if (state->pods.contains(id)) state->multicast[id] = on;
+  }
+  co_return Result<void>();
+}
 
 Task<Result<void>> Network::wait_ready() {
   const auto state = state_;

@@ -8,6 +8,7 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/linux/nft_drift.hpp"
+#include "skiff/node/network/network.hpp"
 #include "skiff/node/network/policy_metrics.hpp"
 
 namespace skiff::network {
@@ -245,9 +246,9 @@ struct PolicyController::State {
   // Returns the changes to one IP family's table. `full_sync` rebuilds the table.
   nft::Batch batch_for(PolicyTable& table, bool full_sync) const {
     nft::Batch batch(table.ip().family, options.table);
+    const nft::Changes changes = full_sync ? table.take_everything() : table.take_changes();
     if (active) {
       if (full_sync) write_base_rules(batch, table.ip());
-      const nft::Changes changes = full_sync ? table.take_everything() : table.take_changes();
       changes.write(batch);
     } else if (full_sync) {  // clean up after a previous run
       batch.delete_table();
@@ -260,6 +261,8 @@ struct PolicyController::State {
   Task<void> verify();
   Task<bool> sync();
   Task<bool> apply(nft::Batch batch);
+  // Logs a failure, and schedules a rebuild. Returns whether `ok` is a success.
+  bool record_outcome(const Result<void>& ok);
 };
 
 Task<bool> PolicyController::State::apply(nft::Batch batch) {
@@ -267,13 +270,17 @@ Task<bool> PolicyController::State::apply(nft::Batch batch) {
       co_await env.blocking->run([kernel = kernel, batch = std::move(batch)]() mutable {
         return kernel->apply(std::move(batch));
       });
-  if (ok) co_return true;
+  co_return record_outcome(ok);
+}
+
+bool PolicyController::State::record_outcome(const Result<void>& ok) {
+  if (ok) return true;
   if (failure != ok.error().message) {
     log::error("network", "failed to enforce network policies", {{"error", ok.error()}});
   }
   failure = ok.error().message;
   rebuild = dirty = true;
-  co_return false;
+  return false;
 }
 
 Task<void> PolicyController::State::watch_ruleset() {
@@ -321,6 +328,14 @@ Task<bool> PolicyController::State::sync() {
   const bool full_sync = std::exchange(rebuild, false);
   std::vector<nft::Batch> batches;
   for (PolicyTable& table : tables) batches.push_back(batch_for(table, full_sync));
+  // Multicast is bridged, so these tables do not see it.
+  std::map<IpAddress, bool> multicast;
+  for (const auto& [key, own] : addresses) {
+    for (const IpAddress& address : own) multicast[address] = tables.front().is_unselected(key);
+  }
+  Result<void> multicast_set;
+  if (options.network != nullptr)
+    multicast_set = co_await options.network->set_multicast(std::move(multicast));
   bool written = false;
   for (std::size_t i = 0; i < batches.size(); ++i) {
     if (batches[i].empty()) continue;
@@ -333,6 +348,7 @@ Task<bool> PolicyController::State::sync() {
     if (!ok) co_return false;
     written = true;
   }
+  if (!record_outcome(multicast_set)) co_return false;
   if (written && !failure.empty()) {
     log::info("network", "network policy enforcement recovered");
     failure.clear();

@@ -500,6 +500,7 @@ void PolicyTable::update_pod(const NamespacedName& key) {
       if (local) isolate_pod(key, pod, Direction::in, items);
       if (local) isolate_pod(key, pod, Direction::out, items);
     });
+    it->second.unselected = computed && items.chains.empty();
     if (!computed) items = local ? drop_all_traffic(pod.address) : nft::Items();
   }
   ruleset_.set(key.to_string(), std::move(items));

@@ -56,11 +56,16 @@ class PolicyTable {
   std::size_t policies() const noexcept { return policies_.size(); }
   // Whether any policy selects pods with these labels.
   bool selects(const std::string& ns, const api::Value& labels) const;
+  // Whether this local pod is known to be selected by none. Call after taking the changes.
+  bool is_unselected(const api::NamespacedName& key) const {
+    return pods_.contains(key) && pods_.at(key).unselected;
+  }
 
  private:
   struct Entry {
     PolicyPod pod;
     bool local = false;
+    bool unselected = false;
   };
   template <class T>
   struct Referenced {

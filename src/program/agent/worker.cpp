@@ -177,6 +177,11 @@ void Worker::add_problem_sources() {
   problems_.report_overlap_with(node_.cluster.service_cidr);
   problems_.add_source([this] {
     if (!network_->ready() || !network_->failure().empty()) return NodeProblems::Problem();
+    if (const std::string route = network_->conflicting_route(); !route.empty()) {
+      return NodeProblems::Problem{
+          fmt::format("the route {} takes traffic for this node's pods", route),
+          "remove it from the host's network settings, and run: ip route del " + route};
+    }
     return check_route_to_pods(network_->gateway(), node_.cluster.cluster_cidr);
   });
   problems_.add_source([this, retried_problem] {

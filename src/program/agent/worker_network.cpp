@@ -176,6 +176,7 @@ Task<Result<void>> Worker::make_network() {
   o.service_cidr = node_.cluster.service_cidr;
   o.node_addresses = addresses_.node_addresses;
   o.nftables = nftables_;
+  o.multicast = node_.disabled("network-policy");
   o.underlay = underlay_of(node_);
   network_ = std::make_unique<network::Network>(env_, std::move(o));
   co_await make_extensible_network();
@@ -197,6 +198,7 @@ Task<Result<void>> Worker::make_network() {
   policy_options.cluster_dns = node_.cluster_dns();
   policy_options.cluster_cidr = node_.cluster.cluster_cidr;
   policy_options.nftables = nftables_;
+  policy_options.network = network_.get();
   if (!node_.disabled("network-policy")) {
     const Env env = component_env(env_, "network-policy");
     const ComponentScope scope(env);

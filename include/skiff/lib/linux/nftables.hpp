@@ -49,6 +49,8 @@ enum class Meta : std::uint8_t {  // linux/netfilter/nf_tables.h, enum nft_meta_
   skuid = 10,  // the user of the sending socket
   l4proto = 16,
   pkttype = 19,
+  iifgroup = 21,
+  oifgroup = 22,
 };
 enum class Base : std::uint8_t { link = 0, network = 1, transport = 2 };
 enum class Compare : std::uint8_t { eq, neq, lt, lte, gt, gte };

@@ -5,6 +5,8 @@
 // through the bridge's address. Every packet therefore crosses the node's IP layer, where conntrack
 // sees both directions, so Services work without br_netfilter.
 //
+// A pod may send only from its own addresses, and from the subnets that the host routes via it.
+//
 // The kernel holds the IP allocation state: the host end of each veth pair has the sandbox ID and
 // address as its alias. It lives exactly as long as the pod's namespace and survives a restart or
 // kill -9 of skiff. Nothing is written to disk, and an address cannot be allocated twice.
@@ -43,6 +45,8 @@ struct Options {
   Underlay underlay;                      // determines the pods' MTU
   // False if the host lacks nftables. There is then no masquerading and no anti-spoofing.
   bool nftables = true;
+  // Whether pods exchange multicast without set_multicast(), because no policies are enforced.
+  bool multicast = false;
 };
 
 struct Attachment {
@@ -72,6 +76,11 @@ class Network final : public PodNetwork {
   std::string not_ready_reason() const override;
   // The error of the latest repair, or "" if that succeeded.
   std::string failure() const;
+  // Another program's route that takes traffic for this node's pods, as "CIDR dev LINK", or "".
+  std::string conflicting_route() const;
+  // Sets whether the pods with these primary addresses exchange multicast. Others stay as they are.
+  // Calls must not overlap.
+  Task<Result<void>> set_multicast(std::map<IpAddress, bool> allowed);
 
   // Returns the current attachments, including those discovered by start().
   std::vector<Attachment> attachments() const;

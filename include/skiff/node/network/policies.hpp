@@ -24,12 +24,16 @@
 
 namespace skiff::network {
 
+class Network;
+
 struct PolicyOptions {
   std::string node_name;
   std::vector<netlink::IpAddress> cluster_dns;  // addresses of the node's DNS server
   netlink::Ranges cluster_cidr;                 // determines the IP families; empty: IPv4
   std::string table = "skiff-policy";           // one in each family
   bool nftables = true;                         // false if the host lacks nftables
+  // Is told which pods no policy selects, so that they exchange multicast. May be null.
+  Network* network = nullptr;
 };
 
 class PolicyController {
