@@ -179,6 +179,8 @@ class Kubelet::Impl {
     return server_.set_tls(std::move(tls));
   }
 
+  const NodeReporter& node() const { return node_; }
+
   // KEP-2000. Critical pods are stopped after the grace period of the other pods.
   Task<void> kill_pods() {
     constexpr Duration kDefaultGrace = 10s, kDefaultCriticalGrace = 5s;
@@ -570,6 +572,8 @@ Task<Result<void>> Kubelet::start(TaskGroup& group) { return impl_->start(group)
 Task<void> Kubelet::kill_pods() { return impl_->kill_pods(); }
 
 Task<void> Kubelet::stop() { return impl_->stop(); }
+
+std::string Kubelet::duplicate_machines() const { return impl_->node().duplicate_machines(); }
 
 Result<void> Kubelet::set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity) {
   return impl_->set_tls(std::move(tls), std::move(client_identity));

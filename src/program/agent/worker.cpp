@@ -166,6 +166,13 @@ void Worker::add_problem_sources() {
     return retried_problem("failed to write the rules for Services: ",
                            proxy_ ? proxy_->failure() : "");
   });
+  problems_.add_source([this]() -> NodeProblems::Problem {
+    const std::string machines = kubelet_ ? kubelet_->duplicate_machines() : "";
+    if (machines.empty()) return {};
+    return {"two machines run as this node, and both run its pods: " + machines,
+            "on the one with the cloned disk, uninstall skiff with its data, and join under "
+            "another name"};
+  });
   if (!network_) return;
   problems_.add_source([this]() -> NodeProblems::Problem {
     if (env_.metrics == nullptr || network::policy_sync_failing(*env_.metrics).value() == 0)

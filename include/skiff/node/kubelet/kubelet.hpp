@@ -177,6 +177,9 @@ class Kubelet {
   // Closes the port and ends all workers; pods keep running. Call before the group is cancelled.
   Task<void> stop();
 
+  // Names two machines that both run as this node, or returns "".
+  std::string duplicate_machines() const;
+
   // Installs renewed certificates for new connections.
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity);
 

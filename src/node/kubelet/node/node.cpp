@@ -29,6 +29,7 @@ using StatusEditor = api::Editor<corev1::NodeStatus>;
 
 constexpr Duration kLeaseInterval = 10s;
 constexpr int kLeaseSeconds = 40;
+constexpr const char* kLeaseWriter = "skiff.io/machine";
 constexpr std::size_t kMaxImages = 50, kMaxImageNames = 5;  // as many as upstream reports
 
 std::string first_line(const char* path) {
@@ -154,6 +155,7 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
       events_(events),
       options_(options),
       machine_(read_machine()) {
+  machine_name_ = fmt::format("{} (boot {:.8})", options.node_ip, machine_->boot_id());
   capacity_ = {{"cpu", fmt::to_string(::sysconf(_SC_NPROCESSORS_ONLN))},
                {"memory", binary_quantity(physical_memory_bytes())},
                {"ephemeral-storage", binary_quantity(read_disk_usage(options.root_dir).capacity)},
@@ -439,16 +441,41 @@ Task<Result<void>> NodeReporter::reconcile(Ptr<corev1::Node> node) {
   co_return Result<void>();
 }
 
+std::string NodeReporter::duplicate_machines() const {
+  if (!foreign_.repeated || env_.clock->now() >= foreign_.expires) return "";
+  // Both machines publish this, so they must agree on the order.
+  return fmt::format("{} and {}", std::min(machine_name_, foreign_.machine),
+                     std::max(machine_name_, foreign_.machine));
+}
+
+// One foreign renewal may be from before a reboot, or from a restored snapshot.
+void NodeReporter::note_lease_writer(api::coordinationv1::Lease lease) {
+  const std::string& writer = lease.annotations()[kLeaseWriter];
+  const std::string& renewed = lease.spec().renew_time();
+  if (writer.empty() || writer == machine_name_ || renewed == foreign_.renew_time) return;
+  const TimePoint now = env_.clock->now();
+  const bool reported = !duplicate_machines().empty();
+  const bool repeated =
+      now < foreign_.expires && writer == foreign_.machine && renewed > foreign_.renew_time;
+  foreign_ = {writer, renewed, now + std::chrono::seconds(kLeaseSeconds), reported || repeated};
+  if (reported || !repeated) return;
+  log::error("kubelet", "another machine runs as this node, with a copy of its data directory",
+             {{"machine", writer}});
+  event("Warning", "DuplicateNode", "Two machines run as this node: " + duplicate_machines());
+}
+
 Task<Result<void>> NodeReporter::renew_lease() {
   const api::NamespacedName key{"kube-node-lease", options_.node_name};
   auto known = std::exchange(lease_, nullptr);  // after a failure, it is read again
   if (!known) {
     const auto stored = co_await leases_.get(key);
     if (stored) known = *stored;
+    if (stored) note_lease_writer(*known);
   }
   Document<api::coordinationv1::Lease> next;
   if (known) next = Document(*known);
   next.edit().metadata().set_name(key.name).set_namespace(key.ns);
+  next.edit().metadata().annotations().set(kLeaseWriter, machine_name_);
   if (next->metadata().owner_references().empty()) {
     SKIFF_CO_TRY(const auto node, co_await nodes_.get(key_));
     const auto owner = next.edit().metadata().owner_references().add();

@@ -38,6 +38,8 @@ class NodeReporter {
   Task<void> run(std::function<void()> on_registered);
   // Records an Event about the Node.
   void event(std::string_view type, std::string_view reason, std::string message);
+  // Names the two machines if another one has lately renewed this node's Lease too, or returns "".
+  std::string duplicate_machines() const;
   // allocatable as text, for the downward API.
   const std::map<std::string, std::string>& allocatable() const noexcept { return allocatable_; }
   // Sets the kubelet's part of the Ready condition: false while the pod network is not ready, and
@@ -66,6 +68,7 @@ class NodeReporter {
   void record_state(const std::string& reason);
   Task<Result<void>> reconcile(Ptr<corev1::Node> node);
   Task<Result<void>> renew_lease();
+  void note_lease_writer(api::coordinationv1::Lease lease);
   Task<bool> needs_registration(Result<Ptr<corev1::Node>> node);
 
   Env env_;
@@ -90,6 +93,13 @@ class NodeReporter {
   Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
   std::int64_t node_revision_ = 0;         // of the Node as last read
   std::int64_t existed_at_ = 0;  // a recent revision at which it existed; 0 once it is deleted
+  struct ForeignRenewal {
+    std::string machine, renew_time;
+    TimePoint expires = TimePoint::min();
+    bool repeated = false;
+  };
+  ForeignRenewal foreign_;    // the latest one
+  std::string machine_name_;  // tells this machine from a copy of its disk
   // The resourceVersion after the last write of the status, and a hash of what was sent.
   std::pair<std::string, std::size_t> last_write_;
 };
