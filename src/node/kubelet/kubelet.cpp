@@ -180,6 +180,7 @@ class Kubelet::Impl {
   }
 
   const NodeReporter& node() const { return node_; }
+  const EvictionManager& eviction() const { return eviction_; }
 
   // KEP-2000. Critical pods are stopped after the grace period of the other pods.
   Task<void> kill_pods() {
@@ -572,6 +573,8 @@ Task<Result<void>> Kubelet::start(TaskGroup& group) { return impl_->start(group)
 Task<void> Kubelet::kill_pods() { return impl_->kill_pods(); }
 
 Task<void> Kubelet::stop() { return impl_->stop(); }
+
+std::string Kubelet::disk_problems() const { return impl_->eviction().disk_problems(); }
 
 std::string Kubelet::duplicate_machines() const { return impl_->node().duplicate_machines(); }
 

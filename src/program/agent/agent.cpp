@@ -7,6 +7,7 @@
 #include "kubeconfig_connection.hpp"
 #include "offline_client.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/node/kubelet/pod_logs.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/server_connection.hpp"
 #include "skiff/program/agent/worker.hpp"
@@ -98,7 +99,7 @@ class Agent {
     if (!options_.encryption_keys_command.empty()) SKIFF_CO_CHECK(read_root_keys());
     SKIFF_CO_CHECK(daemon::claim_data_dir(node_.data_dir));
     SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
-    daemon::free_space_if_full(node_.data_dir);
+    daemon::free_space_if_full(node_.data_dir, kubelet::remove_rotated_logs);
     if (!options_.kubeconfig.file.empty()) {
       SKIFF_CO_CHECK(co_await start_with_kubeconfig());
     } else {

@@ -173,6 +173,9 @@ void Worker::add_problem_sources() {
             "on the one with the cloned disk, uninstall skiff with its data, and join under "
             "another name"};
   });
+  problems_.add_source([this]() -> NodeProblems::Problem {
+    return {kubelet_ ? kubelet_->disk_problems() : "", "check that disk, and free space on it"};
+  });
   if (!network_) return;
   problems_.add_source([this]() -> NodeProblems::Problem {
     if (env_.metrics == nullptr || network::policy_sync_failing(*env_.metrics).value() == 0)
@@ -402,6 +405,8 @@ Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity
   const std::set<std::string> disks = o.storage_dirs();
   o.node_annotations[wellknown::local_path::kNodePaths] =
       disks.size() > 1 ? join(std::vector(disks.begin(), disks.end()), ",") : "";
+  o.image_dir = options_.images.root;
+  o.layer_dir = node_.data_dir + "/runtime";
   o.memory_dir = daemon::runtime_state_dir(node_.data_dir) + "/volumes";
   if (o.cluster_dns == WorkerOptions::kFromCluster) {
     o.cluster_dns =

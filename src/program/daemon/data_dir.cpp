@@ -1,7 +1,6 @@
 #include "skiff/program/daemon/data_dir.hpp"
 
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -46,29 +45,6 @@ bool has_capacity(const std::string& data_dir, std::uint64_t multiple) {
   const bool bytes =
       disk.f_blocks == 0 || blocks * disk.f_frsize >= multiple * kReserveFiles * kReserveFileBytes;
   return bytes && (disk.f_files == 0 || disk.f_ffree >= multiple * kReserveFiles);
-}
-
-void remove_rotated_logs(const std::string& data_dir) {
-  constexpr const char* kRotatedLog =
-      R"([0-9]*.log.[0-9]???????-?????[0-9])";  // as the shim names it
-  std::error_code ec;
-  std::vector<fs::path> rotated;
-  const auto device_of = [](const char* path) {
-    struct stat file {};
-    return ::stat(path, &file) == 0 ? file.st_dev : dev_t{};
-  };
-  // The kubelet links its pods' log directories here. They hold CONTAINER/ATTEMPT.log.
-  constexpr auto kFollow = fs::directory_options::follow_directory_symlink;
-  for (fs::recursive_directory_iterator it(data_dir + "/kubelet/pod-logs", kFollow, ec), end;
-       !ec && it != end; it.increment(ec)) {
-    if (it.depth() == 2) it.disable_recursion_pending();
-    if (it.depth() != 2 || ::fnmatch(kRotatedLog, it->path().filename().c_str(), 0) != 0) continue;
-    if (device_of(it->path().c_str()) == device_of(data_dir.c_str())) rotated.push_back(it->path());
-  }
-  for (const fs::path& path : rotated) fs::remove(path, ec);
-  if (rotated.empty()) return;
-  log::warn("process", "the disk is full; removed rotated container logs",
-            {{"files", rotated.size()}});
 }
 
 // Returns false if there is no room yet.
@@ -131,9 +107,9 @@ Result<std::string> archive_damaged_database(const std::string& data_dir) {
   return directory();
 }
 
-void free_space_if_full(const std::string& data_dir) {
+void free_space_if_full(const std::string& data_dir, RemoveLogs remove_logs) {
   if (has_capacity(data_dir, 1)) return;
-  remove_rotated_logs(data_dir);
+  remove_logs(data_dir + "/kubelet", data_dir);
   if (has_capacity(data_dir, 1) || !is_present(data_dir + "/reserve")) return;
   std::error_code ec;
   fs::remove_all(data_dir + "/reserve", ec);

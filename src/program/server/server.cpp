@@ -14,6 +14,7 @@
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/node/kubelet/pod_logs.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
 #include "skiff/program/agent/options.hpp"
@@ -99,7 +100,7 @@ class Server {
     SKIFF_CO_CHECK(daemon::claim_data_dir(node_.data_dir));
     SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
     if (host_.ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(node_.data_dir));
-    daemon::free_space_if_full(node_.data_dir);
+    daemon::free_space_if_full(node_.data_dir, kubelet::remove_rotated_logs);
     SKIFF_CO_CHECK(co_await datastore_.open(&exits_));
     if (options_.membership.cluster_reset) co_return Result<void>();
     datastore_.mux.explain_unavailability([this] { return datastore_.membership->check(); });

@@ -75,6 +75,9 @@ struct Options {
   std::set<std::string> storage_dirs() const;
   // How long the data of a deleted local-path volume is kept for `skiff undo`; zero: not at all.
   Duration deleted_volume_retention{};
+  // The built-in runtime's images, and its containers' writable layers; "": on the disk of
+  // root_dir.
+  std::string image_dir, layer_dir;
   std::string memory_dir;   // on a tmpfs: volumes that may hold secrets; "": in root_dir
   std::string static_pods;  // static pod manifest directory; "": none
   // Manifests of static pods that have no file.
@@ -177,6 +180,8 @@ class Kubelet {
   // Closes the port and ends all workers; pods keep running. Call before the group is cancelled.
   Task<void> stop();
 
+  // Describes the disks besides that of root_dir that are nearly full or hung, or returns "".
+  std::string disk_problems() const;
   // Names two machines that both run as this node, or returns "".
   std::string duplicate_machines() const;
 

@@ -1,5 +1,6 @@
 #include "common/node_usage.hpp"
 
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -99,9 +100,14 @@ std::string block_device_name(const std::string& number) {
 
 DiskUsage read_disk_usage(const std::string& path) {
   struct statvfs fs {};
-  if (::statvfs(path.c_str(), &fs) != 0) return {};
-  return {std::uint64_t{fs.f_blocks} * fs.f_frsize, std::uint64_t{fs.f_bavail} * fs.f_frsize,
-          fs.f_files, fs.f_ffree, std::uint64_t{fs.f_blocks - fs.f_bfree} * fs.f_frsize};
+  struct stat file {};
+  if (::statvfs(path.c_str(), &fs) != 0 || ::stat(path.c_str(), &file) != 0) return {};
+  return {std::uint64_t{fs.f_blocks} * fs.f_frsize,
+          std::uint64_t{fs.f_bavail} * fs.f_frsize,
+          fs.f_files,
+          fs.f_ffree,
+          std::uint64_t{fs.f_blocks - fs.f_bfree} * fs.f_frsize,
+          file.st_dev};
 }
 
 }  // namespace skiff::kubelet

@@ -49,7 +49,8 @@ struct DiskUsage {
   std::uint64_t available = 0;  // bytes available to non-root users
   std::uint64_t inodes = 0;
   std::uint64_t inodes_free = 0;
-  std::uint64_t used = 0;  // bytes
+  std::uint64_t used = 0;    // bytes
+  std::uint64_t device = 0;  // identifies the file system
 };
 // Returns the usage of the file system that contains `path`, or zeros on failure. Blocks.
 DiskUsage read_disk_usage(const std::string& path);

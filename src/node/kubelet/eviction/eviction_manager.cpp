@@ -6,6 +6,8 @@
 #include "common/pod.hpp"
 #include "eviction/storage_limits.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/node/kubelet/pod_logs.hpp"
 #include "skiff/node/runtime/image_origin.hpp"
 
 namespace skiff::kubelet {
@@ -55,10 +57,7 @@ Task<void> EvictionManager::run() {
 }
 
 Task<Signals> EvictionManager::read_signals() {
-  Signals signals = co_await env_.blocking->run(
-      [root = options_.root_dir, images = runtime_.info().image_directory] {
-        return measure_signals(root, images);
-      });
+  Signals signals = co_await measure_signals(env_, &options_, &runtime_);
   if (pods_memory_limit_ <= 0) co_return signals;
   signals.pods_memory_limit = static_cast<std::uint64_t>(pods_memory_limit_);
   const PodWorkers workers = workers_();
@@ -75,30 +74,71 @@ std::vector<ThresholdBreach> EvictionManager::all_breaches(const Signals& signal
   return out;
 }
 
-Task<Signals> EvictionManager::collect_garbage() {
-  Signals signals = co_await read_signals();
-  const auto over_high_threshold = [&] {
-    return options_.image_gc_high < 100 &&
-           std::cmp_greater_equal(used_percent(signals.image_disk()), options_.image_gc_high);
-  };
-  // Deleted volumes are kept only for undo, so they are purged before anything else.
-  while ((over_high_threshold() && !signals.separate_image_disk) ||
-         std::ranges::any_of(all_breaches(signals), &ThresholdBreach::on_pod_disk)) {
-    const bool purged = co_await local_volumes_.purge_oldest();
-    if (!purged) break;
-    signals = co_await read_signals();
+bool EvictionManager::is_nearly_full(const DiskUsage& disk) const {
+  return !all_breaches(Signals{NodeUsage(), disk}).empty();
+}
+
+bool EvictionManager::needs_collection(const DiskUsage& disk) const {
+  return options_.image_gc_high < 100 &&
+         std::cmp_greater_equal(used_percent(disk), options_.image_gc_high);
+}
+
+Task<Result<DiskUsage>> EvictionManager::free_volume_disk(std::string directory) {
+  const auto measure = [directory]() -> Result<DiskUsage> { return read_disk_usage(directory); };
+  for (;;) {
+    SKIFF_CO_TRY(const DiskUsage disk,
+                 co_await volume_disks_.run(directory, kScanTimeout, measure));
+    if (!needs_collection(disk) && !is_nearly_full(disk)) co_return disk;
+    const bool purged = co_await local_volumes_.purge_oldest(directory);
+    if (!purged) co_return disk;
   }
-  if (over_high_threshold() && images_.store() != nullptr) {
+}
+
+Task<void> EvictionManager::check_disks() {
+  const Signals signals = co_await measure_signals(env_, &options_, &runtime_);
+  std::vector<std::string> problems;
+  const auto report_if_full = [&](const std::string& contents, const DiskUsage& disk) {
+    // The node's own disk is reported as DiskPressure.
+    if (disk.device == signals.disk.device || !is_nearly_full(disk)) return false;
+    problems.push_back(fmt::format("the disk of {} is low on space or inodes", contents));
+    return true;
+  };
+  for (const std::string& directory : options_.storage_dirs()) {
+    // An idle node starts no thread for this.
+    if (options_.upstream_cluster || !local_volumes_.may_have_data(directory)) continue;
+    const Result<DiskUsage> disk = co_await free_volume_disk(directory);
+    if (disk) {
+      report_if_full("the volumes in " + directory, *disk);
+    } else {
+      problems.push_back(fmt::format("the disk of the volumes in {} does not respond", directory));
+    }
+  }
+  report_if_full("the images", signals.image_disk);
+  if (signals.layer_disk.device != signals.image_disk.device)
+    report_if_full("the containers in " + options_.layer_dir, signals.layer_disk);
+  if (report_if_full("the logs in " + options_.log_dir, signals.log_disk)) {
+    co_await env_.blocking->run([&o = options_] { remove_rotated_logs(o.root_dir, o.log_dir); });
+  }
+  const std::string before = std::exchange(disk_problems_, join(problems, "; "));
+  if (problems.empty() || disk_problems_ == before) co_return;
+  log::warn("kubelet", disk_problems_);
+  node_.event("Warning", "DiskProblem", disk_problems_);
+}
+
+Task<Signals> EvictionManager::collect_garbage() {
+  co_await check_disks();  // deleted volumes are kept only for undo, so they go first
+  Signals signals = co_await read_signals();
+  if (needs_collection(signals.image_disk) && images_.store() != nullptr) {
     co_await images_.store()->remove_compressed();
     signals = co_await read_signals();
   }
   if (env_.clock->now() < next_image_check_) co_return signals;
   next_image_check_ = env_.clock->now() + kImageCheckPeriod;
-  const DiskUsage disk = signals.image_disk();
+  const DiskUsage disk = signals.image_disk;
   const std::uint64_t target =
       disk.capacity / 100 * static_cast<std::uint64_t>(100 - options_.image_gc_low);
   const std::uint64_t wanted =
-      over_high_threshold() ? target - std::min(target, disk.available) : 0;
+      needs_collection(disk) ? target - std::min(target, disk.available) : 0;
   const std::uint64_t freed = co_await free_images(wanted);
   if (freed < wanted) {
     node_.event("Warning", "FreeDiskSpaceFailed",
@@ -121,25 +161,32 @@ Task<bool> EvictionManager::synchronize() {
   // A pod that exceeds its own limit may be the cause of the pressure.
   const bool over_limit = co_await enforce_storage_limits();
   if (over_limit || due.empty()) co_return false;
-  const auto [breach, grace] = *std::ranges::min_element(
-      due, {}, [](const auto& one) { return one.first.resource != "memory"; });
+  // An eviction frees nothing on a disk that holds only images.
+  const auto eviction_helps = [&](const ThresholdBreach& b) {
+    return !b.device || b.is_on(signals.disk) || b.is_on(signals.layer_disk);
+  };
+  const auto [breach, grace] = *std::ranges::min_element(due, {}, [&](const auto& one) {
+    return std::pair(one.first.resource != "memory", !eviction_helps(one.first));
+  });
   node_.event("Warning", "EvictionThresholdMet", "Attempting to reclaim " + breach.resource);
-  if (breach.on_image_disk) {
-    const bool relieved = co_await reclaim_disk();
-    if (relieved) co_return false;
+  const bool images = std::ranges::any_of(
+      due, [&](const auto& one) { return one.first.is_on(signals.image_disk); });
+  if (breach.device && (images || breach.is_on(signals.layer_disk))) {
+    const bool relieved = co_await reclaim_disk(images ? UINT64_MAX : 0);
+    if (relieved || !eviction_helps(breach)) co_return false;
   }
-  const bool evicted = co_await evict_one(breach, grace);
+  const bool evicted = co_await evict_one(breach, signals, grace);
   // File systems and CRI runtimes may free the space only some time after a removal.
-  co_return evicted && !breach.on_pod_disk && !breach.on_image_disk;
+  co_return evicted && !breach.device;
 }
 
-Task<bool> EvictionManager::reclaim_disk() {
+Task<bool> EvictionManager::reclaim_disk(std::uint64_t image_bytes) {
   PodWorkers workers = workers_();
   std::erase_if(workers, [](const auto& w) { return w->releasing(); });  // may be stuck
   for (const auto& worker : workers) worker->discard_containers();
   co_await wait_released(env_.clock, workers, kEvictionTimeout);
-  if (runtime::ImageStore* store = images_.store()) co_await store->remove_compressed();
-  co_await free_images(UINT64_MAX);
+  if (image_bytes > 0 && images_.store() != nullptr) co_await images_.store()->remove_compressed();
+  co_await free_images(image_bytes);
   const Signals signals = co_await read_signals();
   co_return all_breaches(signals).empty();
 }
@@ -209,9 +256,9 @@ Task<void> EvictionManager::add_writable_layers(std::string sandbox, PodStorageU
 }
 
 Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> worker,
-                                                   ThresholdBreach breach) {
+                                                   ThresholdBreach breach, Signals signals) {
   Candidate out{worker->pod()};
-  if (!breach.on_pod_disk && !breach.on_image_disk) {
+  if (!breach.device) {
     // The pod's cgroup also has what ended containers have left in memory-backed volumes.
     const Result<runtime::Usage> stats = co_await runtime_.sandbox_stats(worker->sandbox());
     if (stats) out.usage = breach.resource == "pids" ? stats->processes : stats->memory_working_set;
@@ -219,8 +266,10 @@ Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> wo
   }
   PodStorageUsage usage;
   // No limit: the largest pod must not be overlooked, and the scan enters no other file system.
-  if (breach.on_pod_disk) usage = co_await directory_usage(out.pod, IsolatedCalls::kNoLimit);
-  if (breach.on_image_disk) co_await add_writable_layers(worker->sandbox(), &usage);
+  if (breach.is_on(signals.disk))
+    usage = co_await directory_usage(out.pod, IsolatedCalls::kNoLimit);
+  if (!breach.is_on(signals.log_disk)) usage.containers.clear();
+  if (breach.is_on(signals.layer_disk)) co_await add_writable_layers(worker->sandbox(), &usage);
   if (breach.resource == "inodes") co_return Candidate{out.pod, usage.inodes};
   out.usage = usage.total();
   out.containers = std::move(usage.containers);
@@ -228,13 +277,13 @@ Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> wo
 }
 
 // Waits until the pod's resources are reclaimed, so that the next measurement shows the effect.
-Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
+Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Signals signals, Duration grace) {
   PodWorkers workers = workers_();
   std::erase_if(workers, [](const auto& w) { return !w->active() || is_critical_pod(*w->pod()); });
   if (workers.empty()) co_return false;
   std::vector<Candidate> candidates;
   for (const auto& worker : workers)
-    candidates.push_back(co_await measure_candidate(worker, breach));
+    candidates.push_back(co_await measure_candidate(worker, breach, signals));
   const std::size_t index = choose_pod_to_evict(candidates, breach.resource);
   const std::shared_ptr<PodWorker> chosen = workers[index];
   if (breach.resource == "memory" && chosen->has_running_containers()) {

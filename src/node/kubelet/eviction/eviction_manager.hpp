@@ -1,5 +1,6 @@
 // The eviction manager. Under resource pressure it sets Node conditions, garbage-collects unused
-// images and evicts pods one at a time.
+// images and evicts pods one at a time. It also frees and reports the disks that hold only volumes
+// or logs, which cause no evictions.
 #pragma once
 
 #include <functional>
@@ -28,19 +29,30 @@ class EvictionManager {
   Result<void> load_thresholds();
   // Checks every 10 s until cancelled.
   Task<void> run();
+  // See Kubelet::disk_problems().
+  const std::string& disk_problems() const { return disk_problems_; }
 
  private:
   Task<Signals> read_signals();
   // Returns whether the next check should follow at once.
   Task<bool> synchronize();
+  // Whether the disk would meet an eviction threshold if it were the node's only one.
+  bool is_nearly_full(const DiskUsage& disk) const;
+  bool needs_collection(const DiskUsage& disk) const;
+  // Purges the data of deleted volumes while the disk is short of space. Returns its usage then.
+  Task<Result<DiskUsage>> free_volume_disk(std::string directory);
+  // Frees the disks of volumes and logs, and updates disk_problems().
+  Task<void> check_disks();
   // Frees what the thresholds of image garbage collection ask for. Returns the signals afterwards.
   Task<Signals> collect_garbage();
-  // Removes the containers of ended pods and all unused images. Returns whether that was enough.
-  Task<bool> reclaim_disk();
+  // Removes the containers of ended pods and up to `image_bytes` of unused images. Returns whether
+  // that was enough.
+  Task<bool> reclaim_disk(std::uint64_t image_bytes);
   std::vector<ThresholdBreach> all_breaches(const Signals& signals) const;
   Task<void> report_conditions(const std::vector<ThresholdBreach>& found);
-  Task<bool> evict_one(ThresholdBreach breach, Duration grace);
-  Task<Candidate> measure_candidate(std::shared_ptr<PodWorker> worker, ThresholdBreach breach);
+  Task<bool> evict_one(ThresholdBreach breach, Signals signals, Duration grace);
+  Task<Candidate> measure_candidate(std::shared_ptr<PodWorker> worker, ThresholdBreach breach,
+                                    Signals signals);
   Task<PodStorageUsage> directory_usage(PodPtr pod, Duration timeout);
   Task<void> add_writable_layers(std::string sandbox, PodStorageUsage* usage);
   // Returns the soft thresholds whose grace period has expired. Records when each was first met.
@@ -68,9 +80,11 @@ class EvictionManager {
     TimePoint last_used = TimePoint::min();
   };
   std::map<std::string, ImageRecord> image_records_;  // by ID
+  std::string disk_problems_;
   TimePoint next_image_check_ = TimePoint::min();
   const std::int64_t pods_memory_limit_ = limits_of_all_pods(options_).memory_limit_bytes;
   IsolatedCalls calls_{env_, kVolumeResultRetention};
+  IsolatedCalls volume_disks_{env_};
 };
 
 }  // namespace skiff::kubelet

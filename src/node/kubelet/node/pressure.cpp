@@ -1,7 +1,6 @@
 #include "node/pressure.hpp"
 
 #include <fmt/format.h>
-#include <sys/stat.h>
 
 #include <algorithm>
 #include <charconv>
@@ -16,6 +15,7 @@ namespace {
 struct Observation {
   std::uint64_t available = 0;
   std::uint64_t capacity = 0;
+  std::optional<std::uint64_t> device = {};
 };
 
 struct SignalDefinition {
@@ -30,13 +30,13 @@ Observation pods_memory(const Signals& s) {
   return {s.pods_memory_limit - std::min(s.pods_memory_limit, s.pods_memory_used),
           s.pods_memory_limit};
 }
-Observation bytes(const Signals& s) { return {s.disk.available, s.disk.capacity}; }
-Observation inodes(const Signals& s) { return {s.disk.inodes_free, s.disk.inodes}; }
-Observation image_bytes(const Signals& s) {
-  return {s.image_disk().available, s.image_disk().capacity};
+template <DiskUsage Signals::*disk>
+Observation bytes(const Signals& s) {
+  return {(s.*disk).available, (s.*disk).capacity, (s.*disk).device};
 }
-Observation image_inodes(const Signals& s) {
-  return {s.image_disk().inodes_free, s.image_disk().inodes};
+template <DiskUsage Signals::*disk>
+Observation inodes(const Signals& s) {
+  return {(s.*disk).inodes_free, (s.*disk).inodes, (s.*disk).device};
 }
 Observation pids(const Signals& s) {
   return {s.node.max_processes - std::min(s.node.max_processes, s.node.processes),
@@ -46,10 +46,10 @@ Observation pids(const Signals& s) {
 constexpr SignalDefinition kSignals[] = {
     {"memory.available", "MemoryPressure", "memory", memory},
     {"allocatableMemory.available", "MemoryPressure", "memory", pods_memory},
-    {"nodefs.available", "DiskPressure", "ephemeral-storage", bytes},
-    {"nodefs.inodesFree", "DiskPressure", "inodes", inodes},
-    {"imagefs.available", "DiskPressure", "ephemeral-storage", image_bytes},
-    {"imagefs.inodesFree", "DiskPressure", "inodes", image_inodes},
+    {"nodefs.available", "DiskPressure", "ephemeral-storage", bytes<&Signals::disk>},
+    {"nodefs.inodesFree", "DiskPressure", "inodes", inodes<&Signals::disk>},
+    {"imagefs.available", "DiskPressure", "ephemeral-storage", bytes<&Signals::image_disk>},
+    {"imagefs.inodesFree", "DiskPressure", "inodes", inodes<&Signals::image_disk>},
     {"pid.available", "PIDPressure", "pids", pids},
 };
 
@@ -92,15 +92,18 @@ std::uint64_t Threshold::minimum(std::uint64_t capacity) const {
   return quantity + static_cast<std::uint64_t>(fraction * static_cast<double>(capacity));
 }
 
-Signals measure_signals(const std::string& root_dir, const std::string& image_directory) {
-  Signals out{read_node_usage(), read_disk_usage(root_dir)};
-  struct stat root {};
-  struct stat images {};
-  if (::stat(root_dir.c_str(), &root) == 0 && ::stat(image_directory.c_str(), &images) == 0 &&
-      root.st_dev != images.st_dev) {
-    out.separate_image_disk = read_disk_usage(image_directory);
-  }
-  return out;
+Task<Signals> measure_signals(Env env, const Options* options, runtime::Runtime* runtime) {
+  auto measure = [options, of_cri = runtime->info().image_directory] {
+    const DiskUsage root = read_disk_usage(options->root_dir);
+    const auto disk_of = [&root](const std::string& directory) {
+      const DiskUsage disk = read_disk_usage(directory);
+      return disk.capacity == 0 || disk.device == root.device ? root : disk;
+    };
+    return Signals{read_node_usage(), root, disk_of(of_cri.empty() ? options->image_dir : of_cri),
+                   disk_of(of_cri.empty() ? options->layer_dir : of_cri),
+                   disk_of(options->log_dir)};
+  };
+  co_return co_await env.blocking->run(std::move(measure));
 }
 
 Result<std::vector<Threshold>> parse_thresholds(const EvictionThresholds& configured) {
@@ -121,11 +124,9 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
     const std::uint64_t minimum = t.minimum(observed.capacity);
     // Skip file systems that report no capacity.
     if (observed.capacity == 0 || observed.available >= minimum) continue;
-    const bool pods = t.signal.starts_with("nodefs."), images = t.signal.starts_with("imagefs.");
-    const bool both = (pods || images) && !signals.separate_image_disk;
     out.push_back({signal->condition, signal->resource,
                    t.quantity > 0 ? t.text : binary_quantity(minimum),
-                   binary_quantity(observed.available), t.signal, pods || both, images || both});
+                   binary_quantity(observed.available), t.signal, observed.device});
   }
   return out;
 }

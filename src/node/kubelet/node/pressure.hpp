@@ -15,16 +15,16 @@ namespace skiff::kubelet {
 
 struct Signals {
   NodeUsage node;
-  DiskUsage disk;  // of the file system that holds the pods' volumes and logs
-  std::optional<DiskUsage> separate_image_disk = {};  // for images and writable layers
+  DiskUsage disk;  // of the kubelet's directory, with the emptyDir volumes
+  DiskUsage image_disk = disk;
+  DiskUsage layer_disk = disk;  // of the containers' writable layers
+  DiskUsage log_disk = disk;
   std::uint64_t pods_memory_limit = 0;  // bytes of all pods together; 0 if nothing is reserved
   std::uint64_t pods_memory_used = 0;
-
-  const DiskUsage& image_disk() const { return separate_image_disk ? *separate_image_disk : disk; }
 };
 
-// `image_directory` is as in runtime::RuntimeInfo. Blocks.
-Signals measure_signals(const std::string& root_dir, const std::string& image_directory);
+// The arguments outlive the task.
+Task<Signals> measure_signals(Env env, const Options* options, runtime::Runtime* runtime);
 
 struct Threshold {
   std::string signal;
@@ -39,12 +39,13 @@ struct Threshold {
 Result<std::vector<Threshold>> parse_thresholds(const EvictionThresholds& configured);
 
 struct ThresholdBreach {
-  std::string condition;             // MemoryPressure, DiskPressure, PIDPressure
-  std::string resource;              // memory, ephemeral-storage, inodes, pids
-  std::string threshold, available;  // quantities
-  std::string signal;                // the threshold's
-  // The file systems that it applies to. If they are the same, a disk signal sets both.
-  bool on_pod_disk = false, on_image_disk = false;
+  std::string condition;                // MemoryPressure, DiskPressure, PIDPressure
+  std::string resource;                 // memory, ephemeral-storage, inodes, pids
+  std::string threshold, available;     // quantities
+  std::string signal;                   // the threshold's
+  std::optional<std::uint64_t> device;  // of a disk signal
+
+  bool is_on(const DiskUsage& disk) const { return device == disk.device; }
 };
 std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresholds,
                                             const Signals& signals);

@@ -1,7 +1,11 @@
 #include "pod/log_files.hpp"
 
+#include <fnmatch.h>
+
 #include <filesystem>
 
+#include "common/node_usage.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 
@@ -77,6 +81,24 @@ void remove_pod_logs(const std::string& root_dir,
     }
     if (!ec) fs::remove(record, ec);
   }
+}
+
+void remove_rotated_logs(const std::string& root_dir, const std::string& on_disk_of) {
+  constexpr const char* kRotatedLog = R"([0-9]*.log.[0-9]???????-?????[0-9])";
+  const std::uint64_t device = read_disk_usage(on_disk_of).device;
+  std::error_code ec;
+  std::vector<fs::path> rotated;
+  constexpr auto kFollow = fs::directory_options::follow_directory_symlink;
+  for (fs::recursive_directory_iterator it(log_records_directory(root_dir), kFollow, ec), end;
+       !ec && it != end; it.increment(ec)) {
+    if (it.depth() == 2) it.disable_recursion_pending();
+    if (it.depth() != 2 || ::fnmatch(kRotatedLog, it->path().filename().c_str(), 0) != 0) continue;
+    if (read_disk_usage(it->path()).device == device) rotated.push_back(it->path());
+  }
+  for (const fs::path& path : rotated) fs::remove(path, ec);
+  if (rotated.empty()) return;
+  log::warn("kubelet", "the disk is full; removed rotated container logs",
+            {{"files", rotated.size()}});
 }
 
 }  // namespace skiff::kubelet

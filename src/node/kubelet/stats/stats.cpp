@@ -178,10 +178,7 @@ void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const N
 }
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
-  const Signals host = co_await env_.blocking->run(
-      [root = options_.root_dir, images = runtime_.info().image_directory] {
-        return measure_signals(root, images);
-      });
+  const Signals host = co_await measure_signals(env_, &options_, &runtime_);
   const auto node_usage = co_await measure_node(host.node);
   const WallTime at = env_.clock->wall();
   Document<statsapi::Summary> out;
@@ -191,8 +188,8 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     const auto node = out.edit().node();
     set_network_stats(node.network(), interfaces, at);
     set_disk_stats(node.fs(), host.disk, host.disk.capacity - host.disk.available, at);
-    set_disk_stats(node.runtime().image_fs(), host.image_disk(), images_.used_bytes(), at);
-    set_disk_stats(node.runtime().container_fs(), host.image_disk(), images_.used_bytes(), at);
+    set_disk_stats(node.runtime().image_fs(), host.image_disk, images_.used_bytes(), at);
+    set_disk_stats(node.runtime().container_fs(), host.layer_disk, images_.used_bytes(), at);
   }
   const runtime::Usage own{co_await env_.blocking->run(read_own_usage), at};
   const auto process = out.edit().node().system_containers().add().set_name("kubelet");
@@ -227,7 +224,7 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
     pod.set_start_time(format_time(sandbox.created_at)).containers().reset();
     for (const ContainerUsage& c : containers ? *containers : std::vector<ContainerUsage>()) {
       if (c.sandbox_id == sandbox.id)
-        set_container_stats(pod.containers().add(), c, host.image_disk());
+        set_container_stats(pod.containers().add(), c, host.layer_disk);
     }
     const std::string id = sandbox.id;
     if (const auto usage = co_await runtime_.sandbox_stats(id)) {

@@ -135,13 +135,13 @@ void LocalVolumes::start(TaskGroup& group) {
   if (options_.upstream_cluster) return;
   client::run_reconciler(env_, group, *this, informers_);
   informers_.start(group);
-  for (const std::string& directory : directories())
-    group.spawn("released volumes", expire(directory));
+  for (const std::string& storage : options_.storage_dirs())
+    group.spawn("released volumes", expire(storage));
   group.spawn("volume directories", check_directories());
 }
 
 Task<void> LocalVolumes::restrict_storage() {
-  auto restrict = [all = directories()]() -> Result<void> {
+  auto restrict = [all = options_.storage_dirs()]() -> Result<void> {
     for (const std::string& directory : all) restrict_storage_dir(directory);
     return {};
   };
@@ -178,13 +178,13 @@ Task<void> LocalVolumes::check_directories() {
   }
 }
 
-Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(std::string directory,
+Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(std::string storage,
                                                                           Offline offline) {
-  auto list = [directory]() -> Result<std::vector<ReleasedVolume>> {
-    return list_released_volumes(directory);
+  auto list = [storage]() -> Result<std::vector<ReleasedVolume>> {
+    return list_released_volumes(storage);
   };
   SKIFF_CO_TRY(std::vector<ReleasedVolume> released,
-               co_await storage_.run("list " + directory, kVolumeCallTimeout, std::move(list)));
+               co_await storage_.run("list " + storage, kVolumeCallTimeout, std::move(list)));
   if (released.empty()) co_return released;
   // The cache can be behind, for example until the watch notices that a snapshot was restored.
   const auto current =
@@ -196,12 +196,12 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(std::s
   co_return released;
 }
 
-Task<bool> LocalVolumes::purge(std::string directory, std::string released_name) {
+Task<bool> LocalVolumes::purge(std::string storage, std::string released_name) {
   // A PersistentVolume may have appeared since the caller listed the data.
   if (referenced_names(volumes_.list()).contains(released_name)) co_return false;
   const Result<void> removed = co_await storage_.run(
-      "purge " + released_name, kPurgeTimeout,
-      [directory, released_name] { return purge_released_volume(directory, released_name); });
+      fmt::format("purge {}/{}", storage, released_name), kPurgeTimeout,
+      [storage, released_name] { return purge_released_volume(storage, released_name); });
   if (!removed) {
     log::warn("kubelet", "failed to remove the retained data of a deleted volume",
               {{"volume", released_name}, {"error", removed.error()}});
@@ -209,17 +209,16 @@ Task<bool> LocalVolumes::purge(std::string directory, std::string released_name)
   co_return removed.has_value();
 }
 
-Task<bool> LocalVolumes::purge_oldest(std::string directory) {
-  if (options_.upstream_cluster) co_return false;
+Task<bool> LocalVolumes::purge_oldest(std::string storage) {
   if (!co_await volumes_.wait_synced(kCacheSyncTimeout)) co_return false;
-  const auto released = co_await list_unreferenced(directory, Offline::use_cache);
+  const auto released = co_await list_unreferenced(storage, Offline::use_cache);
   if (!released) {
     log::warn("kubelet", "failed to list retained volume data", {{"error", released.error()}});
     co_return false;
   }
   const TimePoint deadline = env_.clock->now() + kPurgeTimeout;
   for (const ReleasedVolume& volume : *released) {
-    if (co_await purge(directory, volume.name)) co_return true;
+    if (co_await purge(storage, volume.name)) co_return true;
     if (env_.clock->now() >= deadline) break;
   }
   co_return false;
@@ -230,22 +229,23 @@ void LocalVolumes::wake_expiry() {
   changed_.notify_all();
 }
 
-Task<void> LocalVolumes::expire(std::string directory) {
+Task<void> LocalVolumes::expire(std::string storage) {
   const auto retention =
       std::chrono::duration_cast<std::chrono::seconds>(options_.deleted_volume_retention);
   co_await volumes_.wait_synced();
   for (;;) {
     const std::uint64_t seen = changes_;
-    const Result<void> finished =
-        co_await storage_.run("finish purges in " + directory, kPurgeTimeout,
-                              [directory] { return finish_purges(directory); });
+    const Result<void> finished = co_await storage_.run(
+        "finish purges " + storage, kPurgeTimeout, [storage] { return finish_purges(storage); });
     if (!finished) {
       log::warn("kubelet", "failed to remove the retained data of deleted volumes",
                 {{"error", finished.error()}});
     }
-    const auto released = co_await list_unreferenced(directory, Offline::fail);
+    const auto released = co_await list_unreferenced(storage, Offline::fail);
     if (released && released->empty()) {
+      nothing_retained_.insert(storage);
       while (changes_ == seen) co_await changed_.wait();
+      nothing_retained_.erase(storage);
       continue;
     }
     if (!released) {
@@ -256,7 +256,7 @@ Task<void> LocalVolumes::expire(std::string directory) {
     }
     for (const ReleasedVolume& volume : *released) {
       if (volume.released_at + retention >= env_.clock->wall()) break;
-      co_await purge(directory, volume.name);
+      co_await purge(storage, volume.name);
     }
     // The minimum delay applies when the oldest volume cannot be removed.
     const WallTime next =

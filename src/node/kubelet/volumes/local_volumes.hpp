@@ -3,6 +3,7 @@
 // by a pod (persistent_volumes.cpp).
 #pragma once
 
+#include <set>
 #include <string>
 
 #include "skiff/api/client/cached_resource.hpp"
@@ -33,14 +34,17 @@ class LocalVolumes final : public client::Reconciler {
   // *this outlives the group.
   void start(TaskGroup& group);
 
-  std::set<std::string> directories() const { return options_.storage_dirs(); }
-  // Calls restrict_storage_dir() for each.
+  // Calls restrict_storage_dir() for each storage directory.
   Task<void> restrict_storage();
 
-  // Removes the oldest retained data in one of directories() that no PersistentVolume names.
+  // Removes the oldest retained data in this storage directory that no PersistentVolume names.
   // Returns false if there is none, or if the node's PersistentVolumes are not known within a few
   // seconds.
-  Task<bool> purge_oldest(std::string directory);
+  Task<bool> purge_oldest(std::string storage);
+  // False if the node has no volumes, and this storage directory no retained data.
+  bool may_have_data(const std::string& storage) const {
+    return !nothing_retained_.contains(storage) || !volumes_.list().empty();
+  }
 
   std::string_view name() const override { return "local volumes"; }
   void watch(client::WorkQueue& queue) override;
@@ -54,22 +58,22 @@ class LocalVolumes final : public client::Reconciler {
   Task<Result<client::Outcome>> release(VolumePtr volume);
   // Periodically enqueues the volumes whose directory has disappeared or reappeared.
   Task<void> check_directories();
-  Task<void> expire(std::string directory);
+  Task<void> expire(std::string storage);
   // What to do if the API server does not answer.
   enum class Offline { fail, use_cache };
   // The retained data that no PersistentVolume names, oldest first. Requires a synced cache.
-  Task<Result<std::vector<ReleasedVolume>>> list_unreferenced(std::string directory,
-                                                              Offline offline);
+  Task<Result<std::vector<ReleasedVolume>>> list_unreferenced(std::string storage, Offline offline);
   // Logs a failure. Returns true if the data is gone.
-  Task<bool> purge(std::string directory, std::string released_name);
+  Task<bool> purge(std::string storage, std::string released_name);
   void wake_expiry();
 
   Env env_;
   client::InformerFactory informers_;
   client::CachedResource<corev1::PersistentVolume> volumes_;
   const Options& options_;
-  client::WorkQueue* queue_ = nullptr;  // set by watch()
-  std::uint64_t changes_ = 0;           // counts what may have added unreferenced data
+  client::WorkQueue* queue_ = nullptr;      // set by watch()
+  std::uint64_t changes_ = 0;               // counts what may have added unreferenced data
+  std::set<std::string> nothing_retained_;  // storage directories
   Signal changed_;
   IsolatedCalls storage_{env_};  // the storage directory may be a network mount
 };
