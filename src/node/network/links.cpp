@@ -202,7 +202,7 @@ std::vector<sys::Sysctl> forwarding_sysctls(const std::string& bridge, bool v6) 
 Result<void> keep_router_advertisements(netlink::Route& route) {
   SKIFF_TRY(const auto links, route.links());
   for (const netlink::Link& link : links) {
-    if (link.index == 1 || link.master != 0 || link.name.starts_with("skiff")) continue;
+    if (link.index == 1 || link.master != 0 || is_cluster_link(link.name)) continue;
     const std::string base = "net/ipv6/conf/" + link.name;
     const sys::Sysctl accepts{base + "/accept_ra", "1"}, is_host{base + "/forwarding", "0"};
     if (accepts.differs() || is_host.differs()) continue;
@@ -537,7 +537,7 @@ std::string find_overlap(const Ranges& ranges) {
     const auto links = route->links();
     if (!links) return "";
     const auto link = std::ranges::find(*links, a.link, &netlink::Link::index);
-    if (link == links->end() || link->name.starts_with("skiff")) continue;
+    if (link == links->end() || is_cluster_link(link->name)) continue;
     // A host address on a dummy interface is how NodeLocal DNSCache serves a cluster IP.
     if (link->kind == "dummy" && a.prefix == host_prefix(a.prefix.address)) continue;
     return fmt::format("{} on {}", a.prefix.to_string(), link->name);

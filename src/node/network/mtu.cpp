@@ -31,7 +31,7 @@ const netlink::Link* usable_link(const KernelState& kernel, int index) {
 const netlink::Link* link_with_address(const KernelState& kernel, const netlink::IpAddress& ip) {
   for (const netlink::LinkAddress& a : kernel.addresses) {
     const netlink::Link* link = a.prefix.address == ip ? usable_link(kernel, a.link) : nullptr;
-    if (link != nullptr && link->index != 1 && !link->name.starts_with("skiff")) return link;
+    if (link != nullptr && link->index != 1 && !is_cluster_link(link->name)) return link;
   }
   return nullptr;
 }

@@ -252,7 +252,7 @@ std::string other_addresses(const KernelState& kernel, const IpAddress& node_ip)
     const IpAddress& ip = a.prefix.address;
     if (a.link == own_link || a.link == 1 || ip.v6 != node_ip.v6 || !is_routable(ip)) continue;
     const auto link = std::ranges::find(kernel.links, a.link, &netlink::Link::index);
-    if (link == kernel.links.end() || link->name.starts_with("skiff")) continue;
+    if (link == kernel.links.end() || is_cluster_link(link->name)) continue;
     if (out.size() < kMaxAddresses) out.push_back(ip.to_string());
   }
   return join(out, ",");

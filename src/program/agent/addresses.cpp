@@ -46,8 +46,7 @@ std::string default_route_source(bool v6) {
 
 // Links of the pod network: `bridge`, and those that skiff makes when it needs them.
 bool is_pod_link(std::string_view link, const std::string& bridge) {
-  return !bridge.empty() &&
-         (link == bridge || link.starts_with("skiff-") || link == "veth-skiff-svc");
+  return !bridge.empty() && (link == bridge || network::is_cluster_link(link));
 }
 
 // Bridges of other container engines and of virtual machines, which no other machine can reach.

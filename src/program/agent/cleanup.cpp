@@ -55,8 +55,7 @@ Task<Result<void>> remove_node_pods(Env env, std::string data_dir) {
 
 // The host's end of a pod's veth pair names its owner in its alias.
 bool is_skiff_link(const netlink::Link& link) {
-  constexpr std::string_view kNames[] = {"skiff0", "skiff-vxlan", "skiff-wg", "veth-skiff-svc"};
-  return std::ranges::count(kNames, link.name) != 0 ||
+  return network::is_cluster_link(link.name) ||
          (link.name.starts_with("vethskf") && link.alias.starts_with("skiff "));
 }
 

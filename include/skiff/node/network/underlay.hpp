@@ -20,4 +20,10 @@ struct Underlay {
   std::uint32_t mtu = 0;  // of the paths between nodes, in bytes; 0: that of the host's links
 };
 
+// Whether this is the name of the bridge, a tunnel, or the link of the userspace proxy.
+inline bool is_cluster_link(std::string_view name) {
+  return name == "skiff0" || name == "skiff-vxlan" || name == "skiff-wg" ||
+         name == "veth-skiff-svc";
+}
+
 }  // namespace skiff::network

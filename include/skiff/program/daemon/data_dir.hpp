@@ -30,11 +30,12 @@ Result<void> check_not_lost(const std::string& path);
 // directory. The first two databases are kept; later ones replace the third.
 Result<std::string> archive_damaged_database(const std::string& data_dir);
 
+using RemoveLogs = void (*)(const std::string& kubelet_dir, const std::string& on_disk_of);
+
 // DATA_DIR/reserve holds a few megabytes and inodes, so that skiff can start on a full disk and
 // then evict pods and remove images.
 //
 // If the disk is full, removes rotated container logs and, if that is not enough, the reserve.
-using RemoveLogs = void (*)(const std::string& kubelet_dir, const std::string& on_disk_of);
 void free_space_if_full(const std::string& data_dir, RemoveLogs remove_logs);
 // Creates the reserve as soon as there is room for it. Blocks only through `env.blocking`.
 Task<void> restore_reserve(Env env, std::string data_dir);

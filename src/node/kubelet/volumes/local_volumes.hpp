@@ -43,7 +43,7 @@ class LocalVolumes final : public client::Reconciler {
   Task<bool> purge_oldest(std::string storage);
   // False if the node has no volumes, and this storage directory no retained data.
   bool may_have_data(const std::string& storage) const {
-    return !nothing_retained_.contains(storage) || !volumes_.list().empty();
+    return !nothing_retained_.contains(storage) || volumes_.size() != 0;
   }
 
   std::string_view name() const override { return "local volumes"; }

@@ -208,6 +208,27 @@ TEST_CASE("node: a restart keeps extended resources, and a changed Lease is repa
   CHECK(lease["spec"]["leaseDurationSeconds"].as_int() == 40);
 }
 
+TEST_CASE("node: another machine is reported while it keeps renewing the Lease") {
+  WholeNode node;
+  node.more.group.spawn("register", node.reporter.register_node());
+  node.more.group.spawn("status", node.reporter.run([] {}));
+  node.loop.run(11s);
+  const auto reported_after_renewal_in = [&](const std::string& year) {
+    const Value patch =
+        yaml("{metadata: {annotations: {skiff.io/machine: copy}}, spec: {renewTime: '" + year +
+             "-01-01T00:00:00.000000Z'}}");
+    REQUIRE(node.api.patch_now(client::resources::kLeases.at("kube-node-lease", "n1"), patch)
+                .has_value());
+    node.loop.run(10s);
+    return node.reporter.duplicate_machines().ends_with(" and copy");
+  };
+  CHECK_FALSE(reported_after_renewal_in("2002"));  // as after a reboot
+  CHECK_FALSE(reported_after_renewal_in("2001"));  // as after a restore
+  CHECK(reported_after_renewal_in("2003"));
+  node.loop.run(1min);
+  CHECK(node.reporter.duplicate_machines().empty());
+}
+
 TEST_CASE("node: a resource of a removed device plugin is available only through DRA") {
   for (const bool mapped : {false, true}) {
     Node node("{containers: [{name: a, " + kDemo +

@@ -33,12 +33,12 @@ struct NodeWithLocalVolume {
   std::string state() const {
     return server.find(ref)->annotations()["skiff.io/directory"].as_string();
   }
-  static Task<void> purge(LocalVolumes* volumes, std::optional<bool>* out) {
-    *out = co_await volumes->purge_oldest();
+  Task<void> purge(std::optional<bool>* out) {
+    *out = co_await volumes->purge_oldest(options.storage_dir);
   }
   bool purge_oldest() {
     std::optional<bool> purged;
-    tasks.group.spawn("purge", purge(&*volumes, &purged));
+    tasks.group.spawn("purge", purge(&purged));
     loop.run(5s);
     return purged.value();
   }
