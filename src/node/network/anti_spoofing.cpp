@@ -176,6 +176,7 @@ std::vector<RoutedRange> routed_ranges(const KernelState& kernel, const std::vec
                                        std::vector<Prefix> reserved) {
   for (const netlink::LinkAddress& own : kernel.addresses)
     reserved.push_back(host_prefix(own.prefix.address));
+  reserved.push_back(*Prefix::parse("127.0.0.0/8"));
   std::vector<RoutedRange> out;
   for (const netlink::RouteEntry& route : kernel.routes) {
     if (!route.gateway) continue;
@@ -183,15 +184,18 @@ std::vector<RoutedRange> routed_ranges(const KernelState& kernel, const std::vec
     const auto port = std::ranges::find_if(
         ports, [&](const Port& p) { return std::ranges::count(p.addresses, via) != 0; });
     if (port == ports.end()) continue;
-    const Prefix subnet = route.destination.value_or(Prefix{IpAddress{via.v6, {}}, 0});
+    const Prefix everything{IpAddress{via.v6, {}}, 0};
+    const Prefix subnet = route.destination.value_or(everything);
     nft::Intervals holes;
     const auto exclude = [&](const Prefix& range) {
       if (range.address.v6 == via.v6) holes.push_back(nft::interval_of(range));
     };
     std::ranges::for_each(reserved, exclude);
     for (const netlink::RouteEntry& other : kernel.routes) {
-      if (other.destination && other.destination->length > subnet.length)
-        exclude(*other.destination);
+      if (!other.destination && (!other.gateway || other.gateway->v6 != via.v6)) continue;
+      const Prefix to = other.destination.value_or(everything);
+      // Of the routes to one destination, the kernel lists the best first.
+      if (to.length > subnet.length || (to == subnet && &other < &route)) exclude(to);
     }
     for (const nft::Interval& rest :
          nft::subtract_intervals(nft::interval_of(subnet), std::move(holes)))

@@ -31,7 +31,7 @@ struct RoutedRange {
   bool operator==(const RoutedRange&) const = default;
 };
 // The destinations of the routes via these pods, without `reserved`, the host's addresses, and what
-// a more specific route covers.
+// a preferred route covers.
 std::vector<RoutedRange> routed_ranges(const KernelState& kernel, const std::vector<Port>& ports,
                                        std::vector<Prefix> reserved);
 

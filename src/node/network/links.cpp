@@ -539,7 +539,8 @@ std::string find_overlap(const Ranges& ranges) {
     const auto link = std::ranges::find(*links, a.link, &netlink::Link::index);
     if (link == links->end() || is_cluster_link(link->name)) continue;
     // A host address on a dummy interface is how NodeLocal DNSCache serves a cluster IP.
-    if (link->kind == "dummy" && a.prefix == host_prefix(a.prefix.address)) continue;
+    const bool is_dummy = link->kind == "dummy" || link->name == "nodelocaldns";
+    if (is_dummy && a.prefix == host_prefix(a.prefix.address)) continue;
     return fmt::format("{} on {}", a.prefix.to_string(), link->name);
   }
   return "";

@@ -100,7 +100,7 @@ def wait_until_working(net):
         "DNS": client.resolves,
         "allowed by policy": lambda: net.a.get(closed.ip),
         "denied by policy": lambda: not client.get(closed.ip, timeout=0.1) and not client.get(closed.ip6, timeout=0.1),
-        "tunnel route": lambda: "skiff-vxlan" in sh("ip route show 10.42.7.0/24"),
+        "tunnel route": lambda: "veth-skiff-vx" in sh("ip route show 10.42.7.0/24"),
         "anti-spoofing": lambda: client.mac in sh("nft list set bridge skiff-guard macs || true"),
     }
     wait_equal(lambda: next((name for name, works in features.items() if not works()), "all work"), "all work")
@@ -205,7 +205,7 @@ DAMAGE = {
     "bridge": (1, "ip link del skiff0"),
     "bridge_down": (1, "ip link set skiff0 down"),
     "addresses": (2, "ip addr del 10.42.0.1/24 dev skiff0 && ip addr del 10.43.0.10/32 dev lo"),
-    "tunnel": (0, "ip link del skiff-vxlan"),
+    "tunnel": (0, "ip link del veth-skiff-vx"),
     "sysctls": (2, "sysctl -w net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0 net.ipv4.conf.all.route_localnet=0"),
 }
 

@@ -180,7 +180,7 @@ def test_uninstall_after_a_crash_undoes_every_change_of_the_service(host, neighb
     before = host.state()
     run("skiff", "install", "--", "--node-name", "node", "--node-ip", NODE, *DUAL_STACK)
     use("/var/lib/skiff", ports=(30080, 8081, 8082, 80))
-    wait_for("the tunnel", lambda: "skiff-vxlan" in sh("ip route"))
+    wait_for("the tunnel", lambda: "veth-skiff-vx" in sh("ip route"))
     assert set(differences(before, host.state())) >= set(before) - {"profiles"}
     assert localnet() and answers("127.0.0.1", 30080)
     check_loopback_is_closed(neighbor)

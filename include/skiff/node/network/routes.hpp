@@ -41,11 +41,11 @@ inline constexpr const char* kOtherAddressesAnnotation = "skiff.io/other-address
 
 struct RouteOptions {
   std::string node_name;
-  std::string bridge = "skiff0";       // never used to reach a node
-  std::string tunnel = "skiff-vxlan";  // at most 15 bytes
-  netlink::Ranges cluster_cidr;        // pod CIDRs outside it are ignored; empty: accept all
-  Underlay underlay;                   // WireGuard needs cluster_cidr
-  bool external_ips = false;           // reach nodes at their external IPs, where they have any
+  std::string bridge = "skiff0";         // never used to reach a node
+  std::string tunnel = "veth-skiff-vx";  // at most 15 bytes
+  netlink::Ranges cluster_cidr;          // pod CIDRs outside it are ignored; empty: accept all
+  Underlay underlay;                     // WireGuard needs cluster_cidr
+  bool external_ips = false;             // reach nodes at their external IPs, where they have any
   bool publish_other_addresses = false;
   std::vector<netlink::IpAddress> server_addresses;  // at which this node reaches the API
 };

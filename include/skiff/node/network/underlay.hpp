@@ -21,8 +21,9 @@ struct Underlay {
 };
 
 // Whether this is the name of the bridge, a tunnel, or the link of the userspace proxy.
+// Those that a network manager would take for Ethernet begin with "veth", which hosts exclude.
 inline bool is_cluster_link(std::string_view name) {
-  return name == "skiff0" || name == "skiff-vxlan" || name == "skiff-wg" ||
+  return name == "skiff0" || name == "veth-skiff-vx" || name == "skiff-wg" ||
          name == "veth-skiff-svc";
 }
 

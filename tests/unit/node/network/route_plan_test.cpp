@@ -184,7 +184,7 @@ TEST_CASE("routes follow the nodes") {
     KernelState kernel = machine();
     kernel.routes = row.routes;
     CHECK(text_of(plan_routes(peers_of(nodes_of(row.nodes), options()), kernel,
-                              {"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}})) ==
+                              {"skiff0", "veth-skiff-vx", {*Prefix::parse("10.42.0.0/24")}})) ==
           row.want);
   }
 }
@@ -193,10 +193,10 @@ TEST_CASE("nodes behind a router are reached by the tunnel") {
   KernelState kernel = machine();
   netlink::Link tunnel;
   tunnel.index = 9;
-  tunnel.name = "skiff-vxlan";
+  tunnel.name = "veth-skiff-vx";
   tunnel.up = true;
   kernel.links.push_back(tunnel);
-  const LocalNode local{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
+  const LocalNode local{"skiff0", "veth-skiff-vx", {*Prefix::parse("10.42.0.0/24")}};
   const auto plan = [&](const char* nodes) {
     return plan_routes(peers_of(nodes_of(nodes), options()), kernel, local);
   };
@@ -207,7 +207,7 @@ TEST_CASE("nodes behind a router are reached by the tunnel") {
   CHECK(work.tunnelled == std::vector<Prefix>{*Prefix::parse("10.42.1.0/24")});
   // IPv6 is encapsulated in IPv4 if the nodes have only IPv4 addresses.
   kernel.addresses.push_back({4, *Prefix::parse("fd00:42::1/64")});
-  const LocalNode both{"skiff0", "skiff-vxlan",
+  const LocalNode both{"skiff0", "veth-skiff-vx",
                        *netlink::Ranges::parse("10.42.0.0/24,fd00:42::/64")};
   const auto mixed = plan_routes(
       peers_of(nodes_of("a=10.42.1.0/24,fd00:42:0:1::/64@192.0.2.2"), options()), kernel, both);
@@ -241,7 +241,7 @@ TEST_CASE("WireGuard's peers are the nodes with a key, each with all its ranges"
 
 TEST_CASE("with WireGuard, the cluster route is kept and plain routes are removed") {
   const auto cluster = *netlink::Ranges::parse("10.42.0.0/16");
-  const LocalNode local{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24")};
+  const LocalNode local{"skiff0", "veth-skiff-vx", *netlink::Ranges::parse("10.42.0.0/24")};
   const RouteEntry plain{.destination = *Prefix::parse("10.42.1.0/24"), .protocol = kRouteProtocol};
   KernelState kernel;
   kernel.routes = plan_wireguard_routes(cluster, 7, kernel, local).add;
@@ -257,7 +257,7 @@ TEST_CASE("with WireGuard, the cluster route is kept and plain routes are remove
 
 TEST_CASE("a link without neighbors, or a forced tunnel, gets no direct routes") {
   const auto peers = peers_of(nodes_of("a=10.42.1.0/24@192.0.2.2"), options());
-  LocalNode local{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
+  LocalNode local{"skiff0", "veth-skiff-vx", {*Prefix::parse("10.42.0.0/24")}};
   KernelState kernel = machine();
   kernel.links[1].no_arp = true;
   CHECK(text_of(plan_routes(peers, kernel, local)) == "far:a ");
