@@ -200,6 +200,18 @@ def test_names_are_rewritten(server):
 
 @pytest.mark.full
 @pytest.mark.isolated
+@pytest.mark.parametrize("route", ["10.42.0.0/24", "10.42.0.128/25"])
+def test_status_names_a_route_over_the_pod_range(external, route):
+    sh(f"ip route add {route} via {EXTERNAL}")
+    server = Server().start_node()
+    command = f"ip route del {route} dev uplink"
+    wait_for("the warning", lambda: command in server.skiff("status").stdout)
+    sh(command)
+    wait_for("its end", lambda: "takes traffic" not in server.skiff("status").stdout)
+
+
+@pytest.mark.full
+@pytest.mark.isolated
 def test_status_names_a_vpn_that_takes_pod_traffic(server, pod, host):
     sh("ip route add default dev uplink table 52 && ip rule add lookup 52 priority 5270")
     command = wait_for("the warning", lambda: re.search(r"run: (ip rule .*)", server.skiff("status").stdout))[1]

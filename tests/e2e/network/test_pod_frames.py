@@ -1,9 +1,11 @@
-"""A pod with raw sockets cannot reach other pods or the host past NetworkPolicies, and cannot redirect their traffic."""
+"""A pod with raw sockets cannot reach other pods or the host past NetworkPolicies, and cannot redirect their traffic.
+Multicast and routed subnets pass only where they are allowed."""
 import contextlib
 import ipaddress
 import json
 import socket
 import struct
+import subprocess
 
 import pytest
 
@@ -86,16 +88,20 @@ def received(receiver, last):
 
 
 @pytest.fixture(scope="module")
-def pods():
+def server():
     add_uplink()
-    server = Server(*DUAL_STACK).start_node()
+    return Server(*DUAL_STACK).start_node()
+
+
+@pytest.fixture(scope="module")
+def pods(server):
     allowed = [{"ports": [{"port": OPEN_PORT, "protocol": "UDP"}]}]
     server.api.create(
         network_policy("victim", "victim", ingress=allowed),
         network_policy("attacker", "attacker", policyTypes=["Egress"], egress=allowed),
         service("web", "web", [{"port": 80}], clusterIP="10.43.9.1"),
     )
-    apps = {name: name for name in ("attacker", "victim", "web")}
+    apps = {name: name for name in ("attacker", "victim", "web", "peer")}
     return dict(zip(apps, server.run_pods(**apps)))
 
 
@@ -172,3 +178,86 @@ def test_traffic_cannot_be_redirected(pods):
         for address in "::ffff:" + web.ip, web.ip6:
             host.sendto(CANARY + address.encode(), (address, OPEN_PORT))
         assert not received(capture, lambda: host.sendto(CANARY + b"allowed", (me.ip6, OPEN_PORT)))
+
+
+def send_to_groups(pod, posing_as=None):
+    source = posing_as or pod
+    send(pod, "01:00:5e:7f:00:01", udp(source.ip, "239.255.0.1", CANARY + b"IPv4"))
+    send(pod, BROADCAST, udp(source.ip, "255.255.255.255", CANARY + b"broadcast"))
+    send(pod, ALL_NODES, udp(source.ip6, "ff02::1", CANARY + b"IPv6"))
+
+
+def arrivals(pod, action):
+    """The canaries of action() that reach the pod."""
+    with pod.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL)) as capture, Network().udp() as host:
+        action()
+        return received(capture, lambda: host.sendto(CANARY + b"allowed", (pod.ip, OPEN_PORT)))
+
+
+@pytest.mark.parametrize("br_netfilter", [0, 1])
+def test_multicast_passes_only_between_unselected_pods(pods, br_netfilter):
+    web, peer = pods["web"], pods["peer"]
+    sh(
+        f"sysctl -e -w net.bridge.bridge-nf-call-iptables={br_netfilter} net.bridge.bridge-nf-call-ip6tables={br_netfilter}"
+    )
+    assert not arrivals(peer, lambda: send_to_groups(pods["attacker"]))
+    assert not arrivals(peer, lambda: send_to_groups(web, posing_as=pods["victim"]))
+    assert not arrivals(peer, lambda: send(web, BROADCAST, udp(web.ip, peer.ip, CANARY + b"unicast")))
+    query = ipv6(web.ip6, "ff02::1", 58, b"\x82" + bytes(23) + CANARY + b"MLD query", 2)
+    assert not arrivals(peer, lambda: send(web, ALL_NODES, query))
+    assert not arrivals(pods["victim"], lambda: send_to_groups(web))
+    wait_for("multicast", lambda: arrivals(peer, lambda: send_to_groups(web)) == {b"IPv4", b"broadcast", b"IPv6"})
+
+
+def test_multicast_follows_policies(server, pods):
+    def passes():
+        return arrivals(pods["peer"], lambda: send_to_groups(pods["web"]))
+
+    server.api.create(network_policy("peer", "peer"))
+    wait_for("the isolation", lambda: not passes())
+    server.api.delete("networkpolicy", "peer")
+    wait_for("multicast", passes)
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+@pytest.mark.parametrize("flags", [[], ["--disable", "network-policy"]], ids=["default", "without policies"])
+def test_cyclone_dds_finds_its_peer(flags):
+    ping, pong = Server(*flags).start_node().run_pods(ping="ping", pong="pong")
+    with pong.entered():
+        subprocess.Popen(["ddsperf", "pong"])
+    ping.sh("ddsperf -D3 -Qminmatch:1 -Qinitwait:60 -Qroundtrips:1 ping 10Hz")
+
+
+@pytest.mark.parametrize("subnet, inside", [("10.0.0.0/8", "10.9.0.1"), ("fd00::/16", "fd00:9::1")])
+def test_a_pod_sends_from_the_subnet_that_the_host_routes_to_it(pods, subnet, inside):
+    """The subnets contain the cluster's ranges."""
+    router, web, gateway = pods["peer"], pods["web"], gateway_mac()
+
+    def address(pod):
+        return pod.ip6 if ":" in subnet else pod.ip
+
+    def passes(pod, source):
+        target = pods["victim"]
+        packet = udp(source, address(target), CANARY + f"{pod.ip} {source}".encode(), OPEN_PORT)
+        return f"{pod.ip} {source}".encode() in arrivals(target, lambda: send(pod, gateway, packet))
+
+    router.add_address("lo", inside)
+    sh(f"ip route add {subnet} via {address(router)}")
+    wait_for("the subnet", lambda: web.get(inside) == "peer" and passes(router, inside))
+    assert not passes(web, inside) and not passes(router, address(web))
+    sh(f"ip route add {inside} dev uplink")
+    wait_for("the more specific route", lambda: not passes(router, inside))
+    sh(f"ip route del {inside} dev uplink")
+    wait_for("the subnet", lambda: passes(router, inside))
+    sh(f"ip route del {subnet}")
+    wait_for("the removal", lambda: not passes(router, inside))
+
+
+def test_the_containers_of_other_engines_are_not_filtered(pods):
+    container = Network.create()
+    sh("ip link add docker0 up type bridge && ip address add 172.17.0.1/16 dev docker0")
+    sh(f"ip link add veth0123abc master docker0 up type veth peer name eth0 netns {container.name}")
+    container.add_address("eth0", "172.17.0.2/16")
+    container.serve("docker")
+    wait_for("the container", lambda: Network().get("172.17.0.2") == "docker")
