@@ -90,8 +90,7 @@ Task<Result<DiskUsage>> EvictionManager::free_volume_disk(std::string directory)
                  co_await volume_disks_.run(directory, kScanTimeout, measure));
     if (!needs_collection(disk) && !is_nearly_full(disk)) co_return disk;
     const bool purged = co_await local_volumes_.purge_oldest(directory);
-    // The rest can wait for the next check, and an eviction for memory cannot.
-    if (!purged || !is_nearly_full(disk)) co_return disk;
+    if (!purged) co_return disk;
   }
 }
 

@@ -81,19 +81,19 @@ void add_memory_usage(runtime::Usage& sum, const runtime::Usage& part) {
 }
 
 // The containers of `pod` have the sizes of their writable layers already.
-void set_file_stats(api::Editor<statsapi::PodStats> pod, PodStorageUsage files,
-                    const DiskUsage& disk, WallTime at) {
+void set_file_stats(api::Editor<statsapi::PodStats> pod, PodStorageUsage files, const Signals& host,
+                    WallTime at) {
   std::uint64_t total = files.total();
   for (const auto container : pod.containers().items()) {
     total += static_cast<std::uint64_t>(container.view().rootfs().used_bytes());
     const std::uint64_t logs = files.containers[container.view().name()];
-    set_disk_stats(container.logs(), disk, logs, at);
+    set_disk_stats(container.logs(), host.log_disk, logs, at);
   }
-  set_disk_stats(pod.ephemeral_storage(), disk, total, at);
+  set_disk_stats(pod.ephemeral_storage(), host.disk, total, at);
   pod.ephemeral_storage().set_inodes_used(files.inodes);
   files.volumes.merge(files.api_volumes);
   for (const auto& [name, used] : files.volumes)
-    set_disk_stats(pod.volume().add().set_name(name), disk, used, at);
+    set_disk_stats(pod.volume().add().set_name(name), host.disk, used, at);
 }
 
 }  // namespace
@@ -249,7 +249,7 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
     if (!spec) continue;
     // The next request gets the result of a slow scan.
     const Result<PodStorageUsage> files = co_await scan_pod_storage(scans_, options_, spec, 2s);
-    if (files) set_file_stats(pod, *files, host.disk, at);
+    if (files) set_file_stats(pod, *files, host, at);
   }
   all_pods.cpu_nanoseconds = pods_cpu_;
   const auto limit = limits_of_all_pods(options_).memory_limit_bytes;
