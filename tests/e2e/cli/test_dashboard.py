@@ -254,6 +254,10 @@ def test_a_forward_is_for_its_user_and_has_another_origin(page, shop):
     assert not answers(12345)
     assert page.request(NODES, Origin="http://" + address).status == 403
     host, port = address.split(":")
+    with socket.create_connection((host, int(port)), timeout=10) as brief:
+        brief.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        brief.shutdown(socket.SHUT_WR)
+        assert brief.recv(1) == b"H"
     with socket.create_connection((host, int(port)), timeout=10) as idle:
         idle.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
         idle.recv(1)

@@ -178,10 +178,20 @@ def test_a_server_beside_the_cluster_matters_only_while_it_runs(user, api):
     assert "node-3" in user.skiff("kubectl get nodes").stdout
 
 
+@pytest.mark.full
+def test_why_advises_root_for_a_pod_that_needs_it(user, api):
+    script, privileged = "echo 1 > /proc/sys/vm/stat_refresh", {"securityContext": {"privileged": True}}
+    api.create(busybox_pod("tuner", script, privileged, restartPolicy="Never"))
+    api.wait_phase("tuner", "Failed")
+    assert "sudo skiff up" in user.skiff("why tuner").stdout
+    api.delete("pod", "tuner")
+
+
 def test_a_failed_up_leaves_no_cluster(user, up):
     user.write("kubelet.yaml", "{kind: KubeletConfiguration, maxPods: many}")
     assert "--images" in user.refused("up new --images ./missing.tar")
-    assert "maxPods" in user.refused("up new -- --kubelet-config kubelet.yaml")
+    error = user.refused("up new -- --kubelet-config kubelet.yaml")
+    assert "maxPods" in error and "maxPods" in pathlib.Path(error.split("Log: ")[1].strip()).read_text()
     # The command keeps the server from becoming ready.
     previous = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     for number in signal.SIGINT, signal.SIGHUP:

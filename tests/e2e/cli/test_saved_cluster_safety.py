@@ -290,7 +290,7 @@ def test_reset_and_down_ask_and_say_what_they_discard(user, api):
     code, output = on_terminal([user.binary, "reset", "one"], "n\n", env)
     assert code == 1 and 'Delete all changes to the cluster "one"' in output
     assert "saved state" in on_terminal([user.binary, "down", "one"], "n\n", env)[1]
-    assert "usage" in user.refused("reset")
+    assert 'changes to the cluster "one"' in on_terminal([user.binary, "reset"], "n\n", env)[1]
     assert version_of(api) == current
 
 
@@ -298,11 +298,16 @@ def test_host_folders_are_neither_copied_nor_deleted(user, api):
     editor = pod_with(host_path("/srv/outside"), "editor")
     job = {"spec": {"template": {"spec": {**editor["spec"], "restartPolicy": "Never"}}}}
     nightly = {"schedule": "@daily", "suspend": True, "jobTemplate": job}
+    template = {"metadata": {"labels": {"app": "idle"}}, "spec": editor["spec"]}
+    api.create(manifest("ReplicationController", "idle", spec={"replicas": 0, "template": template}))
+    assert "(ReplicationController default/idle)" in user.refused("clone --current one two")
+    api.delete("replicationcontroller", "idle")
     api.create(manifest("CronJob", "later", "batch/v1", spec=nightly))
     assert "/srv/outside (CronJob default/later)" in user.refused("clone --current one two")
     start_pods(api, editor)
     assert "/srv/outside (pod default/editor)" in user.refused("clone --current one two")
     user.skiff("clone --current --allow-host-paths one two")
+    assert "usage" in user.refused("reset"), "it chose one of two clusters"
     assert user.api("two").sh("editor", "cat /data/canary") == "host-canary"
     assert not list((user.clusters / "two").rglob("canary"))
     user.skiff("down two")

@@ -132,6 +132,40 @@ def test_killed_commands_can_be_followed_by_any_other(user):
     assert names(user) == ["precious"] and contexts(user) == ["skiff-precious", "work"]
 
 
+@pytest.mark.full
+def test_a_cluster_that_waits_for_a_cni_plugin_is_kept(user):
+    user.write("cni.yaml", "{name: cni, server-flags: [--pod-network=cni]}")
+    assert "once a CNI plugin is installed" in user.skiff("up -f cni.yaml").stdout
+    error = user.refused("up cni --wait 1s")
+    assert "node-1 is not ready after 1s" in error and "cni" in error.splitlines()[0].lower()
+    assert user.listed()["cni"]["log"] in error
+    user.skiff("stop cni")
+    assert "is running" in user.skiff("start cni --wait 0").stdout
+    user.api("cni").get("node", "node-1")
+    user.skiff("down -f cni.yaml")
+    assert names(user) == ["precious"]
+
+
+@pytest.mark.full
+def test_every_start_names_its_cause_and_its_log(user):
+    def check(line):
+        cause, _, log = user.refused(line, "--wait", "1h").partition("Log: ")
+        assert "maxPods" in cause and "maxPods" in text_of(log.strip())
+
+    config = user.write("kubelet.yaml", "{kind: KubeletConfiguration}")
+    for line in "up a --nodes 2 -- --kubelet-config kubelet.yaml", "save a", "node stop node-2 --cluster a":
+        user.skiff(line)
+    config.write_text("{kind: KubeletConfiguration, maxPods: many}")
+    for line in "node start node-2 --cluster a", "up a --nodes 3", "clone a b", "reset a", "start a":
+        check(line)
+    user.skiff("down a")
+    assert names(user) == ["precious"]
+
+
+def test_help_takes_a_command(user):
+    assert "--wait DURATION" in user.skiff("help up").stdout
+
+
 def test_down_never_guesses(user):
     assert "name one of: precious" in user.refused("down")
     hint = user.skiff("up --kubeconfig other").stdout.split("Delete: ")[1]

@@ -27,6 +27,9 @@ CAUSES = {
     "ingress/nowhere": "the Service absent, which does not exist",
     "ingress/class": "no controller serves its class absent",
     "ingress/port": "has no port 81",
+    "ingress/local": "accepts no connections: connection refused",
+    "ingress/annotated": "is refused by the Ingress proxy",
+    "httproute/local": "accepts no connections: connection refused",
 }
 GIANT = busybox_pod("giant", container={"resources": {"requests": {"cpu": "500"}}})
 
@@ -77,9 +80,13 @@ def webhook(name, kind="Validating"):
 
 @pytest.fixture(scope="module", autouse=True)
 def objects(server):
+    listen = "httpd -p 127.0.0.1:81; httpd -f -p 80"
+    annotated = ingress("annotated", "good")
+    annotated["metadata"]["annotations"] = {"nginx.ingress.kubernetes.io/server-snippet": "deny all;"}
+    route = {"rules": [{"backendRefs": [{"name": "local", "port": 80}]}]}
     claim = {"storageClassName": "absent", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": 1}}}
     server.api.create(
-        deployment("good", container={"ports": [{"containerPort": 80}]}),
+        deployment("good", script=listen, container={"ports": [{"containerPort": 80}, {"containerPort": 81}]}),
         deployment("crash", script="echo bad flag; exit 7"),
         deployment("no-account", serviceAccountName="absent"),
         deployment("no-volume", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]),
@@ -90,6 +97,10 @@ def objects(server):
         service("typo", "god"),
         service("port", "good", "http"),
         service("number", "good", 8080),
+        service("local", "good", 81),
+        ingress("local", "local"),
+        annotated,
+        manifest("HTTPRoute", "local", "gateway.networking.k8s.io/v1", spec=route),
         webhook("good"),
         webhook("crash"),
         webhook("absent", "Mutating"),
@@ -111,6 +122,22 @@ def test_the_cause_is_found_in_related_objects(server, name):
 @pytest.mark.parametrize("kind", ["deployment", "service", "ingress", "validatingwebhookconfiguration"])
 def test_a_healthy_object_shows_no_problem(server, kind):
     explained(server, f"{kind}/good", "shows no problem")
+
+
+def test_a_policy_must_admit_the_proxy(server):
+    def admit(*rules):
+        server.api.apply(manifests.network_policy("good", "good", ingress=list(rules)))
+
+    admit()
+    explained(server, "service/good", "NetworkPolicy default/good", "from any client")
+    admit({"from": [{"podSelector": {}}]})
+    explained(server, "service/good", "shows no problem", "Not tested: whether NetworkPolicies admit")
+    explained(server, "ingress/good", "closed to the Ingress proxy")
+    admit({"from": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "skiff-ingress"}}}]})
+    explained(server, "ingress/good", "shows no problem")
+    admit({"from": [{"ipBlock": {"cidr": "10.42.0.0/16"}}]})
+    explained(server, "ingress/good", "shows no problem")
+    server.api.delete("networkpolicy", "good")
 
 
 def test_status_names_only_broken_ingresses(server):
@@ -139,6 +166,8 @@ def test_a_viewer_learns_what_the_scheduler_may_not_read(server):
     path = server.write("viewer.json", config)
     done = run(*server.prefix, SKIFF, "why", "viewed", "--kubeconfig", path)
     assert "where the pod fits" in done.stderr and "cannot list" in done.stderr
+    done = run(*server.prefix, SKIFF, "why", "service/local", "--kubeconfig", path)
+    assert "Not tested: whether the pods on node node accept connections" in done.stdout
     server.api.delete("pod", "viewed")
 
 

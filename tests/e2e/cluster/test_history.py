@@ -394,6 +394,27 @@ def test_fork_does_not_call_the_addresses_of_the_original(server):
     assert "check.example.com" in messages and "v1.remote.example.com" in messages
 
 
+@pytest.mark.full
+def test_fork_starts_only_the_pods_that_do_not_fail(server, api):
+    spec = {
+        "nodeName": "gone",
+        "initContainers": [{"name": "i", "image": "i"}],
+        "containers": [{"name": "c", "image": "c"}],
+    }
+    api.create(manifest("Pod", "a-failing", spec=spec))
+    state = {"name": "i", "image": "i", "imageID": "", "ready": False, "restartCount": 3}
+    failing = api.get("pod", "a-failing")
+    failing["status"]["initContainerStatuses"] = [state]
+    api.expect(200, "PUT", api.path("pod", "a-failing") + "/status", failing)
+    with fork(server, store_revision(api)) as copy:
+        copy = copy.in_namespace(api.namespace)
+        copy.create(manifest("Pod", "later", spec=spec))
+        copy.wait_ready("later")
+        assert copy.get("pod", "a-failing")["status"]["phase"] == "Pending"
+        done = server.skiff("fork", "--https-port", "7543", ok=False)
+        assert "in use" in done.stderr and "running a copy" not in done.stdout
+
+
 def age(*args):
     """Runs age, which takes passphrases from a terminal only."""
     pid, terminal = pty.fork()

@@ -121,6 +121,10 @@ FAULTS = {
         "images cannot be stored": read_only("images/ingest"),
         "the disk is read-only": read_only("runtime/containers"),
         "the volumes' disk is read-only": read_only("kubelet"),
+        "pods get no directory": read_only("kubelet/pods"),
+        "the claims' disk is read-only": fault(
+            "mkdir -p $DATA/storage; mount -t tmpfs -o ro tmpfs $DATA/storage", "umount $DATA/storage"
+        ),
         "only pods reach the API server": rule("tcp dport 6443 reject with tcp reset", OUTPUT),
         "an image is damaged": fault("mv $PROGRAM $PROGRAM.lost", "mv $PROGRAM.lost $PROGRAM"),
     },
@@ -202,7 +206,7 @@ def test_check_network_fails_too(cluster, server):
 def test_probes_leave_nothing_behind(cluster):
     a, b = cluster
     wait_for_status(a, GREEN)
-    assert not a.shims() and not b.shims()
+    assert not a.shims() and not b.shims() and not os.listdir(b.data / "kubelet/pods")
     assert "skf" not in b.network.sh("ip link") and node_state.pod_groups(b.state) == 0
     wait_for("the end of their Services", lambda: "10.43.0.0 . " not in b.network.sh("nft list table ip skiff-proxy"))
 

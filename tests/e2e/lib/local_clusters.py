@@ -16,6 +16,7 @@ from api import Api
 from common import SKIFF, run, text_of, wait_for
 from manifests import BUSYBOX
 from networks import override_file
+from slowdown import WAIT
 
 THEIRS = """
 apiVersion: v1
@@ -37,6 +38,7 @@ class LocalUser:
         self.data = self.home / "data"
         self.clusters = self.data / "skiff/clusters"
         self.env = {"HOME": str(self.home), "XDG_DATA_HOME": str(self.data), "PATH": os.environ["PATH"]}
+        self.env.update(WAIT, TMPDIR=os.environ["TMPDIR"])
         self.options = {"env": self.env, "cwd": self.home, "user": uid, "group": uid, "extra_groups": []}  # for Popen
         self.binary = self.copy(SKIFF, "skiff")
         self.config = self.write(".kube/config", THEIRS, 0o600)

@@ -125,11 +125,13 @@ def _set_up(scratch, host_disk):
     if IN_VM:  # for AppArmor
         call("mount", "securityfs", "/sys/kernel/security", "securityfs", 0, None)
     resolver = pathlib.Path("/etc/resolv.conf").resolve()
-    nameservers = resolver.read_text() if resolver.is_relative_to("/run") and resolver.exists() else None
     call("mount", "tmpfs", "/run", "tmpfs", 0, "mode=755")
-    if nameservers:
-        resolver.parent.mkdir(parents=True, exist_ok=True)
-        resolver.write_text(nameservers)
+    # The host's nameservers are out of reach, which `skiff status` would wait for and report.
+    empty = resolver if resolver.is_relative_to("/run") else pathlib.Path("/run/resolv.conf")
+    empty.parent.mkdir(parents=True, exist_ok=True)
+    empty.touch()
+    if empty != resolver and resolver.exists():
+        call("mount", empty, resolver, None, MS_BIND, None)
     if not host_disk:
         _mount_disk(scratch)
     scratch.chmod(0o1777)

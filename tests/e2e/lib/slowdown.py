@@ -7,6 +7,7 @@ import socket
 import subprocess
 
 FACTOR = float(os.environ.get("SKIFF_E2E_SLOWDOWN", "1"))
+WAIT = {"SKIFF_WAIT": f"{round(60 * FACTOR)}s"}  # for the environment of commands that start local clusters
 
 
 def scaled(seconds):
@@ -30,6 +31,7 @@ class Popen(subprocess.Popen):
 
 
 if FACTOR != 1:
+    os.environ.update(WAIT)
     subprocess.Popen = Popen
     connect = socket.create_connection
     socket.create_connection = lambda address, timeout=None, *rest, **options: connect(

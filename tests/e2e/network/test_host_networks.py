@@ -140,6 +140,25 @@ def test_a_silent_first_nameserver_is_passed_over(pod, host, external, resolv_co
         wait_for_outside_names(pod)
 
 
+@pytest.mark.full
+@pytest.mark.isolated
+def test_status_follows_a_pods_way_out(server, host, external, resolv_conf):
+    def breaks(space, hook, rule, warning):
+        wait_for("a green status", lambda: "Nothing needs attention" in server.skiff("status").stdout)
+        space.nft(f"table ip fault {{ chain fault {{ type filter hook {hook} priority 0; {rule}; }}; }}")
+        wait_for(warning, lambda: warning in server.skiff("status", "--probe-timeout", "2s").stdout)
+        space.sh("nft delete table ip fault")
+
+    assert "outside names and outside hosts were not tested" in server.skiff("status").stdout
+    sh(f"ip route add default via {EXTERNAL}")
+    for verdict in "drop", "reject":  # the gateway has no open port
+        breaks(host, "forward", f"oifname uplink {verdict}", "cannot reach hosts outside")
+    resolv_conf.write_text(f"nameserver {EXTERNAL}\n")
+    with dnsmasq(external, EXTERNAL):
+        breaks(external, "input", "udp dport 53 drop", "cannot reach the upstream nameserver")
+        breaks(host, "forward", "oifname uplink ip protocol udp drop", "cannot reach hosts outside")
+
+
 def test_load_balancers_can_use_port_53(server, pod, external):
     for name in "tcp", "udp":
         server.api.create(service(name, "open", [{"port": 53, "protocol": name.upper()}], type="LoadBalancer"))

@@ -4,6 +4,7 @@ import itertools
 import os
 import pathlib
 import shutil
+import socket
 import zlib
 
 import pytest
@@ -135,6 +136,20 @@ def test_it_runs_as_a_service(home, installed):
     assert f'RequiresMountsFor="{home / DISK}"' in text_of(UNIT)
     for line in "status", "kubectl get nodes":  # they find the data directory in the settings
         run("env", f"HOME={home}", "KUBECONFIG=", SKIFF, *line.split(), cwd="/")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_failed_installation_names_its_cause_and_leaves_no_service(home):
+    install = SKIFF, "install", "--", "--data-dir", DATA, "--kubelet-config", home / "kubelet.yaml"
+    (home / "kubelet.yaml").write_text("{kind: KubeletConfiguration, maxPods: many}")
+    for port in 6443, 10250:
+        with socket.create_server(("127.0.0.1", port)):
+            assert f"already in use: 0.0.0.0:{port}" in run(*install, ok=False).stderr
+    assert not os.path.exists(INSTALLED)
+    assert "maxPods" in run(*install, ok=False).stderr and not os.path.exists(UNIT)
+    (home / "kubelet.yaml").write_text("{kind: KubeletConfiguration}")
+    assert "skiff is running" in run(*install).stdout
 
 
 def test_it_says_how_to_test_the_firewall(installed):

@@ -237,6 +237,9 @@ const flows = {
     await open("traffic");
     await page.locator(".traffic .box", { hasText: "NodePort" }).waitFor();
     await page.waitForFunction(() => document.querySelectorAll(".traffic path").length >= 2);
+    await page.locator(".traffic .box:has(.bad)", { hasText: "the Service absent, which does not exist" }).waitFor();
+    await see("Not tested: ");
+    await shot("traffic");
     await open("metrics");
     await page.locator(".plot canvas").first().waitFor();
   },
