@@ -312,6 +312,11 @@ Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
   const bool reclaim = volume->spec().persistent_volume_reclaim_policy() ==
                        corev1::PersistentVolumeReclaimPolicy::kDelete;
   if (reclaim) {
+    const std::string recorded = wellknown::volume_path(volume->spec());
+    if (!recorded.starts_with(storage_dir_of(options_, *volume) + "/")) {
+      log::warn("kubelet", "any data at this path stays, because no storage flag names it",
+                {{"volume", volume->name()}, {"path", recorded}});
+    }
     // A call that has timed out could still move the data back.
     SKIFF_CO_CHECK(co_await storage_.drain("restore " + volume->uid(), kVolumeCallTimeout));
     auto work = [storage = storage_dir_of(options_, *volume), volume, retain] {
