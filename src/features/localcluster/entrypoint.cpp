@@ -14,6 +14,7 @@
 
 #include "commands.hpp"
 #include "owner_ports.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -62,6 +63,16 @@ Result<pid_t> spawn_skiff(std::vector<std::string> args, int input = -1) {
                                               .group = sys::SpawnOptions::Group::new_session});
 }
 
+// The log itself may be removed with the container. Each line is preceded by a line break.
+std::string cluster_log_tail(const cmdutil::LocalCluster& cluster) {
+  constexpr std::streamoff kBytes = 2000;
+  std::ifstream in(cluster.file("log"));
+  if (!in.seekg(-kBytes, std::ios::end).ignore(kBytes, '\n')) in.clear();  // it is shorter
+  std::string out;
+  for (std::string line; std::getline(in, line);) out += "\n" + line;
+  return out;
+}
+
 // Reaps orphans and handles signals while it waits.
 class ContainerInit {
  public:
@@ -89,7 +100,8 @@ class ContainerInit {
       // A supervisor that was asked to stop removes this file. A new one may start meanwhile.
       if (cluster.supervisor() == 0 && ::access(cluster.file("ports").c_str(), F_OK) == 0 &&
           cluster.supervisor() == 0) {
-        return unavailable("the cluster has ended unexpectedly; see " + cluster.file("log"));
+        return unavailable("the cluster has ended unexpectedly; its log ends with:" +
+                           cluster_log_tail(cluster));
       }
     }
     return {};
@@ -131,6 +143,8 @@ Result<int> entrypoint_main(cmdutil::CommandLine& line) {
   if (const Result<void> mounted = prepare_container_mounts(); !mounted) {
     const bool starts_cluster = command == "up" && args.back() != "--help";
     if (starts_cluster || mounted.error().code != Code::forbidden) return mounted.error();
+    if (command == "server" || command == "agent")
+      print_err("warning: {}\n", mounted.error().message);
   }
   SKIFF_TRY(const UniqueFd lock, lock_container_volume());
   SKIFF_TRY(const int code, init.run(args));

@@ -227,7 +227,7 @@ def test_a_second_container_takes_flags_and_ends_with_its_cluster(engine, api):
     init = inspect(engine, "second", "State.Pid")
     os.kill(int(run("pgrep", "--parent", init, "--full", " keep ").stdout), signal.SIGKILL)
     assert engine("wait second").stdout == "1\n"
-    assert "ended unexpectedly" in engine("logs second").stderr
+    assert re.search(r"ended unexpectedly.*\n\d{4}-", engine("logs second").stderr)
     wait_for_demo(api)
 
 

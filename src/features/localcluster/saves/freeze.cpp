@@ -37,8 +37,7 @@ bool is_suspended(pid_t pid) {
 bool serves_squash_mount(pid_t pid, pid_t namespace_init) {
   if (cmdutil::parent_process(cmdutil::parent_process(pid)) != namespace_init) return false;
   const Result<std::string> name = files::read(fmt::format("/proc/{}/comm", pid));
-  return name && *name == kSquashProcessName + std::string("\n") &&
-         cmdutil::parent_process(cmdutil::parent_process(pid)) == init;
+  return name && *name == kSquashProcessName + std::string("\n");
 }
 
 // Uses signals, because a rootless cluster may have no cgroups.
