@@ -12,6 +12,7 @@
 #include <cstring>
 #include <string>
 #include <string_view>
+#include <vector>
 #include "skiff/lib/base/c_string.hpp"
 
 namespace skiff::runtime {
@@ -60,8 +61,15 @@ enum class Step : std::uint16_t {
   map_bind = 39,       // slot: the same for an opened bind
   join_userns = 40,
   attach_nested_bind =
-      41,  // slot, target, directory: attach_bind below a directory, following no links
+      41,            // slot, target, directory: attach_bind below a directory, following no links
+  change_root = 42,  // path: like pivot, until await_hooks
+  // Returns to the host's root, sends its PID to the socket of the start request, and receives
+  // hooks_succeeded or an error message.
+  await_hooks = 43,
+  start_hook = 44,  // path, arguments and variables as in exec, seconds, state: runs within exec
 };
+
+inline constexpr std::string_view hooks_succeeded = "ok";
 
 enum BindFlags : std::uint64_t {
   bind_recursive = 1,
@@ -108,6 +116,11 @@ class StepWriter {
     status_ = checked.error();
     return *this;
   }
+  StepWriter& texts(const std::vector<std::string>& all) {
+    number(all.size());
+    for (const std::string& s : all) text(s);
+    return *this;
+  }
   // Any bytes, for StepFields::view().
   StepWriter& binary(std::string_view s) {
     put32(static_cast<std::uint32_t>(s.size()));
@@ -151,17 +164,22 @@ class StepFields {
     std::uint32_t size = 0;
     if (!take(sizeof size)) return "";
     std::memcpy(&size, taken_, sizeof size);
-    if (!take(std::size_t{size} + 1) || taken_[size] != '\0') {
+    if (!take(std::uint64_t{size} + 1) || taken_[size] != '\0') {
       ok_ = false;
       return "";
     }
     return {taken_, size};
   }
+  std::vector<std::string> texts() {
+    std::vector<std::string> all;
+    for (auto n = number(); n > 0 && ok_; --n) all.emplace_back(view());
+    return all;
+  }
   bool ok() const noexcept { return ok_; }
   bool done() const noexcept { return rest_.empty(); }
 
  private:
-  bool take(std::size_t n) noexcept {
+  bool take(std::uint64_t n) noexcept {
     if (!ok_ || rest_.size() < n) {
       ok_ = false;
       return false;

@@ -129,6 +129,24 @@ struct Device {
   std::string permissions = "rwm";
 };
 
+// A program that a CDI device needs to have run at a stage of the container's life.
+struct Hook {
+  enum class Stage : std::uint8_t {
+    prestart,
+    create_runtime,
+    create_container,
+    start_container,
+    poststart,
+    poststop
+  };
+  Stage stage = Stage::prestart;
+  std::string path;  // absolute; in the container for start_container, else on the host
+  std::vector<std::string> args, env;  // including argv[0]; "NAME=value"
+  int timeout_seconds = 120;           // the kubelet's limit for a request to its runtime
+  bool operator==(const Hook&) const = default;
+  void json_fields(api::JsonFields& f);  // as in a CDI specification
+};
+
 // A container's root file system: unpacked layers, lowest first (Image::layers).
 struct RootFs {
   std::vector<std::string> lower_dirs;
@@ -152,8 +170,8 @@ struct ContainerConfig {
   std::vector<std::pair<std::string, std::string>> env;
   std::vector<Mount> mounts;
   std::vector<Device> devices;
-  // The names of CDI devices that have hooks, which only a CRI runtime can run.
-  std::vector<std::string> cdi_devices;
+  std::vector<Hook> hooks;
+  std::vector<std::string> cdi_devices;  // those that `hooks` are from; a CRI runtime takes names
   // Relative to the sandbox's log_directory; "": the container's output is thrown away.
   std::string log_path;
   std::uint64_t log_max_bytes = 10 << 20;  // containerLogMaxSize

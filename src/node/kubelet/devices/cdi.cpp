@@ -30,6 +30,9 @@ void add_edits(const CdiEdits& edits, DeviceEdits& out) {
     if (std::ranges::count(out.mounts, m.container_path, &runtime::Mount::container_path) == 0)
       out.mounts.push_back(m);
   }
+  for (const runtime::Hook& hook : edits.hooks) {
+    if (std::ranges::count(out.hooks, hook) == 0) out.hooks.push_back(hook);
+  }
   out.groups.insert(out.groups.end(), edits.additional_gids.begin(), edits.additional_gids.end());
 }
 
@@ -40,6 +43,7 @@ void DeviceEdits::apply(runtime::ContainerConfig& config) const {
   config.env.insert(config.env.end(), env.begin(), env.end());
   config.mounts.insert(config.mounts.end(), mounts.begin(), mounts.end());
   config.devices.insert(config.devices.end(), devices.begin(), devices.end());
+  config.hooks.insert(config.hooks.end(), hooks.begin(), hooks.end());
   config.cdi_devices.insert(config.cdi_devices.end(), cdi_devices.begin(), cdi_devices.end());
   for (const auto& [key, value] : annotations) config.annotations[key] = value;
   auto& all = config.security.supplemental_groups;

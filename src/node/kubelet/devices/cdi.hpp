@@ -18,6 +18,7 @@ struct DeviceEdits {
   std::map<std::string, std::string> default_env;  // a device plugin's, which the pod's overrides
   std::vector<runtime::Mount> mounts;
   std::vector<runtime::Device> devices;
+  std::vector<runtime::Hook> hooks;
   std::map<std::string, std::string> annotations;
   std::vector<std::int64_t> groups;      // supplemental
   std::vector<std::string> cdi_devices;  // as in runtime::ContainerConfig
@@ -48,7 +49,7 @@ struct CdiEdits {
   std::vector<CdiDeviceNode> device_nodes;
   std::vector<CdiMount> mounts;
   std::vector<std::int64_t> additional_gids;
-  api::Value hooks;
+  std::vector<runtime::Hook> hooks;
 
   void json_fields(api::JsonFields& f) {
     f("env", env);
@@ -81,8 +82,8 @@ struct CdiSpec {
   }
 };
 
-// Adds the device's edits from `documents` (CDI specs). Skips duplicate nodes and mounts. Fails
-// with not_found for an unknown device.
+// Adds the device's edits from `documents` (CDI specs). Skips duplicate nodes, mounts and hooks.
+// Fails with not_found for an unknown device.
 Result<void> add_cdi_device(const std::vector<CdiSpec>& documents, const std::string& name,
                             DeviceEdits& edits);
 

@@ -113,6 +113,7 @@ void json_fields(api::JsonFields& f, ContainerConfig& c) {
   f("security", c.security);
   f("mounts", c.mounts);
   f("devices", c.devices);
+  f.omit_empty("cdiHooks", c.hooks);
   std::vector<SavedVariable> env;
   for (const auto& variable : c.env) env.push_back({variable});
   f("env", env);

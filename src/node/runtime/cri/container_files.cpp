@@ -8,6 +8,7 @@
 
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
+#include "cri/hooks.hpp"
 #include "image/layer_stack.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/security.hpp"
@@ -191,7 +192,8 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
             sys::apparmor_profile(s.config.security.apparmor, s.config.security.privileged));
   SKIFF_TRY(in.selinux, sys::selinux_labels(s.config.security.selinux, s.sandbox.uid));
   context.root.label = in.selinux.files;
-  SKIFF_TRY(const oci::Spec config, make_oci_config(in));
+  SKIFF_TRY(oci::Spec config, make_oci_config(in));
+  config.root_path = context.root.path;
 
   SKIFF_CHECK(make_directories(dir, 0711));
   if (!s.config.log_path.empty()) {
@@ -257,6 +259,7 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
                                     const std::string& sandbox_id, const std::string& id,
                                     sys::Cgroups& cgroups) {
   std::string dir = layout.container(sandbox_id, id);
+  run_poststop_hooks(dir, id);
   // Delete the record first, so that recover() finishes an interrupted removal.
   if (::unlink((dir + "/container.json").c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
     return errno_error(errno, "failed to remove " + dir + "/container.json");

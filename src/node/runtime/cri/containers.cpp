@@ -1,9 +1,12 @@
 // Container lifecycle operations.
+#include <sys/socket.h>
+
 #include <algorithm>
 #include <cerrno>
 #include <csignal>
 
 #include "cri/codec.hpp"
+#include "cri/hooks.hpp"
 #include "cri/runtime_impl.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -53,7 +56,7 @@ std::string start_frame(std::uint64_t request, const ContainerContext& s, const 
   if (c.stdin_open) flags |= protocol::flag_stdin;
   if (c.stdin_once) flags |= protocol::flag_stdin_once;
   if (plan.tty) flags |= protocol::flag_tty;
-  Frame frame(Type::start, request);
+  Frame frame(Type::start, request, c.hooks.empty() ? 0 : 1);
   frame.put(Tag::container, s.id);
   frame.put(Tag::directory, s.layout.container(s.sandbox_id, s.id));
   frame.put(Tag::log_path, absolute_log_path(s.sandbox, c));
@@ -148,11 +151,6 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   if (sandbox->status.state != SandboxState::ready) {
     co_return Error{Code::conflict, "sandbox \"" + sandbox_id + "\" is not ready"};
   }
-  if (!config.cdi_devices.empty()) {
-    co_return invalid("the CDI device " + config.cdi_devices.front() +
-                      " has hooks, which the built-in runtime does not run; use a CRI runtime "
-                      "(--container-runtime-endpoint)");
-  }
   if (const auto target = containers_.find(config.target_container_id);
       !config.target_container_id.empty() &&
       (target == containers_.end() || target->second->status.state != ContainerState::running)) {
@@ -205,10 +203,20 @@ Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
   if (!c->plan) {
     SKIFF_CO_TRY(c->plan, co_await env_.blocking->run([context] { return load_plan(context); }));
   }
+  const bool has_hooks = !context.config.hooks.empty();
+  std::vector<UniqueFd> descriptors;
+  if (has_hooks) {
+    int pair[2];
+    if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) < 0) {
+      co_return errno_error(errno, "failed to create a socket for the hooks");
+    }
+    descriptors.emplace_back(pair[0]);
+    tasks_.spawn("create hooks", create_hooks(context, UniqueFd(pair[1])));
+  }
   auto request = shim->next_request();
   std::string frame = start_frame(request, context, *c->plan);
   c->plan.reset();
-  auto response = co_await shim->call(request, std::move(frame));
+  auto response = co_await shim->call(request, std::move(frame), std::move(descriptors));
   if (!response) {
     if (c->status.state == ContainerState::created) {
       ExitRecord record;
@@ -218,14 +226,39 @@ Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
     }
     co_return annotate(response.error(), "failed to start container");
   }
-  // The exit event may have been processed before this coroutine resumed.
-  if (c->status.state != ContainerState::created) co_return Result<void>();
   const Message& m = (*response)->message;
-  c->status.state = ContainerState::running;
-  c->status.pid = static_cast<int>(m.number(Tag::pid));
-  c->status.started_at = from_nanoseconds(static_cast<std::int64_t>(m.number(Tag::started_at)));
-  emit_event(RuntimeEvent::Type::container_started, *sandbox, id);
-  co_return Result<void>();
+  const auto pid = static_cast<int>(m.number(Tag::pid));
+  // The exit event may have been processed before this coroutine resumed.
+  if (c->status.state == ContainerState::created) {
+    c->status.state = ContainerState::running;
+    c->status.pid = pid;
+    c->status.started_at = from_nanoseconds(static_cast<std::int64_t>(m.number(Tag::started_at)));
+    emit_event(RuntimeEvent::Type::container_started, *sandbox, id);
+  }
+  if (!has_hooks) co_return Result<void>();
+  auto work = [context, pid] { return run_poststart_hooks(context, pid); };
+  const Result<void> done = co_await clean_up("poststart " + id, std::move(work));
+  if (!done && done.error().code != Code::canceled) {
+    SKIFF_CO_CHECK(co_await send_stop_signal(c, Duration{0}));  // as runc does
+  }
+  co_return done;
+}
+
+Task<void> RuntimeImpl::create_hooks(ContainerContext context, UniqueFd socket) {
+  // The thread can outlive the runtime, so it shares the Cgroups that `context` points to.
+  auto work = [context, cgroups = cgroups_, fd = std::make_shared<UniqueFd>(std::move(socket))] {
+    return serve_create_hooks(context, fd->get());
+  };
+  (void)co_await isolated_.run("hooks " + context.id, IsolatedCalls::kNoLimit, std::move(work));
+}
+
+Task<void> RuntimeImpl::poststop_hooks(ContainerPtr c) {
+  const auto lock = co_await c->mutex.lock();  // keeps the bundle from being removed
+  auto work = [bundle = layout_.container(c->status.sandbox_id, c->status.id), id = c->status.id] {
+    run_poststop_hooks(bundle, id);
+    return Result<void>();
+  };
+  (void)co_await clean_up("poststop " + c->status.id, std::move(work));  // or else at removal
 }
 
 void RuntimeImpl::set_exited(const ContainerPtr& c, const ExitRecord& record) {
@@ -250,6 +283,7 @@ void RuntimeImpl::set_exited(const ContainerPtr& c, const ExitRecord& record) {
   } else {
     s.reason = record.exit_code == 0 ? "Completed" : "Error";
   }
+  if (!s.config.hooks.empty()) tasks_.spawn("poststop hooks", poststop_hooks(c));
   c->plan.reset();
   c->changed.notify_all();
 }

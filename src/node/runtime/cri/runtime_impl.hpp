@@ -123,6 +123,8 @@ class RuntimeImpl final : public Runtime {
   // Emits the event for an exit, and kills the container's remaining processes.
   void finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container);
   void shim_lost(const SandboxPtr& sandbox);
+  Task<void> create_hooks(ContainerContext context, UniqueFd socket);
+  Task<void> poststop_hooks(ContainerPtr container);
   void set_exited(const ContainerPtr& container, const ExitRecord& record);
   Task<void> kill_remaining(SandboxPtr sandbox, std::string container_id);
 

@@ -129,6 +129,7 @@ void Shim::run_child(const Launch& launch, int report, LateFork* late_fork) {
   }
   StepRunner runner(sys::real_system());
   runner.set_report(report);
+  runner.set_hook_socket(launch.hook_socket);
   runner.set_container_pidfd(launch.container_pidfd);
   const bool deferred = defers_pid_namespace(launch);
   if (deferred) runner.create_pid_namespace_in_userns(*late_fork);
@@ -144,7 +145,7 @@ void Shim::run_child(const Launch& launch, int report, LateFork* late_fork) {
   ::_exit(127);
 }
 
-void Shim::start(Client& client, const Message& m) {
+void Shim::start(Client& client, const Message& m, std::vector<UniqueFd> descriptors) {
   std::string id(m.text(Tag::container));
   if (shutting_down_) return client.fail(m.request, "the sandbox is being stopped");
   if (id.empty() || find(id)) return client.fail(m.request, "the container was already started");
@@ -171,6 +172,7 @@ void Shim::start(Client& client, const Message& m) {
   launch.cgroup_directory = m.text(Tag::cgroup_directory);
   launch.pid_namespace = m.text(Tag::pid_namespace);
   launch.steps = m.text(Tag::steps);
+  if (!descriptors.empty()) launch.hook_socket = descriptors[0].get();
   Pipe in;
   Pipe out;
   Pipe err;

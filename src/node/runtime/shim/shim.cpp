@@ -132,7 +132,7 @@ void Shim::handle(Client& client, const Message& m, std::vector<UniqueFd> descri
       return client.send(frame.finish());
     }
     case Type::start:
-      return start(client, m);
+      return start(client, m, std::move(descriptors));
     case Type::exec:
       return exec(client, m, std::move(descriptors));
     case Type::signal:

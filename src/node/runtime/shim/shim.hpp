@@ -162,7 +162,8 @@ struct Launch {
   std::string cgroup_directory;
   std::string pid_namespace;  // to join, as /proc/PID/ns/pid
   std::string_view steps;
-  int container_pidfd = -1;     // pidfd of the container that is entered
+  int container_pidfd = -1;  // pidfd of the container that is entered
+  int hook_socket = -1;
   int stdio[3] = {-1, -1, -1};  // -1: /dev/null
 };
 
@@ -195,7 +196,7 @@ class Shim {
     Shim& shim_;
   };
 
-  void start(Client& client, const protocol::Message& m);
+  void start(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
   void exec(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
   void signal(Client& client, const protocol::Message& m);
   void stop(Client& client, const protocol::Message& m);

@@ -77,6 +77,10 @@ int StepRunner::apply_mount(Step step, StepFields& f) {
       return root_directory(f.text());
     case Step::pivot:
       return pivot(f.text());
+    case Step::change_root:
+      return change_root(f.text());
+    case Step::await_hooks:
+      return await_hooks();
     case Step::mount:
       return mount_at(f);
     case Step::attach_bind:
@@ -173,8 +177,7 @@ int StepRunner::root_layers(StepFields& f) {
   const char* target = f.text();
   const char* upper = f.text();
   const char* work = f.text();
-  std::vector<std::string> lower;
-  for (auto n = f.number(); n > 0 && f.ok(); --n) lower.emplace_back(f.view());
+  const std::vector<std::string> lower = f.texts();
   const char* label = f.text();
   if (!f.ok()) return -EBADMSG;
   int r = system_.mount_overlay(lower, upper, work, label, target);

@@ -89,6 +89,10 @@ int StepRunner::apply(Step step, StepFields& f) {
     case Step::session:
       ::setsid();
       return 0;
+    case Step::start_hook:
+      start_hooks_.push_back(
+          {f.text(), f.texts(), f.texts(), std::chrono::seconds(f.number()), f.text()});
+      return 0;
     case Step::exec:
       return execute(f);
     case Step::create_userns:
@@ -362,24 +366,37 @@ int StepRunner::execute(StepFields& f) {
       return r;
     }
   }
-  std::vector<char*> argv;
-  std::vector<char*> envp;
+  const std::vector<std::string> args = f.texts();
+  const std::vector<std::string> env = f.texts();
+  if (!f.ok() || args.empty()) return -EBADMSG;
   const char* search_path = nullptr;
-  for (auto n = f.number(); n > 0 && f.ok(); --n) argv.push_back(const_cast<char*>(f.text()));
-  for (auto n = f.number(); n > 0 && f.ok(); --n) {
-    envp.push_back(const_cast<char*>(f.text()));
-    if (std::string_view(envp.back()).starts_with("PATH=")) search_path = envp.back() + 5;
+  for (const std::string& variable : env) {
+    if (variable.starts_with("PATH=")) search_path = variable.c_str() + 5;
   }
-  if (!f.ok() || argv.empty()) return -EBADMSG;
-  argv.push_back(nullptr);
-  envp.push_back(nullptr);
   std::string program;
-  if (int r = find_program(argv[0], search_path, program); r < 0) return r;
+  if (int r = find_program(args[0], search_path, program); r < 0) return r;
+  // The image supplies these programs, so they run only now that the process is confined.
+  for (const HookCall& hook : start_hooks_) {
+    if (const auto done = run_hook(hook, ::getpid()); !done) {
+      error_ = done.error().message;
+      return -ECANCELED;
+    }
+  }
+  return execute(program, args, env);
+}
+
+int StepRunner::execute(const std::string& program, const std::vector<std::string>& args,
+                        const std::vector<std::string>& env) {
+  const auto pointers = [](const std::vector<std::string>& all) {
+    std::vector<char*> out(all.size() + 1);
+    for (std::size_t i = 0; i < all.size(); ++i) out[i] = const_cast<char*>(all[i].c_str());
+    return out;
+  };
   for (int number = 1; number < 32; ++number) ::signal(number, SIG_DFL);
   sigset_t none;
   sigemptyset(&none);
   ::sigprocmask(SIG_SETMASK, &none, nullptr);
-  ::execve(program.c_str(), argv.data(), envp.data());
+  ::execve(program.c_str(), pointers(args).data(), pointers(env).data());
   int error = errno;
   // Use lower case, as Go and upstream's messages do.
   std::string reason = sys::error_text(error);

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "shim/hook.hpp"
 #include "shim/late_fork.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -22,6 +23,7 @@ class StepRunner {
   void set_report(int fd) { report_ = fd; }
   // Sets the target of join_container. It is a pidfd, because the pid may differ in this namespace.
   void set_container_pidfd(int pidfd) { container_pidfd_ = pidfd; }
+  void set_hook_socket(int fd) { hook_socket_ = fd; }
   // Has the plan's program run in the existing PID namespace `path` (/proc/PID/ns/pid), which the
   // steps before exec stay out of. `copy_procfs`: the plan mounts /proc, and has no
   // open_userns step to provide it. Returns like run().
@@ -35,6 +37,9 @@ class StepRunner {
   // Carries out every step. True when all succeeded; a successful exec step does not return.
   // After false, error() says what failed, in a sentence.
   bool run(std::string_view plan);
+  // Calls execve(2) with default signal handling. If that fails, sets error() and returns -errno.
+  int execute(const std::string& program, const std::vector<std::string>& args,
+              const std::vector<std::string>& env);
   const std::string& error() const noexcept { return error_; }
   // The errno of the step that failed in run(), or 0.
   int error_number() const noexcept { return error_number_; }
@@ -63,6 +68,8 @@ class StepRunner {
   int root_layers(StepFields& f);
   int root_directory(const char* path);
   int pivot(const char* path);
+  int change_root(const char* path);
+  int await_hooks();
   int mount_at(StepFields& f);
   int attach_bind(StepFields& f, Links links);
   int attach_nested_bind(StepFields& f);
@@ -109,6 +116,9 @@ class StepRunner {
   std::array<int, 1024> slots_;
   int report_ = -1;
   int container_pidfd_ = -1;
+  int hook_socket_ = -1;
+  int host_root_ = -1;  // between change_root and await_hooks
+  std::vector<HookCall> start_hooks_;
   LateFork* late_fork_ = nullptr;
   LateFork* first_process_ = nullptr;
   UniqueFd mounts_done_;   // a pipe to the first process

@@ -74,9 +74,12 @@ class PlanCompiler {
     add_root(steps_, userns_path_.empty()
                          ? context_.root
                          : add_idmapped_root(steps_, context_.root, context_.bundle + "/layers"));
-    steps_.begin(Step::pivot).text(context_.root.path);
+    // Hooks need the host's files and the container's mounts at once, so they delay the pivot.
+    const bool has_hooks = !config_.hooks.empty();
+    steps_.begin(has_hooks ? Step::change_root : Step::pivot).text(context_.root.path);
     SKIFF_CHECK(mounts());
     devices();
+    if (has_hooks) steps_.begin(Step::await_hooks).begin(Step::pivot).text(context_.root.path);
     for (const auto& p : config_.readonly_paths) {
       steps_.begin(Step::read_only_path).text(p);
     }
@@ -86,6 +89,11 @@ class PlanCompiler {
     const oci::Process& init_process = config_.process;
     if (!init_process.terminal) chown_stdio(init_process);
     if (!userns_path_.empty()) enter_user_namespace();
+    for (const auto& hook : oci::hook_calls(config_, Hook::Stage::start_container, context_.bundle,
+                                            context_.container_id)) {
+      steps_.begin(Step::start_hook).text(hook.path).texts(hook.args).texts(hook.env);
+      steps_.number(static_cast<std::uint64_t>(hook.timeout.count())).text(hook.state);
+    }
     SKIFF_CHECK(process(init_process, true, config_.read_only_root));
     SKIFF_TRY(plan_.steps, steps_.finish());
     return std::move(plan_);
@@ -335,10 +343,7 @@ class PlanCompiler {
       SKIFF_CHECK(seccomp());
     }
     if (p.args.empty()) return config_error("process.args", "required");
-    steps_.begin(Step::exec).number(p.args.size());
-    for (const auto& a : p.args) steps_.text(a);
-    steps_.number(p.env.size());
-    for (const auto& e : p.env) steps_.text(e);
+    steps_.begin(Step::exec).texts(p.args).texts(p.env);
     return {};
   }
 

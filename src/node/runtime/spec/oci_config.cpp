@@ -229,6 +229,7 @@ Result<oci::Spec> make_oci_config(const OciInputs& in) {
   out.mount_label = in.selinux.files;
   out.device_rules = device_rules(in);
   out.resources = in.container->resources;
+  out.hooks = in.container->hooks;
   out.devices = in.devices;
   out.seccomp = in.seccomp;
   if (!security.privileged) {

@@ -32,7 +32,45 @@ static void json_fields(api::JsonFields& f, UserIds& user) {
   f("additionalGids", user.groups);
 }
 
+void Hook::json_fields(api::JsonFields& f) {
+  static constexpr std::string_view kStages[] = {
+      "prestart", "createRuntime", "createContainer", "startContainer", "poststart", "poststop"};
+  f.required("hookName", api::Named{stage, kStages});
+  f("path", path);
+  f("args", args);
+  f("env", env);
+  f("timeout", timeout_seconds);
+  if (!path.starts_with('/')) f.fail("must have an absolute path");
+  if (timeout_seconds <= 0) f.fail("must have a positive timeout");
+}
+
 namespace oci {
+
+std::vector<shim::HookCall> hook_calls(const Spec& spec, Hook::Stage stage,
+                                       const std::string& bundle, const std::string& id) {
+  constexpr const char* kStatuses[] = {"creating", "creating", "creating",
+                                       "created",  "running",  "stopped"};
+  api::Value state = api::encode_record(StringMap{{"ociVersion", "1.0.2"},
+                                                  {"id", id},
+                                                  {"status", kStatuses[static_cast<int>(stage)]},
+                                                  {"bundle", bundle}});
+  state.set("annotations", api::encode_record(spec.annotations));
+  // The pod's author must not set LD_PRELOAD for a program on the host (CVE-2025-23266).
+  const Strings default_env =
+      stage == Hook::Stage::start_container
+          ? spec.process.env
+          : Strings{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"};
+  std::vector<shim::HookCall> out;
+  for (const Hook& hook : spec.hooks) {
+    if (hook.stage != stage) continue;
+    out.push_back({.path = hook.path,
+                   .args = hook.args.empty() ? Strings{hook.path} : hook.args,
+                   .env = hook.env.empty() ? default_env : hook.env,
+                   .timeout = std::chrono::seconds(hook.timeout_seconds),
+                   .state = api::to_json(state)});
+  }
+  return out;
+}
 
 static void json_fields(api::JsonFields& f, Process& p) {
   f.omit_empty("terminal", p.terminal);
@@ -69,10 +107,11 @@ static void json_fields(api::JsonFields& f, IdMapping& ids) {
 
 void json_fields(api::JsonFields& f, Spec& spec) {
   f("ociVersion", std::string("1.0.2"));
-  f.object("root")("path", std::string("rootfs"));
+  f.object("root")("path", spec.root_path);
   f.object("root")("readonly", spec.read_only_root);
   f.required("process", spec.process);
   f("mounts", spec.mounts);
+  f.omit_empty("cdiHooks", spec.hooks);
   f("annotations", spec.annotations);
   api::JsonFields os = f.object("linux");
   os("namespaces", spec.namespaces);

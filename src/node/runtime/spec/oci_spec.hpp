@@ -2,6 +2,7 @@
 // config.md and config-linux.md).
 #pragma once
 
+#include "shim/hook.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/lib/linux/security.hpp"
 #include "skiff/node/runtime/runtime.hpp"
@@ -49,6 +50,8 @@ struct IdMapping {
 
 struct Spec {
   Process process;
+  std::string root_path = "rootfs";  // absolute, or relative to the bundle
+  std::vector<Hook> hooks;
   bool read_only_root = false;
   std::vector<Mount> mounts;
   StringMap annotations;
@@ -63,6 +66,10 @@ struct Spec {
 };
 
 void json_fields(api::JsonFields& f, Spec& spec);
+
+// The hooks of one stage, in order, for the container `id`.
+std::vector<shim::HookCall> hook_calls(const Spec& spec, Hook::Stage stage,
+                                       const std::string& bundle, const std::string& id);
 
 }  // namespace oci
 }  // namespace skiff::runtime

@@ -15,11 +15,7 @@ void add_root(StepWriter& steps, const RootSource& r) {
       steps.begin(Step::root_overlay).text(r.path).text(options);
     } else {
       steps.begin(Step::root_layers).text(r.path).text(r.upper_dir).text(r.work_dir);
-      steps.number(r.lower_dirs.size());
-      for (auto layer = r.lower_dirs.rbegin(); layer != r.lower_dirs.rend(); ++layer) {
-        steps.text(*layer);
-      }
-      steps.text(r.label);
+      steps.texts({r.lower_dirs.rbegin(), r.lower_dirs.rend()}).text(r.label);
     }
   }
 }

@@ -128,6 +128,12 @@ devices:
   REQUIRE(add_cdi_device(documents, "vendor.test/gpu=hooked", edits).has_value());
   CHECK(edits.cdi_devices == std::vector<std::string>{"vendor.test/gpu=hooked"});
   CHECK(edits.mounts.size() == 1);
+  REQUIRE(edits.hooks.size() == 1);
+  CHECK(edits.hooks[0].stage == runtime::Hook::Stage::create_container);
+  for (const char* bad : {"{hookName: later, path: /x}", "{hookName: poststop, path: x}",
+                          "{hookName: poststop, path: /x, timeout: 0}"}) {
+    CHECK_FALSE(api::decode_record<runtime::Hook>(api::parse_yaml(bad).value()).has_value());
+  }
 }
 
 TEST_CASE("the default memory eviction threshold suits small machines") {
