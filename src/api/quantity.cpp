@@ -271,7 +271,13 @@ std::int64_t Quantity::milli_value() const noexcept {
   return to_int64(nanos_, kNanosPerUnit / 1000);
 }
 
-double Quantity::as_double() const noexcept { return static_cast<double>(nanos_) / 1e9; }
+double Quantity::as_double() const noexcept {
+#ifdef __SIZEOF_INT128__
+  return static_cast<double>(nanos_) / 1e9;
+#else  // libgcc lacks the conversion
+  return std::stod(to_text(nanos_)) / 1e9;
+#endif
+}
 
 std::string Quantity::to_string() const {
   if (nanos_ == 0) return "0";

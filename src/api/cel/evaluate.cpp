@@ -4,6 +4,7 @@
 #include "cel/functions.hpp"
 #include "cel/lexer.hpp"
 #include "cel/syntax.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
@@ -232,8 +233,8 @@ class Evaluator {
     } else if (is_list(from)) {
       const auto* i = key.get<std::int64_t>();
       if (!i) return no_overload();
-      if (*i >= 0 && static_cast<std::size_t>(*i) < size_of(from)) {
-        found = std::make_shared<const Data>(item_of(from, static_cast<std::size_t>(*i)));
+      if (*i >= 0 && clamp_size(*i) < size_of(from)) {
+        found = std::make_shared<const Data>(item_of(from, clamp_size(*i)));
       }
     } else {
       return no_overload();

@@ -7,6 +7,7 @@
 #include "cel/data.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
 
 namespace skiff::api::cel {
@@ -19,7 +20,7 @@ struct EvalContext {
   // Charges a data-dependent cost. Returns false if the budget is exhausted.
   bool charge_cost(std::size_t cost) {
     if (!deduct(cost)) return false;
-    LoopAllowance::charge(cost * WorkMeter::kPerCostUnit);
+    LoopAllowance::charge(clamp_product(cost, WorkMeter::kPerCostUnit));
     return true;
   }
   // The same, for a cost that does not stand for work of the evaluator.

@@ -4,6 +4,7 @@
 #include <cmath>
 
 #include "cel/functions.hpp"
+#include "skiff/lib/base/architecture.hpp"
 
 namespace skiff::api::cel {
 
@@ -109,7 +110,7 @@ Result<Data> flatten(EvalContext& context, Arguments a) {
 Result<Data> range(EvalContext& context, Arguments a) {
   const auto* end = a[0].get<std::int64_t>();
   if (!end) return no_overload();
-  if (*end > 0 && !context.charge_cost(static_cast<std::size_t>(*end))) return cost_limit_error();
+  if (*end > 0 && !context.charge_cost(clamp_size(*end))) return cost_limit_error();
   std::vector<Data> out;
   for (std::int64_t i = 0; i < *end; ++i) out.emplace_back(i);
   return make_list(std::move(out));
@@ -161,7 +162,7 @@ Result<bool> contains_all(EvalContext& context, const Data& whole, const Data& p
   if (!is_list(whole) || !is_list(part)) return no_overload();
   const std::vector<Data> items = items_of(whole);
   const std::vector<Data> wanted = items_of(part);
-  if (!context.charge_cost(items.size() * wanted.size())) return cost_limit_error();
+  if (!context.charge_cost(clamp_product(items.size(), wanted.size()))) return cost_limit_error();
   return std::all_of(wanted.begin(), wanted.end(), [&](const Data& w) {
     return std::any_of(items.begin(), items.end(), [&](const Data& d) { return equal(d, w); });
   });
@@ -182,7 +183,7 @@ Result<Data> sets_intersects(EvalContext& context, Arguments a) {
   if (!is_list(a[0]) || !is_list(a[1])) return no_overload();
   const std::vector<Data> x = items_of(a[0]);
   const std::vector<Data> y = items_of(a[1]);
-  if (!context.charge_cost(x.size() * y.size())) return cost_limit_error();
+  if (!context.charge_cost(clamp_product(x.size(), y.size()))) return cost_limit_error();
   return Data(std::any_of(x.begin(), x.end(), [&](const Data& d) {
     return std::any_of(y.begin(), y.end(), [&](const Data& e) { return equal(d, e); });
   }));
@@ -279,7 +280,8 @@ constexpr FunctionEntry kListTable[] = {
 
 bool charge_pairs(EvalContext& context, const std::vector<Data>& items) {
   constexpr std::size_t kCall = 11;  // the call, and the list that is made
-  return context.charge_cost(kCall) && context.charge_cost(2 * items.size() * items.size());
+  return context.charge_cost(kCall) &&
+         context.charge_cost(clamp_product(2 * items.size(), items.size()));
 }
 
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys) {

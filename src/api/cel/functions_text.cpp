@@ -6,6 +6,7 @@
 #include "formats/formats.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
@@ -31,7 +32,7 @@ std::int64_t character_index(std::string_view text, std::size_t byte) {
 
 // In the worst case, a search compares `part` at every position.
 void charge_search(const std::string& text, const std::string& part) {
-  WorkMeter::charge(text.size() * (part.size() / 32));
+  WorkMeter::charge(clamp_product(text.size(), part.size() / 32));
 }
 
 // For each element of a list that is made from a string.
@@ -57,7 +58,8 @@ Result<std::shared_ptr<const Regex>> regex_for(EvalContext& context, Arguments a
   const Text s = a[0].get<std::string>();
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
-  if (!context.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
+  if (!context.charge_cost(clamp_product(s->size(), pattern->size()) / 40))
+    return cost_limit_error();
   if (!is_small_regex(*pattern)) LoopAllowance::charge(SIZE_MAX);
   // Only the rules of CRDs have a schema, and only they always run on worker threads.
   const RegexUse use = context.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
@@ -114,7 +116,7 @@ Result<Data> regex_find_all(EvalContext& context, Arguments a) {
   if (a.size() == 3) {
     const auto* limit = a[2].get<std::int64_t>();
     if (!limit) return no_overload();
-    if (*limit >= 0) maximum = static_cast<std::size_t>(*limit);
+    if (*limit >= 0) maximum = clamp_size(*limit);
   }
   std::vector<Data> found;
   SKIFF_CHECK(find_all(context, a, maximum, found));
@@ -126,10 +128,10 @@ Result<Data> char_at(EvalContext&, Arguments a) {
   const auto* i = a[1].get<std::int64_t>();
   if (!s || !i) return no_overload();
   const auto at = character_offsets(*s);
-  if (*i < 0 || static_cast<std::size_t>(*i) >= at.size()) {
+  if (*i < 0 || clamp_size(*i) >= at.size()) {
     return evaluation_error(fmt::format("index out of range: {}", *i));
   }
-  const auto n = static_cast<std::size_t>(*i);
+  const auto n = clamp_size(*i);
   return Data(n + 1 < at.size() ? s->substr(at[n], at[n + 1] - at[n]) : std::string());
 }
 
@@ -142,10 +144,10 @@ Result<Data> index_of(EvalContext&, Arguments a) {
   if (a.size() == 3) {
     const auto* i = a[2].get<std::int64_t>();
     const auto at = character_offsets(*s);
-    if (!i || *i < 0 || static_cast<std::size_t>(*i) >= at.size()) {
+    if (!i || *i < 0 || clamp_size(*i) >= at.size()) {
       return evaluation_error("index out of range");
     }
-    from = at[static_cast<std::size_t>(*i)];
+    from = at[clamp_size(*i)];
   }
   charge_search(*s, *t);
   const std::size_t found = last ? s->rfind(*t, from) : s->find(*t, from);

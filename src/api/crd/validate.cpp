@@ -5,6 +5,7 @@
 #include "crd/custom.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::custom {
@@ -208,7 +209,7 @@ class Validator {
     ++out.checks;
     const std::string& text = value.as_string();
     if (const Value& maximum = schema["maxLength"]; maximum.is_int()) {
-      const auto limit = static_cast<std::size_t>(std::max<std::int64_t>(maximum.as_int(), 0));
+      const auto limit = clamp_size(maximum.as_int());
       if (character_count(text) > limit) {
         out.add({SchemaViolation::Type::too_long, path, value, "", {}, 0, limit});
       }
@@ -297,13 +298,7 @@ class Validator {
     const Value& limit = schema["max" + std::string(what)];
     const auto n = static_cast<std::int64_t>(size);
     if (limit.is_int() && n > limit.as_int()) {
-      out.add({SchemaViolation::Type::too_many,
-               path,
-               n,
-               "",
-               {},
-               size,
-               static_cast<std::size_t>(std::max<std::int64_t>(limit.as_int(), 0))});
+      out.add({SchemaViolation::Type::too_many, path, n, "", {}, size, clamp_size(limit.as_int())});
     }
     if (minimum.is_int() && n < minimum.as_int()) {
       add_error(out, path, n,

@@ -40,6 +40,7 @@ Result<void> commit_upload(const std::string& path, const std::string& hex,
                            const std::string& target) {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   const off_t end = fd ? ::lseek(fd.get(), 0, SEEK_END) : -1;
+  if (std::cmp_greater(end, SIZE_MAX)) return errno_error(EFBIG, "failed to read " + path);
   const auto size = static_cast<std::size_t>(end);
   void* data = end > 0 ? ::mmap(nullptr, size, PROT_READ, MAP_SHARED, fd.get(), 0) : nullptr;
   if (end < 0 || data == MAP_FAILED) return errno_error(errno, "failed to read " + path);
@@ -236,7 +237,7 @@ Task<Result<void>> LocalRegistry::get_blob(Call* call, std::string hex, std::str
   const off_t size = ::lseek(fd.get(), 0, SEEK_END);
   http::Response head = http::Response::make(200, type, {});
   head.headers.add("Docker-Content-Digest", "sha256:" + hex);
-  head.length = static_cast<std::size_t>(size);
+  head.length = static_cast<std::uint64_t>(size);
   head.compressible = false;
   if (call->request.method == http::Method::head) {
     call->exchange->respond(std::move(head));

@@ -7,6 +7,7 @@
 
 #include "owner_ports.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::localcluster {
@@ -106,11 +107,11 @@ struct ServiceProxy::Connection {
   }
 
   // Stops early at the end of the client's data.
-  Task<void> send(std::size_t bytes) {
+  Task<void> send(std::uint64_t bytes) {
     while (bytes != 0) {
       const bool more = co_await has_more();
       if (!more) break;
-      const std::size_t size = std::min(bytes, unsent.size());
+      const std::size_t size = std::min(clamp_size(bytes), unsent.size());
       boost::system::error_code ignored;  // the Service may respond without reading everything
       co_await asio::async_write(inside, asio::buffer(unsent, size),
                                  asio::redirect_error(asio::use_awaitable, ignored));
@@ -128,7 +129,7 @@ struct ServiceProxy::Connection {
         co_return bad_request("expected the size of a chunk");
       }
       in_trailers = size == 0;
-      const std::size_t bytes = line.size() + size + (in_trailers ? 0 : 2);
+      const std::uint64_t bytes = line.size() + std::uint64_t{size} + (in_trailers ? 0 : 2);
       co_await send(bytes);
       if (line == "\r\n") co_return Result<void>();
     }
@@ -143,7 +144,7 @@ struct ServiceProxy::Connection {
     response_start.clear();
     co_await send(head.size());
     if (!header_field(head, "Transfer-Encoding").empty()) co_return co_await send_chunks();
-    const auto length = parse_integer<std::size_t>(header_field(head, "Content-Length"));
+    const auto length = parse_integer<std::uint64_t>(header_field(head, "Content-Length"));
     if (length) co_await send(*length);
     co_return Result<void>();
   }

@@ -76,6 +76,7 @@ Result<Datastore> read_by_format(const std::string& path, Writer writer) {
   struct stat status {};
   if (!file || ::fstat(file.get(), &status) != 0) return errno_error(errno, "cannot open it");
   if (!S_ISREG(status.st_mode) || status.st_size == 0) return invalid("it is empty or not a file");
+  if (!std::in_range<std::size_t>(status.st_size)) return errno_error(EFBIG, "cannot map it");
   const auto size = static_cast<std::size_t>(status.st_size);
   void* mapped = ::mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file.get(), 0);
   if (mapped == MAP_FAILED) return errno_error(errno, "cannot map it");

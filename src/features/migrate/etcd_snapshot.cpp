@@ -93,7 +93,7 @@ class BoltFile {
     if (type != kBranchPage && type != kLeafPage) return malformed_snapshot();
     for (std::size_t i = 0; i < load<std::uint16_t>(page, 10); ++i) {
       if (elements_left_-- == 0) return malformed_snapshot();
-      const std::size_t at = kPageHeaderSize + i * kElementSize;
+      const std::uint64_t at = kPageHeaderSize + i * kElementSize;
       SKIFF_TRY(const auto element, slice(page, at, kElementSize));
       if (type == kBranchPage) {  // key offset (4), key size (4), child page (8)
         SKIFF_CHECK(visit_page(load<std::uint64_t>(element, 8), depth + 1, visit));

@@ -14,6 +14,8 @@
 
 namespace skiff {
 
+static_assert(sizeof(time_t) == 8, "certificates are valid beyond 2038");
+
 Task<void> Clock::wait_for_wall_step() {
   Signal never(co_await asio::this_coro::executor);
   co_await never.wait();

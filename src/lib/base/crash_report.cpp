@@ -100,6 +100,7 @@ void add_activity(ReportText& text, const char* cause) {
   text.add_field("uid", activity.uid);
 }
 
+#ifndef __arm__  // whose unwinder has another interface
 bool is_own_code(std::uintptr_t address) {
   return address > reinterpret_cast<std::uintptr_t>(&__ehdr_start) &&
          address < reinterpret_cast<std::uintptr_t>(&etext);
@@ -112,13 +113,9 @@ bool has_unwind_info(std::uintptr_t address) {
 
 // The linker's PLT stubs, through which even a static binary calls strlen() and memcpy(), have no
 // unwind information. They have no frame either, so unwinding can begin in their caller.
-void skip_linker_stub([[maybe_unused]] mcontext_t& registers) {
-  [[maybe_unused]] const auto in_stub = [](std::uintptr_t at) {
-    return is_own_code(at) && !has_unwind_info(at);
-  };
-  [[maybe_unused]] const auto is_caller = [](std::uintptr_t at) {
-    return is_own_code(at) && has_unwind_info(at);
-  };
+void skip_linker_stub(mcontext_t& registers) {
+  const auto in_stub = [](std::uintptr_t at) { return is_own_code(at) && !has_unwind_info(at); };
+  const auto is_caller = [](std::uintptr_t at) { return is_own_code(at) && has_unwind_info(at); };
 #if defined(__x86_64__)
   if (!in_stub(registers.gregs[REG_RIP])) return;
   const greg_t caller = *reinterpret_cast<const greg_t*>(registers.gregs[REG_RSP]);  // NOLINT
@@ -129,6 +126,10 @@ void skip_linker_stub([[maybe_unused]] mcontext_t& registers) {
   if (in_stub(registers.pc) && is_caller(registers.regs[30])) registers.pc = registers.regs[30];
 #endif
 }
+#else
+void skip_linker_stub(mcontext_t& /*registers*/) {}
+#define _Unwind_GetIPInfo(frame, exact) _Unwind_GetIP(frame)
+#endif
 
 // `context` is the third argument of the signal handler, from which the unwinder reads registers.
 void add_stack(ReportText& text, void* context) {

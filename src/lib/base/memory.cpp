@@ -6,10 +6,12 @@
 
 #include <cstdio>
 
+#include "skiff/lib/base/architecture.hpp"
+
 namespace skiff {
 namespace {
 
-constexpr std::size_t kUnmonitoredLimit = std::size_t{4} << 30U;
+constexpr std::size_t kUnmonitoredLimit = clamp_size(4ULL << 30U);
 constexpr std::size_t kSingleArenaLimit = std::size_t{1} << 30U;
 constexpr Duration kSampleInterval = 2ms;
 constexpr Duration kLimitsInterval = 1s;
@@ -20,7 +22,7 @@ thread_local MemoryMonitor* monitor = nullptr;  // NOLINT: memory belongs to the
 // Keeps `limit` if the call fails, as it does under the ingress proxy's seccomp filter.
 void read_rlimit(int resource, std::size_t& limit) {
   rlimit value{};
-  if (::getrlimit(resource, &value) == 0) limit = value.rlim_cur;
+  if (::getrlimit(resource, &value) == 0) limit = clamp_size(value.rlim_cur);
 }
 
 std::size_t saturating_minus(std::size_t a, std::size_t b) { return a - std::min(a, b); }

@@ -186,7 +186,7 @@ struct Watchdog::State {
           WatchedStep::inspect_all(options.timeout, due ? period : Duration::zero())) {
         pause = std::min(pause, period / 10);
       }
-      const timespec wait{pause / 1s, (pause % 1s).count()};
+      const timespec wait{pause / 1s, static_cast<long>((pause % 1s).count())};
       if (::sigtimedwait(&wake, nullptr, &wait) > 0 && timer) inspect_memory();
     }
     if (timer) ::timer_delete(*timer);

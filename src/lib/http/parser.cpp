@@ -68,8 +68,8 @@ class RequestMessage final : public BeastParser<true> {
   Request request;
   Rejection rejection{0, ""};
   std::size_t header_bytes = 0;
-  std::size_t body_bytes = 0;
-  std::size_t body_section_bytes = 0;  // with framing
+  std::uint64_t body_bytes = 0;
+  std::uint64_t body_section_bytes = 0;  // with framing
   bool expects_continue = false;
   bool streamed = false;
 
@@ -299,14 +299,14 @@ ParseStep RequestParser::feed(std::string_view input) {
   RequestMessage& m = *impl_->message;
   if (too_short(m, input)) return {0, ParseStatus::need_more};
   const bool in_header = !m.is_header_done();
-  const std::size_t body_before = m.body_bytes;
+  const std::uint64_t body_before = m.body_bytes;
   ErrorCode ec;
   const std::size_t used = m.put(boost::asio::const_buffer(input.data(), input.size()), ec);
   const std::size_t left = input.size() - used;
   if (ec && ec != beast::error::need_more) {
     return impl_->fail(used, m.rejection.status != 0 ? m.rejection : rejection_of(ec));
   }
-  const std::size_t body_grown = m.body_bytes - body_before;
+  const std::uint64_t body_grown = m.body_bytes - body_before;
   if (in_header) m.header_bytes += used - std::min(used, body_grown);
   if (!m.is_header_done()) {
     // Beast's own limit counts only the field it is reading.

@@ -13,7 +13,7 @@ namespace skiff::http {
 struct Framing {
   bool chunked = false;
   bool length_known = true;
-  std::size_t length = 0;
+  std::uint64_t length = 0;
   std::string_view connection;  // "", "close", "keep-alive" or "Upgrade"
 };
 

@@ -34,6 +34,13 @@ extern "C" int umount2(const char*, int);
 namespace skiff::sys {
 namespace {
 
+#ifdef SYS_setresuid32  // the calls without the suffix take 16 bits, so user 65536 would be root
+constexpr long kSetgroups = SYS_setgroups32, kSetresgid = SYS_setresgid32,
+               kSetresuid = SYS_setresuid32;
+#else
+constexpr long kSetgroups = SYS_setgroups, kSetresgid = SYS_setresgid, kSetresuid = SYS_setresuid;
+#endif
+
 int checked(long r) noexcept { return r < 0 ? -errno : static_cast<int>(r); }
 
 class RealSystem final : public System {
@@ -110,6 +117,7 @@ class RealSystem final : public System {
   int open_at(int at, const char* path, int flags, mode_t mode, std::uint64_t resolve) override {
     open_how how{};
     how.flags = static_cast<std::uint64_t>(flags | O_CLOEXEC);
+    if ((flags & O_PATH) == 0) how.flags |= O_LARGEFILE;  // as glibc does for openat()
     how.mode = (flags & (O_CREAT | __O_TMPFILE)) ? mode : 0;
     how.resolve = resolve;
     // A scoped lookup of ".." fails with EAGAIN if any mount or rename on the host overlaps it.
@@ -173,7 +181,7 @@ class RealSystem final : public System {
     args.exit_signal = SIGCHLD;
     if (pidfd) {
       args.flags |= CLONE_PIDFD;
-      args.pidfd = reinterpret_cast<std::uint64_t>(pidfd);
+      args.pidfd = reinterpret_cast<std::uintptr_t>(pidfd);
     }
     if (cgroup_fd >= 0) {
       args.flags |= CLONE_INTO_CGROUP;
@@ -186,10 +194,10 @@ class RealSystem final : public System {
 
   // The raw calls: glibc's wrappers signal every thread, which a forked child must not try.
   int set_groups(const gid_t* groups, std::size_t count) override {
-    return checked(::syscall(SYS_setgroups, count, groups));
+    return checked(::syscall(kSetgroups, count, groups));
   }
-  int set_gid(gid_t gid) override { return checked(::syscall(SYS_setresgid, gid, gid, gid)); }
-  int set_uid(uid_t uid) override { return checked(::syscall(SYS_setresuid, uid, uid, uid)); }
+  int set_gid(gid_t gid) override { return checked(::syscall(kSetresgid, gid, gid, gid)); }
+  int set_uid(uid_t uid) override { return checked(::syscall(kSetresuid, uid, uid, uid)); }
   int set_rlimit(int resource, std::uint64_t soft, std::uint64_t hard) override {
     rlimit limit{soft, hard};
     return checked(::setrlimit(static_cast<__rlimit_resource_t>(resource), &limit));

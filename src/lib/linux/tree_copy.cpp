@@ -13,6 +13,7 @@
 #include <cerrno>
 #include <memory>
 
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -88,7 +89,7 @@ Result<void> copy_content(int from, int to, const TreeEntry& entry) {
     const off_t end = at < 0 ? at : ::lseek(from, at, SEEK_HOLE);
     if (end < 0 || ::lseek(to, at, SEEK_SET) < 0) return read_error(entry.path);
     while (at < end) {
-      const ssize_t sent = ::sendfile(to, from, &at, static_cast<std::size_t>(end - at));
+      const ssize_t sent = ::sendfile(to, from, &at, clamp_size(end - at));
       if (sent == 0) errno = EIO;
       if (sent <= 0) return create_error(entry.path);
     }

@@ -197,8 +197,8 @@ Result<void> WorkerOptions::load_files(const daemon::NodeOptions& node) {
   kubelet.static_pods = node.data_dir + "/static-pods";
   if (kubelet.pod_security == api::pod_security::Level::privileged)
     kubelet.node_log_dir = "/var/log";
-  kubelet.eviction_hard =
-      kubelet::default_eviction_hard(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
+  kubelet.eviction_hard = kubelet::default_eviction_hard(std::int64_t{::sysconf(_SC_PHYS_PAGES)} *
+                                                         ::sysconf(_SC_PAGESIZE));
   if (!kubelet_config.empty()) SKIFF_CHECK(apply_kubelet_config(kubelet_config, kubelet));
   if (!credential_providers.empty()) {
     auto read = kubelet::read_credential_providers(credential_providers, credential_provider_dir);

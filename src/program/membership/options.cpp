@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "skiff/api/quantity.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/program/daemon/empty_means.hpp"
 #include "skiff/program/daemon/settings.hpp"
@@ -17,7 +18,7 @@ struct ByteSizeParser {
   Result<std::size_t> operator()(std::string_view text) const {
     const auto size = api::Quantity::parse(text);
     if (!size || size->negative()) return bad_request("expected a size such as 256Mi or 1G");
-    return static_cast<std::size_t>(size->value());
+    return clamp_size(size->value());
   }
   static std::string text(std::size_t bytes) {
     constexpr std::size_t kMi = 1U << 20U;

@@ -62,6 +62,6 @@ class RequestStream : public ResponseStream {
 // `length` bytes, or is chunked if `length` is unset. Fails like Client::stream. `client` must
 // outlive the call.
 Task<Result<std::unique_ptr<RequestStream>>> begin_request(Client* client, ClientRequest request,
-                                                           std::optional<std::size_t> length);
+                                                           std::optional<std::uint64_t> length);
 
 }  // namespace skiff::http

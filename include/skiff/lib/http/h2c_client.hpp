@@ -21,7 +21,7 @@ class H2cClient {
   // Like begin_request(), but the host must be an IP address. Destroying the stream cancels the
   // request. Code::unavailable means that nothing was sent.
   Task<Result<std::unique_ptr<RequestStream>>> begin(ClientRequest request,
-                                                     std::optional<std::size_t> length);
+                                                     std::optional<std::uint64_t> length);
 
  private:
   struct State;

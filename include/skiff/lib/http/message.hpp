@@ -160,7 +160,7 @@ struct Response {
   bool no_write_timeout = false;
   // For streamed and HEAD responses: the body length, if known. A streamed body must match it
   // exactly.
-  std::optional<std::size_t> length;
+  std::optional<std::uint64_t> length;
 
   static Response make(int status, std::string_view content_type, Buffers body) {
     Response r;

@@ -31,6 +31,7 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/base/result.hpp"
 
@@ -174,10 +175,10 @@ struct ImageOptions {
   std::string default_registry;
   std::map<std::string, RegistrySettings> registries;  // by "host[:port]", or "*"
   std::map<std::string, std::vector<Mirror>>
-      mirrors;                // same keys, or "*"; tried in order before the registry
-  bool only_mirrors = false;  // a registry that has mirrors is not tried
-  Keyring keyring;            // the node's own credentials
-  std::string architecture;   // GOARCH; "" is this machine's
+      mirrors;                              // same keys, or "*"; tried in order before the registry
+  bool only_mirrors = false;                // a registry that has mirrors is not tried
+  Keyring keyring;                          // the node's own credentials
+  std::string architecture{kArchitecture};  // GOARCH
   UnpackLimits limits;
   // Unpack in a confined child process. It requires a main() that calls unpack_main() (shim.hpp).
   bool confine_unpacking = true;

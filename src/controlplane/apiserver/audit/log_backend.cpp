@@ -28,7 +28,7 @@ struct AuditLogBackend::File {
   AuditSettings settings;
   const Clock* clock = nullptr;
   UniqueFd fd;
-  std::size_t size = 0;
+  std::uint64_t size = 0;
   bool failing = false;
 
   Result<void> open() {
@@ -41,7 +41,7 @@ struct AuditLogBackend::File {
   }
 
   void write(std::string_view lines) {
-    const auto limit = static_cast<std::size_t>(settings.max_size) * kMegabyte;
+    const auto limit = static_cast<std::uint64_t>(settings.max_size) * kMegabyte;
     if (limit != 0 && size != 0 && size + lines.size() > limit) rotate();
     // If the disk is full, events are dropped and requests continue.
     const Result<void> written = files::write_all(fd.get(), lines, "the audit log");

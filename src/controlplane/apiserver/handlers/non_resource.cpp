@@ -4,26 +4,13 @@
 #include "serializer/response_encoder.hpp"
 #include "skiff/api/editors/diagnostics.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/offload.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
 using api::Value;
-
-constexpr std::string_view platform() {
-#if defined(__aarch64__)
-  return "linux/arm64";
-#elif defined(__x86_64__)
-  return "linux/amd64";
-#elif defined(__riscv)
-  return "linux/riscv64";
-#elif defined(__arm__)
-  return "linux/arm";
-#else
-  return "linux";
-#endif
-}
 
 // "v1.36.0+skiff" is major "1", minor "36".
 std::pair<std::string, std::string> major_minor(std::string_view version) {
@@ -113,7 +100,7 @@ std::string version_json(const Options& options) {
 #else
   info.set_compiler("gcc");
 #endif
-  info.set_platform(platform());
+  info.set_platform(fmt::format("linux/{}", kArchitecture));
   return api::to_json(doc);
 }
 

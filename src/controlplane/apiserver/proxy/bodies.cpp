@@ -49,7 +49,7 @@ Task<void> relay_upload_response(http::RequestStream* upload, MakeResponseHeader
 Task<Result<void>> forward_upload(Executor executor, http::Client* client,
                                   http::ClientRequest request, MakeResponseHeader make_header,
                                   ProxyLocation location, http::Exchange* exchange) {
-  const auto length = parse_integer<std::size_t>(request.headers.get("Content-Length"));
+  const auto length = parse_integer<std::uint64_t>(request.headers.get("Content-Length"));
   auto upload = co_await http::begin_request(client, std::move(request), length);
   if (!upload) co_return unreachable(upload.error());
   auto* body = dynamic_cast<http::BodyReader*>(exchange);
@@ -68,7 +68,7 @@ Task<Result<void>> send_response(http::ResponseStream* response, http::Response 
   const bool is_html = !location.prefix.empty() &&
                        head.headers.get("Content-Type").starts_with("text/html") &&
                        !head.headers.has("Content-Encoding");
-  const auto length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
+  const auto length = parse_integer<std::uint64_t>(response->headers().get("Content-Length"));
   const bool buffers = is_html || (length && *length <= kMaxBufferedBytes);
   std::string buffered;
   bool complete = false;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/schema.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/budget.hpp"
 
 namespace skiff::controllers {
@@ -78,7 +79,9 @@ std::vector<NamedType> types_of(ValidatingAdmissionPolicy policy, const FindType
     const auto versions = sorted(rule.api_versions());
     const auto resources = sorted(rule.resources());
     if (has_wildcard(groups) || has_wildcard(versions)) continue;
-    if (!lookups.spend(groups.size() * versions.size() * (resources.size() + 1))) break;
+    if (!lookups.spend(
+            clamp_product(clamp_product(groups.size(), versions.size()), resources.size() + 1)))
+      break;
     for (const std::string& group : groups) {
       for (const std::string& version : versions) {
         for (const std::string& resource : resources) {

@@ -10,6 +10,7 @@
 #include "skiff/api/views/core.hpp"
 #include "skiff/controlplane/registry/past_reads.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/read_limit.hpp"
@@ -275,7 +276,7 @@ Result<ListState> begin_list(const Core& core, const Target& target, const ListO
                    std::move(point),
                    std::move(range),
                    std::move(prefix),
-                   static_cast<std::size_t>(std::max<std::int64_t>(options.limit, 0)),
+                   clamp_size(options.limit),
                    {},
                    0};
 }

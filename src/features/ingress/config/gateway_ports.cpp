@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
@@ -113,7 +114,7 @@ bool PortAssigner::take_own_port(PlannedGateway& gateway, std::uint16_t port, st
 // while clients still connect to it.
 void PortAssigner::allocate_own_port(PlannedGateway& gateway, std::uint16_t port) {
   if (own_by_namespace_[gateway.object.ns()] >= kMaxOwnPortsPerNamespace) return;
-  const std::size_t start = std::hash<std::string>()(gateway.object.uid()) % kOwnPortCount;
+  const std::size_t start = fnv1a_64(gateway.object.uid()) % kOwnPortCount;
   for (std::size_t i = 0; i < kOwnPortCount && own_.size() < kOwnPortCount; ++i) {
     const auto own = static_cast<std::uint16_t>(kFirstOwnPort + (start + i) % kOwnPortCount);
     if (take_own_port(gateway, port, own)) return;

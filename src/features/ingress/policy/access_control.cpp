@@ -59,7 +59,7 @@ Verdict AccessControl::check_before_authentication(Admission& admission) {
   if (policy.settings.cors) {
     if (Verdict v = apply_cors(*policy.settings.cors, request, admission.to_client)) return v;
   }
-  const std::size_t bytes = content_length(request.headers).value_or(request.body.size());
+  const std::uint64_t bytes = content_length(request.headers).value_or(request.body.size());
   if (Verdict v = check_body_size(&policy, bytes)) return v;
   if (!policy.settings.backend.secret.empty() && policy.credentials.backend_ca_pem.empty() &&
       policy.credentials.backend_certificate_pem.empty()) {

@@ -27,7 +27,10 @@ constexpr std::string_view kAllowed =
     "timerfd_settime poll ppoll munmap mremap madvise brk futex clock_gettime "
     "clock_nanosleep nanosleep gettimeofday getrandom exit exit_group rt_sigreturn "
     "rt_sigprocmask rt_sigaction sigaltstack getpid gettid sched_yield "
-    "restart_syscall fstat lseek getuid geteuid getgid getegid membarrier rseq";
+    "restart_syscall fstat lseek getuid geteuid getgid getegid membarrier rseq "
+    // Their equivalents on 32-bit ARM.
+    "recv send recvmmsg_time64 fcntl64 timerfd_settime64 ppoll_time64 futex_time64 clock_gettime64 "
+    "clock_nanosleep_time64 sigreturn _llseek getuid32 geteuid32 getgid32 getegid32";
 
 sys::SeccompRule allow(std::vector<std::string> names, std::vector<sys::SeccompArg> args = {}) {
   sys::SeccompRule rule;
@@ -58,7 +61,7 @@ sys::SeccompProfile profile() {
   // For abort(). Without a user of its own, the proxy could otherwise signal the node.
   out.rules.push_back(allow({"tgkill"}, {equals(0, static_cast<std::uint64_t>(::getpid()))}));
   // Memory cannot be made executable.
-  out.rules.push_back(allow({"mmap", "mprotect"}, {without(2, PROT_EXEC)}));
+  out.rules.push_back(allow({"mmap", "mmap2", "mprotect"}, {without(2, PROT_EXEC)}));
   // Libraries that open configuration files get an error instead of being killed.
   sys::SeccompRule missing = allow({"open", "openat", "openat2", "stat", "newfstatat", "statx",
                                     "access", "faccessat", "faccessat2", "readlink", "readlinkat"});

@@ -121,8 +121,8 @@ std::string matched_path(const http::Request& request, const Route& route) {
 
 bool over_tls(const http::Request& request) { return !request.connection->tls_version.empty(); }
 
-std::optional<std::size_t> content_length(const http::Headers& headers) {
-  return parse_integer<std::size_t>(headers.get("Content-Length"));
+std::optional<std::uint64_t> content_length(const http::Headers& headers) {
+  return parse_integer<std::uint64_t>(headers.get("Content-Length"));
 }
 
 void apply_changes(const HeaderChanges& changes, http::Headers& headers) {

@@ -10,7 +10,7 @@ namespace skiff::ingress {
 inline constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
 
 bool over_tls(const http::Request& request);
-std::optional<std::size_t> content_length(const http::Headers& headers);  // Content-Length
+std::optional<std::uint64_t> content_length(const http::Headers& headers);  // Content-Length
 
 // Removes, then sets, then adds. Removing or setting a header also removes its other spellings
 // (header_names.hpp).

@@ -90,7 +90,7 @@ class ApiProxy final : public http::Handler {
       co_await http::join(session_->env.clock, downstream, upstream.get());
       co_return Result<void>();
     }
-    head.length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
+    head.length = parse_integer<std::uint64_t>(response->headers().get("Content-Length"));
     head.compressible = false;
     head.no_write_timeout = true;
     if (request.method == http::Method::head || head.status == 204 || head.status == 304) {

@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <memory>
 
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 
 namespace skiff::localcluster {
@@ -43,9 +44,9 @@ Error libarchive_error(archive* a, const std::string& what) {
 // Calls `each` with the first `size` bytes of `fd`, in pieces.
 Result<void> read_chunks(int fd, off_t size, const std::string& name,
                          const std::function<Result<void>(std::string_view)>& each) {
-  std::string buffer(std::min(kChunkBytes, static_cast<std::size_t>(size)), '\0');
+  std::string buffer(std::min(kChunkBytes, clamp_size(size)), '\0');
   for (off_t at = 0; at < size;) {
-    const std::size_t wanted = std::min(buffer.size(), static_cast<std::size_t>(size - at));
+    const std::size_t wanted = std::min(buffer.size(), clamp_size(size - at));
     const ssize_t got = ::pread(fd, buffer.data(), wanted, at);
     if (got <= 0) return errno_error(got == 0 ? EIO : errno, "failed to read " + name);
     SKIFF_CHECK(each({buffer.data(), static_cast<std::size_t>(got)}));

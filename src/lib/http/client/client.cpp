@@ -248,7 +248,7 @@ Result<Prepared> prepare(const ClientOptions& options, Url url, ClientRequest& r
   if (const std::string* length = request.headers.find(kBodyFollows)) {
     out.body_follows = true;
     out.chunked = framing.chunked = length->empty();
-    if (!framing.chunked) framing.length = std::stoul(*length);
+    if (!framing.chunked) framing.length = std::stoull(*length);
   } else {
     framing.length = request.body.size();
     framing.length_known = !request.body.empty() || expects_body(request.method);
@@ -347,7 +347,7 @@ Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest reque
 }
 
 Task<Result<std::unique_ptr<RequestStream>>> begin_request(Client* client, ClientRequest request,
-                                                           std::optional<std::size_t> length) {
+                                                           std::optional<std::uint64_t> length) {
   request.headers.set(kBodyFollows, length ? fmt::to_string(*length) : "");
   auto begun = co_await client->stream(std::move(request));
   if (!begun) co_return begun.error();

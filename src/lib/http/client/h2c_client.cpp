@@ -373,7 +373,7 @@ class DedicatedCall final : public Call {
 };
 
 OutgoingFields request_fields(const Url& url, const ClientRequest& request,
-                              std::optional<std::size_t> length) {
+                              std::optional<std::uint64_t> length) {
   OutgoingFields out;
   out.add(":method",
           request.method == Method::other ? request.method_name : name_of(request.method));
@@ -446,7 +446,7 @@ H2cClient::H2cClient(Env env, TaskGroup& group, ClientOptions options)
 H2cClient::~H2cClient() = default;
 
 Task<Result<std::unique_ptr<RequestStream>>> H2cClient::begin(ClientRequest request,
-                                                              std::optional<std::size_t> length) {
+                                                              std::optional<std::uint64_t> length) {
   SKIFF_CO_TRY(const Url url, Url::parse(request.url));
   SKIFF_CO_TRY(auto connection, state_->connection_to(url));
   auto call = std::make_unique<Call>(state_->env.executor, std::move(connection),

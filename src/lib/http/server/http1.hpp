@@ -86,7 +86,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool no_write_timeout_ = false;
   bool writing_ = false;                          // a chunk is partly written
   bool disconnected_ = false;                     // the client has disconnected
-  std::optional<std::size_t> remaining_;          // remaining bytes of the declared length
+  std::optional<std::uint64_t> remaining_;        // remaining bytes of the declared length
   std::optional<Authentication> authentication_;  // set once the header is complete
   std::size_t read_ahead_ = 0;
   Response response_;

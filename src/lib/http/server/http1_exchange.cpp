@@ -118,7 +118,7 @@ Task<Result<void>> Http1::start(Response response) {
   if (method_ == Method::head) {
     chunked_ = false;  // no chunk follows, not even the last
   } else if (response.length) {
-    remaining_ = *response.length - std::min(size, *response.length);
+    remaining_ = *response.length - std::min<std::uint64_t>(size, *response.length);
   }
   // A handler that streams the request body detects a disconnect by reading.
   if (!body_follows_) {

@@ -222,7 +222,7 @@ void Http2Exchange::respond(Response response) {
   response_ = std::move(response);
 }
 
-void Http2Exchange::send_head(const Response& response, std::optional<std::size_t> length,
+void Http2Exchange::send_head(const Response& response, std::optional<std::uint64_t> length,
                               bool body_follows) {
   std::string_view date = http2_.connection().core.date_line();  // "Date: ...\r\n"
   date = date.substr(6, date.size() - 8);
@@ -245,7 +245,7 @@ void Http2Exchange::send_buffered(Response response) {
   } else {
     deadline_ = TimePoint::max();
   }
-  const std::size_t length = head_only_ ? response.length.value_or(size) : size;
+  const std::uint64_t length = head_only_ ? response.length.value_or(size) : size;
   send_head(response, bodiless ? std::nullopt : std::optional(length), body_follows);
   body_ = Outgoing();
   if (body_follows) body_.body = std::move(response.body);

@@ -80,7 +80,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   void discard_body();
   void reject(Rejection rejection);
   void send_buffered(Response response);
-  void send_head(const Response& response, std::optional<std::size_t> length, bool body_follows);
+  void send_head(const Response& response, std::optional<std::uint64_t> length, bool body_follows);
   void reset(std::uint32_t error_code);
   Task<Result<void>> send_part();
   Error disconnected_error() const;

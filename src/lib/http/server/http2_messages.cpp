@@ -94,7 +94,7 @@ const std::vector<nghttp2_nv>& OutgoingFields::list() {
 }
 
 OutgoingFields response_fields(int status, const Headers& headers,
-                               std::optional<std::size_t> length, std::string_view date) {
+                               std::optional<std::uint64_t> length, std::string_view date) {
   OutgoingFields fields;
   fields.add(":status", fmt::to_string(status));
   fields.add("date", date);

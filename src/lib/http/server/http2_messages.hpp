@@ -59,6 +59,6 @@ class OutgoingFields {
 
 // `length`: of the body, where it is known. `date`: as in the header field.
 OutgoingFields response_fields(int status, const Headers& headers,
-                               std::optional<std::size_t> length, std::string_view date);
+                               std::optional<std::uint64_t> length, std::string_view date);
 
 }  // namespace skiff::http

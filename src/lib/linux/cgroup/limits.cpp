@@ -227,9 +227,9 @@ Result<void> CgroupsImpl::attach_device_program(const std::string& dir,
   static const char license[] = "Apache-2.0";
   bpf_attr load{};
   load.prog_type = BPF_PROG_TYPE_CGROUP_DEVICE;
-  load.insns = reinterpret_cast<std::uint64_t>(program.data());
+  load.insns = reinterpret_cast<std::uintptr_t>(program.data());
   load.insn_cnt = static_cast<std::uint32_t>(program.size());
-  load.license = reinterpret_cast<std::uint64_t>(license);
+  load.license = reinterpret_cast<std::uintptr_t>(license);
   const UniqueFd target(::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!target) return errno_error(errno, "failed to open the cgroup " + dir);
   const auto load_and_attach = [&] {

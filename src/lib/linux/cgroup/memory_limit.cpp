@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 
@@ -39,7 +40,7 @@ std::size_t MemoryLimitReader::operator()() {
     // `ip netns exec` hides the cgroup mounts.
     if (files_.empty()) files_ = memory_limit_files("/proc/1", membership);
   }
-  auto bytes = static_cast<std::size_t>(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
+  auto bytes = clamp_product(::sysconf(_SC_PHYS_PAGES), ::sysconf(_SC_PAGESIZE));
   for (const std::string& file : files_) {
     std::string text;
     real_system().read_file(file.c_str(), text);

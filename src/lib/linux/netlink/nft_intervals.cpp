@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include "skiff/lib/base/fnv.hpp"
+
 namespace skiff::nft {
 
 Interval interval_of(const netlink::Prefix& prefix) {
@@ -47,7 +49,7 @@ std::string IntervalSet::name(std::string_view scope) const {
   const std::string_view content(reinterpret_cast<const char*>(intervals.data()),
                                  intervals.size() * sizeof(Interval));
   return fmt::format("{}/{}/{:016x}", key == Part::port ? "ports" : "addresses", scope,
-                     std::hash<std::string_view>()(content));
+                     fnv1a_64(content));
 }
 
 Bytes IntervalSet::encode(Interval::Number number) const {

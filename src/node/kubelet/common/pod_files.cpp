@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -27,10 +28,8 @@ Result<std::string> read_pod_file(const std::string& directory, const std::strin
   const std::string same_file = fmt::format("/proc/self/fd/{}", fd);
   const UniqueFd file(::open(same_file.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to open " + path);
-  const auto size = static_cast<std::size_t>(status.st_size);
-  std::string out(std::min(size, max_bytes), '\0');
-  const ssize_t n =
-      ::pread(file.get(), out.data(), out.size(), static_cast<off_t>(size - out.size()));
+  std::string out(std::min(clamp_size(status.st_size), max_bytes), '\0');
+  const ssize_t n = ::pread(file.get(), out.data(), out.size(), status.st_size - std::ssize(out));
   if (n < 0) return errno_error(errno, "failed to read " + path);
   out.resize(static_cast<std::size_t>(n));
   return out;

@@ -14,6 +14,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/version.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
@@ -50,13 +51,6 @@ std::string os_release_name() {
   return "Linux";
 }
 
-std::string go_architecture(const std::string& machine) {
-  if (machine == "x86_64") return "amd64";
-  if (machine == "aarch64") return "arm64";
-  if (machine.rfind("arm", 0) == 0) return "arm";
-  return machine;
-}
-
 Document<corev1::NodeSystemInfo> read_machine() {
   utsname names{};
   ::uname(&names);
@@ -70,7 +64,7 @@ Document<corev1::NodeSystemInfo> read_machine() {
       .set_kernel_version(std::string(names.release))
       .set_os_image(os_release_name())
       .set_operating_system("linux")
-      .set_architecture(go_architecture(names.machine));
+      .set_architecture(kArchitecture);
   if (const auto swap = read_node_usage().swap_total) info.edit().swap().set_capacity(swap);
   return info;
 }

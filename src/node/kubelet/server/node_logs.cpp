@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
@@ -28,7 +29,7 @@ constexpr std::size_t kLogChunkBytes = 256 << 10;
 // A file, or else text.
 struct NodeLog {
   UniqueFd file;  // O_PATH, because closing a file that is open for reading can block
-  std::size_t size = 0;
+  std::uint64_t size = 0;
   std::string text;
   const char* content_type = "text/plain; charset=utf-8";
 };
@@ -49,7 +50,7 @@ std::string directory_listing(int directory) {
 }
 
 // Shorter than `count` at the end of the file.
-Result<std::string> read_log_chunk(const NodeLog& log, std::size_t offset, std::size_t count) {
+Result<std::string> read_log_chunk(const NodeLog& log, std::uint64_t offset, std::size_t count) {
   const std::string path = fmt::format("/proc/self/fd/{}", log.file.get());
   const UniqueFd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to open the log");
@@ -77,7 +78,7 @@ Result<NodeLog> open_node_log(const std::string& root, const std::string& path) 
   if (const auto readable = read_log_chunk(out, 0, 0); !readable) {
     return annotate(readable.error(), path);
   }
-  out.size = static_cast<std::size_t>(status.st_size);
+  out.size = static_cast<std::uint64_t>(status.st_size);
   return out;
 }
 
@@ -203,9 +204,9 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
   }
   http::Response head = http::Response::make(200, log->content_type, {});
   if (!co_await exchange->start(std::move(head))) co_return;
-  for (std::size_t offset = 0; offset < log->size;) {
+  for (std::uint64_t offset = 0; offset < log->size;) {
     Result<std::string> chunk = co_await calls.run("read", kLogFileTimeout, [log, offset] {
-      return read_log_chunk(*log, offset, std::min(log->size - offset, kLogChunkBytes));
+      return read_log_chunk(*log, offset, std::min(clamp_size(log->size - offset), kLogChunkBytes));
     });
     if (!chunk) exchange->abort();
     if (!chunk || chunk->empty()) break;

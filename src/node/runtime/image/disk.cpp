@@ -17,6 +17,7 @@
 
 #include "image/digest.hpp"
 #include "image/layer_stack.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -423,8 +424,7 @@ Result<std::string> ImageDisk::make_builtin(const std::string& hex,
     if (!to) return errno_error(errno, "failed to write " + file);
     if (::ioctl(to.get(), FICLONE, from.get()) != 0) {
       for (off_t done = 0; done < s.st_size;) {
-        const ssize_t n =
-            ::sendfile(to.get(), from.get(), nullptr, static_cast<std::size_t>(s.st_size - done));
+        const ssize_t n = ::sendfile(to.get(), from.get(), nullptr, clamp_size(s.st_size - done));
         if (n <= 0) return errno_error(n == 0 ? EIO : errno, "failed to copy " + executable);
         done += n;
       }

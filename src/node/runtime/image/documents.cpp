@@ -1,7 +1,6 @@
 #include "image/documents.hpp"
 
 #include <fmt/format.h>
-#include <sys/utsname.h>
 
 #include "image/digest.hpp"
 #include "skiff/api/record.hpp"
@@ -71,6 +70,7 @@ static void json_fields(api::JsonFields& f, Descriptor& d) {
     return !url.starts_with("https://") && !url.starts_with("http://");
   });
   d.urls.resize(std::min(d.urls.size(), kMaxLayerUrls));
+  if (d.architecture == "armel") d.variant = "v6";
   d.architecture = go_architecture(d.architecture);
   d.os = lower(d.os);
 }
@@ -140,35 +140,28 @@ Result<ManifestDocument> parse_manifest(std::string_view json) {
 
 const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
                                   std::string_view architecture) {
-  const std::string_view baseline = architecture == "arm64" ? "v8" : "v1";
-  const auto variant_rank = [baseline](const Descriptor& d) {
-    return d.variant.empty() || d.variant == baseline ? std::string_view() : d.variant;
+  // Like containerd, fall back to the 32-bit architecture that a 64-bit CPU also runs.
+  const std::string_view fallback = architecture == "amd64"   ? "386"
+                                    : architecture == "arm64" ? "arm"
+                                                              : architecture;
+  // Lower is better. Of 32-bit ARM variants, that is the newest.
+  const auto rank = [&](const Descriptor& d) {
+    const int baseline = d.architecture == "arm" ? 7 : d.architecture == "arm64" ? 8 : 1;
+    const int level = d.variant.empty()
+                          ? baseline
+                          : parse_integer<std::uint8_t>(trim(d.variant, "vV")).value_or(99);
+    return std::pair(d.architecture != architecture, d.architecture == "arm" ? -level : level);
   };
-  // An arm64 CPU runs every 32-bit variant, so the newest is best. None means v7.
-  const auto is_better = [&](const Descriptor& a, const Descriptor& b) {
-    if (architecture != "arm") return variant_rank(a) < variant_rank(b);
-    return (a.variant.empty() ? "v7" : a.variant) > (b.variant.empty() ? "v7" : b.variant);
-  };
-  const Descriptor* without_platform = nullptr;
+  const int newest_arm = architecture == "arm" ? 7 : 8;
   const Descriptor* best = nullptr;
   for (const auto& d : manifests) {
     // Attestations and the like are listed as platform unknown/unknown.
-    if (d.os.empty() && d.architecture.empty() && without_platform == nullptr)
-      without_platform = &d;
-    if (d.os != "linux" || d.architecture != architecture) continue;
-    if (best == nullptr || is_better(d, *best)) best = &d;
+    if (manifests.size() == 1 && d.os.empty() && d.architecture.empty()) return &d;
+    if (d.os != "linux" || (d.architecture != architecture && d.architecture != fallback)) continue;
+    if (rank(d).second < -newest_arm) continue;
+    if (best == nullptr || rank(d) < rank(*best)) best = &d;
   }
-  if (best != nullptr) return best;
-  // Like containerd, fall back to the 32-bit architecture that these CPUs also run.
-  if (architecture == "amd64") return choose_platform(manifests, "386");
-  if (architecture == "arm64") return choose_platform(manifests, "arm");
-  return manifests.size() == 1 ? without_platform : nullptr;
-}
-
-std::string machine_architecture() {
-  utsname name{};
-  ::uname(&name);
-  return go_architecture(name.machine);
+  return best;
 }
 
 Result<std::vector<DockerArchiveEntry>> parse_docker_manifest(std::string_view json) {

@@ -41,8 +41,6 @@ Result<ManifestDocument> parse_manifest(std::string_view json);
 // 64-bit variant with the lowest CPU requirements, since not every machine supports amd64 v3.
 const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
                                   std::string_view architecture);
-// GOARCH of this machine.
-std::string machine_architecture();
 
 // docker save's manifest.json.
 struct DockerArchiveEntry {

@@ -95,8 +95,7 @@ Result<std::shared_ptr<OpenArchive>> open_archive(int fd, const ImageDisk& disk,
 Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::string name) {
   const auto self = shared_from_this();
   if (!opened) co_return Error{Code::unavailable, "the image store is not open yet"};
-  const std::string arch =
-      options.architecture.empty() ? machine_architecture() : options.architecture;
+  const std::string arch = options.architecture;
   auto read = [fd, target = disk, limits = options.limits, arch] {
     return open_archive(fd, target, limits, arch);
   };

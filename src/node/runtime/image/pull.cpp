@@ -50,7 +50,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   for (int depth = 0; parsed->index; ++depth) {
     constexpr int kMaxIndexDepth = 4;
     if (depth == kMaxIndexDepth) co_return invalid("the image's indexes are nested too deeply");
-    const auto arch = options.architecture.empty() ? machine_architecture() : options.architecture;
+    const std::string& arch = options.architecture;
     const auto* chosen = choose_platform(parsed->manifests, arch);
     if (chosen == nullptr) {
       co_return Error{Code::not_found,

@@ -45,15 +45,17 @@ sys::SeccompProfile unpack_profile() {
   allow(split_nonempty<std::string>(
       "read write pwrite64 openat close fstat newfstatat getdents64 readlinkat mkdirat symlinkat "
       "linkat unlinkat fchownat fchmod fchmodat utimensat ftruncate fsetxattr fremovexattr brk "
-      "munmap mremap madvise futex getrandom geteuid clock_gettime exit_group",
+      "munmap mremap madvise futex getrandom geteuid clock_gettime exit_group "
+      // Their equivalents on 32-bit ARM.
+      "statx utimensat_time64 ftruncate64 futex_time64 geteuid32 clock_gettime64",
       " "));
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
   // For the runtime. UBSan writes to a pipe to find out whether memory is readable.
   allow({"sigaltstack", "rt_sigprocmask", "getpid", "gettid", "sched_yield", "pipe", "pipe2"});
 #endif
-  allow({"mmap", "mprotect"}, {{2, PROT_EXEC, 0, "SCMP_CMP_MASKED_EQ"}});
-  allow({"fcntl"}, {{1, F_GETFL, 0, "SCMP_CMP_EQ"}});
-  allow({"fcntl"}, {{1, F_SETFD, 0, "SCMP_CMP_EQ"}});
+  allow({"mmap", "mmap2", "mprotect"}, {{2, PROT_EXEC, 0, "SCMP_CMP_MASKED_EQ"}});
+  allow({"fcntl", "fcntl64"}, {{1, F_GETFL, 0, "SCMP_CMP_EQ"}});
+  allow({"fcntl", "fcntl64"}, {{1, F_SETFD, 0, "SCMP_CMP_EQ"}});
   allow({"mknodat"}, {{2, S_IFIFO, 0, "SCMP_CMP_EQ"}});
   allow({"mknodat"}, {{2, S_IFCHR, 0, "SCMP_CMP_EQ"}, {3, 0, 0, "SCMP_CMP_EQ"}});  // a whiteout
   for (const dev_t device : harmless_devices()) {

@@ -59,27 +59,29 @@ std::string LateFork::seccomp_prefix() const {
       skip(SYS_clone, 0, 7),
       load(offsetof(seccomp_data, args[0])),
       skip(late_fork_flags, 0, 5),
+      load(offsetof(seccomp_data, args[4])),
+      skip(cookie_[0], 0, 3),
       load(offsetof(seccomp_data, args[5])),
-      skip(cookie_, 0, 3),
-      load(offsetof(seccomp_data, args[5]) + 4),
-      skip(cookie_ >> 32U, 0, 1),
+      skip(cookie_[1], 0, 1),
       {BPF_RET | BPF_K, 0, 0, SECCOMP_RET_ALLOW},
   };
   return {reinterpret_cast<const char*>(program), sizeof program};
 }
 
-// None of the three calls uses its sixth argument.
+// None of the three calls uses its fifth or sixth argument.
 int LateFork::enter(bool terminal) {
-  const long pid = ::syscall(SYS_clone, long{late_fork_flags}, 0L, pid_, 0L, 0L, cookie_);
+  const long pid =
+      ::syscall(SYS_clone, long{late_fork_flags}, 0L, pid_, 0L, cookie_[0], cookie_[1]);
   if (pid > 0) ::_exit(0);
-  if (pid < 0 || ::syscall(SYS_setsid, 0L, 0L, 0L, 0L, 0L, cookie_) < 0) return -errno;
+  if (pid < 0 || ::syscall(SYS_setsid, 0L, 0L, 0L, 0L, cookie_[0], cookie_[1]) < 0) return -errno;
   if (!terminal) return 0;
-  return ::syscall(SYS_ioctl, 0L, long{TIOCSCTTY}, 0L, 0L, 0L, cookie_) < 0 ? -errno : 0;
+  return ::syscall(SYS_ioctl, 0L, long{TIOCSCTTY}, 0L, 0L, cookie_[0], cookie_[1]) < 0 ? -errno : 0;
 }
 
 int LateFork::enter_new_namespaces(std::uint64_t flags) {
   if (const int r = hide_from_children(); r < 0) return r;
-  const long pid = ::syscall(SYS_clone, flags | CLONE_PARENT_SETTID | SIGCHLD, 0L, pid_, 0L, 0L);
+  const long pid = ::syscall(SYS_clone, static_cast<long>(flags) | CLONE_PARENT_SETTID | SIGCHLD,
+                             0L, pid_, 0L, 0L);
   if (pid > 0) ::_exit(0);
   return pid < 0 ? -errno : 0;
 }

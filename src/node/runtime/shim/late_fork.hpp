@@ -43,8 +43,8 @@ class LateFork {
  private:
   explicit LateFork(volatile pid_t* pid) : pid_(pid) {}
 
-  volatile pid_t* pid_;       // in a page that the shim and its child share
-  std::uint64_t cookie_ = 0;  // marks the system calls of enter(); unknown to the program
+  volatile pid_t* pid_;           // in a page that the shim and its child share
+  unsigned long cookie_[2] = {};  // marks the system calls of enter(); unknown to the program
 };
 
 // Waits for a child that exits with 0 or an errno. `child` may be the negative errno of its fork.

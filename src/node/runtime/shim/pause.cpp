@@ -53,7 +53,8 @@ int enter_empty_root(sys::System& system, const std::string& mount_point, bool i
 
 int confine_pause(sys::System& system, const std::string& directory, bool in_userns, int ready) {
   sys::SeccompProfile profile;
-  profile.rules.push_back({{"ppoll", "write", "close", "exit_group"}, "SCMP_ACT_ALLOW", {}, {}});
+  profile.rules.push_back(
+      {{"ppoll", "ppoll_time64", "write", "close", "exit_group"}, "SCMP_ACT_ALLOW", {}, {}});
   const auto program = sys::compile_seccomp(profile);
   if (!program) return -EINVAL;
   std::vector<std::uint64_t> instructions = **program;

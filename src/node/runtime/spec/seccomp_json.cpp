@@ -1,18 +1,13 @@
 #include "spec/seccomp_json.hpp"
 
+#include "skiff/lib/base/architecture.hpp"
+
 namespace skiff::runtime {
 namespace {
 
-#if defined(__x86_64__)
-constexpr std::string_view native_arch = "amd64";
-constexpr std::string_view native_scmp = "SCMP_ARCH_X86_64";
-#elif defined(__aarch64__)
-constexpr std::string_view native_arch = "arm64";
-constexpr std::string_view native_scmp = "SCMP_ARCH_AARCH64";
-#else
-constexpr std::string_view native_arch = "other";
-constexpr std::string_view native_scmp = "";
-#endif
+constexpr std::string_view native_scmp = kArchitecture == "amd64"   ? "SCMP_ARCH_X86_64"
+                                         : kArchitecture == "arm64" ? "SCMP_ARCH_AARCH64"
+                                                                    : "SCMP_ARCH_ARM";
 
 // The includes or excludes of a rule. Its minKernel is older than any kernel skiff runs on.
 struct RuleCondition {
@@ -30,7 +25,7 @@ struct RuleCondition {
       if ((number && ((capabilities >> static_cast<unsigned>(*number)) & 1U) != 0) == result)
         return true;
     }
-    return !arches.empty() && (std::ranges::count(arches, native_arch) > 0) == result;
+    return !arches.empty() && (std::ranges::count(arches, kArchitecture) > 0) == result;
   }
 };
 

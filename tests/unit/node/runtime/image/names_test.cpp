@@ -272,7 +272,12 @@ TEST_CASE("platform selection for multi-platform images") {
     const std::vector<Descriptor> arm{platform("5", "arm", "v5"), platform("7", "arm", newest),
                                       platform("6", "arm", "v6")};
     CHECK(choose_platform(arm, "arm64")->digest == "7");
+    CHECK(choose_platform(arm, "arm")->digest == "7");
   }
+  const std::vector<Descriptor> no_v7{platform("8", "arm", "v8"), platform("6", "arm", "6")};
+  CHECK(choose_platform(no_v7, "arm")->digest == "6");
+  CHECK(choose_platform(no_v7, "arm64")->digest == "8");
+  CHECK(choose_platform({no_v7[0], all[4]}, "arm") == nullptr);
 }
 
 TEST_CASE("pull secrets may have an API prefix, capitalized names and wrapped base64") {
