@@ -1,17 +1,27 @@
 # Third-party libraries, all from Debian packages. third_party/README.md gives the purpose of each.
 find_package(Threads REQUIRED)
 
-if(SKIFF_STATIC)
-  set(CMAKE_FIND_LIBRARY_SUFFIXES .a)
-  add_link_options(-static-pie)
-endif()
-find_program(SKIFF_MOLD mold)
+set(static_link -static-pie)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
   # Errata of the Cortex-A53 (Raspberry Pi 3). GNU ld and LLD implement the option; mold accepts and ignores it.
   add_compile_options(-mfix-cortex-a53-835769)
   add_link_options(-Wl,--fix-cortex-a53-843419)
-elseif(SKIFF_MOLD)
-  add_link_options(-fuse-ld=mold)
+elseif(CMAKE_SYSTEM_PROCESSOR MATCHES "^arm")
+  set(static_link -static)  # glibc has no start-up code for a static PIE on this architecture
+  # Debian's baseline, which has no NEON, and its ABI since Debian 13. Clang expands the operations of __int128 inline;
+  # the headers of libraries that were built without that type must not detect it.
+  add_compile_options(-mthumb -mfpu=vfpv3-d16 -funwind-tables -fforce-enable-int128 -U__SIZEOF_INT128__)
+  add_compile_definitions(_FILE_OFFSET_BITS=64 _TIME_BITS=64)
+  add_compile_options(-Wshorten-64-to-32)  # size_t and long have 32 bits
+else()
+  find_program(SKIFF_MOLD mold)
+  if(SKIFF_MOLD)
+    add_link_options(-fuse-ld=mold)
+  endif()
+endif()
+if(SKIFF_STATIC)
+  set(CMAKE_FIND_LIBRARY_SUFFIXES .a)
+  add_link_options(${static_link})
 endif()
 # Only the presets set this: a new warning of another compiler must not stop a user's build.
 if(SKIFF_WERROR)
@@ -19,11 +29,11 @@ if(SKIFF_WERROR)
 endif()
 
 # Exploit mitigations (docs/security.md). e2e.hardening checks them in the binary.
-add_compile_options(-fPIE -fstack-protector-strong -fstack-clash-protection -ftrivial-auto-var-init=zero)
+add_compile_options(-fPIE -fstack-protector-strong -ftrivial-auto-var-init=zero)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
-  add_compile_options(-mbranch-protection=standard)
+  add_compile_options(-fstack-clash-protection -mbranch-protection=standard)
 elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
-  add_compile_options(-fcf-protection=full)
+  add_compile_options(-fstack-clash-protection -fcf-protection=full)
 endif()
 add_compile_definitions(_GLIBCXX_ASSERTIONS)
 if(NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
@@ -40,7 +50,7 @@ else()
   set(options -Werror=dangling -Werror=return-stack-address)
 endif()
 add_compile_options("$<$<COMPILE_LANGUAGE:CXX>:${options}>")
-if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|^arm")
   # Match amd64, where most tests run: signed `char` and no fused multiply-add.
   add_compile_options(-fsigned-char -ffp-contract=off)
 endif()

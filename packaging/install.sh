@@ -51,6 +51,7 @@ main() {
   case $(uname -m) in
     x86_64) name=skiff-linux-amd64 ;;
     aarch64 | arm64) name=skiff-linux-arm64 ;;
+    armv7l | armv8l) name=skiff-linux-armv7 ;;
     *) fail "there is no skiff binary for $(uname -m)" ;;
   esac
   mkdir -p "$directory"

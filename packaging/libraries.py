@@ -43,13 +43,15 @@ def installed(compiler, root, shared):
         else:
             names += compiler_packages(compiler)
             native = output("dpkg", "--print-architecture").strip()
-            names += [name + suffix for name, _ in sysroot.libraries() for suffix in (":" + native, ":all")]
+            names += [
+                name + suffix for name in sysroot.libraries(sysroot.release()) for suffix in (":" + native, ":all")
+            ]
         lines += output("dpkg-query", "--show", "--showformat", sysroot.PACKAGE_FORMAT, *names).splitlines()
     # dpkg also knows packages that are not installed. They have no version.
     found = [dict(zip(FIELDS, words)) for line in set(lines) if len(words := line.split()) == len(FIELDS)]
     system = platform.freedesktop_os_release()
     return {
-        "distribution": {"id": system["ID"], "version": system.get("VERSION_ID", "")},
+        "distribution": sysroot.DISTRIBUTION if root else {"id": system["ID"], "version": system.get("VERSION_ID", "")},
         "libraries": sorted(found, key=lambda library: (library["source"], library["package"])),
     }
 
@@ -66,15 +68,16 @@ def is_newer(version, than):
     return subprocess.run(["dpkg", "--compare-versions", versions[0], "gt", versions[1]]).returncode == 0
 
 
-def pending_updates(libraries, architecture):
+def pending_updates(linked, architecture):
     """Returns (library, version, suite) for each library that Debian has updated. Exits if that cannot be determined.
 
     Every update of a stable release counts, because point releases take over the fixes of the security suite, and are
     the only place for minor ones. The indexes are downloaded afresh, since the host's may be old."""
-    release = sysroot.release()
+    libraries = linked["libraries"]
+    release = sysroot.SUITE if linked["distribution"] == sysroot.DISTRIBUTION else sysroot.release()
     suites = (release, f"{release}-security", f"{release}-updates")
     with tempfile.TemporaryDirectory() as state:
-        options = sysroot.private_apt(architecture, pathlib.Path(state))
+        options = sysroot.private_apt(architecture, pathlib.Path(state), release)
         # Only Debian's suites have to be reachable, which is checked below.
         update = subprocess.run(["apt-get", *options, "update"], capture_output=True, text=True)
         indexes = output("apt-get", *options, "indextargets", "--format", "$(CODENAME)", "Identifier: Packages").split()

@@ -23,7 +23,7 @@ import libraries
 import sbom
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-ARCHITECTURES = {62: "amd64", 183: "arm64"}  # e_machine in an ELF header
+ARCHITECTURES = {62: "amd64", 183: "arm64", 40: "armv7"}  # e_machine in an ELF header
 
 CONTROL = """Package: skiff
 Version: {version}
@@ -48,6 +48,14 @@ UTC_ZONE = struct.pack(">4s32xII6x4s", b"TZif", 1, 4, b"UTC")
 
 def git(*arguments):
     return subprocess.run(["git", "-C", str(ROOT), *arguments], capture_output=True, text=True).stdout.split()
+
+
+def debian_name(architecture):
+    return "armhf" if architecture == "armv7" else architecture
+
+
+def oci_platform(architecture):
+    return {"architecture": "arm", "variant": "v7"} if architecture == "armv7" else {"architecture": architecture}
 
 
 def epoch():
@@ -102,7 +110,7 @@ def ar(members, when):
 
 
 def refuse_outdated(linked, architecture):
-    pending = libraries.pending_updates(linked["libraries"], architecture)
+    pending = libraries.pending_updates(linked, debian_name(architecture))
     if not pending:
         return
     lines = [f"  {each['package']} {each['version']}: {suite} has {version}" for each, version, suite in pending]
@@ -152,7 +160,7 @@ def container_image(version, architecture, binary, when):
         "config.v1+json",
         json.dumps(
             {
-                "architecture": architecture,
+                **oci_platform(architecture),
                 "os": "linux",
                 "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)),
                 "config": {
@@ -206,7 +214,7 @@ def release_files(binary, symbols, architecture, linked):
     }
     size = sum(len(data) for data, _ in installed.values()) // 1024 + 1
     control = {
-        "control": (CONTROL.format(version=version, architecture=architecture, size=size).encode(), 0o644),
+        "control": (CONTROL.format(version=version, architecture=debian_name(architecture), size=size).encode(), 0o644),
         "conffiles": (b"/etc/skiff.yaml\n", 0o644),  # upgrades keep local changes
         **{name: ((ROOT / "packaging" / "debian" / name).read_bytes(), 0o755) for name in ("postinst", "prerm")},
         "md5sums": (
@@ -228,7 +236,7 @@ def release_files(binary, symbols, architecture, linked):
         }.items()
     }
     return {
-        f"skiff_{version}_{architecture}.deb": ar(
+        f"skiff_{version}_{debian_name(architecture)}.deb": ar(
             [
                 ("debian-binary", b"2.0\n"),
                 ("control.tar.gz", compressed(archive(control, when))),

@@ -1,15 +1,16 @@
 #!/usr/bin/env python3
 """Fetches the libraries for a cross build: sysroot.py ARCHITECTURE DIRECTORY
 
-Unpacks Debian's packages for ARCHITECTURE into DIRECTORY, using the host's apt sources. apt uses a
-private list directory and dpkg's database is not touched, so the host is unchanged and root is not
-needed. DIRECTORY/packages lists them for packaging/libraries.py."""
+Unpacks Debian 13's packages for ARCHITECTURE into DIRECTORY, from the host's mirrors. Those of Debian 12 have a time_t of
+32 bits on armhf. apt uses a private list directory and dpkg's database is not touched, so the host is unchanged and root
+is not needed. DIRECTORY/packages lists them for packaging/libraries.py."""
 import pathlib
 import shutil
 import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
+SUITE, DISTRIBUTION = "trixie", {"id": "debian", "version": "13"}
 LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # name prefixes of linked packages
 KERNEL_HEADERS = "linux-libc-dev"  # not listed, because scanners would report the kernel's advisories
 PACKAGE_FORMAT = "${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\n"
@@ -24,43 +25,43 @@ def release():
     )
 
 
-def libraries(kind="build"):
-    """Returns (package, is from backports) for each library that third_party/packages.txt lists for this host."""
+def libraries(suite, kind="build"):
+    """Returns the packages of the libraries that third_party/packages.txt lists for that release."""
     words = [line.split() for line in (ROOT / "third_party" / "packages.txt").read_text().splitlines()]
-    names = [w[1] for w in words if w[:1] == [kind] and w[1].startswith(LIBRARIES) and w[2:] in ([], [release()])]
-    return [(name.partition("/")[0], name.endswith("/backports")) for name in names]
+    names = [w[1] for w in words if w[:1] == [kind] and w[1].startswith(LIBRARIES) and w[2:] in ([], [suite])]
+    return [name.removesuffix("/backports") for name in names]
 
 
-def private_apt(architecture, state):
-    """Creates an empty state for apt in `state`, and returns the options that select it and the architecture."""
+def source(label, suite):
+    """Returns a line of sources.list for the host's mirror of the archive with that label."""
+    query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", f"Label: {label}"]
+    mirrors = subprocess.run(query, check=True, capture_output=True, text=True).stdout.split()
+    if not mirrors:
+        sys.exit(f"failed to find a mirror for {suite}: apt has no index with the label {label}; run apt-get update")
+    return f"deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirrors[0]} {suite} main\n"
+
+
+def private_apt(architecture, state, suite):
+    """Creates an empty state for apt in `state`, and returns the options that select it, the architecture and the release."""
     for folder in ("state/lists/partial", "cache/archives/partial"):
         (state / folder).mkdir(parents=True)
     (state / "status").touch()
-    return [
-        "-q",
-        "-o",
+    settings = [
         f"APT::Architecture={architecture}",
-        "-o",
         f"APT::Architectures={architecture}",
-        "-o",
         f"Dir::State={state}/state",
-        "-o",
         f"Dir::State::status={state}/status",
-        "-o",
         f"Dir::Cache={state}/cache",
-        "-o",
         "Acquire::Languages=none",
-        "-o",
         "APT::Sandbox::User=root",
     ]
-
-
-def wanted():
-    """Returns the arguments for `apt-get download`. Only Debian 12 needs backports."""
-    return [
-        name + ("/bookworm-backports" if backports and release() == "bookworm" else "")
-        for name, backports in libraries() + libraries("sysroot")
-    ]
+    if suite != release():
+        sources = source("Debian", suite)
+        if suite == SUITE:
+            sources += source("Debian", f"{suite}-updates") + source("Debian-Security", f"{suite}-security")
+        (state / "sources.list").write_text(sources)
+        settings += [f"Dir::Etc::SourceList={state}/sources.list", "Dir::Etc::SourceParts=/dev/null"]
+    return ["-q", *(f"--option={setting}" for setting in settings)]
 
 
 def fill(architecture, target):
@@ -68,11 +69,11 @@ def fill(architecture, target):
     fresh = target.with_name(target.name + ".new")
     for folder in (state, fresh):
         shutil.rmtree(folder, ignore_errors=True)
-    options = private_apt(architecture, state)
+    options = private_apt(architecture, state, SUITE)
     (state / "packages").mkdir()
     subprocess.run(["apt-get", *options, "update"], check=True, stdout=subprocess.DEVNULL)
     subprocess.run(
-        ["apt-get", *options, "download", KERNEL_HEADERS, *wanted()],
+        ["apt-get", *options, "download", KERNEL_HEADERS, *libraries(SUITE), *libraries(SUITE, "sysroot")],
         check=True,
         stdout=subprocess.DEVNULL,
         cwd=state / "packages",

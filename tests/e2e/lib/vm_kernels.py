@@ -74,11 +74,7 @@ def fetch(package, architecture, suite):
     directory.parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=directory.parent) as name:
         tmp = pathlib.Path(name)
-        mirror = vm.output("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian", text=True).split()[0]
-        keys = "/usr/share/keyrings/debian-archive-keyring.gpg"
-        (tmp / "sources.list").write_text(f"deb [signed-by={keys}] {mirror} {suite} main\n")
-        options = sysroot.private_apt(architecture, tmp)
-        options += ["-o", f"Dir::Etc::SourceList={tmp}/sources.list", "-o", "Dir::Etc::SourceParts=/dev/null"]
+        options = sysroot.private_apt(architecture, tmp, suite)
         vm.output("apt-get", *options, "update")
         dependencies = vm.output("apt-cache", *options, "depends", package, text=True)
         kernel = re.search(r"Depends: (linux-image-(\S+))", dependencies)
