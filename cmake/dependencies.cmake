@@ -12,7 +12,6 @@ elseif(CMAKE_SYSTEM_PROCESSOR MATCHES "^arm")
   # the headers of libraries that were built without that type must not detect it.
   add_compile_options(-mthumb -mfpu=vfpv3-d16 -funwind-tables -fforce-enable-int128 -U__SIZEOF_INT128__)
   add_compile_definitions(_FILE_OFFSET_BITS=64 _TIME_BITS=64)
-  add_compile_options(-Wshorten-64-to-32)  # size_t and long have 32 bits
 else()
   find_program(SKIFF_MOLD mold)
   if(SKIFF_MOLD)

@@ -18,15 +18,15 @@ struct EvalContext {
   std::uint64_t& budget;
 
   // Charges a data-dependent cost. Returns false if the budget is exhausted.
-  bool charge_cost(std::size_t cost) {
+  bool charge_cost(std::uint64_t cost) {
     if (!deduct(cost)) return false;
-    LoopAllowance::charge(clamp_product(cost, WorkMeter::kPerCostUnit));
+    LoopAllowance::charge(clamp_product(clamp_size(cost), WorkMeter::kPerCostUnit));
     return true;
   }
   // The same, for a cost that does not stand for work of the evaluator.
-  bool deduct(std::size_t cost) {
+  bool deduct(std::uint64_t cost) {
     const bool enough = cost <= budget;
-    budget -= std::min<std::uint64_t>(cost, budget);
+    budget -= std::min(cost, budget);
     return enough;
   }
 };

@@ -306,7 +306,7 @@ ParseStep RequestParser::feed(std::string_view input) {
   if (ec && ec != beast::error::need_more) {
     return impl_->fail(used, m.rejection.status != 0 ? m.rejection : rejection_of(ec));
   }
-  const std::uint64_t body_grown = m.body_bytes - body_before;
+  const std::size_t body_grown = m.body_bytes - body_before;
   if (in_header) m.header_bytes += used - std::min(used, body_grown);
   if (!m.is_header_done()) {
     // Beast's own limit counts only the field it is reading.

@@ -145,7 +145,7 @@ class TreeReader {
     entry.mode = s.stx_mode;
     entry.uid = s.stx_uid;
     entry.gid = s.stx_gid;
-    entry.modified = {s.stx_mtime.tv_sec, s.stx_mtime.tv_nsec};
+    entry.modified = {s.stx_mtime.tv_sec, static_cast<long>(s.stx_mtime.tv_nsec)};
     entry.size = S_ISREG(entry.mode) ? static_cast<off_t>(s.stx_size) : 0;
     entry.device = makedev(s.stx_rdev_major, s.stx_rdev_minor);
     if (S_ISLNK(entry.mode)) {

@@ -162,7 +162,8 @@ class LayerWriter {
     }
     // Some tools, such as umoci, do not pad the last file to a whole block.
     static constexpr char kPadding[kTarBlock] = {};
-    if (bytes->empty()) *bytes = {kPadding, (kTarBlock - me->offset_ % kTarBlock) % kTarBlock};
+    const std::size_t missing = (kTarBlock - me->offset_ % kTarBlock) % kTarBlock;
+    if (bytes->empty()) *bytes = {kPadding, missing};
     me->offset_ += bytes->size();
     *out = bytes->data();
     return static_cast<la_ssize_t>(bytes->size());
