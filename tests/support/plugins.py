@@ -269,18 +269,9 @@ class DevicePlugin:
         return pack((1, answers))
 
 
-# Writes a file into a container that is being made, as NVIDIA's hooks do.
-HOOK = """
-import json, os, sys
-bundle = json.load(sys.stdin)["bundle"]
-root = os.path.join(bundle, json.load(open(bundle + "/config.json"))["root"]["path"])
-open(root + "/by-a-hook", "w").write("made by a hook")
-"""
-
-
 class ClaimDriver:
     """Speaks v1.DRAPlugin. Which devices were chosen stands in the claims; here one per claim is enough. Those of pods called
-    hooked bring a hook. SIGUSR1: it no longer works."""
+    hooked also get the CDI device nvidia.com/gpu=0. SIGUSR1: it no longer works."""
 
     def __init__(self, root, name, cdi_file):
         self.name, self.cdi_file, self.prepared = name, pathlib.Path(cdi_file), {}
@@ -323,14 +314,7 @@ class ClaimDriver:
 
     def write(self):
         self.cdi_file.parent.mkdir(parents=True, exist_ok=True)
-        hooks = [{"hookName": "createContainer", "path": sys.executable, "args": ["python3", "-c", HOOK]}]
-        devices = [
-            {
-                "name": uid,
-                "containerEdits": {"env": [f"CLAIM={claim}"], **({"hooks": hooks} if "hooked" in claim else {})},
-            }
-            for uid, claim in self.prepared.items()
-        ]
+        devices = [{"name": uid, "containerEdits": {"env": [f"CLAIM={claim}"]}} for uid, claim in self.prepared.items()]
         self.cdi_file.write_text(json.dumps({"cdiVersion": "0.6.0", "kind": f"{self.name}/claim", "devices": devices}))
 
     def each(self, request, what, answer):
@@ -346,7 +330,8 @@ class ClaimDriver:
     def prepare(self, r, _):
         def answer(uid, name):
             self.prepared[uid] = name
-            return pack((1, pack((1, ["gpu"]), (2, "pool"), (3, "gpu-0"), (4, [f"{self.name}/claim={uid}"]))))
+            devices = [f"{self.name}/claim={uid}", *(["nvidia.com/gpu=0"] if "hooked" in name else [])]
+            return pack((1, pack((1, ["gpu"]), (2, "pool"), (3, "gpu-0"), (4, devices))))
 
         return self.each(r, "prepare", answer)
 

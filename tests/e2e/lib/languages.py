@@ -27,6 +27,15 @@ def building(lock, description=None, *programs):
         yield tools.tools_dir("clients")
 
 
+def go_install(package, version):
+    """Builds a published program, and returns its path."""
+    with building("go-install", "Go", "go") as results:
+        program = results / version / os.path.basename(package)
+        if not program.exists():
+            run("go", "install", f"{package}@{version}", env=dict(os.environ, GOBIN=str(program.parent)), timeout=None)
+    return str(program)
+
+
 def go(program, module=SOURCES / "go"):
     """Builds the package `program` of the Go module in the directory `module`."""
     with building("go-" + module.parent.name, "Go", "go") as results:

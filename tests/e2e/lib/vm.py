@@ -126,10 +126,10 @@ class Machine:
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 
-    def start(self, emulator, shell_device, kernel, kernel_flags):
+    def start(self, emulator, shell_device, kernel, kernel_flags, memory="1G"):
         """`shell_device` are the flags that connect the character device `shell`. The guest writes "done 0" to it."""
         self.shell, guest = socket.socketpair()
-        command = [*emulator, "-m", "1G", "-nodefaults", "-display", "none", "-no-reboot"]
+        command = [*emulator, "-m", memory, "-nodefaults", "-display", "none", "-no-reboot"]
         command += ["-serial", f"file:{self.home}/console"]
         command += ["-chardev", f"socket,id=shell,fd={guest.fileno()}", *shell_device]
         command += ["-kernel", kernel, "-initrd", self.home / "initrd"]
@@ -227,7 +227,7 @@ def run(commands, kernel_options="", result=os.devnull):
 
 
 def main(names):
-    if names in (["arm64"], ["arm64-4k"], ["arm64-16k"], ["linux-5.10"]):
+    if names in (["arm64"], ["arm64-4k"], ["arm64-16k"], ["armv7"], ["linux-5.10"]):
         import vm_kernels
 
         return vm_kernels.main(names[0])

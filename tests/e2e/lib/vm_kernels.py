@@ -1,21 +1,23 @@
-"""./dev vm arm64|arm64-4k|arm64-16k|linux-5.10: pods on another architecture, page size or kernel release.
+"""./dev vm arm64|arm64-4k|arm64-16k|armv7|linux-5.10: pods on another architecture, page size or kernel release.
 
-An arm64 guest cannot run this machine's programs, so each guest has only busybox and skiff, and no init system."""
+An ARM guest cannot run this machine's programs, so each guest has only busybox and skiff, and no init system."""
 import collections
 import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import sys
 import tempfile
 
+import clusters
 import images
 import sandbox
 import vm
-from common import ROOT, SKIFF, metric_value
+from common import ROOT, SKIFF, metric_value, sh, wait_for
 from images import entry, layer
-from manifests import busybox_pod
+from manifests import busybox_pod, manifest
 
 sys.path.append(str(ROOT / "packaging"))
 import sysroot
@@ -25,10 +27,20 @@ GUESTS = {
     # The processors of the Raspberry Pi 4, which has only ARMv8.0, and of the Raspberry Pi 5.
     "arm64-4k": Guest("arm64", "bookworm", "linux-image-arm64", "cortex-a72", 4),
     "arm64-16k": Guest("arm64", "trixie", "linux-image-arm64-16k", "cortex-a76", 16),
+    "armv7": Guest("armhf", "bookworm", "linux-image-armmp", "cortex-a7", 4),  # Raspberry Pi 2
     "linux-5.10": Guest("amd64", "bullseye", "linux-image-amd64", "Westmere", 4),
 }
-BINARIES = {"amd64": SKIFF, "arm64": os.environ.get("SKIFF_ARM64", ROOT / "build-arm64/skiff")}
-EMULATORS = {"amd64": ["qemu-system-x86_64"], "arm64": ["qemu-system-aarch64", "-machine", "virt"]}
+BINARIES = {
+    "amd64": SKIFF,
+    "arm64": os.environ.get("SKIFF_ARM64", ROOT / "build-arm64/skiff"),
+    "armhf": os.environ.get("SKIFF_ARMV7", ROOT / "build-armv7/skiff"),
+}
+EMULATORS = {
+    "amd64": "qemu-system-x86_64 -icount shift=0",
+    "arm64": "qemu-system-aarch64 -machine virt -icount shift=0",
+    # In real time, because it joins a server outside.
+    "armhf": "qemu-system-arm -machine virt,highmem=off -nic tap,ifname=guest,script=no,downscript=no,model=virtio",
+}
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
 /busybox mkdir -p /new /dev
@@ -72,7 +84,7 @@ def fetch(package, architecture, suite):
     if directory.exists():
         return directory
     directory.parent.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=directory.parent) as name:
+    with sandbox.online(), tempfile.TemporaryDirectory(dir=directory.parent) as name:
         tmp = pathlib.Path(name)
         options = sysroot.private_apt(architecture, tmp, suite)
         vm.output("apt-get", *options, "update")
@@ -111,15 +123,16 @@ class Machine(vm.Machine):
         images.docker_archive(files / "box.tar", "local/busybox:1", ["sh"], layers=[images.busybox_rootfs(busybox)])
         vm.output("mke2fs", "-q", "-t", "ext4", "-d", files, self.home / "disk", "4G")
         self.start(
-            [*EMULATORS[architecture], "-cpu", self.guest.cpu, "-icount", "shift=0"],
+            [*EMULATORS[architecture].split(), "-cpu", self.guest.cpu],
             ["-device", "virtio-serial-pci", "-device", "virtconsole,chardev=shell"],
             kernel / "boot" / f"vmlinuz-{release}",
-            f"console={'ttyAMA0' if architecture == 'arm64' else 'ttyS0'} cryptomgr.notests",
+            f"console={'ttyS0' if architecture == 'amd64' else 'ttyAMA0'} cryptomgr.notests",
+            "256M" if architecture == "armhf" else "1G",
         )
 
 
-def create(manifest):
-    machine.until(f"skiff kubectl create -f - <<'END'\n{json.dumps(manifest)}\nEND")
+def create(document):
+    machine.until(f"skiff kubectl create -f - <<'END'\n{json.dumps(document)}\nEND")
 
 
 def expect(script, expected):
@@ -127,8 +140,12 @@ def expect(script, expected):
     assert seen.split() == expected.split(), f"{script}: {seen}"
 
 
+def start_skiff(*arguments):
+    machine.run(f"setsid skiff {shlex.join(arguments)} >>/log 2>&1 & echo $! >/pid")
+
+
 def start_server():
-    machine.run("setsid skiff server >>/log 2>&1 & echo $! >/pid")
+    start_skiff("server")
     machine.until("skiff kubectl get --raw /readyz")
 
 
@@ -143,10 +160,10 @@ def the_node_describes_the_machine():
     start_server()
     machine.until("skiff kubectl get node box | grep -w Ready")
     status = json.loads(machine.run("skiff kubectl get node box -o json"))["status"]
-    assert status["nodeInfo"]["architecture"] == machine.guest.architecture, status
+    assert status["nodeInfo"]["architecture"] == machine.guest.architecture.removesuffix("hf"), status
     expect("grep MemTotal /proc/meminfo", f"MemTotal: {kibibytes(status['capacity']['memory'])} kB")
     sizes = [kibibytes(name.split("-")[1]) for name in status["capacity"] if name.startswith("hugepages-")]
-    expect("ls /sys/kernel/mm/hugepages | cat", " ".join(sorted(f"hugepages-{size}kB" for size in sizes)))
+    expect("ls /sys/kernel/mm/hugepages 2>/dev/null | cat", " ".join(sorted(f"hugepages-{size}kB" for size in sizes)))
 
 
 def kibibytes(quantity):
@@ -241,6 +258,49 @@ def the_newest_32_bit_variant_runs_confined():
     expect("skiff kubectl logs arm", "v7")
 
 
+def large_ids_files_and_times_are_kept():
+    script = "echo end | busybox dd of=/dev/termination-log bs=1M seek=5120 2>/dev/null; id -u; id -G"
+    ids = {"runAsUser": 65536, "runAsGroup": 70000, "supplementalGroups": [80000], **CONFINED}
+    create(busybox_pod("wide", script, restartPolicy="Never", securityContext=ids, shareProcessNamespace=True))
+    machine.until("skiff kubectl get pod wide | grep Completed")
+    expect("skiff kubectl logs wide", "65536 70000 80000")
+    status = json.loads(machine.run("skiff kubectl get pod wide -o json"))["status"]["containerStatuses"][0]
+    assert status["state"]["terminated"]["message"].endswith("end\n"), status
+    time = "2110-01-02T03:04:05.000006Z"
+    create(manifest("Lease", "late", "coordination.k8s.io/v1", spec={"renewTime": time}))
+    expect("skiff kubectl get lease late -o jsonpath={.spec.renewTime}", time)
+    create(manifest("ResourceQuota", "large", spec={"hard": {"requests.storage": "5120Ti"}}))
+    machine.run("skiff kubectl get resourcequota large -o yaml | grep 'storage: 5Pi'")
+
+
+def it_joins_a_server_of_this_machine():
+    """First as an agent. Then as a server, which reads the other architecture's Raft log."""
+    cluster = clusters.Cluster(*clusters.NO_ELECTIONS, servers="a")
+    api = cluster["a"].start_node("--cluster-init").api
+    sh(f"ip link set guest master {clusters.BRIDGE} up")
+    machine.run(
+        f"""ip link del dummy0; modprobe virtio_net; ip link set eth0 up; ip addr add 10.77.0.9/24 dev eth0
+        ip route add default via {clusters.BRIDGE_IP}"""
+    )
+    start_skiff("agent", *cluster.join_flags("--agent"))
+    machine.until("skiff image import /box.tar")
+    for name in "arm", "amd64":
+        script = "busybox uname -m >/www/index.html; httpd -f -h /www"
+        labels = {"kubernetes.io/arch": name}
+        api.create(busybox_pod(name, script, metadata={"labels": labels}, nodeSelector=labels))
+        api.create(manifest("Service", name, spec={"selector": labels, "ports": [{"port": 80}]}))
+        api.wait_condition("pod", name, seconds=300)
+    for client, service, answer in ("arm", "amd64", "x86_64"), ("amd64", "arm", "armv7l"):
+        request = f"busybox timeout 5 wget -qO- {api.get('service', service)['spec']['clusterIP']} || true"
+        wait_for(f"the Service {service}", lambda: answer in api.sh(client, request), 300, 2)
+    print(machine.run("grep -E 'VmRSS|RssAnon' /proc/$(cat /pid)/status"), end="")
+    uninstall_needs_no_init_system()
+    start_skiff("server", "--node-name", "second", *clusters.NO_ELECTIONS, *clusters.NO_NODE, *cluster.join_flags())
+    machine.until("skiff kubectl get service amd64")
+    create(manifest("ConfigMap", "note", data={"from": "arm"}))
+    assert api.get("configmap", "note")["data"] == {"from": "arm"}
+
+
 def uninstall_needs_no_init_system():
     machine.run("kill $(cat /pid)")
     machine.until("test ! -e /proc/$(cat /pid)/exe")
@@ -252,7 +312,6 @@ def uninstall_needs_no_init_system():
 
 def run(name):
     global machine
-    machine = Machine(GUESTS[name])
     steps = [the_host_check_passes, the_node_describes_the_machine, a_confined_pod_has_logs_and_exec]
     steps += [the_embedded_shim_is_used, limits_are_enforced_and_usage_is_reported]
     steps += [
@@ -260,9 +319,14 @@ def run(name):
         nothing_needs_attention,
         a_crash_is_reported_and_pods_keep_running,
     ]
-    if name == "arm64-4k":  # Debian's 32-bit programs are aligned for 4 KB pages
+    if name in ("arm64-4k", "armv7"):  # Debian's 32-bit programs are aligned for 4 KB pages
         steps.append(the_newest_32_bit_variant_runs_confined)
-    sandbox.run_steps(*steps, uninstall_needs_no_init_system)
+    steps += [large_ids_files_and_times_are_kept, uninstall_needs_no_init_system]
+    if name == "armv7":
+        sandbox.enter()
+        steps.append(it_joins_a_server_of_this_machine)
+    machine = Machine(GUESTS[name])
+    sandbox.run_steps(*steps)
 
 
 def main(prefix):
