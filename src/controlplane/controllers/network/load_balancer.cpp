@@ -49,13 +49,14 @@ class LoadBalancerController final : public LoopController {
     const auto service = services_.get(key);
     if (!service) co_return outcome;
     if (!service->deleting()) report_reserved_port_conflict(*service);
-    if (service->spec().has_load_balancer_class()) co_return outcome;
+    const bool has_finalizer = service->has_finalizer(kLoadBalancerFinalizer);
+    if (service->spec().has_load_balancer_class() && !(has_finalizer && service->deleting()))
+      co_return outcome;
     const bool balanced = wants_balancer(*service) && !service->deleting();
     Document<corev1::LoadBalancerStatus> desired;
     if (balanced) desired = desired_status(*service);
     const auto before = service->status().load_balancer().ingress();
     const bool same = before.empty() ? desired->ingress().empty() : desired->ingress() == before;
-    const bool has_finalizer = service->has_finalizer(kLoadBalancerFinalizer);
     if (same && has_finalizer == balanced) co_return outcome;
     // Upstream's role allows only this subresource, through which finalizers can change too.
     Document next(*service);
