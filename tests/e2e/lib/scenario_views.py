@@ -15,7 +15,7 @@ ALLOCATED = "clusterIP clusterIPs nodePort healthCheckNodePort containerID image
 SETS = """subsets addresses notReadyAddresses ports endpoints taints finalizers ownerReferences active
     volumesAttached""".split()
 # Events of a write that has met another, and of a probe that has met a container's start or exit.
-RACES = re.compile(r"has been modified|probe failed.*onnection re(fused|set)")
+RACES = re.compile(r"has been modified|probe failed.*onnection (refused|reset|was lost)")
 UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 GENERATED_SUFFIX = re.compile(r"-[b-df-hj-np-tv-xz24-9]{5}\b")
 

@@ -15,8 +15,7 @@ import time
 from api import ALL, CONNECTION_ERRORS, ApiError
 from scenario_differences import is_listed
 
-TICK = 0.5  # seconds
-Difference = collections.namedtuple("Difference", "category field step alias recorded seen")
+Difference = collections.namedtuple("Difference", "category field step alias recorded seen path", defaults=[""])
 
 
 def dig(value, path):
@@ -44,8 +43,8 @@ class Cluster:
         """Blocks while the cluster is busy. `clock` counts only the other seconds, so a slow cluster does not look settled."""
         self.api.text("/version")
 
-    def run(self, function, scenarios):
-        """Returns function(self, scenario) for each."""
+    def run(self, function, scenarios, tick=0.5):
+        """Returns function(self, scenario) for each. They look at the cluster every `tick` seconds."""
         self.objects, self.clock = collections.defaultdict(dict), 0
         self._ticked, self._restarted, self._awaiting_restart = threading.Condition(), threading.Event(), []
         for kind in self.kinds:
@@ -57,10 +56,10 @@ class Cluster:
             if active == len(self._awaiting_restart) and not self._restarted.is_set():
                 self.restart()
                 self._restarted.set()
-            time.sleep(TICK)
+            time.sleep(tick)
             self.catch_up()
             with self._ticked:
-                self.clock += TICK
+                self.clock += tick
                 self._ticked.notify_all()
         return [result.result() for result in results]
 
@@ -85,7 +84,7 @@ class Cluster:
                     owner, key = self._store(kind, event["object"])
                     if event["type"] == "DELETED":
                         del self.objects[owner][key]
-            time.sleep(TICK)
+            time.sleep(0.5)
 
     def _store(self, kind, one):
         name = one["metadata"]["name"]
@@ -232,14 +231,16 @@ def compare(recorded, seen, number, step):
                 continue
             field = kind + "." + re.sub(r"\[\w+\]", "[]", path)
             category = "message" if path.endswith(".message") else "state"
-            yield Difference(category, field, number, alias, theirs.get(path), value)
+            yield Difference(category, field, number, alias, theirs.get(path), value, path)
 
 
-def replay(cluster, scenario, timeout=15):
-    """Returns the first Difference of each field that lasts for `timeout` seconds. Stops once the objects are not the same."""
+def replay(cluster, scenario, timeout=15, settle=True):
+    """Returns the first Difference of each field that lasts for `timeout` seconds. Stops once the objects are not the same.
+
+    Without `settle`, each step follows as soon as the recorded state is reached."""
 
     def classified(one):
-        return one._replace(category="listed") if is_listed(one, recorded, scenario) else one
+        return one._replace(category="listed") if is_listed(one, recorded, state, scenario) else one
 
     view, recorded, found = cluster.view(scenario["name"]), {}, {}
     for number, step in enumerate(scenario["steps"]):
@@ -251,7 +252,7 @@ def replay(cluster, scenario, timeout=15):
                 compared, differences = state, compare(recorded, state, number, step)
                 differences = [classified(one) for one in differences]
                 new = {one[:2]: one for one in differences if one[:2] not in found}
-            if unchanged >= step["quiet"] + timeout * any(category != "listed" for category, _ in new):
+            if unchanged >= step["quiet"] * settle + timeout * any(category != "listed" for category, _ in new):
                 break
         found.update(new)
         if any(re.fullmatch(r"\w+(\.spec\..*|.*deletionTimestamp)?|Process.*", field) for _, field in new):

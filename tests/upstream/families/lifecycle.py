@@ -1,6 +1,7 @@
 """The life of one real pod. Most of its containers and hooks run until a step ends them, so the states between the steps show
 the order in which the kubelet starts and signals them. scenario_views.PodView describes their files."""
 from scenario_clusters import PodNode
+from scenario_differences import awaited, outdated_statuses
 
 LONG = 3600  # seconds that never pass
 
@@ -79,7 +80,7 @@ class Pod:
             if one.get("resources") and policy != "Never":
                 one["resizePolicy"] = s.maybe([{"resourceName": "memory", "restartPolicy": "RestartContainer"}])
         s.create("ServiceAccount", "p", automountServiceAccountToken=False)
-        s.quiet = 8
+        s.quiet, s.retry_delay = 8, lambda: 60 * self.is_behind()
         # A finalizer keeps the last status visible.
         s.create("Pod", "p", spec, {"finalizers": s.maybe(["example.com/hold"], 0.8)})
         self.finish_hooks()
@@ -111,8 +112,19 @@ class Pod:
             self.s.write("PATCH", "Pod", "p", patch, subresource, "strategic", quiet=self.quiet(name))
 
     def awaited(self):
-        """The hooks and signaled containers that the kubelet waits for."""
-        return [name for name in self.s.view.running() if "." in name or self.log(name)[-1] == "TERM"]
+        return awaited(self.s.state["Processes"])
+
+    def is_behind(self):
+        """Whether the kubelet has yet to notice something, as an overloaded one can for many seconds."""
+        state = self.s.view.observe()
+        pod, processes = state.get("Pod/p"), state["Processes"]
+        if not pod or awaited(processes):
+            return False
+        if pod["status.phase"] in ("Succeeded", "Failed"):
+            return pod.get("metadata.deletionGracePeriodSeconds", 0) > 0
+        return pod.get("status.observedGeneration") != pod["metadata.generation"] or any(
+            outdated_statuses(pod, processes)
+        )
 
     def finish_hooks(self):
         """Upstream does nothing else for the pod until then."""
