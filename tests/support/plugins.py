@@ -192,6 +192,8 @@ class Storage:
             read_only=bool(r.get(6, [0])[-1]),
             volume_context=strings(r, 8),
         )
+        if "refuse" in strings(r, 8):
+            context.abort(grpc.StatusCode.INVALID_ARGUMENT, "unknown attribute")
         path = self.volume(handle, context)
         if block:
             if not os.path.exists(target):

@@ -125,6 +125,9 @@ class TestTerminations:
             api.delete("flowschema", "busy")
             api.delete("validatingwebhookconfiguration", "silent")
         assert value(api, TERMINATIONS, "429") == value(api, REJECTIONS)
+        text, writes = api.text("/metrics"), ('resource="secrets"', 'verb="POST"')
+        without_webhooks = metric_value(text, "apiserver_request_sli_duration_seconds_sum", *writes)
+        assert without_webhooks < metric_value(text, "apiserver_request_duration_seconds_sum", *writes)
 
     def test_an_unavailable_api_service_is_reported(self, api):
         name = api.create(MISSING_API)["metadata"]["name"]

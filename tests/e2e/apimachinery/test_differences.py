@@ -92,6 +92,31 @@ def test_an_init_container_runs_again(admin, either):
         admin.expect(status, "PATCH", CORE + "pods/a/status", patch)
 
 
+def test_null_removes_a_key_from_a_replaced_value(admin, either):
+    admin.post(CORE + "limitranges", "null", spec={"limits": [{"type": "Pod"}]})
+    patch = {"spec": {"limits": [{"type": "Pod", "max": {"cpu": None, "memory": "1"}}]}}
+    spec = admin.expect(200, "PATCH", CORE + "limitranges/null?dryRun=All", patch, headers=STRATEGIC)["spec"]
+    assert spec["limits"][0]["max"].get("cpu") == either("0", None)
+    budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
+    admin.post(budgets, "null", spec={"selector": {"matchLabels": {"a": "1"}}})
+    patch = {"spec": {"selector": {"matchLabels": {"a": None, "b": "1"}}}}
+    spec = admin.expect(200, "PATCH", budgets + "/null", patch, headers=STRATEGIC)["spec"]
+    assert spec["selector"]["matchLabels"].get("a") == either("", None)
+
+
+def test_an_empty_list_does_not_raise_the_generation(admin, either):
+    policies = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
+    admin.post(policies, "a", spec={})
+    patched = admin.expect(200, "PATCH", policies + "/a", {"spec": {"ingress": []}})
+    assert patched["metadata"]["generation"] == either(2, 1)
+
+
+def test_two_volume_sources_and_a_malformed_runtime_class_are_refused(admin, either):
+    spec = {"capacity": {"storage": "1"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/a"}}
+    admin.post("/api/v1/persistentvolumes", "two", either(201, 422), spec={**spec, "flexVolume": {"driver": "a"}})
+    admin.post(CORE + "pods", "class", either(500, 403), spec={"runtimeClassName": "a/b", "containers": CONTAINERS})
+
+
 def test_a_dry_run_checks_node_ports(admin, either):
     spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 80}]}
     admin.post(CORE + "services?dryRun=All", "a", either(201, 422), spec=spec)

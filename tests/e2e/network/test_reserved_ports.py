@@ -134,7 +134,6 @@ def test_host_ports_and_load_balancers_wait_for_each_other(api, external):
     api.create(pod_with_host_port("late", 81))
     api.wait_event("late", text="didn't have free ports")
     api.delete("service", "web")
-    api.wait_gone("service", "web")
     api.wait_ready("late")
     api.create(balancer("web", 81))
     api.wait_event("web", text="TCP/81 is a host port of pod default/late")

@@ -214,6 +214,17 @@ def test_error_of_the_driver_is_reported_and_nothing_is_unstaged(api, driver):
     assert not driver.calls("unstage", handle="vol-missing")
 
 
+def test_volume_that_the_driver_has_refused_is_not_unpublished(api, driver):
+    csi = {"driver": DRIVER, "volumeAttributes": {"refuse": "yes"}, "nodePublishSecretRef": {"name": "temporary"}}
+    api.create(manifest("Secret", "temporary"), csi_driver(), pod_with("pod", {"csi": csi}, **GRACE))
+    api.wait_event("pod", text="unknown attribute")
+    api.delete("secret", "temporary")  # so that the deletion interrupts no call
+    api.wait_event("pod", text='"temporary" not found')
+    handle = hashlib.sha256((api.get("pod", "pod")["metadata"]["uid"] + "v").encode()).hexdigest()
+    api.delete("pod", "pod")
+    assert driver.calls("publish", handle=f"csi-{handle}") and not driver.calls("unpublish", handle=f"csi-{handle}")
+
+
 def test_failed_unstage_does_not_hold_the_pod_and_is_repeated_after_a_crash(server, api, driver):
     api.create(csi_driver(), *volume("busy"))
     start_pods(api, user_of("busy"))
