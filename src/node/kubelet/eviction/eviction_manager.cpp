@@ -140,11 +140,13 @@ Task<Signals> EvictionManager::collect_garbage() {
   const std::uint64_t wanted =
       needs_collection(disk) ? target - std::min(target, disk.available) : 0;
   const std::uint64_t freed = co_await free_images(wanted);
-  if (freed < wanted) {
-    node_.event("Warning", "FreeDiskSpaceFailed",
-                fmt::format("The image filesystem is {}% full, and removing unused images freed "
-                            "only {} of {} bytes",
-                            used_percent(disk), freed, wanted));
+  const bool failed_before = std::exchange(image_check_failed_, freed < wanted);
+  if (image_check_failed_) {
+    const std::string message = fmt::format(
+        "The image filesystem is {}% full, and removing unused images freed only {} of {} bytes",
+        used_percent(disk), freed, wanted);
+    node_.event("Warning", "FreeDiskSpaceFailed", message);
+    if (failed_before) node_.event("Warning", "ImageGCFailed", message);
   }
   co_return co_await read_signals();
 }

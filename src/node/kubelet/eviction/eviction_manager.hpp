@@ -82,6 +82,7 @@ class EvictionManager {
   std::map<std::string, ImageRecord> image_records_;  // by ID
   std::string disk_problems_;
   TimePoint next_image_check_ = TimePoint::min();
+  bool image_check_failed_ = false;
   const std::int64_t pods_memory_limit_ = limits_of_all_pods(options_).memory_limit_bytes;
   IsolatedCalls calls_{env_, kVolumeResultRetention};
   IsolatedCalls volume_disks_{env_};

@@ -156,8 +156,10 @@ TEST_CASE("node: unused images are collected every five minutes, unless they are
   node.spare.add("b", 1);
   node.loop.run(3min);
   CHECK(node.spare.removed.empty());
+  CHECK(node.events_of("ImageGCFailed") == 0);
   node.loop.run(2min);
   CHECK(node.spare.removed == "a");  // the other one was only just seen
+  CHECK(node.events_of("ImageGCFailed") == 1);
   node.loop.run(5min);
   CHECK(node.spare.removed == "ab");
 }
