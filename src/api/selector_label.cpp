@@ -31,148 +31,81 @@ std::string invalid_value_message(std::string_view path, const Value& value,
   return std::string(path) + ": Invalid value: " + to_json(value) + ": " + std::string(reason);
 }
 
-enum class Token : std::uint8_t {
-  end,
-  close,
-  comma,
-  bang,
-  equals,
-  double_equals,
-  not_equals,
-  greater,
-  less,
-  identifier,
-  in,
-  not_in,
-  open,
-};
-
-struct Lexeme {
-  Token token = Token::end;
-  std::string_view text;
-};
-
+// A token is its text, which is empty at the end of the input.
 class Parser {
  public:
   explicit Parser(std::string_view text) : text_(text) { next_ = lex(); }
 
   Result<std::vector<Requirement>> parse() {
     std::vector<Requirement> out;
-    while (next_.token != Token::end) {
-      if (!is_value(next_.token) && next_.token != Token::bang) {
-        return bad_request("found " + quoted(next_.text) +
+    while (!next_.empty()) {
+      if (!is_value(next_) && next_ != "!") {
+        return bad_request("found " + quoted(next_) +
                            ", expected: !, identifier, or 'end of string'");
       }
       auto r = requirement();
       if (!r) return annotate(r.error(), "unable to parse requirement");
       out.push_back(std::move(*r));
-      if (next_.token == Token::end) break;
-      if (next_.token != Token::comma) {
-        return bad_request("found " + quoted(next_.text) + ", expected: ',' or 'end of string'");
+      if (next_.empty()) break;
+      if (next_ != ",") {
+        return bad_request("found " + quoted(next_) + ", expected: ',' or 'end of string'");
       }
       take();
-      if (!is_value(next_.token) && next_.token != Token::bang) {
-        return bad_request("found " + quoted(next_.text) + ", expected: identifier after ','");
+      if (!is_value(next_) && next_ != "!") {
+        return bad_request("found " + quoted(next_) + ", expected: identifier after ','");
       }
     }
-    std::stable_sort(out.begin(), out.end(),
-                     [](const Requirement& a, const Requirement& b) { return a.key < b.key; });
+    std::ranges::stable_sort(out, {}, &Requirement::key);
     return out;
   }
 
  private:
   // `in` and `notin` are ordinary identifiers in the position of a key or a value.
-  static bool is_value(Token t) noexcept {
-    return t == Token::identifier || t == Token::in || t == Token::not_in;
+  static bool is_value(std::string_view token) noexcept {
+    return !token.empty() && !is_special(token[0]);
   }
   static bool is_space(char c) noexcept { return c == ' ' || c == '\t' || c == '\r' || c == '\n'; }
   static bool is_special(char c) noexcept {
     return std::string_view("=!(),><").find(c) != std::string_view::npos;
   }
 
-  Lexeme take() {
-    const Lexeme item = next_;
-    next_ = lex();
-    return item;
-  }
+  std::string_view take() { return std::exchange(next_, lex()); }
 
-  Lexeme lex() {
+  std::string_view lex() {
     while (at_ < text_.size() && is_space(text_[at_])) ++at_;
-    if (at_ == text_.size()) return {};
-    const std::size_t start = at_;
-    if (is_special(text_[at_])) {
-      const bool two = at_ + 1 < text_.size() && text_[at_ + 1] == '=';
-      const char c = text_[at_];
-      at_ += two && (c == '=' || c == '!') ? 2 : 1;
-      return {symbol(c, at_ - start == 2), text_.substr(start, at_ - start)};
-    }
-    while (at_ < text_.size() && !is_space(text_[at_]) && !is_special(text_[at_])) {
-      ++at_;
-    }
-    const std::string_view word = text_.substr(start, at_ - start);
-    if (word == "in") return {Token::in, word};
-    return {word == "notin" ? Token::not_in : Token::identifier, word};
-  }
-
-  static Token symbol(char c, bool two) noexcept {
-    switch (c) {
-      case '=':
-        return two ? Token::double_equals : Token::equals;
-      case '!':
-        return two ? Token::not_equals : Token::bang;
-      case '(':
-        return Token::open;
-      case ')':
-        return Token::close;
-      case ',':
-        return Token::comma;
-      case '>':
-        return Token::greater;
-      default:
-        return Token::less;
-    }
+    const std::string_view rest = text_.substr(at_);
+    std::size_t size = 0;
+    while (size < rest.size() && !is_space(rest[size]) && !is_special(rest[size])) ++size;
+    if (size == 0 && !rest.empty()) size = rest.starts_with("==") || rest.starts_with("!=") ? 2 : 1;
+    at_ += size;
+    return rest.substr(0, size);
   }
 
   Result<Requirement> requirement() {
     Requirement r;
-    const bool negated = next_.token == Token::bang;
+    const bool negated = next_ == "!";
     if (negated) take();
-    const Lexeme key = take();
-    if (!is_value(key.token))
-      return bad_request("found " + quoted(key.text) + ", expected: identifier");
-    const auto key_errors = label_key_errors(key.text);
+    const std::string_view key = take();
+    if (!is_value(key)) return bad_request("found " + quoted(key) + ", expected: identifier");
+    const auto key_errors = label_key_errors(key);
     if (!key_errors.empty())
-      return bad_request(invalid_value_message("<nil>", key.text, join(key_errors, "; ")));
-    r.key = key.text;
-    if (negated || next_.token == Token::end || next_.token == Token::comma) {
+      return bad_request(invalid_value_message("<nil>", key, join(key_errors, "; ")));
+    r.key = key;
+    if (negated || next_.empty() || next_ == ",") {
       r.op = negated ? Operator::not_exists : Operator::exists;
       return r;
     }
-    const Lexeme op = take();
-    switch (op.token) {
-      case Token::in:
-        r.op = Operator::in;
-        break;
-      case Token::not_in:
-        r.op = Operator::not_in;
-        break;
-      case Token::equals:
-      case Token::double_equals:
-        r.op = Operator::in;
-        break;
-      case Token::not_equals:
-        r.op = Operator::not_in;
-        break;
-      case Token::greater:
-        r.op = Operator::greater;
-        break;
-      case Token::less:
-        r.op = Operator::less;
-        break;
-      default:
-        return bad_request("found " + quoted(op.text) + ", expected: in, notin, =, ==, !=, gt, lt");
+    const std::string_view op = take();
+    if (op == "in" || op == "=" || op == "==") {
+      r.op = Operator::in;
+    } else if (op == "notin" || op == "!=") {
+      r.op = Operator::not_in;
+    } else if (op == ">" || op == "<") {
+      r.op = op == ">" ? Operator::greater : Operator::less;
+    } else {
+      return bad_request("found " + quoted(op) + ", expected: in, notin, =, ==, !=, gt, lt");
     }
-    const bool set_based = op.token == Token::in || op.token == Token::not_in;
+    const bool set_based = op == "in" || op == "notin";
     SKIFF_CHECK(set_based ? value_set(r.values) : exact_value(r.values));
     SKIFF_CHECK(LabelSelector::check(r));
     return r;
@@ -180,36 +113,34 @@ class Parser {
 
   // Parses the single value of `=`, `!=`, `>` and `<`. A missing value means "".
   Result<void> exact_value(std::vector<std::string>& values) {
-    if (next_.token == Token::end || next_.token == Token::comma) {
+    if (next_.empty() || next_ == ",") {
       values.emplace_back();
       return {};
     }
-    const Lexeme item = take();
-    if (!is_value(item.token))
-      return bad_request("found " + quoted(item.text) + ", expected: identifier");
-    values.emplace_back(item.text);
+    const std::string_view item = take();
+    if (!is_value(item)) return bad_request("found " + quoted(item) + ", expected: identifier");
+    values.emplace_back(item);
     return {};
   }
 
   // `(a, b)`; an empty element stands for "".
   Result<void> value_set(std::vector<std::string>& values) {
-    const Lexeme open = take();
-    if (open.token != Token::open)
-      return bad_request("found " + quoted(open.text) + " expected: '('");
-    if (!is_value(next_.token) && next_.token != Token::comma && next_.token != Token::close) {
-      return bad_request("found " + quoted(next_.text) + ", expected: ',', ')' or identifier");
+    const std::string_view open = take();
+    if (open != "(") return bad_request("found " + quoted(open) + " expected: '('");
+    if (!is_value(next_) && next_ != "," && next_ != ")") {
+      return bad_request("found " + quoted(next_) + ", expected: ',', ')' or identifier");
     }
     for (;;) {
       std::string value;
-      if (is_value(next_.token)) value = take().text;
+      if (is_value(next_)) value = take();
       values.push_back(std::move(value));
-      const Lexeme item = take();
-      if (item.token == Token::close) break;
-      if (item.token != Token::comma) {
-        return bad_request("found " + quoted(item.text) + ", expected: ',' or ')'");
+      const std::string_view item = take();
+      if (item == ")") break;
+      if (item != ",") {
+        return bad_request("found " + quoted(item) + ", expected: ',' or ')'");
       }
-      if (!is_value(next_.token) && next_.token != Token::comma && next_.token != Token::close) {
-        return bad_request("found " + quoted(next_.text) + ", expected: ',', or identifier");
+      if (!is_value(next_) && next_ != "," && next_ != ")") {
+        return bad_request("found " + quoted(next_) + ", expected: ',', or identifier");
       }
     }
     std::sort(values.begin(), values.end());
@@ -219,12 +150,8 @@ class Parser {
 
   std::string_view text_;
   std::size_t at_ = 0;
-  Lexeme next_;
+  std::string_view next_;
 };
-
-bool has_value(const Requirement& r, const std::string& value) {
-  return std::find(r.values.begin(), r.values.end(), value) != r.values.end();
-}
 
 Result<Operator> operator_of(std::string_view name) {
   if (name == "In") return Operator::in;
@@ -320,8 +247,7 @@ Result<LabelSelector> LabelSelector::from(const Value& selector) {
     SKIFF_TRY(Requirement r, requirement(expression.json()));
     out.requirements_.push_back(std::move(r));
   }
-  std::stable_sort(out.requirements_.begin(), out.requirements_.end(),
-                   [](const Requirement& a, const Requirement& b) { return a.key < b.key; });
+  std::ranges::stable_sort(out.requirements_, {}, &Requirement::key);
   return out;
 }
 
@@ -330,8 +256,7 @@ LabelSelector LabelSelector::from_map(const Value& labels) {
   for (const Member& m : labels.members()) {
     out.requirements_.push_back({m.name, Operator::in, {m.value.as_string()}});
   }
-  std::stable_sort(out.requirements_.begin(), out.requirements_.end(),
-                   [](const Requirement& a, const Requirement& b) { return a.key < b.key; });
+  std::ranges::stable_sort(out.requirements_, {}, &Requirement::key);
   return out;
 }
 
@@ -339,9 +264,9 @@ bool LabelSelector::matches(const Requirement& r, const Value& labels) {
   const Value* label = labels.find(r.key);
   switch (r.op) {
     case Operator::in:
-      return label != nullptr && has_value(r, label->as_string());
+      return label != nullptr && contains(r.values, label->as_string());
     case Operator::not_in:
-      return label == nullptr || !has_value(r, label->as_string());
+      return label == nullptr || !contains(r.values, label->as_string());
     case Operator::exists:
       return label != nullptr;
     case Operator::not_exists:

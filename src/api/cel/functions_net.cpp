@@ -6,6 +6,7 @@
 #include "formats/formats.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -79,28 +80,18 @@ std::optional<Version> parse_version(std::string_view text) {
   text = text.substr(0, text.find('+'));
   const auto dash = text.find('-');
   std::string_view core = text.substr(0, dash);
-  for (int i = 0; i < 3; ++i) {
-    const auto [end, error] =
-        std::from_chars(core.data(), core.data() + core.size(), out.numbers[i]);
-    const auto used = static_cast<std::size_t>(end - core.data());
-    if (error != std::errc() || out.numbers[i] < 0 || (used > 1 && core[0] == '0'))
-      return std::nullopt;
-    core.remove_prefix(used);
-    if (i == 2) break;
-    if (!core.starts_with('.')) return std::nullopt;
-    core.remove_prefix(1);
+  if (std::ranges::count(core, '.') != 2) return std::nullopt;
+  for (std::int64_t& number : out.numbers) {
+    const std::string_view digits = next_token(core, '.');
+    number = parse_integer(digits).value_or(-1);
+    if (number < 0 || (digits.size() > 1 && digits[0] == '0')) return std::nullopt;
   }
-  if (!core.empty()) return std::nullopt;
   if (dash == std::string_view::npos) return out;
-  std::string_view prerelease = text.substr(dash + 1);
-  for (;;) {
-    const auto dot = prerelease.find('.');
-    const std::string_view part = prerelease.substr(0, dot);
+  for (const std::string_view part : skiff::split(text.substr(dash + 1), '.')) {
     if (part.empty()) return std::nullopt;
     out.prerelease.emplace_back(part);
-    if (dot == std::string_view::npos) return out;
-    prerelease.remove_prefix(dot + 1);
   }
+  return out;
 }
 
 int compare_prereleases(const std::vector<std::string>& a, const std::vector<std::string>& b) {
@@ -129,9 +120,7 @@ std::string normalized(std::string_view text) {
   std::string out;
   std::string_view numbers = text.substr(0, end);
   for (int i = 0; i < 3 || !numbers.empty(); ++i) {
-    const std::string_view whole = numbers.substr(0, numbers.find('.'));
-    numbers.remove_prefix(std::min(whole.size() + 1, numbers.size()));
-    std::string_view part = whole;
+    std::string_view part = next_token(numbers, '.');
     while (part.size() > 1 && part.front() == '0') part.remove_prefix(1);
     if (i > 0) out += '.';
     out += part.empty() && i > 0 ? "0" : part;
@@ -230,13 +219,11 @@ Result<Data> is_ip(EvalContext&, Arguments a) {
   return Data(parse_address(*s).has_value());
 }
 
-Result<Data> is_canonical(EvalContext&, Arguments a) {
+Result<Data> is_canonical(EvalContext& context, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  const auto address = parse_address(*s);
-  if (!address)
-    return evaluation_error("IP Address \"" + *s + "\" parse error during conversion from string");
-  return Data(address->to_string() == *s);
+  SKIFF_CHECK(ip(context, a));
+  return Data(parse_address(*s)->to_string() == *s);
 }
 
 Result<Data> family(EvalContext&, Arguments a) {
@@ -385,13 +372,9 @@ Result<Data> url_query(EvalContext&, Arguments a) {
   std::string_view rest = at == t->parts.end() ? std::string_view() : at->second;
   while (!rest.empty()) {
     WorkMeter::charge(4 * WorkMeter::kPerCostUnit);
-    const auto end = rest.find('&');
-    const std::string_view pair = rest.substr(0, end);
-    const auto equals = pair.find('=');
-    found[std::string(pair.substr(0, equals))].emplace_back(std::string(
-        equals == std::string_view::npos ? std::string_view() : pair.substr(equals + 1)));
-    if (end == std::string_view::npos) break;
-    rest.remove_prefix(end + 1);
+    std::string_view value = next_token(rest, '&');
+    const std::string name(next_token(value, '='));
+    found[name].emplace_back(std::string(value));
   }
   std::vector<Entry> entries;
   for (auto& [name, values] : found) entries.push_back({Data(name), make_list(std::move(values))});

@@ -285,10 +285,8 @@ ErrorMessages label_key_errors(std::string_view key) {
     if (prefix.empty()) {
       errors.emplace_back("prefix part must be non-empty");
     } else {
-      if (prefix.size() > kMaxSubdomain) {
-        errors.push_back("prefix part " + too_long(kMaxSubdomain));
-      }
-      if (!is_subdomain(prefix)) errors.push_back("prefix part " + std::string(kSubdomainRule));
+      for (const std::string& error : dns1123_subdomain_errors(prefix))
+        errors.push_back("prefix part " + error);
     }
   }
   if (name.empty()) {

@@ -13,37 +13,23 @@ constexpr std::size_t kMaxAnnotationsBytes = 256U << 10U;
 constexpr std::size_t kMaxManagerLength = 128;
 constexpr std::size_t kMaxCronJobNameLength = 52;  // jobs add eleven characters
 
-enum class NameRule : std::uint8_t { subdomain, label, service, path_segment };
+using NameRule = ErrorMessages (*)(std::string_view name);
 
 NameRule name_rule(const Resource& r) {
-  if (r.group == "rbac.authorization.k8s.io") return NameRule::path_segment;
+  if (r.group == "rbac.authorization.k8s.io") return path_segment_errors;
   if (r.is("certificates.k8s.io", "certificatesigningrequests") ||
       r.is("certificates.k8s.io", "clustertrustbundles"))
-    return NameRule::path_segment;
-  if (r.custom) return NameRule::subdomain;
+    return path_segment_errors;
+  if (r.custom) return dns1123_subdomain_errors;
   // Recorders name an Event after its object. Only events.k8s.io requires a subdomain.
-  if (r.is("", "events") || r.is("policy", "poddisruptionbudgets")) return NameRule::path_segment;
-  if (r.is("", "namespaces")) return NameRule::label;
-  if (r.is("", "services")) return NameRule::service;
-  if (r.is("apps", "statefulsets")) return NameRule::label;
+  if (r.is("", "events") || r.is("policy", "poddisruptionbudgets")) return path_segment_errors;
+  if (r.is("", "namespaces")) return dns1123_label_errors;
+  if (r.is("", "services")) return service_name_errors;
+  if (r.is("apps", "statefulsets")) return dns1123_label_errors;
   if (r.is("networking.k8s.io", "ipaddresses"))
-    return NameRule::path_segment;  // checked further with the rest of the kind
-  if (r.is("apiregistration.k8s.io", "apiservices")) return NameRule::path_segment;
-  return NameRule::subdomain;
-}
-
-ErrorMessages name_errors(const Resource& r, std::string_view name) {
-  switch (name_rule(r)) {
-    case NameRule::label:
-      return dns1123_label_errors(name);
-    case NameRule::service:
-      return service_name_errors(name);
-    case NameRule::path_segment:
-      return path_segment_errors(name);
-    case NameRule::subdomain:
-      break;
-  }
-  return dns1123_subdomain_errors(name);
+    return path_segment_errors;  // checked further with the rest of the kind
+  if (r.is("apiregistration.k8s.io", "apiservices")) return path_segment_errors;
+  return dns1123_subdomain_errors;
 }
 
 // False for kinds such as TokenReview, which are never stored and may have empty metadata.
@@ -63,14 +49,14 @@ void validate_generate_name(const Resource& r, const std::string& generate_name,
   const bool lenient = update && (r.custom || std::ranges::count(kLenient, r.plural) > 0);
   std::string prefix = generate_name;
   if (prefix.size() > 1 && prefix.back() == '-') prefix.back() = 'a';  // random text follows
-  const bool only_path = lenient || name_rule(r) == NameRule::path_segment;
+  const bool only_path = lenient || name_rule(r) == path_segment_errors;
   add_errors(errors, "metadata.generateName", generate_name,
-             only_path ? path_segment_errors(prefix + "a") : name_errors(r, prefix));
+             only_path ? path_segment_errors(prefix + "a") : name_rule(r)(prefix));
 }
 
 void validate_name(const Resource& r, const std::string& name, FieldErrors& errors) {
   if (name.empty()) return errors.required("metadata.name", "name or generateName is required");
-  add_errors(errors, "metadata.name", name, name_errors(r, name));
+  add_errors(errors, "metadata.name", name, name_rule(r)(name));
   if (r.is("batch", "cronjobs") && name.size() > kMaxCronJobNameLength)
     errors.invalid("metadata.name", name, "must be no more than 52 characters");
 }

@@ -34,9 +34,11 @@ void validate_pod_affinity(FieldErrors& errors, const Path& path, Affinity affin
   }
 }
 
-void validate_node_requirement(FieldErrors& errors, const Path& path,
-                               corev1::NodeSelectorRequirement requirement,
-                               bool is_field_selector) {
+enum class SelectorOf : std::uint8_t { labels, node_labels, node_fields };
+
+void validate_selector_term(FieldErrors& errors, const Path& path,
+                            corev1::NodeSelectorRequirement requirement, SelectorOf subject) {
+  const bool is_field_selector = subject == SelectorOf::node_fields;
   const std::string& op = requirement.operator_();
   const auto values = requirement.values();
   const Path values_path = child(path, "values");
@@ -51,7 +53,7 @@ void validate_node_requirement(FieldErrors& errors, const Path& path,
     if (!values.empty())
       errors.forbidden(values_path,
                        "may not be specified when `operator` is 'Exists' or 'DoesNotExist'");
-  } else if (!is_field_selector && (op == "Gt" || op == "Lt")) {
+  } else if (subject == SelectorOf::node_labels && (op == "Gt" || op == "Lt")) {
     if (values.size() != 1)
       errors.required(values_path,
                       "must be specified single value when `operator` is 'Lt' or 'Gt'");
@@ -71,9 +73,9 @@ void validate_node_requirement(FieldErrors& errors, const Path& path,
 void validate_node_term(FieldErrors& errors, const Path& path, corev1::NodeSelectorTerm term) {
   for (const auto& [here, expression] :
        elements(path, "matchExpressions", term.match_expressions()))
-    validate_node_requirement(errors, here, expression, false);
+    validate_selector_term(errors, here, expression, SelectorOf::node_labels);
   for (const auto& [here, field] : elements(path, "matchFields", term.match_fields()))
-    validate_node_requirement(errors, here, field, true);
+    validate_selector_term(errors, here, field, SelectorOf::node_fields);
 }
 
 void validate_toleration(FieldErrors& errors, const Path& path, corev1::Toleration toleration) {
@@ -104,19 +106,9 @@ void validate_label_selector(FieldErrors& errors, const Path& path,
   validate_labels(errors, child(path, "matchLabels"), selector.match_labels());
   for (const auto& [here, requirement] :
        elements(path, "matchExpressions", selector.match_expressions())) {
-    const std::string& op = requirement.operator_();
-    if (op == "In" || op == "NotIn") {
-      if (requirement.values().empty())
-        errors.required(child(here, "values"),
-                        "must be specified when `operator` is 'In' or 'NotIn'");
-    } else if (op == "Exists" || op == "DoesNotExist") {
-      if (!requirement.values().empty())
-        errors.forbidden(child(here, "values"),
-                         "may not be specified when `operator` is 'Exists' or 'DoesNotExist'");
-    } else {
-      errors.invalid(child(here, "operator"), op, "not a valid selector operator");
-    }
-    check_text(errors, child(here, "key"), requirement.key(), label_key_errors);
+    // The rules are those of a node selector, without its comparisons.
+    validate_selector_term(errors, here, corev1::NodeSelectorRequirement(requirement.json()),
+                           SelectorOf::labels);
     for (const auto& [value_path, value] : elements(here, "values", requirement.values()))
       check_text(errors, value_path, value, label_value_errors);
   }

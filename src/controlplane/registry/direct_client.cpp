@@ -170,33 +170,28 @@ Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::R
 Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,
                                              client::WriteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("create", &ref));
-  WriteContext c = context(std::move(options));
   co_return to_object(
-      co_await registry_.create(std::move(target), std::move(object), std::move(c)));
+      co_await registry_.create(std::move(target), std::move(object), context(std::move(options))));
 }
 
 Task<Result<ObjectPtr>> DirectClient::update(client::Ref ref, Value object,
                                              client::WriteOptions options) {
   ref = ref.of(object);
   SKIFF_CO_TRY(Target target, co_await target_of("update", &ref));
-  WriteContext c = context(std::move(options));
   co_return to_object(
-      co_await registry_.update(std::move(target), std::move(object), std::move(c)));
+      co_await registry_.update(std::move(target), std::move(object), context(std::move(options))));
 }
 
 Task<Result<ObjectPtr>> DirectClient::patch(client::Ref ref, api::PatchType type, Value patch,
                                             client::WriteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("patch", &ref));
-  WriteContext c = context(std::move(options));
-  co_return to_object(
-      co_await registry_.patch(std::move(target), type, std::move(patch), std::move(c)));
+  co_return to_object(co_await registry_.patch(std::move(target), type, std::move(patch),
+                                               context(std::move(options))));
 }
 
 Task<Result<ObjectPtr>> DirectClient::remove(client::Ref ref, DeleteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("delete", &ref));
-  WriteContext c = context();
-  co_return to_object(
-      co_await registry_.remove(std::move(target), std::move(options), std::move(c)));
+  co_return to_object(co_await registry_.remove(std::move(target), std::move(options), context()));
 }
 
 Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Write> writes) {
@@ -217,8 +212,7 @@ Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Wri
     requests.push_back(std::move(write));
     indices.push_back(i);
   }
-  WriteContext c = context();
-  auto written = co_await registry_.batch(std::move(requests), std::move(c));
+  auto written = co_await registry_.batch(std::move(requests), context());
   for (std::size_t i = 0; i < indices.size(); ++i) {
     results[indices[i]] = to_object(std::move(written[i]));
   }

@@ -146,28 +146,18 @@ Task<Result<void>> Registry::admit_connection(Target target, Value options, Writ
 }
 
 Task<Result<Written>> Registry::create(Target target, Value object, WriteContext context) {
-  Write write;
-  write.type = Write::Type::create;
-  write.target = std::move(target);
-  write.object = std::move(object);
+  Write write{{Write::Type::create, std::move(object)}, std::move(target)};
   return write_one(state_->core.get(), std::move(write), std::move(context));
 }
 
 Task<Result<Written>> Registry::update(Target target, Value object, WriteContext context) {
-  Write write;
-  write.type = Write::Type::update;
-  write.target = std::move(target);
-  write.object = std::move(object);
+  Write write{{Write::Type::update, std::move(object)}, std::move(target)};
   return write_one(state_->core.get(), std::move(write), std::move(context));
 }
 
 Task<Result<Written>> Registry::patch(Target target, api::PatchType type, Value patch,
                                       WriteContext context) {
-  Write write;
-  write.type = Write::Type::patch;
-  write.target = std::move(target);
-  write.object = std::move(patch);
-  write.patch_type = type;
+  Write write{{Write::Type::patch, std::move(patch), type}, std::move(target)};
   return write_one(state_->core.get(), std::move(write), std::move(context));
 }
 

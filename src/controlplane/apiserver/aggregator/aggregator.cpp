@@ -17,8 +17,6 @@ using api::apiregistrationv1::APIServiceSpec;
 constexpr Duration kRequestTimeout = 5s;
 constexpr std::string_view kOwnGroup = "apiregistration.k8s.io";
 
-bool is_available(const Value& doc) { return api::is_condition_true(doc, "Available"); }
-
 }  // namespace
 
 std::shared_ptr<http::Client> Aggregator::make_client(const Value& document) const {
@@ -42,7 +40,7 @@ void Aggregator::apply(const store::Item& item, bool erased) {
     if (!parsed) return;
     next->name = name;
     next->spec = APIService(*parsed).spec().json();
-    next->available = is_available(*parsed);
+    next->available = api::is_condition_true(*parsed, "Available");
   }
   const APIServiceSpec spec(next->spec);
   const bool same_spec = old && old->spec == next->spec;

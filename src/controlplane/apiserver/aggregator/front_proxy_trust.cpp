@@ -52,14 +52,11 @@ Task<Result<void>> publish(registry::Registry* registry, const FrontProxyTrust* 
   if (data == map->data().json()) co_return Result<void>();
   map.edit().set_data(api::MapView<std::string>(data));
   Value doc = std::move(map).release();
-  registry::Target at = target(item ? kName : "");
-  Result<registry::Written> written{Error{}};
   if (item) {
-    written = co_await registry->update(std::move(at), std::move(doc), std::move(context));
+    SKIFF_CO_CHECK(co_await registry->update(target(kName), std::move(doc), context));
   } else {
-    written = co_await registry->create(std::move(at), std::move(doc), std::move(context));
+    SKIFF_CO_CHECK(co_await registry->create(target(""), std::move(doc), context));
   }
-  if (!written) co_return written.error();
   co_return Result<void>();
 }
 

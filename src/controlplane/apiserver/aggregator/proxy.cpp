@@ -106,9 +106,7 @@ Task<Result<void>> AggregatorProxy::delegate(std::unique_ptr<Context>* context,
     co_return Result<void>();
   }
   context->reset();  // a watch may last for days
-  ProxyLocation no_rewriting;
-  co_return co_await send_response(response->get(), std::move(head), std::move(no_rewriting),
-                                   exchange);
+  co_return co_await send_response(response->get(), std::move(head), ProxyLocation(), exchange);
 }
 
 }  // namespace skiff::apiserver

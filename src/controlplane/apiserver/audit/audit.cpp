@@ -8,6 +8,7 @@
 #include "serializer/protobuf.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -47,9 +48,7 @@ void append_source_addresses(std::string& out, const http::Request& request) {
   };
   std::string_view rest = request.headers.get("X-Forwarded-For");
   while (!rest.empty()) {
-    std::string_view one = rest.substr(0, rest.find(','));
-    rest.remove_prefix(std::min(one.size() + 1, rest.size()));
-    while (one.starts_with(' ')) one.remove_prefix(1);
+    const std::string_view one = trim(next_token(rest, ','));
     if (!one.empty()) add(one);
   }
   if (request.connection && last != request.connection->peer_address) {

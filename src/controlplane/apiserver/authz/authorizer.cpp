@@ -5,6 +5,7 @@
 #include "authz/access_webhook.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/rbac.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -14,16 +15,12 @@ namespace rbacv1 = api::rbacv1;
 const PolicyRule kEverything{{"*"}, {"*"}, {"*"}, {}, {}};
 const PolicyRule kEveryUrl{{"*"}, {}, {}, {}, {"*"}};
 
-bool in_group(const User& user, std::string_view group) {
-  return std::ranges::find(user.groups, group) != user.groups.end();
-}
-
-bool is_master(const User& user) { return in_group(user, "system:masters"); }
+bool is_master(const User& user) { return contains(user.groups, "system:masters"); }
 
 // A follower reads the status from the leader, which must work with any configuration.
 bool is_peer_status_request(const User& user, const Attributes& a) {
   return !a.is_resource && a.verb == "get" && a.path == "/skiff/v1/status" &&
-         in_group(user, kServersGroup);
+         contains(user.groups, kServersGroup);
 }
 
 // The reason of an authorizer without an opinion is kept in case no later one decides.

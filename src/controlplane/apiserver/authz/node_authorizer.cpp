@@ -8,6 +8,7 @@
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/controlplane/apiserver/attributes.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -49,9 +50,7 @@ api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
 
 std::string NodeAuthorizer::node_of(const registry::User& user) {
   if (!user.name.starts_with(kUserPrefix)) return "";
-  const bool member =
-      std::find(user.groups.begin(), user.groups.end(), kNodesGroup) != user.groups.end();
-  return member ? user.name.substr(kUserPrefix.size()) : "";
+  return contains(user.groups, kNodesGroup) ? user.name.substr(kUserPrefix.size()) : "";
 }
 
 void NodeAuthorizer::apply(NodeReferences& uses, const store::Item& pod, bool erased) {

@@ -23,10 +23,8 @@ bool resource_matches(const std::vector<std::string>& list, std::string_view res
                       std::string_view subresource) {
   for (const std::string& r : list) {
     if (r == "*") return true;
-    const auto slash = r.find('/');
-    const std::string_view main = std::string_view(r).substr(0, slash);
-    const std::string_view sub =
-        slash == std::string::npos ? std::string_view() : std::string_view(r).substr(slash + 1);
+    std::string_view sub = r;
+    const std::string_view main = next_token(sub, '/');
     if (main == resource && sub == subresource) return true;
     if (main == "*" && !subresource.empty() && sub == subresource) return true;  // "*/scale"
   }
@@ -106,9 +104,8 @@ bool PolicyRule::covered(const PolicyRule& other, const std::vector<const Policy
                          Budget& comparisons) {
   if (other.verbs.empty()) return true;
   const auto resource = [](const std::vector<std::string>& list, std::string_view text) {
-    const auto slash = text.find('/');
-    return resource_matches(list, text.substr(0, slash),
-                            slash == std::string_view::npos ? "" : text.substr(slash + 1));
+    const std::string_view main = next_token(text, '/');
+    return resource_matches(list, main, text);
   };
   const auto name = [](const std::vector<std::string>& list, std::string_view text) {
     return list.empty() || contains(list, text);

@@ -33,27 +33,20 @@ RequestInfo parse_request(const http::Request& request) {
   info.path = request.path;
   std::vector<std::string_view> parts = split_nonempty(info.path, "/");
   std::size_t at = 0;
-  bool resource = false;
   if (parts.size() >= 3 && parts[0] == "api") {
     info.version = parts[1];
     at = 2;
-    resource = true;
   } else if (parts.size() >= 4 && parts[0] == "apis") {
     info.group = parts[1];
     info.version = parts[2];
     at = 3;
-    resource = true;
-  }
-  if (!resource) {
+  } else {
     info.verb = lower(request.method_name);
     return info;
   }
   info.is_resource = true;
-  bool watch_path = false;
-  if (parts[at] == "watch" && parts.size() > at + 1) {  // legacy form of ?watch=1
-    watch_path = true;
-    ++at;
-  }
+  const bool watch_path = parts[at] == "watch" && parts.size() > at + 1;  // legacy form of ?watch=1
+  if (watch_path) ++at;
   // namespaces/NS/RESOURCE/..., but namespaces/NAME and its own subresources are that resource.
   const bool in_namespace = parts.size() > at + 2 && parts[at] == "namespaces" &&
                             parts[at + 2] != "status" && parts[at + 2] != "finalize";

@@ -124,10 +124,8 @@ std::string status_json(const Error& error) {
 }
 
 http::Response status_response(const Error& error) {
-  http::Buffers body;
-  body.emplace_back(status_json(error) + "\n");
-  http::Response response =
-      http::Response::make(http_status(error.code), "application/json", std::move(body));
+  http::Response response = http::Response::make(http_status(error.code), "application/json",
+                                                 {http::Buffer(status_json(error) + "\n")});
   if (error.details && error.details->retry_after_seconds > 0) {
     response.headers.add("Retry-After", fmt::to_string(error.details->retry_after_seconds));
   }

@@ -29,25 +29,16 @@ struct VersionRank {
 };
 
 VersionRank rank_of(std::string_view version) {
-  const auto number = [&](int& into) {
-    const auto [end, error] =
-        std::from_chars(version.data(), version.data() + version.size(), into);
-    if (error != std::errc()) return false;
-    version.remove_prefix(static_cast<std::size_t>(end - version.data()));
-    return true;
-  };
-  VersionRank r;
   if (!version.starts_with('v')) return {};
   version.remove_prefix(1);
-  if (!number(r.major)) return {};
-  r.stage = version.empty()                ? 3
-            : version.starts_with("beta")  ? 2
-            : version.starts_with("alpha") ? 1
-                                           : 0;
-  if (r.stage == 0) return {};
-  if (r.stage == 3) return r;
-  version.remove_prefix(r.stage == 2 ? 4 : 5);
-  return number(r.minor) && version.empty() ? r : VersionRank{};
+  if (const auto stable = parse_integer<int>(version)) return {3, *stable};
+  const bool beta = version.find("beta") != version.npos;
+  const std::string_view stage = beta ? "beta" : "alpha";
+  const std::size_t at = version.find(stage);
+  if (at == version.npos) return {};
+  const auto first = parse_integer<int>(version.substr(0, at));
+  const auto second = parse_integer<int>(version.substr(at + stage.size()));
+  return first && second ? VersionRank{beta ? 2 : 1, *first, *second} : VersionRank{};
 }
 
 bool comes_before(std::string_view a, std::string_view b) {
@@ -79,12 +70,10 @@ std::pair<int, int> default_priority(const api::Resource& r) {
 
 Version& find_or_add_version(std::vector<Group>& groups, std::string_view group,
                              std::string_view version, std::pair<int, int> priority) {
-  auto g = std::find_if(groups.begin(), groups.end(),
-                        [&](const Group& known) { return known.name == group; });
+  auto g = std::ranges::find(groups, group, &Group::name);
   if (g == groups.end()) g = groups.insert(groups.end(), Group{std::string(group), 0, {}});
   g->priority = std::max(g->priority, priority.first);
-  auto v = std::find_if(g->versions.begin(), g->versions.end(),
-                        [&](const Version& known) { return known.name == version; });
+  auto v = std::ranges::find(g->versions, version, &Version::name);
   if (v == g->versions.end()) {
     v = g->versions.insert(g->versions.end(), {std::string(version), priority.second, {}, {}});
   }

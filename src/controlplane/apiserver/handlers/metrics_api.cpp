@@ -11,14 +11,11 @@ Task<Result<http::Response>> MetricsApiHandler::serve(Context* c) {
                api::LabelSelector::parse(c->request.query.get("labelSelector")));
   SKIFF_CO_TRY(const api::FieldSelector fields,
                api::FieldSelector::parse(c->request.query.get("fieldSelector")));
-  std::string ns = c->info.ns;
-  std::string name = c->info.name;
-  const bool nodes = !c->resource->namespaced;
   std::vector<api::Value> found;
-  if (nodes) {
-    found = co_await usage_.list_node_metrics(std::move(name));
+  if (!c->resource->namespaced) {
+    found = co_await usage_.list_node_metrics(c->info.name);
   } else {
-    found = co_await usage_.list_pod_metrics(std::move(ns), std::move(name));
+    found = co_await usage_.list_pod_metrics(c->info.ns, c->info.name);
   }
   registry::Listing listing;
   listing.revision = store_.revision();

@@ -1,26 +1,19 @@
 #include "handlers/non_resource.hpp"
 
+#include "common/status.hpp"
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 #include "skiff/api/editors/diagnostics.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
 using api::Value;
-
-// "v1.36.0+skiff" is major "1", minor "36".
-std::pair<std::string, std::string> major_minor(std::string_view version) {
-  if (version.starts_with('v')) version.remove_prefix(1);
-  const auto first = version.find('.');
-  const auto second = first == std::string_view::npos ? first : version.find('.', first + 1);
-  if (second == std::string_view::npos) return {std::string(version), "0"};
-  return {std::string(version.substr(0, first)),
-          std::string(version.substr(first + 1, second - first - 1))};
-}
 
 Value root_paths(registry::Catalog& catalog) {
   std::set<std::string> paths{"/.well-known/openid-configuration",
@@ -45,9 +38,7 @@ Value root_paths(registry::Catalog& catalog) {
     paths.insert(group);
     paths.insert(group + "/" + std::string(r.version));
   }
-  Value list = Value::array();
-  for (const std::string& p : paths) list.push_back(p);
-  return Value::object({{"paths", std::move(list)}});
+  return Value::object({{"paths", api::encode_record(paths)}});
 }
 
 std::string openid_configuration(const ServiceAccountTokens& tokens) {
@@ -55,9 +46,7 @@ std::string openid_configuration(const ServiceAccountTokens& tokens) {
   doc.set("jwks_uri", tokens.issuer() + "/openid/v1/jwks");
   doc.set("response_types_supported", Value::array({"id_token"}));
   doc.set("subject_types_supported", Value::array({"public"}));
-  for (const std::string& name : tokens.algorithms()) {
-    doc.member("id_token_signing_alg_values_supported").push_back(name);
-  }
+  doc.set("id_token_signing_alg_values_supported", api::encode_record(tokens.algorithms()));
   return api::to_json(doc);
 }
 
@@ -81,7 +70,9 @@ http::Response metrics_response(std::string text) {
 }  // namespace
 
 std::string version_json(const Options& options) {
-  const auto [major, minor] = major_minor(options.git_version);
+  std::string_view numbers = trim(options.git_version, "v");
+  const std::string_view major = next_token(numbers, '.');
+  const std::string_view minor = next_token(numbers, '.');
   Value doc;
   const auto info = api::edit<api::diagnosticsv1::VersionInfo>(doc);
   info.set_major(major).set_minor(minor);
@@ -113,17 +104,12 @@ http::Response NonResourceHandler::version(const Context& c) const {
 }
 
 Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
-  if (c->request.method != http::Method::get && c->request.method != http::Method::head) {
-    co_return Error{Code::method_not_allowed,
-                    "the server does not allow this method on the requested resource"};
-  }
+  if (c->request.method != http::Method::get && c->request.method != http::Method::head)
+    co_return method_not_allowed();
   if (const std::string_view endpoint = health_endpoint(c->info.path); !endpoint.empty()) {
     co_return co_await health_.serve(c, endpoint);
   }
-  if (c->info.path == "/metrics/slis") {
-    std::string text = co_await health_.slis();
-    co_return metrics_response(std::move(text));
-  }
+  if (c->info.path == "/metrics/slis") co_return metrics_response(co_await health_.slis());
   std::vector<Value> documents;
   if (c->info.path.starts_with("/apis") || c->info.path.starts_with("/openapi")) {
     co_await remote_discovery_.refresh();

@@ -39,9 +39,8 @@ constexpr http::Subprotocol kSubprotocols[] = {
 Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, bool base64) {
   std::string piece;
   for (;;) {
-    http::Buffers message;
-    message.emplace_back(base64 ? base64_encode(piece) : std::move(piece));
-    const Result<void> sent = co_await socket->write(std::move(message), base64);
+    const Result<void> sent = co_await socket->write(
+        {http::Buffer(base64 ? base64_encode(piece) : std::move(piece))}, base64);
     if (!sent) co_return;
     auto next = co_await log->read();
     if (!next || next->empty()) break;
@@ -65,9 +64,7 @@ Task<Result<void>> PodLogHandler::serve_websocket(Context* c, http::ResponseStre
     while (co_await from->read_some(ignored)) {
     }
   };
-  auto listening = listen(socket->get());
-  auto sending = send_messages(log, socket->get(), subprotocol.base64);
-  co_await race(std::move(listening), std::move(sending));
+  co_await race(listen(socket->get()), send_messages(log, socket->get(), subprotocol.base64));
   co_return Result<void>();
 }
 

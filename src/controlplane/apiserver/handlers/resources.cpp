@@ -136,9 +136,7 @@ http::Response removed_status(const api::Resource& resource, const registry::Ite
   details.set_group(api::omit_empty(resource.group))
       .set_kind(resource.plural)
       .set_uid(field("uid"));
-  http::Buffers body;
-  body.emplace_back(api::to_json(doc) + "\n");
-  return http::Response::make(200, "application/json", std::move(body));
+  return http::Response::make(200, "application/json", {http::Buffer(api::to_json(doc) + "\n")});
 }
 
 // Returns ?fieldManager, or the User-Agent's prefix. Validated as upstream.
@@ -226,14 +224,12 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
     co_return method_not_allowed();  // POST to an object, PUT to a collection
   }
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
-  SKIFF_CO_TRY(const ResponseFormat negotiated, response_format(*c, env_.clock->wall()));
-  (void)negotiated;  // reject an unsupported Accept header before writing
-  registry::WriteContext context;
+  SKIFF_CO_CHECK(response_format(*c, env_.clock->wall()));  // a bad Accept must prevent the write
   Value document;
   api::PatchType type = api::PatchType::merge;
-  SKIFF_CO_TRY(context, write_context(*c, create  ? "CreateOptions"
-                                          : patch ? "PatchOptions"
-                                                  : "UpdateOptions"));
+  SKIFF_CO_TRY(registry::WriteContext context, write_context(*c, create  ? "CreateOptions"
+                                                                 : patch ? "PatchOptions"
+                                                                         : "UpdateOptions"));
   context.authorize_revision = [this, c](store::Revision revision) {
     static const registry::ListOptions kNone;
     return history_access_.check_read(c, revision, &kNone);
@@ -268,8 +264,7 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   // deletecollection is not supported across namespaces.
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
   SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
-  registry::WriteContext context;
-  SKIFF_CO_TRY(context, write_context(*c, "DeleteOptions"));
+  SKIFF_CO_TRY(registry::WriteContext context, write_context(*c, "DeleteOptions"));
   registry::DeleteOptions options;
   bool may_answer_accepted = false;  // as upstream, only for `orphanDependents: false`
   Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
@@ -291,8 +286,7 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     if (response && accepted) response->status = 202;
     co_return response;
   }
-  registry::ListOptions list_options;
-  SKIFF_CO_TRY(list_options, read_options(c->request.query));
+  SKIFF_CO_TRY(registry::ListOptions list_options, read_options(c->request.query));
   // The response contains the objects as they were listed.
   if (const store::Revision past = registry::list_revision(list_options)) {
     SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &list_options));

@@ -1,6 +1,7 @@
 #include "handlers/reviews.hpp"
 
 #include "access/state.hpp"
+#include "common/status.hpp"
 #include "common/user_info.hpp"
 #include "handlers/encoding.hpp"
 #include "handlers/resources.hpp"
@@ -191,10 +192,7 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
 
 Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   Context& c = *context;
-  if (!c.info.name.empty()) {
-    co_return Error{Code::method_not_allowed,
-                    "the server does not allow this method on the requested resource"};
-  }
+  if (!c.info.name.empty()) co_return method_not_allowed();
   SKIFF_CO_TRY(const Form form, negotiate(c.request, false, true));
   Value doc;
   SKIFF_CO_TRY(registry::WriteContext options, write_context(c, "CreateOptions"));
@@ -220,9 +218,8 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   }
   if (!with_status) co_return with_status.error();
   api::add_null_fields(*with_status);
-  http::Buffers body;
-  body.emplace_back(api::to_json(*with_status));
-  co_return http::Response::make(201, form.content_type(), encode_as(form, std::move(body)));
+  co_return http::Response::make(201, form.content_type(),
+                                 encode_as(form, {http::Buffer(api::to_json(*with_status))}));
 }
 
 }  // namespace skiff::apiserver

@@ -26,11 +26,7 @@ Task<Result<std::unique_ptr<WatchSocket>>> WatchSocket::accept(Env env, Context*
 Task<Result<void>> WatchSocket::write(http::Buffers event) {
   constexpr std::size_t kLengthPrefixBytes = 4;
   const bool text = encoding_ != Encoding::protobuf;
-  if (!text) {
-    std::string message = http::join(event).substr(kLengthPrefixBytes);
-    event.clear();
-    event.emplace_back(std::move(message));
-  }
+  if (!text) event = {http::Buffer(http::join(event).substr(kLengthPrefixBytes))};
   // The HTTP server does not limit the time of a write to an upgraded connection.
   const Result<void> written =
       co_await with_timeout(clock_, http::Limits().write_stall, "sending a watch event",

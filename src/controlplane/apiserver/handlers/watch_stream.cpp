@@ -1,8 +1,10 @@
 #include "handlers/watch_stream.hpp"
 
+#include "common/status.hpp"
 #include "handlers/encoding.hpp"
 #include "handlers/watch_socket.hpp"
 #include "serializer/protobuf.hpp"
+#include "skiff/api/selector.hpp"
 #include "skiff/controlplane/registry/past_reads.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/pacer.hpp"
@@ -46,16 +48,11 @@ std::string_view name_of(WatchEvent::Type type) {
 }
 
 http::Buffers error_event(const Form& form, const Error& error) {
-  http::Buffers out;
-  if (form.encoding == Encoding::protobuf) {
-    http::Buffers status;
-    status.emplace_back(status_json(error));
-    out.emplace_back(
-        protobuf::write_event("ERROR", http::join(encode_as(form, std::move(status)))));
-  } else {
-    out.emplace_back(R"({"type":"ERROR","object":)" + status_json(error) + "}\n");
+  if (form.encoding != Encoding::protobuf) {
+    return {http::Buffer(R"({"type":"ERROR","object":)" + status_json(error) + "}\n")};
   }
-  return out;
+  const http::Buffers status = encode_as(form, {http::Buffer(status_json(error))});
+  return {http::Buffer(protobuf::write_event("ERROR", http::join(status)))};
 }
 
 }  // namespace
@@ -271,11 +268,9 @@ Result<WatchRequest> parse_options(const Context& c, Duration default_timeout, R
   w.options.field_selector = q.get("fieldSelector");
   if (!c.info.name.empty()) {  // /api/v1/watch/.../NAME
     // The authorized name is escaped and comes first, so that no other text can alter its term.
-    std::string term = "metadata.name=";
-    for (const char letter : c.info.name) {
-      if (letter == '\\' || letter == ',' || letter == '=') term += '\\';
-      term += letter;
-    }
+    api::FieldSelector named;
+    named.add({"metadata.name", true, c.info.name});
+    std::string term = named.to_string();
     if (!w.options.field_selector.empty()) term += ',';
     w.options.field_selector.insert(0, term);
   }
@@ -294,10 +289,7 @@ Result<WatchRequest> parse_options(const Context& c, Duration default_timeout, R
 
 Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
                                                                 http::Exchange* exchange) {
-  if (!c->resource->allows(api::kWatch)) {
-    co_return Error{Code::method_not_allowed,
-                    "the server does not allow this method on the requested resource"};
-  }
+  if (!c->resource->allows(api::kWatch)) co_return method_not_allowed();
   SKIFF_CO_TRY(ResponseFormat format, response_format(*c, env_.clock->wall()));
   const bool protobuf = format.form.encoding == Encoding::protobuf;
   if (format.form.encoding == Encoding::yaml) {

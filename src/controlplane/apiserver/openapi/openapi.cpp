@@ -50,9 +50,7 @@ std::string_view response_type(const http::Request& request) {
 }
 
 http::Response json(std::string text) {
-  http::Buffers body;
-  body.emplace_back(std::move(text));
-  return http::Response::make(200, "application/json", std::move(body));
+  return http::Response::make(200, "application/json", {http::Buffer(std::move(text))});
 }
 
 std::string v3_document(const std::vector<api::ResourcePtr>& resources,

@@ -55,10 +55,8 @@ Task<Result<void>> forward_upload(Executor executor, http::Client* client,
   auto* body = dynamic_cast<http::BodyReader*>(exchange);
   Result<void> done;
   Signal never(executor);
-  auto sending = send_body(body, upload->get(), &never, &done);
-  auto responding = relay_upload_response(upload->get(), std::move(make_header),
-                                          std::move(location), exchange, &done);
-  co_await race(std::move(responding), std::move(sending));
+  co_await race(relay_upload_response(upload->get(), make_header, location, exchange, &done),
+                send_body(body, upload->get(), &never, &done));
   if (!done && exchange->responded()) exchange->abort();
   co_return done;
 }
@@ -78,13 +76,12 @@ Task<Result<void>> send_response(http::ResponseStream* response, http::Response 
     complete = part->empty();
     buffered += *part;
   } while (buffers && !complete && buffered.size() < kMaxBufferedBytes);
+  if (complete && is_html) buffered = rewrite_html(buffered, location);
+  head.body.emplace_back(std::move(buffered));
   if (complete) {
-    if (is_html) buffered = rewrite_html(buffered, location);
-    head.body.emplace_back(std::move(buffered));
     exchange->respond(std::move(head));
     co_return Result<void>();
   }
-  head.body.emplace_back(std::move(buffered));
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return co_await http::send_rest(response, exchange);
 }

@@ -28,14 +28,7 @@ struct ProxyTarget {
   std::string port;
 
   static Result<ProxyTarget> parse(const std::string& text, std::string_view kind) {
-    std::vector<std::string> parts(1);
-    for (const char c : text) {
-      if (c == ':') {
-        parts.emplace_back();
-      } else {
-        parts.back() += c;
-      }
-    }
+    const std::vector<std::string_view> parts = split(text, ':');
     ProxyTarget out;
     if (parts.size() == 3 && !parts[0].empty()) out.scheme = parts[0];
     out.name = parts[parts.size() == 3 ? 1 : 0];
@@ -118,12 +111,10 @@ Result<std::string> ProxyHandler::service_url(const Context& c) const {
   const auto unavailable = [](const std::string& what, const std::string& name) {
     return Error{Code::unavailable, what + " for service \"" + name + "\""};
   };
-  std::int64_t number = 0;
-  const char* end = to.port.data() + to.port.size();
-  if (!to.port.empty() && std::from_chars(to.port.data(), end, number).ptr == end) {
+  if (const auto number = parse_integer(to.port)) {
     SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
     const api::Ptr<corev1::Service> service(registry::object_of(item));
-    const auto port = service->spec().ports().find_if([&](auto p) { return p.port() == number; });
+    const auto port = service->spec().ports().find_if([&](auto p) { return p.port() == *number; });
     if (!port.is_set()) return unavailable("no service port " + to.port + " found", to.name);
     to.port = port.name();
   }

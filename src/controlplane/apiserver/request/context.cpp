@@ -83,9 +83,7 @@ Attributes attributes_of(const Context& c) {
 }
 
 http::Response json_text_response(std::string text) {
-  http::Buffers body;
-  body.emplace_back(std::move(text));
-  return http::Response::make(200, "application/json", std::move(body));
+  return http::Response::make(200, "application/json", {http::Buffer(std::move(text))});
 }
 
 void finish_response(Context& c, http::Response& response) {

@@ -235,11 +235,7 @@ Result<void> read_field(const Field& f, const Token& t, int level, Value& into) 
     if (list.is_null()) list = Value::array();
     return read_element(f, t, level, list);
   }
-  if (f.kind == Kind::map) {
-    Value& map = into.member(f.name);
-    if (map.is_null()) map = Value::object();
-    return read_entry(f, t, level, map);
-  }
+  if (f.kind == Kind::map) return read_entry(f, t, level, into.member(f.name));
   SKIFF_TRY(Value v, read_value(f, f.kind, t, level));
   if (f.has_pointer || f.always || !is_zero(v)) {
     if (!v.is_null()) into.set(f.name, std::move(v));

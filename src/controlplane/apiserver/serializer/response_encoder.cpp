@@ -61,10 +61,8 @@ void append_partial(std::string& out, const Form& form, std::string_view object)
 
 void append_columns(std::string& out, const api::Resource& resource) {
   out += R"("columnDefinitions":[)";
-  bool first = true;
   for (const api::Column& c : columns_of(resource)) {
-    if (!first) out += ',';
-    first = false;
+    if (out.back() != '[') out += ',';
     api::Document<api::metav1::TableColumnDefinition> column;
     column.edit().set_name(c.name).set_type(c.type).set_format(c.format);
     column.edit().set_description(c.description).set_priority(c.priority);
@@ -120,23 +118,7 @@ std::string object_table(const ResponseFormat& format, const ItemPtr& item, bool
   return table(format, api::to_json(metadata.json()), {item}, with_columns);
 }
 
-http::Buffers owned_buffers(std::string text) {
-  http::Buffers out;
-  out.emplace_back(std::move(text));
-  return out;
-}
-
-http::Buffers shared_buffers(const ItemPtr& item) {
-  http::Buffers out;
-  out.emplace_back(item, item->value);
-  return out;
-}
-
-// Appends a newline, for output in terminals.
-http::Buffers with_newline(http::Buffers body) {
-  body.push_back(http::Buffer::literal("\n"));
-  return body;
-}
+http::Buffers owned_buffers(std::string text) { return {http::Buffer(std::move(text))}; }
 
 std::string_view without_type_meta(std::string_view object, std::string_view type_prefix) {
   return object.starts_with(type_prefix) ? object.substr(type_prefix.size()) : object.substr(1);
@@ -168,7 +150,7 @@ http::Buffers encode_as(const Form& form, http::Buffers json) {
 Result<http::Buffers> encode_body(const ResponseFormat& format, const ItemPtr& item) {
   switch (format.form.shape) {
     case Shape::object:
-      return encode_as(format.form, with_newline(shared_buffers(item)));
+      return encode_as(format.form, {http::Buffer(item, item->value), http::Buffer::literal("\n")});
     case Shape::table:
       if (!format.resource) return wrong_shape();
       return encode_as(format.form, owned_buffers(object_table(format, item, true)));
@@ -250,7 +232,7 @@ http::Buffers encode_event_object(const ResponseFormat& format, const registry::
     append_partial(out, format.form, event.item->value);
     return owned_buffers(out + "}]}");
   }
-  if (format.form.shape == Shape::object) return shared_buffers(event.item);
+  if (format.form.shape == Shape::object) return {http::Buffer(event.item, event.item->value)};
   std::string out;
   append_partial(out, format.form, event.item->value);
   return owned_buffers(std::move(out));

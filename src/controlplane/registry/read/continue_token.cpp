@@ -23,21 +23,14 @@ std::optional<std::string> decode_hex(std::string_view text) {
 }  // namespace
 
 std::string ContinueToken::encode() const {
-  std::string out(kVersion);
-  out += fmt::format(".{}.{}.", revision, remaining);
-  return fmt::format("{}{}.{}", out, started_at, to_hex(after));
+  return fmt::format("{}.{}.{}.{}.{}", kVersion, revision, remaining, started_at, to_hex(after));
 }
 
 Result<ContinueToken> ContinueToken::decode(std::string_view text) {
   const Error bad{Code::bad_request,
                   "continue key is not valid: it was not returned by an earlier list"};
-  std::array<std::string_view, 5> parts;
-  for (std::size_t i = 0; i < parts.size(); ++i) {
-    const auto dot = i + 1 < parts.size() ? text.find('.') : text.size();
-    if (dot == std::string_view::npos) return bad;
-    parts[i] = text.substr(0, dot);
-    text.remove_prefix(std::min(dot + 1, text.size()));
-  }
+  if (std::ranges::count(text, '.') != 4) return bad;
+  const std::vector<std::string_view> parts = split(text, '.');
   const auto revision = parse_integer(parts[1]);
   const auto remaining = parse_integer(parts[2]);
   const auto started_at = parse_integer(parts[3]);

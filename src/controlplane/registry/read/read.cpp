@@ -118,32 +118,8 @@ Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
   return point;
 }
 
-// Adds up to `limit` matching objects to `out` (0: no limit). Returns true if keys may remain.
-Result<bool> collect_matches(const Core& core, const Selection& selection, store::Range range,
-                             std::size_t limit, Revision at, Listing& out,
-                             std::size_t& remaining_keys) {
-  const bool everything = selection.everything();
-  while (true) {
-    const std::size_t chunk = limit == 0 ? 0 : everything ? limit : std::max(limit, kScanChunk);
-    SKIFF_TRY(store::Page page, core.store.range(range, chunk, at));
-    out.revision = page.revision;
-    at = page.revision;  // later chunks read the same state
-    if (everything) {
-      out.items = std::move(page.items);
-      remaining_keys = page.remaining;
-      return page.more;
-    }
-    for (std::size_t i = 0; i < page.items.size(); ++i) {
-      if (!selection.matches(*page.items[i])) continue;
-      out.items.push_back(std::move(page.items[i]));
-      if (limit != 0 && out.items.size() == limit) return page.more || i + 1 < page.items.size();
-    }
-    if (!page.more) return false;
-    range.begin = page.items.back()->key + '\0';
-  }
-}
-
-// The same from the log's history.
+// Adds up to `limit` matching objects of the log's history to `out` (0: no limit). Returns true if
+// keys may remain.
 Task<Result<bool>> collect_from_log(const Core* core, const Selection* selection,
                                     store::Range range, std::size_t limit, Revision at,
                                     Listing* out) {
@@ -332,6 +308,20 @@ std::size_t selection_work(const Core& core, const ListState& r) {
   return work;
 }
 
+// Fills the page from memory. Returns true if keys may remain.
+Result<bool> collect_matches(const Core& core, ListState& r) {
+  const bool everything = r.selection.everything();
+  SKIFF_TRY(store::Page page, core.store.range(r.range, everything ? r.limit : 0, r.point.at));
+  r.out.revision = page.revision;
+  r.out.items = std::move(page.items);
+  r.remaining_keys = page.remaining;
+  if (everything) return page.more;
+  std::erase_if(r.out.items, [&](const ItemPtr& item) { return !r.selection.matches(*item); });
+  if (r.limit == 0 || r.out.items.size() <= r.limit) return false;
+  r.out.items.resize(r.limit);
+  return true;
+}
+
 // Like collect_matches(), for a list with a selector, whose first kScanChunk objects have been
 // charged to the Pacer. If those do not fill the page, it takes references to all others before it
 // first yields, so that neither writes nor compaction can affect the result.
@@ -359,8 +349,7 @@ Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
 
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options) {
   SKIFF_TRY(ListState r, begin_list(core, target, options));
-  const auto more =
-      collect_matches(core, r.selection, r.range, r.limit, r.point.at, r.out, r.remaining_keys);
+  const auto more = collect_matches(core, r);
   SKIFF_TRY(Listing listing, finish_list(r, more));
   for (ItemPtr& item : listing.items) item = checked_item(*target.resource, item);
   return listing;
@@ -374,8 +363,7 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
   if (r.point.at != 0 && r.point.at < core->store.window()) {
     more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
   } else if (r.selection.everything()) {
-    more =
-        collect_matches(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.remaining_keys);
+    more = collect_matches(*core, r);
   } else {
     more = co_await collect_paced(core, &r);
   }

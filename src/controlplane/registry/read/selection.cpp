@@ -141,20 +141,15 @@ Result<void> check_requirements(std::size_t count) {
 Result<Selection> Selection::make(const api::Resource& served, std::string_view labels,
                                   std::string_view fields) {
   Selection s;
-  if (!labels.empty()) {
-    auto parsed = api::LabelSelector::parse(labels);
-    if (!parsed) return bad_request(parsed.error().message);
-    s.labels_ = std::move(*parsed);
-  }
+  SKIFF_TRY(s.labels_, api::LabelSelector::parse(labels));
   SKIFF_CHECK(check_requirements(s.labels_.requirements().size()));
   if (s.labels_.requirements().size() > kMaxLabelScans) {
     for (const auto& r : s.labels_.requirements()) s.values_.try_emplace(r.key);
   }
   if (fields.empty()) return s;
-  const auto parsed = api::FieldSelector::parse(fields);
-  if (!parsed) return bad_request(parsed.error().message);
-  SKIFF_CHECK(check_requirements(parsed->requirements().size()));
-  for (const auto& r : parsed->requirements()) {
+  SKIFF_TRY(const auto parsed, api::FieldSelector::parse(fields));
+  SKIFF_CHECK(check_requirements(parsed.requirements().size()));
+  for (const auto& r : parsed.requirements()) {
     FieldTest test;
     test.label = r.field;
     test.value = r.value;

@@ -138,9 +138,7 @@ class SelectingWatcher final : public Watcher {
     const api::Resource& served = *served_.get();
     Value doc;
     const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc);
-    object.set_kind(served.kind)
-        .set_api_version(
-            api::GroupVersion{std::string(served.group), std::string(served.version)}.to_string());
+    object.set_kind(served.kind).set_api_version(api::api_version_of(served));
     const auto metadata = object.metadata().set_resource_version(fmt::to_string(sent_revision_));
     if (initial_end) metadata.annotations().set(kInitialEventsEnd, "true");
     if (!served.custom) add_required_fields(*served.type, doc);

@@ -25,11 +25,6 @@ Result<void> crd_create(Call&, Value& doc) {
   return {};
 }
 
-Result<void> crd_update(Call&, Value& doc, const Value&) {
-  record_stored_version(doc);
-  return {};
-}
-
 void crd_delete(Call& call, Value& doc) {
   // The controller removes it when no object of the kind is left.
   add_finalizer(doc, "customresourcecleanup.apiextensions.k8s.io");

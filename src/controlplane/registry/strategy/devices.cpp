@@ -97,6 +97,4 @@ Result<void> slice_create(Call& call, Value& doc) {
   return {};
 }
 
-Result<void> slice_update(Call& call, Value& doc, const Value&) { return slice_create(call, doc); }
-
 }  // namespace skiff::registry::devices

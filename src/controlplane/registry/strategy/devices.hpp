@@ -11,6 +11,5 @@ void claim_status(Call& call, Value& doc, const Value& old);
 Result<void> taint_rule_create(Call& call, Value& doc);
 Result<void> taint_rule_update(Call& call, Value& doc, const Value& old);
 Result<void> slice_create(Call& call, Value& doc);
-Result<void> slice_update(Call& call, Value& doc, const Value& old);
 
 }  // namespace skiff::registry::devices

@@ -79,8 +79,6 @@ Result<void> node_create(Call&, Value& doc) {
   return {};
 }
 
-Result<void> node_update(Call& call, Value& doc, const Value&) { return node_create(call, doc); }
-
 // Only the names of its Secrets are kept.
 Result<void> service_account_create(Call&, Value& doc) {
   for (const auto secret : api::edit<corev1::ServiceAccount>(doc).secrets().items()) {
@@ -89,10 +87,6 @@ Result<void> service_account_create(Call&, Value& doc) {
     secret.set_name(api::omit_empty(name));
   }
   return {};
-}
-
-Result<void> service_account_update(Call& call, Value& doc, const Value&) {
-  return service_account_create(call, doc);
 }
 
 Result<void> pv_create(Call& call, Value& doc) {

@@ -12,9 +12,6 @@
 namespace skiff::registry {
 
 struct Strategy {
-  std::string_view group;
-  std::string_view plural;
-
   // metadata.generation counts changes of everything but metadata and status.
   bool has_generation = false;
   // For kinds that count other changes: whether an update raises metadata.generation.
@@ -100,10 +97,8 @@ namespace kinds {
 Result<void> namespace_create(Call& call, Value& doc);
 Result<void> namespace_update(Call& call, Value& doc, const Value& old);
 Result<void> node_create(Call& call, Value& doc);
-Result<void> node_update(Call& call, Value& doc, const Value& old);
 Result<void> check_namespace_delete(Call& call, const Value& doc);
 Result<void> service_account_create(Call& call, Value& doc);
-Result<void> service_account_update(Call& call, Value& doc, const Value& old);
 Result<void> pv_create(Call& call, Value& doc);
 void pv_status(Call& call, Value& doc, const Value& old);
 Result<void> api_service_create(Call& call, Value& doc);
@@ -113,7 +108,6 @@ void csr_status(Call& call, Value& doc, const Value& old);
 Result<void> job_create(Call& call, Value& doc);
 void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
 Result<void> crd_create(Call& call, Value& doc);
-Result<void> crd_update(Call& call, Value& doc, const Value& old);
 void crd_delete(Call& call, Value& doc);
 void deployment_status(Call& call, Value& doc, const Value& old);
 Result<void> check_priority_class_delete(Call& call, const Value& doc);

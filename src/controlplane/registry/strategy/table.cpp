@@ -63,218 +63,193 @@ void warn_if_not_enforced(Call& call, const Value&, const Value*, api::FieldErro
   }
 }
 
-Strategy row(std::string_view group, std::string_view plural) {
-  Strategy s;
-  s.group = group;
-  s.plural = plural;
-  return s;
+// An update hook that does what the create hook does.
+template <auto on_create>
+Result<void> as_on_create(Call& call, Value& doc, const Value&) {
+  return on_create(call, doc);
 }
 
-Strategy with_generation(std::string_view group, std::string_view plural,
-                         std::string_view initial_status = "") {
-  Strategy s = row(group, plural);
+using StrategyTable = std::map<std::pair<std::string_view, std::string_view>, Strategy>;
+
+// These add a row, unless it exists, and return it.
+Strategy& row(StrategyTable& rows, std::string_view group, std::string_view plural) {
+  return rows[{group, plural}];
+}
+
+Strategy& with_generation(StrategyTable& rows, std::string_view group, std::string_view plural,
+                          std::string_view initial_status = "") {
+  Strategy& s = row(rows, group, plural);
   s.has_generation = true;
   s.initial_status = initial_status;
   return s;
 }
 
-Strategy created_on_update(std::string_view group, std::string_view plural) {
-  Strategy s = row(group, plural);
+Strategy& created_on_update(StrategyTable& rows, std::string_view group, std::string_view plural) {
+  Strategy& s = row(rows, group, plural);
   s.create_on_update = true;
   return s;
 }
 
-Strategy with_status(std::string_view group, std::string_view plural, std::string_view status) {
-  Strategy s = row(group, plural);
+Strategy& with_status(StrategyTable& rows, std::string_view group, std::string_view plural,
+                      std::string_view status) {
+  Strategy& s = row(rows, group, plural);
   s.initial_status = status;
   return s;
 }
 
-void add_core(std::vector<Strategy>& rows) {
-  Strategy pod = with_generation("", "pods");
+void add_core(StrategyTable& rows) {
+  Strategy& pod = with_generation(rows, "", "pods");
   pod.returns_deleted = true;
   pod.on_create = pods::on_create;
   pod.on_update = pods::on_update;
   pod.on_status = pods::on_status;
   pod.before_admission = pods::before_admission;
   pod.grace_period = pods::grace_period;
-  rows.push_back(pod);
 
-  Strategy service = with_status("", "services", R"({"loadBalancer":{}})");
+  Strategy& service = with_status(rows, "", "services", R"({"loadBalancer":{}})");
   service.create_on_update = true;
   service.returns_deleted = true;
   service.on_create = services::on_create;
   service.on_update = services::on_update;
-  rows.push_back(service);
 
-  Strategy ns = with_status("", "namespaces", R"({"phase":"Active"})");
+  Strategy& ns = with_status(rows, "", "namespaces", R"({"phase":"Active"})");
   ns.on_create = kinds::namespace_create;
   ns.on_update = kinds::namespace_update;
   ns.check_delete = kinds::check_namespace_delete;
   ns.deletes_contents_first = true;
-  rows.push_back(ns);
 
-  Strategy node = row("", "nodes");
+  Strategy& node = row(rows, "", "nodes");
   node.keeps_status = true;
   node.on_create = kinds::node_create;
-  node.on_update = kinds::node_update;
-  rows.push_back(node);
+  node.on_update = as_on_create<kinds::node_create>;
 
-  Strategy claim = with_status("", "persistentvolumeclaims", R"({"phase":"Pending"})");
+  Strategy& claim = with_status(rows, "", "persistentvolumeclaims", R"({"phase":"Pending"})");
   claim.returns_deleted = true;
   claim.before_admission = kinds::pvc_before_admission;
-  rows.push_back(claim);
 
-  Strategy volume = with_status("", "persistentvolumes", R"({"phase":"Pending"})");
+  Strategy& volume = with_status(rows, "", "persistentvolumes", R"({"phase":"Pending"})");
   volume.returns_deleted = true;
   volume.on_create = kinds::pv_create;
   volume.on_status = kinds::pv_status;
-  rows.push_back(volume);
 
-  Strategy controller = with_generation("", "replicationcontrollers", R"({"replicas":0})");
+  Strategy& controller = with_generation(rows, "", "replicationcontrollers", R"({"replicas":0})");
   controller.orphans_by_default = true;
-  rows.push_back(controller);
 
-  Strategy event = created_on_update("", "events");
+  Strategy& event = created_on_update(rows, "", "events");
   event.garbage_collected = false;
   event.expires = true;
-  rows.push_back(event);
 
-  Strategy quota = with_status("", "resourcequotas", "{}");
+  Strategy& quota = with_status(rows, "", "resourcequotas", "{}");
   quota.returns_deleted = true;
-  rows.push_back(quota);
 
-  Strategy account = row("", "serviceaccounts");
+  Strategy& account = row(rows, "", "serviceaccounts");
   account.returns_deleted = true;
   account.on_create = kinds::service_account_create;
-  account.on_update = kinds::service_account_update;
-  rows.push_back(account);
-  Strategy pod_template = with_generation("", "podtemplates");
+  account.on_update = as_on_create<kinds::service_account_create>;
+  Strategy& pod_template = with_generation(rows, "", "podtemplates");
   pod_template.returns_deleted = true;
-  rows.push_back(pod_template);
-  rows.push_back(created_on_update("", "endpoints"));
-  rows.push_back(created_on_update("", "limitranges"));
+  created_on_update(rows, "", "endpoints");
+  created_on_update(rows, "", "limitranges");
 }
 
-void add_workloads(std::vector<Strategy>& rows) {
-  Strategy deployment = with_generation("apps", "deployments", "{}");
+void add_workloads(StrategyTable& rows) {
+  Strategy& deployment = with_generation(rows, "apps", "deployments", "{}");
   deployment.on_status = kinds::deployment_status;
   // Its annotations are copied to the ReplicaSet.
   deployment.raises_generation = [](const Value& doc, const Value& old, bool spec_changed) {
     return spec_changed ||
            api::object_meta(doc).annotations() != api::object_meta(old).annotations();
   };
-  rows.push_back(deployment);
-  rows.push_back(with_generation("apps", "replicasets", R"({"replicas":0})"));
-  rows.push_back(
-      with_generation("apps", "statefulsets", R"({"availableReplicas":0,"replicas":0})"));
-  Strategy daemon_set = with_generation("apps", "daemonsets", kDaemonSetStatus);
+  with_generation(rows, "apps", "replicasets", R"({"replicas":0})");
+  with_generation(rows, "apps", "statefulsets", R"({"availableReplicas":0,"replicas":0})");
+  Strategy& daemon_set = with_generation(rows, "apps", "daemonsets", kDaemonSetStatus);
   daemon_set.on_create = daemon_set_create;
   daemon_set.on_update = daemon_set_update;
-  rows.push_back(daemon_set);
-  Strategy job = with_generation("batch", "jobs", "{}");
+  Strategy& job = with_generation(rows, "batch", "jobs", "{}");
   job.orphans_by_default = true;
   job.warns_of_orphans = true;
   job.on_create = kinds::job_create;
   job.validate = kinds::validate_job;
   job.inherits_labels = true;
-  rows.push_back(job);
-  rows.push_back(with_generation("batch", "cronjobs", "{}"));
-  Strategy autoscaler = with_status("autoscaling", "horizontalpodautoscalers",
-                                    R"({"currentMetrics":null,"desiredReplicas":0})");
+  with_generation(rows, "batch", "cronjobs", "{}");
+  Strategy& autoscaler = with_status(rows, "autoscaling", "horizontalpodautoscalers",
+                                     R"({"currentMetrics":null,"desiredReplicas":0})");
   autoscaler.has_generation = api::feature_enabled("HPAGeneration");
-  rows.push_back(autoscaler);
-  rows.push_back(with_generation("policy", "poddisruptionbudgets", kBudgetStatus));
-  Strategy priority = with_generation("scheduling.k8s.io", "priorityclasses");
+  with_generation(rows, "policy", "poddisruptionbudgets", kBudgetStatus);
+  Strategy& priority = with_generation(rows, "scheduling.k8s.io", "priorityclasses");
   priority.raises_generation = [](const Value&, const Value&, bool) { return false; };
   priority.check_delete = kinds::check_priority_class_delete;
-  rows.push_back(priority);
 }
 
-void add_others(std::vector<Strategy>& rows) {
-  rows.push_back(created_on_update("coordination.k8s.io", "leases"));
+void add_others(StrategyTable& rows) {
+  created_on_update(rows, "coordination.k8s.io", "leases");
   for (const std::string_view plural :
        {"roles", "rolebindings", "clusterroles", "clusterrolebindings"}) {
-    rows.push_back(created_on_update("rbac.authorization.k8s.io", plural));
+    created_on_update(rows, "rbac.authorization.k8s.io", plural);
   }
-  Strategy slice = with_generation("discovery.k8s.io", "endpointslices");
+  Strategy& slice = with_generation(rows, "discovery.k8s.io", "endpointslices");
   slice.raises_generation = [](const Value& doc, const Value& old, bool spec_changed) {
     return spec_changed || api::object_meta(doc).labels() != api::object_meta(old).labels();
   };
-  rows.push_back(slice);
-  rows.push_back(with_generation("networking.k8s.io", "ingresses", R"({"loadBalancer":{}})"));
-  rows.push_back(with_generation("networking.k8s.io", "ingressclasses"));
-  Strategy attributes = row("storage.k8s.io", "volumeattributesclasses");
+  with_generation(rows, "networking.k8s.io", "ingresses", R"({"loadBalancer":{}})");
+  with_generation(rows, "networking.k8s.io", "ingressclasses");
+  Strategy& attributes = row(rows, "storage.k8s.io", "volumeattributesclasses");
   attributes.returns_deleted = true;
-  rows.push_back(attributes);
-  Strategy policy = with_generation("networking.k8s.io", "networkpolicies");
+  Strategy& policy = with_generation(rows, "networking.k8s.io", "networkpolicies");
   policy.validate = warn_if_not_enforced;
-  rows.push_back(policy);
-  rows.push_back(with_status("networking.k8s.io", "servicecidrs", "{}"));
-  rows.push_back(with_generation("admissionregistration.k8s.io", "mutatingwebhookconfigurations"));
-  rows.push_back(
-      with_generation("admissionregistration.k8s.io", "validatingwebhookconfigurations"));
-  rows.push_back(
-      with_generation("admissionregistration.k8s.io", "validatingadmissionpolicies", "{}"));
-  rows.push_back(
-      with_generation("admissionregistration.k8s.io", "validatingadmissionpolicybindings"));
-  rows.push_back(with_generation("admissionregistration.k8s.io", "mutatingadmissionpolicies"));
-  rows.push_back(
-      with_generation("admissionregistration.k8s.io", "mutatingadmissionpolicybindings"));
-  rows.push_back(with_generation("flowcontrol.apiserver.k8s.io", "flowschemas", "{}"));
-  rows.push_back(
-      with_generation("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "{}"));
-  Strategy crd = with_generation("apiextensions.k8s.io", "customresourcedefinitions",
-                                 R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
+  with_status(rows, "networking.k8s.io", "servicecidrs", "{}");
+  with_generation(rows, "admissionregistration.k8s.io", "mutatingwebhookconfigurations");
+  with_generation(rows, "admissionregistration.k8s.io", "validatingwebhookconfigurations");
+  with_generation(rows, "admissionregistration.k8s.io", "validatingadmissionpolicies", "{}");
+  with_generation(rows, "admissionregistration.k8s.io", "validatingadmissionpolicybindings");
+  with_generation(rows, "admissionregistration.k8s.io", "mutatingadmissionpolicies");
+  with_generation(rows, "admissionregistration.k8s.io", "mutatingadmissionpolicybindings");
+  with_generation(rows, "flowcontrol.apiserver.k8s.io", "flowschemas", "{}");
+  with_generation(rows, "flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "{}");
+  Strategy& crd = with_generation(rows, "apiextensions.k8s.io", "customresourcedefinitions",
+                                  R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
   crd.on_create = kinds::crd_create;
-  crd.on_update = kinds::crd_update;
+  crd.on_update = as_on_create<kinds::crd_create>;
   crd.on_delete = kinds::crd_delete;
-  rows.push_back(crd);
-  Strategy api_service = with_status("apiregistration.k8s.io", "apiservices", "{}");
+  Strategy& api_service = with_status(rows, "apiregistration.k8s.io", "apiservices", "{}");
   api_service.on_create = kinds::api_service_create;
-  rows.push_back(api_service);
-  rows.push_back(with_status("storagemigration.k8s.io", "storageversionmigrations", "{}"));
+  with_status(rows, "storagemigration.k8s.io", "storageversionmigrations", "{}");
   for (const std::string_view plural : {"csinodes", "csidrivers", "storageclasses"}) {
-    Strategy s = row("storage.k8s.io", plural);
+    Strategy& s = row(rows, "storage.k8s.io", plural);
     s.returns_deleted = true;
     // A CSIDriver has no generation until its spec changes.
     if (plural == "csidrivers")
       s.raises_generation = [](const Value&, const Value&, bool changed) { return changed; };
-    rows.push_back(s);
   }
-  Strategy attachment = row("storage.k8s.io", "volumeattachments");
+  Strategy& attachment = row(rows, "storage.k8s.io", "volumeattachments");
   attachment.returns_deleted = true;
   attachment.initial_status = R"({"attached":false})";
-  rows.push_back(attachment);
 }
 
-void add_certificates(std::vector<Strategy>& rows) {
-  Strategy csr = with_status("certificates.k8s.io", "certificatesigningrequests", "{}");
+void add_certificates(StrategyTable& rows) {
+  Strategy& csr = with_status(rows, "certificates.k8s.io", "certificatesigningrequests", "{}");
   csr.on_create = kinds::csr_create;
   csr.on_update = kinds::csr_update;
   csr.on_status = kinds::csr_status;
-  rows.push_back(csr);
-  rows.push_back(with_status("certificates.k8s.io", "podcertificaterequests", "{}"));
+  with_status(rows, "certificates.k8s.io", "podcertificaterequests", "{}");
 }
 
-void add_devices(std::vector<Strategy>& rows) {
+void add_devices(StrategyTable& rows) {
   constexpr std::string_view kGroup = "resource.k8s.io";
-  Strategy claim = with_status(kGroup, "resourceclaims", "{}");
+  Strategy& claim = with_status(rows, kGroup, "resourceclaims", "{}");
   claim.validate = devices::check_claim;
   claim.on_status = devices::claim_status;
-  Strategy claim_template = row(kGroup, "resourceclaimtemplates");
+  Strategy& claim_template = row(rows, kGroup, "resourceclaimtemplates");
   claim_template.validate = devices::check_template;
-  Strategy slice = with_generation(kGroup, "resourceslices");
+  Strategy& slice = with_generation(rows, kGroup, "resourceslices");
   slice.on_create = devices::slice_create;
-  slice.on_update = devices::slice_update;
-  Strategy rule = with_generation(kGroup, "devicetaintrules", "{}");
+  slice.on_update = as_on_create<devices::slice_create>;
+  Strategy& rule = with_generation(rows, kGroup, "devicetaintrules", "{}");
   rule.on_create = devices::taint_rule_create;
   rule.on_update = devices::taint_rule_update;
-  for (Strategy s :
-       {claim, claim_template, slice, rule, with_generation(kGroup, "deviceclasses")}) {
-    s.returns_deleted = true;
-    rows.push_back(s);
-  }
+  Strategy& device_class = with_generation(rows, kGroup, "deviceclasses");
+  for (Strategy* s : {&claim, &claim_template, &slice, &rule, &device_class})
+    s->returns_deleted = true;
 }
 
 // The kinds whose updates must name a resourceVersion.
@@ -300,18 +275,16 @@ constexpr std::pair<std::string_view, std::string_view> kConditionalUpdates[] = 
     {"storagemigration.k8s.io", "storageversionmigrations"},
 };
 
-std::map<std::pair<std::string_view, std::string_view>, Strategy> make_table() {
-  std::vector<Strategy> rows;
+StrategyTable make_table() {
+  StrategyTable rows;
   add_core(rows);
   add_workloads(rows);
   add_others(rows);
   add_certificates(rows);
   add_devices(rows);
-  std::map<std::pair<std::string_view, std::string_view>, Strategy> table;
-  for (const Strategy& s : rows) table.emplace(std::pair(s.group, s.plural), s);
-  for (const auto& key : kConditionalUpdates)
-    table.try_emplace(key, row(key.first, key.second)).first->second.needs_resource_version = true;
-  return table;
+  for (const auto& [group, plural] : kConditionalUpdates)
+    row(rows, group, plural).needs_resource_version = true;
+  return rows;
 }
 
 }  // namespace
@@ -319,12 +292,7 @@ std::map<std::pair<std::string_view, std::string_view>, Strategy> make_table() {
 const Strategy& strategy_of(const api::Resource& stored) {
   static const auto table = make_table();
   static const Strategy defaults;
-  static const Strategy custom = [] {
-    Strategy s;
-    s.has_generation = true;
-    s.needs_resource_version = true;
-    return s;
-  }();
+  static const Strategy custom{.has_generation = true, .needs_resource_version = true};
   if (stored.custom) return custom;
   const auto at = table.find({stored.group, stored.plural});
   return at == table.end() ? defaults : at->second;
