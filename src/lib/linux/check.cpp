@@ -3,7 +3,7 @@
 
 #include <fcntl.h>
 #include <linux/filter.h>
-#include <linux/netlink.h>
+#include <linux/netfilter/nf_tables.h>
 #include <linux/seccomp.h>
 #include <sched.h>
 #include <sys/mount.h>
@@ -16,6 +16,7 @@
 #include <cstddef>
 #include <filesystem>
 
+#include "firewall/query.hpp"
 #include "run_in_child.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/linux/kernel.hpp"
@@ -152,31 +153,12 @@ Finding check_seccomp() {
 }
 
 Finding check_nftables() {
-  int error = run_in_child([] {
-    int fd = ::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
-    if (fd < 0) return errno;
-    // NFT_MSG_GETGEN (type 0x0a10): answered by any kernel with nf_tables.
-    struct {
-      nlmsghdr header;
-      unsigned char family, version;
-      unsigned short resource;
-    } request{};
-    request.header.nlmsg_len = sizeof request;
-    request.header.nlmsg_type = 0x0a10;
-    request.header.nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK;
-    if (::send(fd, &request, sizeof request, 0) < 0) return errno;
-    alignas(nlmsghdr) char reply[512];
-    ssize_t n = ::recv(fd, reply, sizeof reply, 0);
-    if (n < static_cast<ssize_t>(sizeof(nlmsghdr))) return EPROTO;
-    auto* header = reinterpret_cast<const nlmsghdr*>(reply);
-    if (header->nlmsg_type != NLMSG_ERROR) return 0;
-    int status = 0;
-    std::memcpy(&status, reply + sizeof(nlmsghdr), sizeof status);
-    return -status;
-  });
-  return finding("nftables", error, "supported by the kernel",
-                 "Services fall back to the userspace proxy, and pods selected by a NetworkPolicy "
-                 "cannot run; load nf_tables and give skiff CAP_NET_ADMIN");
+  const auto socket = netlink::open_socket(netlink::Protocol::netfilter);
+  const auto answer = socket ? nft::query(**socket, {.type = NFT_MSG_GETGEN}) : socket.error();
+  if (answer) return {"nftables", true, "supported by the kernel", ""};
+  return {"nftables", false, answer.error().message,
+          "Services fall back to the userspace proxy, and pods selected by a NetworkPolicy "
+          "cannot run; load nf_tables and give skiff CAP_NET_ADMIN"};
 }
 
 Finding check_forwarding() {

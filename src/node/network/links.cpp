@@ -12,11 +12,9 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/linux/bridge_port.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
 #include "skiff/lib/linux/sysctl.hpp"
-#include "skiff/lib/linux/traffic.hpp"
 
 namespace skiff::network {
 namespace {
@@ -152,7 +150,7 @@ std::vector<Prefix> cluster_ranges(const Options& options, const Ranges& pod_cid
 
 // Returns true if the anti-spoofing table was installed.
 bool install_anti_spoofing(const std::vector<Port>& ports, const std::vector<RoutedRange>& routed) {
-  const Result<void> anti_spoofing = commit_batch(anti_spoofing_table(ports, routed));
+  const Result<void> anti_spoofing = nft::commit(anti_spoofing_table(ports, routed));
   if (anti_spoofing) return true;
   log::warn("network",
             "failed to install anti-spoofing rules; pods can spoof source addresses and bypass "
@@ -176,14 +174,8 @@ Result<void> connect_port(netlink::Route& route, int link, int bridge, const Vet
   const std::string name = host_interface(owner.sandbox_id);
   SKIFF_CHECK(write_ipv6_sysctl(name, "disable_ipv6", "1"));
   SKIFF_CHECK(netlink::write_sysctl("net/ipv4/conf/" + name + "/rp_filter", "1"));
-  LinkChange change;
-  change.alias = alias_of(owner);
-  change.master = bridge;
-  change.up = true;
-  SKIFF_CHECK(route.change_link(link, change));
-  SKIFF_CHECK(route.set_hairpin(link, true));
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::route));
-  return netlink::pin_bridge_port(*socket, link, mac_of(owner.addresses.front()));
+  SKIFF_CHECK(route.change_link(link, {.up = true, .master = bridge, .alias = alias_of(owner)}));
+  return route.pin_bridge_port(link, mac_of(owner.addresses.front()));
 }
 
 std::vector<sys::Sysctl> forwarding_sysctls(const std::string& bridge, bool v6) {
@@ -228,11 +220,6 @@ Result<void> prepare_v6(const std::string& link) {
 }
 
 }  // namespace
-
-Result<void> commit_batch(nft::Batch batch) {
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  return nft::commit(*socket, std::move(batch));
-}
 
 Result<KernelState> read_kernel_state(netlink::Route& route) {
   KernelState kernel;
@@ -280,7 +267,7 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
     if (const Prefix* services = options.service_cidr.of(v6)) {
       SKIFF_CHECK(route_to_bridge(route, link.index, *services, gateway));
     }
-    if (options.nftables) SKIFF_CHECK(commit_batch(masquerade_table(options, range)));
+    if (options.nftables) SKIFF_CHECK(nft::commit(masquerade_table(options, range)));
   }
   for (const VethOwner& pod : pods) {
     // The kernel removes the veth pair of a deleted namespace at any time.
@@ -381,7 +368,7 @@ Port port_of(const VethConfig& veth) { return {veth.host_interface, veth.owner.a
 
 Result<void> set_up_host_veth(netlink::Route& route, const VethConfig& veth) {
   SKIFF_TRY(const auto link, route.link(veth.host_interface));
-  if (veth.anti_spoofing) SKIFF_CHECK(commit_batch(allow_port(port_of(veth))));
+  if (veth.anti_spoofing) SKIFF_CHECK(nft::commit(allow_port(port_of(veth))));
   if (veth.multicast) SKIFF_CHECK(set_link_multicast(veth.host_interface, true));
   return connect_port(route, link.index, veth.bridge, veth.owner);
 }
@@ -404,15 +391,9 @@ Result<void> set_up_pod_veth(const VethConfig& veth) {
     const bool needed =
         std::ranges::any_of(addresses, [&](const IpAddress& own) { return own.v6 == a.v6; });
     if (!needed) continue;
-    RouteEntry gateway;
-    gateway.destination = host_prefix(a);
-    gateway.interface = eth0.index;
-    gateway.link_scope = true;
-    SKIFF_CHECK(route.add_route(gateway));
-    RouteEntry default_route;
-    default_route.gateway = a;
-    default_route.interface = eth0.index;
-    SKIFF_CHECK(route.add_route(default_route));
+    SKIFF_CHECK(route.add_route(
+        {.destination = host_prefix(a), .interface = eth0.index, .link_scope = true}));
+    SKIFF_CHECK(route.add_route({.gateway = a, .interface = eth0.index}));
   }
   return {};
 }
@@ -423,8 +404,7 @@ Result<void> limit_bandwidth(const std::string& netns_path, std::string_view lin
   if (rate == 0) return {};
   SKIFF_TRY(auto route, netlink::Route::open(netns_path));
   SKIFF_TRY(const auto found, route.link(link));
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::route, netns_path));
-  return netlink::limit_rate(*socket, found.index, rate);
+  return route.limit_rate(found.index, rate);
 }
 
 }  // namespace
@@ -524,7 +504,7 @@ Result<void> detach_veth(const VethConfig& veth) {
   if (!link && link.error().code != Code::not_found) return link.error();
   if (link) SKIFF_CHECK(route.delete_link(link->index));
   // This fails if the entries are missing. Leftover entries are found by table_drift().
-  if (veth.anti_spoofing) (void)commit_batch(remove_port(port_of(veth)));
+  if (veth.anti_spoofing) (void)nft::commit(remove_port(port_of(veth)));
   return {};
 }
 

@@ -47,7 +47,6 @@ struct HostRoutes {
 };
 Result<HostRoutes> read_host_routes(const Options& options, const Ranges& pod_cidrs, int bridge,
                                     const std::vector<Port>& ports);
-Result<void> commit_batch(nft::Batch batch);
 // Adds a pod's link to kMulticastGroup, or removes it. Fails with not_found if the link is gone.
 Result<void> set_link_multicast(const std::string& host_interface, bool allowed);
 

@@ -228,7 +228,7 @@ Task<Result<void>> Network::State::follow_host_routes() {
   if (!bridge.anti_spoofing || host_routes.routed == bridge.routed) co_return Result<void>();
   const Mutex::Lock guard = co_await lock();
   bridge.routed = host_routes.routed;
-  auto write = [routed = bridge.routed] { return commit_batch(replace_routed_ranges(routed)); };
+  auto write = [routed = bridge.routed] { return nft::commit(replace_routed_ranges(routed)); };
   co_return co_await env.blocking->run(std::move(write));
 }
 

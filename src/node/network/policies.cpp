@@ -45,29 +45,6 @@ std::vector<PolicyTable> tables_for(const netlink::Ranges& cluster) {
   return tables;
 }
 
-// The netlink socket, opened when first needed; used by one blocking call at a time.
-struct NftConnection {
-  std::unique_ptr<netlink::Socket> socket;
-  nft::ExpectedTables expected;
-
-  Result<std::string> compare(nft::Check check) {
-    if (!socket) {
-      SKIFF_TRY(socket, netlink::open_socket(netlink::Protocol::netfilter));
-    }
-    return expected.compare(*socket, check);
-  }
-
-  Result<void> apply(nft::Batch batch) {
-    if (!socket) {
-      SKIFF_TRY(socket, netlink::open_socket(netlink::Protocol::netfilter));
-    }
-    expected.record(batch);
-    auto result = nft::commit(*socket, std::move(batch));
-    if (!result) socket.reset();
-    return result;
-  }
-};
-
 }  // namespace
 
 struct PolicyController::State {
@@ -78,7 +55,7 @@ struct PolicyController::State {
         policies(f),
         local_pods(f, on_node(options.node_name)),
         tables(tables_for(options.cluster_cidr)),
-        watcher(e),
+        rules(e, "network", "NetworkPolicy rules"),
         changed(e.executor),
         applied(e.executor) {}
 
@@ -89,9 +66,7 @@ struct PolicyController::State {
   TypedInformer<Pod> local_pods;
   TaskGroup* group = nullptr;
   std::vector<PolicyTable> tables;  // one per IP family
-  std::shared_ptr<NftConnection> kernel = std::make_shared<NftConnection>();
-  nft::RulesetWatcher watcher;
-  std::optional<nft::Check> due_check;
+  nft::OwnedTables rules;
   // Addresses of local pods, by local_key(). These are always current, unlike the pod status.
   std::map<NamespacedName, std::vector<IpAddress>> addresses;
   bool active = false;                            // a policy has existed, so the table is needed
@@ -258,7 +233,6 @@ struct PolicyController::State {
 
   Task<void> run();
   Task<void> watch_ruleset();
-  Task<void> verify();
   Task<bool> sync();
   Task<bool> apply(nft::Batch batch);
   // Logs a failure, and schedules a rebuild. Returns whether `ok` is a success.
@@ -266,11 +240,9 @@ struct PolicyController::State {
 };
 
 Task<bool> PolicyController::State::apply(nft::Batch batch) {
-  const Result<void> ok =
-      co_await env.blocking->run([kernel = kernel, batch = std::move(batch)]() mutable {
-        return kernel->apply(std::move(batch));
-      });
-  co_return record_outcome(ok);
+  const auto sent =
+      co_await env.blocking->run([&] { return rules.apply(std::move(batch), nft::commit); });
+  co_return record_outcome(sent ? Result<void>() : sent.error());
 }
 
 bool PolicyController::State::record_outcome(const Result<void>& ok) {
@@ -287,28 +259,9 @@ Task<void> PolicyController::State::watch_ruleset() {
   // Pods are unprotected from a flush until the next poll, so poll often while there are policies.
   for (;;) {
     const Duration period = has_policies() ? 250ms : 1000ms;
-    const nft::Check check = co_await watcher.next(period);
-    due_check = std::max(check, due_check.value_or(check));
+    co_await rules.wait_for_check(period);
     changed.notify_all();
   }
-}
-
-// Runs in the same task as sync(), so that no transaction is in progress.
-Task<void> PolicyController::State::verify() {
-  const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
-  if (!check || rebuild) co_return;
-  const Result<std::string> difference =
-      co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
-  if (!difference) {
-    log::debug("network", "failed to verify NetworkPolicy rules", {{"error", difference.error()}});
-    watcher.postpone();
-    co_return;
-  }
-  if (check == nft::Check::contents) watcher.checked(kernel->expected.size(), *difference);
-  if (difference->empty()) co_return;
-  log::warn("network", "restoring NetworkPolicy rules that were changed externally",
-            {{"change", *difference}});
-  rebuild = true;
 }
 
 Task<bool> PolicyController::State::sync() {
@@ -365,9 +318,9 @@ Task<void> PolicyController::State::run() {
   Backoff backoff(kInitialRetry, kMaxRetry);
   bool first_failure = true;
   for (;;) {
-    if (!dirty && !due_check) co_await changed.wait();
+    if (!dirty && !rules.check_due()) co_await changed.wait();
     co_await yield();  // so that pending events join the same transaction
-    co_await verify();
+    if (co_await rules.was_changed(rebuild)) rebuild = true;
     const bool synced = co_await sync();
     if (env.metrics != nullptr) policy_sync_failing(*env.metrics).set(synced ? 0 : 1);
     if (synced) {

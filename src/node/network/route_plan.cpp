@@ -87,10 +87,7 @@ bool has_address(const KernelState& kernel, const IpAddress& address) {
                      [&](const LinkAddress& a) { return a.prefix.address == address; });
 }
 
-bool is_routable(const IpAddress& ip) {
-  const bool link_local = ip.v6 && ip.bytes[0] == 0xfe && (ip.bytes[1] & 0xc0U) == 0x80;
-  return !ip.loopback() && !link_local;
-}
+bool is_routable(const IpAddress& ip) { return !ip.loopback() && !ip.v6_link_local(); }
 
 // Whether this machine has a routable address of the IP family.
 bool has_routable_address(const KernelState& kernel, bool v6) {

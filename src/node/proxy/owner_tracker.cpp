@@ -46,19 +46,6 @@ std::vector<HostPort> all_host_ports(corev1::Pod pod) {
   return ports;
 }
 
-// Without those that cannot serve node ports.
-Result<std::set<IpAddress>> read_host_addresses() {
-  SKIFF_TRY(auto route, netlink::Route::open());
-  SKIFF_TRY(const auto addresses, route.addresses());
-  const Prefix link_local = *Prefix::parse("fe80::/10");
-  std::set<IpAddress> out;
-  for (const netlink::LinkAddress& entry : addresses) {
-    const IpAddress& a = entry.prefix.address;
-    if (!a.v6 || !(a.loopback() || link_local.contains(a))) out.insert(a);
-  }
-  return out;
-}
-
 // "0100007F:0016": the address as 32-bit words in the host's byte order, and the port.
 Result<Target> parse_proc_socket(std::string_view text) {
   const auto hex = [](std::string_view digits) {
@@ -124,13 +111,16 @@ bool OwnerTracker::needs_listeners() const {
 }
 
 Task<void> OwnerTracker::read_host() {
-  auto addresses = co_await env_.blocking->run(&read_host_addresses);
+  auto addresses = co_await env_.blocking->run(&netlink::local_addresses);
   if (!addresses) {
     log::warn("proxy", "failed to read the host's addresses", {{"error", addresses.error()}});
     changed_ = true;
     co_return;
   }
   addresses_ = std::move(*addresses);
+  // These cannot serve node ports.
+  std::erase_if(addresses_,
+                [](const IpAddress& a) { return a.v6_link_local() || (a.v6 && a.loopback()); });
   if (needs_listeners()) listeners_ = co_await env_.blocking->run(&read_host_listeners);
 }
 

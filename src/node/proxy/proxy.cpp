@@ -8,7 +8,7 @@
 #include <set>
 
 #include "healthz.hpp"
-#include "kernel.hpp"
+#include "nftables/conntrack.hpp"
 #include "owner_tracker.hpp"
 #include "programming_latency.hpp"
 #include "skiff/api/client/typed_informer.hpp"
@@ -17,6 +17,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/lib/linux/ip_header.hpp"
 #include "skiff/lib/linux/nft_drift.hpp"
 #include "sysctls.hpp"
 #include "table.hpp"
@@ -104,7 +105,7 @@ struct Proxy::State {
                 options.userspace ? "userspace" : "nftables"),
         health(e, healthz, options.cluster_cidr.of(true) != nullptr),
         tables(tables_for(options)),
-        watcher(e),
+        rules(e, "proxy", "Service rules"),
         latency(e),
         apiserver_connections(e),
         changed(e.executor),
@@ -124,11 +125,10 @@ struct Proxy::State {
   Healthz healthz;
   HealthPorts health;
   std::vector<Table> tables;  // one per IP family
-  nft::RulesetWatcher watcher;
+  nft::OwnedTables rules;
+  std::optional<netlink::Conntrack> conntrack;
   ProgrammingLatency latency;
   ApiServerConnections apiserver_connections;
-  std::optional<nft::Check> due_check;
-  std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
   std::unique_ptr<UserspaceProxy> userspace_proxy;  // used instead of nftables
   std::optional<TypedInformer<Node>> nodes;         // all nodes, for the userspace proxy
   std::set<NamespacedName> dirty_services, dirty_pods;
@@ -225,7 +225,6 @@ struct Proxy::State {
   Task<void> watch_sysctls();
   Task<void> watch_links();
   Task<void> update_owners();
-  Task<void> verify();
   Task<void> sync_userspace();
   Task<void> update_services();
   Task<std::size_t> update_service(const NamespacedName* key);
@@ -239,8 +238,7 @@ struct Proxy::State {
 
 Task<void> Proxy::State::watch_ruleset() {
   for (;;) {
-    const nft::Check check = co_await watcher.next();
-    due_check = std::max(check, due_check.value_or(check));
+    co_await rules.wait_for_check();
     changed.notify_all();
   }
 }
@@ -279,24 +277,6 @@ Task<void> Proxy::State::watch_links() {
     rebuild = true;
     changed.notify_all();
   }
-}
-
-// Runs in the same task as sync(), so that no transaction is in progress.
-Task<void> Proxy::State::verify() {
-  const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
-  if (!check || rebuild) co_return;
-  const Result<std::string> difference =
-      co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
-  if (!difference) {
-    log::debug("proxy", "failed to verify Service rules", {{"error", difference.error()}});
-    watcher.postpone();
-    co_return;
-  }
-  if (check == nft::Check::contents) watcher.checked(kernel->expected.size(), *difference);
-  if (difference->empty()) co_return;
-  log::warn("proxy", "restoring Service rules that were changed externally",
-            {{"change", *difference}});
-  rebuild = true;
 }
 
 Task<void> Proxy::State::update_services() {
@@ -454,8 +434,8 @@ Task<bool> Proxy::State::write(Table* table, bool full_sync) {
 Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
   const bool localnet = full_sync && !v6;
   const std::int64_t entries = conntrack_entries(options, ::sysconf(_SC_NPROCESSORS_ONLN));
-  auto work = [kernel = kernel, batch = std::move(batch), full_sync, localnet, entries]() mutable {
-    auto done = kernel->apply(std::move(batch));
+  auto work = [&] {
+    auto done = rules.apply(std::move(batch), nft::commit_in_parts);
     if (done && full_sync) apply_sysctls(localnet, true);
     if (done && full_sync) configure_conntrack(entries);
     // The rule that guards 127.0.0.0/8 may be missing until a rebuild succeeds.
@@ -482,8 +462,11 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
 }
 
 Task<void> Proxy::State::clear_conntrack(bool v6, std::vector<UdpFrontends> frontends) {
-  auto done = co_await env.blocking->run([kernel = kernel, v6, frontends = std::move(frontends)] {
-    return kernel->clear_conntrack(v6, frontends);
+  auto done = co_await env.blocking->run([&]() -> Result<std::size_t> {
+    if (!conntrack) {
+      SKIFF_TRY(conntrack, netlink::Conntrack::open());
+    }
+    return delete_stale(*conntrack, v6, frontends);
   });
   // Without ctnetlink, stale flows expire by their timeout.
   if (!done)
@@ -513,20 +496,20 @@ Task<void> Proxy::State::sync_loop() {
   if (userspace_proxy) {
     co_await nodes->wait_synced();
     co_await env.blocking->run(
-        [kernel = kernel, name = options.table] { kernel->remove_table(name); });
+        [this] { (void)nft::delete_ip_tables(options.table); });  // of an earlier run
   }
   for (const Ptr<Service>& service : services.all()) dirty_services.insert(service->key());
   Backoff backoff(kInitialRetry, kMaxRetry);
   bool first_failure = true;
   for (;;) {
-    if (dirty_services.empty() && dirty_pods.empty() && !rebuild && !due_check) {
+    if (dirty_services.empty() && dirty_pods.empty() && !rebuild && !rules.check_due()) {
       working = false;
       idle.notify_all();
       co_await changed.wait();
       working = true;
     }
     co_await yield();  // so that pending events join the same transaction
-    co_await verify();
+    if (co_await rules.was_changed(rebuild)) rebuild = true;
     if (co_await sync()) {
       backoff.reset();
       first_failure = true;

@@ -11,7 +11,6 @@
 #include "skiff/lib/linux/firewall.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/netlink.hpp"
-#include "skiff/lib/linux/nft_drift.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 #include "skiff/node/network/routes.hpp"
@@ -35,17 +34,6 @@ sys::HostRecord file_record(const std::string& data_dir) {
   return sys::HostRecord(data_dir + "/host-changes");
 }
 
-bool has_proxy_table() {
-  const auto socket = netlink::open_socket(netlink::Protocol::netfilter);
-  if (!socket) return false;
-  nft::Batch batch(nft::Family::ipv4, "skiff-proxy");
-  batch.add_table();
-  nft::ExpectedTables expected;
-  expected.record(batch);
-  const Result<std::string> difference = expected.compare(**socket, nft::Check::existence);
-  return difference && difference->empty();
-}
-
 Task<Result<void>> remove_node_pods(Env env, std::string data_dir) {
   // The runtime creates its directories again if they were deleted.
   if (runtime_ran_since_boot(data_dir) && ::access(data_dir.c_str(), F_OK) != 0)
@@ -60,8 +48,7 @@ bool is_skiff_link(const netlink::Link& link) {
 }
 
 Result<void> remove_links(std::vector<std::string>& report) {
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::route));
-  netlink::Route route(std::move(socket));
+  SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto routes, route.routes());
   for (const netlink::RouteEntry& entry : routes) {
     if (entry.protocol == network::kRouteProtocol) SKIFF_CHECK(route.delete_route(entry));
@@ -75,19 +62,12 @@ Result<void> remove_links(std::vector<std::string>& report) {
   return {};
 }
 
-Result<void> remove_table(nft::Family family, const std::string& name) {
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  nft::Batch batch(family, name);
-  batch.delete_table();
-  return nft::commit(*socket, std::move(batch));
-}
-
 Result<void> remove_tables() {
   // The rules stay if the sysctl that they guard cannot be turned off.
   SKIFF_CHECK(sys::restore_host_sysctl(sys::kRouteLocalnet));
-  Result<void> removed = remove_table(nft::Family::bridge, "skiff-guard");
+  Result<void> removed = nft::delete_table(nft::Family::bridge, "skiff-guard");
   for (const char* name : {"skiff-proxy", "skiff-policy", "skiff-network", "skiff-dns"}) {
-    const Result<void> removal = remove_ipv4_and_ipv6_tables(name);
+    const Result<void> removal = nft::delete_ip_tables(name);
     if (removed) removed = removal;
   }
   // A kernel without nftables, or without one of its families, has no such table to remove.
@@ -147,24 +127,12 @@ void remove_alias(const std::string& data_dir) {
 
 }  // namespace
 
-Result<void> remove_ipv4_and_ipv6_tables(const std::string& name) {
-  SKIFF_CHECK(remove_table(nft::Family::ipv4, name));
-  return remove_table(nft::Family::ipv6, name);
-}
-
 void begin_host_record(const std::string& data_dir) {
   const sys::HostRecord kernel = kernel_record(data_dir);
-  const bool earlier_run_has_no_record = runtime_ran_since_boot(data_dir) && !kernel.exists();
   ::mkdir(daemon::runtime_state_dir(data_dir).c_str(), 0711);  // create() reports a failure
   sys::record_host_changes_in(kernel, file_record(data_dir));
   if (const Result<void> created = kernel.create(); !created) {
     log::warn("agent", "failed to record changes to the host", {{"error", created.error()}});
-  }
-  // Leaving it on by mistake would expose the host's loopback addresses.
-  if (earlier_run_has_no_record && has_proxy_table()) {
-    sys::HostChange change{sys::HostChange::Kind::sysctl, sys::kRouteLocalnet, "1"};
-    change.previous.push_back({sys::kRouteLocalnet, "0"});
-    sys::record_host_change(change);
   }
 }
 

@@ -15,6 +15,7 @@
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/node/network/policy_metrics.hpp"
@@ -135,7 +136,7 @@ Task<Result<void>> Worker::make(const joining::KubeletIdentity& identity) {
   for (const auto& [enabled, table] :
        {std::pair(proxy_ != nullptr, "skiff-proxy"),
         std::pair(policies_ != nullptr, "skiff-policy"), std::pair(dns_ != nullptr, "skiff-dns")}) {
-    const Result<void> removed = enabled ? Result<void>() : remove_ipv4_and_ipv6_tables(table);
+    const Result<void> removed = enabled ? Result<void>() : nft::delete_ip_tables(table);
     if (!removed) log::warn("agent", "failed to delete stale rules", {{"error", removed.error()}});
   }
   co_return Result<void>();

@@ -19,6 +19,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -120,6 +121,9 @@ Result<std::unique_ptr<Socket>> open_socket(Protocol protocol, const std::string
 // Converts a kernel error to an Error: "what: text (extended ack)".
 Error kernel_error(const KernelError& rejection, std::string_view what);
 
+// Ends the message and sends it. A rejection becomes a kernel_error().
+Result<Reply> send_message(Socket& socket, Writer& message, Until until, std::string_view what);
+
 // Runs `function` on the calling thread inside the network namespace at `path`, then returns to the
 // thread's own: for /proc/sys/net, which shows the namespace of the reader.
 Result<void> in_netns(const std::string& path, const std::function<Result<void>()>& function);
@@ -179,6 +183,9 @@ struct LinkAddress {
   Prefix prefix;  // the address itself, not its network
 };
 
+// The addresses of all links in the calling thread's network namespace.
+Result<std::set<IpAddress>> local_addresses();
+
 // Links, addresses, routes and neighbours of one network namespace.
 class Route {
  public:
@@ -197,8 +204,12 @@ class Route {
   // Succeeds if the link is already gone, because the kernel removes a deleted namespace's veth
   // pairs asynchronously.
   Result<void> delete_link(int index);
-  // Lets a bridge port send frames back where they came from (a pod reaching itself).
-  Result<void> set_hairpin(int port, bool on);
+  // Makes `mac` the only unicast address that the bridge forwards to `port`, also from that port
+  // itself: adds a static entry and hairpin mode, and turns off learning and unicast flooding.
+  Result<void> pin_bridge_port(int port, const MacAddress& mac);
+  // Replaces the link's root qdisc with tc-tbf(8), which queues excess traffic briefly and then
+  // drops it. Fails with unavailable if the kernel lacks CONFIG_NET_SCH_TBF.
+  Result<void> limit_rate(int link, std::uint64_t bits_per_second);
 
   // add_address() and add_route() succeed if the address, or a route to that destination, exists.
   Result<std::vector<LinkAddress>> addresses();     // IPv4 and IPv6
@@ -212,7 +223,8 @@ class Route {
   Result<void> set_neighbour(int link, const IpAddress& address, const MacAddress& mac);
 
  private:
-  Result<Reply> request(const Writer& writer, Until until, std::string_view what);
+  // Ends the message and sends it. An error with the code `harmless` counts as success.
+  Result<void> submit(Writer message, std::string_view what, std::optional<Code> harmless = {});
   std::unique_ptr<Socket> socket_;
 };
 

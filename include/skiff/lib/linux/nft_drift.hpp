@@ -85,4 +85,32 @@ class RulesetWatcher {
   int repeats_ = 0;  // of `difference_`
 };
 
+// The tables of a component that changes them step by step. One task calls apply() and
+// was_changed(), so that no transaction is in progress during a comparison.
+class OwnedTables {
+ public:
+  // `component` and `rules`, such as "Service rules", are literals for the log.
+  OwnedTables(Env env, const char* component, const char* rules)
+      : env_(env), component_(component), rules_(rules), watcher_(env) {}
+
+  // `send` is commit() or commit_in_parts(). Returns the size of the datagram. Blocks.
+  Result<std::size_t> apply(Batch batch,
+                            Result<void> (*send)(netlink::Socket&, Batch, std::size_t*));
+  // Returns once a check has become due. See RulesetWatcher::next().
+  Task<void> wait_for_check(Duration period = 1s);
+  bool check_due() const noexcept { return due_.has_value(); }
+  // Makes the due check, or drops it if the caller is `rebuilding` anyway. Logs a difference.
+  Task<bool> was_changed(bool rebuilding);
+
+ private:
+  Result<void> open();
+
+  Env env_;
+  const char *component_, *rules_;
+  RulesetWatcher watcher_;
+  std::optional<Check> due_;
+  std::unique_ptr<netlink::Socket> socket_;
+  ExpectedTables expected_;
+};
+
 }  // namespace skiff::nft

@@ -102,6 +102,7 @@ class Rule {
   bool operator==(const Rule&) const = default;
 
  private:
+  Rule& add(const Bytes& expression);
   Bytes expressions_;
   std::string comment_;
 };
@@ -196,6 +197,11 @@ class Batch {
 // new rules are therefore also loaded as the table NAME-next for that time, so they must tolerate
 // being applied twice. This blocks for two RCU grace periods (docs/decisions/0030-kernel-state.md).
 Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes = nullptr);
+// The same on a new socket in the calling thread's network namespace.
+Result<void> commit(Batch batch);
+// Deletes the IPv4 and the IPv6 table of this name, if they exist.
+Result<void> delete_ip_tables(const std::string& name);
+Result<void> delete_table(Family family, const std::string& name);
 
 // Like commit(), but a batch that exceeds the socket's send buffer is applied as several
 // transactions. In a user namespace, that buffer is limited to net.core.wmem_max.

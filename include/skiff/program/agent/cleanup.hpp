@@ -21,7 +21,4 @@ void disable_route_localnet();
 // errors and returns the first; it can then be called again.
 Task<Result<void>> clean_up_node(Env env, std::string data_dir, std::vector<std::string>* report);
 
-// Deletes the IPv4 and IPv6 nftables tables of this name, if they exist. Blocking.
-Result<void> remove_ipv4_and_ipv6_tables(const std::string& name);
-
 }  // namespace skiff::agent

@@ -205,4 +205,47 @@ void RulesetWatcher::checked(std::size_t size, const std::string& difference) {
   next_contents_check_ = env_.clock->now() + (repeats_ >= kMaxRepeats ? Duration(1min) : delay);
 }
 
+Result<void> OwnedTables::open() {
+  if (!socket_) {
+    SKIFF_TRY(socket_, netlink::open_socket(netlink::Protocol::netfilter));
+  }
+  return {};
+}
+
+Result<std::size_t> OwnedTables::apply(Batch batch, Result<void> (*send)(netlink::Socket&, Batch,
+                                                                         std::size_t*)) {
+  SKIFF_CHECK(open());
+  std::size_t bytes = 0;
+  expected_.record(batch);
+  const Result<void> sent = send(*socket_, std::move(batch), &bytes);
+  if (sent) return bytes;
+  socket_.reset();
+  return sent.error();
+}
+
+Task<void> OwnedTables::wait_for_check(Duration period) {
+  const Check check = co_await watcher_.next(period);
+  due_ = std::max(check, due_.value_or(check));
+}
+
+Task<bool> OwnedTables::was_changed(bool rebuilding) {
+  const std::optional<Check> check = std::exchange(due_, std::nullopt);
+  if (!check || rebuilding) co_return false;
+  auto compare = [this, check]() -> Result<std::string> {
+    SKIFF_CHECK(open());
+    return expected_.compare(*socket_, *check);
+  };
+  const Result<std::string> difference = co_await env_.blocking->run(std::move(compare));
+  if (!difference) {
+    log::debug(component_, "failed to verify nftables rules", {{"error", difference.error()}});
+    watcher_.postpone();
+    co_return false;
+  }
+  if (check == Check::contents) watcher_.checked(expected_.size(), *difference);
+  if (difference->empty()) co_return false;
+  log::warn(component_, fmt::format("restoring {} that were changed externally", rules_),
+            {{"change", *difference}});
+  co_return true;
+}
+
 }  // namespace skiff::nft

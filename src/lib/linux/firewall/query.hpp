@@ -18,13 +18,16 @@ class Attributes {
   // A missing attribute reads as empty or 0.
   ByteView bytes(std::uint16_t type) const { return values_.at(type); }
   std::string text(std::uint16_t type) const;
-  std::uint32_t number(std::uint16_t type) const;  // 32 bits in network order
+  std::uint32_t number(std::uint16_t type) const;  // up to 32 bits in network order
   Attributes nested(std::uint16_t type) const { return Attributes(bytes(type)); }
   std::vector<Attributes> list(std::uint16_t type) const;  // the members of a nested list
 
  private:
   std::array<ByteView, 24> values_{};
 };
+
+// Writes the attribute NFTA_DATA_VERDICT.
+void write_verdict(netlink::Writer& w, const Verdict& verdict);
 
 // A NFT_MSG_GET... request. `table` and `name` are sent as attributes 1 and 2 unless empty.
 struct Query {

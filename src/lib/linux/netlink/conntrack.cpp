@@ -6,6 +6,7 @@
 
 #include <cstring>
 
+#include "firewall/query.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::netlink {
@@ -22,34 +23,19 @@ nfgenmsg conntrack_header(bool v6) {
   return head;
 }
 
-std::uint16_t port(ByteView data) {
-  return data.size() < 2 ? 0 : static_cast<std::uint16_t>(data[0] << 8U | data[1]);
-}
-
-void read_address(IpAddress& to, bool v6, ByteView data) {
-  to.v6 = v6;
-  std::memcpy(to.bytes.data(), data.data(), std::min(data.size(), to.bytes.size()));
-}
-
-FlowTuple parse_tuple(ByteView attributes, std::uint8_t& protocol) {
+FlowTuple parse_tuple(const nft::Attributes& attributes, bool v6) {
+  const nft::Attributes ip = attributes.nested(CTA_TUPLE_IP);
+  const nft::Attributes ports = attributes.nested(CTA_TUPLE_PROTO);
+  const auto address = [v6](ByteView data) {
+    IpAddress out{v6, {}};
+    std::copy_n(data.begin(), std::min(data.size(), out.bytes.size()), out.bytes.begin());
+    return out;
+  };
   FlowTuple tuple;
-  for_each_attribute(attributes, [&](auto type, ByteView part) {
-    if (type == CTA_TUPLE_IP) {
-      for_each_attribute(part, [&](auto field, ByteView data) {
-        if (field == CTA_IP_V4_SRC || field == CTA_IP_V6_SRC) {
-          read_address(tuple.source, field == CTA_IP_V6_SRC, data);
-        } else if (field == CTA_IP_V4_DST || field == CTA_IP_V6_DST) {
-          read_address(tuple.destination, field == CTA_IP_V6_DST, data);
-        }
-      });
-    } else if (type == CTA_TUPLE_PROTO) {
-      for_each_attribute(part, [&](auto field, ByteView data) {
-        if (field == CTA_PROTO_NUM && !data.empty()) protocol = data[0];
-        if (field == CTA_PROTO_SRC_PORT) tuple.source_port = port(data);
-        if (field == CTA_PROTO_DST_PORT) tuple.destination_port = port(data);
-      });
-    }
-  });
+  tuple.source = address(ip.bytes(v6 ? CTA_IP_V6_SRC : CTA_IP_V4_SRC));
+  tuple.destination = address(ip.bytes(v6 ? CTA_IP_V6_DST : CTA_IP_V4_DST));
+  tuple.source_port = static_cast<std::uint16_t>(ports.number(CTA_PROTO_SRC_PORT));
+  tuple.destination_port = static_cast<std::uint16_t>(ports.number(CTA_PROTO_DST_PORT));
   return tuple;
 }
 
@@ -80,20 +66,16 @@ Result<void> Conntrack::for_each(bool v6, std::uint8_t protocol,
   Writer w;
   w.begin_message(conntrack_message_type(IPCTNL_MSG_CT_GET), NLM_F_DUMP);
   w.header(conntrack_header(v6));
-  w.end_message();
-  SKIFF_TRY(auto reply, socket_->exchange(w.bytes(), Until::done));
-  if (!reply.rejections.empty())
-    return kernel_error(reply.rejections.front(), "failed to list flows");
+  SKIFF_TRY(const Reply reply, send_message(*socket_, w, Until::done, "failed to list flows"));
   for (const auto& m : reply.messages) {
-    if (m.payload.size() < sizeof(nfgenmsg)) continue;
+    const auto attributes = nft::Attributes::of_message(m.payload);
+    const nft::Attributes original = attributes.nested(CTA_TUPLE_ORIG);
+    if (original.nested(CTA_TUPLE_PROTO).number(CTA_PROTO_NUM) != protocol) continue;
     Flow flow;
-    for_each_attribute(ByteView(m.payload).subspan(sizeof(nfgenmsg)),
-                       [&](auto type, ByteView data) {
-                         if (type == CTA_TUPLE_ORIG)
-                           flow.original = parse_tuple(data, flow.protocol);
-                         if (type == CTA_TUPLE_REPLY) flow.reply = parse_tuple(data, flow.protocol);
-                       });
-    if (flow.protocol == protocol) visit(flow);
+    flow.protocol = protocol;
+    flow.original = parse_tuple(original, v6);
+    flow.reply = parse_tuple(attributes.nested(CTA_TUPLE_REPLY), v6);
+    visit(flow);
   }
   return {};
 }
@@ -103,10 +85,7 @@ Result<void> Conntrack::remove(const Flow& flow) {
   w.begin_message(conntrack_message_type(IPCTNL_MSG_CT_DELETE), NLM_F_ACK);
   w.header(conntrack_header(flow.original.source.v6));
   write_tuple(w, CTA_TUPLE_ORIG, flow.original, flow.protocol);
-  w.end_message();
-  SKIFF_TRY(auto reply, socket_->exchange(w.bytes(), Until::ack));
-  if (!reply.rejections.empty())
-    return kernel_error(reply.rejections.front(), "failed to delete a flow");
+  SKIFF_CHECK(send_message(*socket_, w, Until::ack, "failed to delete a flow"));
   return {};
 }
 

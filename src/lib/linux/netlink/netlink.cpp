@@ -11,7 +11,10 @@
 #include <cerrno>
 #include <cstring>
 
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/system.hpp"
 
 namespace skiff::netlink {
 namespace {
@@ -237,6 +240,14 @@ Error kernel_error(const KernelError& rejection, std::string_view what) {
   return e;
 }
 
+Result<Reply> send_message(Socket& socket, Writer& message, Until until, std::string_view what) {
+  message.end_message();
+  auto reply = socket.exchange(message.bytes(), until);
+  if (!reply) return annotate(reply.error(), what);
+  if (!reply->rejections.empty()) return kernel_error(reply->rejections.front(), what);
+  return reply;
+}
+
 Result<std::unique_ptr<Socket>> open_socket(Protocol protocol, const std::string& netns_path) {
   int fd = -1;
   const auto open = [&]() -> Result<void> {
@@ -269,46 +280,25 @@ Result<std::unique_ptr<Socket>> open_socket(Protocol protocol, const std::string
 }
 
 Result<void> in_netns(const std::string& path, const std::function<Result<void>()>& function) {
-  const int own = ::open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
-  if (own < 0) return errno_error(errno, "failed to open this thread's network namespace");
-  const int target = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (target < 0) {
-    const Error e = errno_error(errno, "failed to open network namespace " + path);
-    ::close(own);
-    return e;
-  }
-  Result<void> result;
-  if (::setns(target, CLONE_NEWNET) != 0) {
-    result = errno_error(errno, "failed to enter network namespace " + path);
-  } else {
-    result = function();
-    // A pool thread left in a pod's namespace would do its next work there.
-    SKIFF_ASSERT(::setns(own, CLONE_NEWNET) == 0,
-                 "failed to return to the original network namespace");
-  }
-  ::close(target);
-  ::close(own);
+  const UniqueFd own(::open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC));
+  if (!own) return errno_error(errno, "failed to open this thread's network namespace");
+  const UniqueFd target(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!target) return errno_error(errno, "failed to open network namespace " + path);
+  if (::setns(target.get(), CLONE_NEWNET) != 0)
+    return errno_error(errno, "failed to enter network namespace " + path);
+  Result<void> result = function();
+  // A pool thread left in a pod's namespace would do its next work there.
+  SKIFF_ASSERT(::setns(own.get(), CLONE_NEWNET) == 0,
+               "failed to return to the original network namespace");
   return result;
 }
 
 Result<void> write_sysctl(const std::string& name, std::string_view value) {
   const std::string path = "/proc/sys/" + name;
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return errno_error(errno, "failed to read " + path);
-  std::array<char, 256> current{};
-  const ssize_t n = ::read(fd, current.data(), current.size());
-  ::close(fd);
-  std::string_view text(current.data(), n > 0 ? static_cast<std::size_t>(n) : 0);
-  while (!text.empty() && (text.back() == '\n' || text.back() == ' ')) text.remove_suffix(1);
-  if (text == value) return {};
-  const int out = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (out < 0) return errno_error(errno, "failed to write " + path);
-  const ssize_t written = ::write(out, value.data(), value.size());
-  const int number = errno;
-  ::close(out);
-  if (written != static_cast<ssize_t>(value.size()))
-    return errno_error(number, "failed to write " + path);
-  return {};
+  SKIFF_TRY(const std::string current, files::read(path));
+  if (trim(current) == value) return {};
+  const int status = sys::real_system().write_file(path.c_str(), value);
+  return status < 0 ? errno_error(-status, "failed to write " + path) : Result<void>();
 }
 
 }  // namespace skiff::netlink

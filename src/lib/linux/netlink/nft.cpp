@@ -116,12 +116,7 @@ void write_element(Writer& w, const Element& element, bool with_data) {
   if (with_data && (element.verdict || !element.value.empty())) {
     const auto data = w.begin_nest(NFTA_SET_ELEM_DATA);
     if (element.verdict) {
-      const auto verdict = w.begin_nest(NFTA_DATA_VERDICT);
-      w.be32(NFTA_VERDICT_CODE, static_cast<std::uint32_t>(code_of(element.verdict->type)));
-      if (!element.verdict->chain.empty()) {
-        w.attribute(NFTA_VERDICT_CHAIN, std::string_view(element.verdict->chain));
-      }
-      w.end_nest(verdict);
+      write_verdict(w, *element.verdict);
     } else {
       w.attribute(NFTA_DATA_VALUE, ByteView(element.value));
     }
@@ -132,6 +127,13 @@ void write_element(Writer& w, const Element& element, bool with_data) {
 }
 
 }  // namespace
+
+void write_verdict(Writer& w, const Verdict& verdict) {
+  const auto nest = w.begin_nest(NFTA_DATA_VERDICT);
+  w.be32(NFTA_VERDICT_CODE, static_cast<std::uint32_t>(code_of(verdict.type)));
+  if (!verdict.chain.empty()) w.attribute(NFTA_VERDICT_CHAIN, std::string_view(verdict.chain));
+  w.end_nest(nest);
+}
 
 void append_address(Bytes& to, const netlink::IpAddress& address) {
   const auto v = address.view();
@@ -348,14 +350,9 @@ std::string describe(ByteView batch, std::uint32_t sequence) {
         h.nlmsg_len > sizeof h + sizeof(nfgenmsg)) {
       const auto kind = h.nlmsg_type & 0xffU;
       const bool chain = kind == NFT_MSG_NEWCHAIN || kind == NFT_MSG_DELCHAIN;
-      std::string table, name;
-      netlink::for_each_attribute(
-          batch.subspan(sizeof h + sizeof(nfgenmsg), h.nlmsg_len - sizeof h - sizeof(nfgenmsg)),
-          [&](std::uint16_t type, ByteView data) {
-            const std::string text(data.begin(), data.empty() ? data.end() : data.end() - 1);
-            if (type == 1) table = text;
-            if (type == (chain ? 3 : 2) && kind > NFT_MSG_DELTABLE) name = text;
-          });
+      const Attributes attributes(batch.first(h.nlmsg_len).subspan(kHeaderBytes));
+      const std::string table = attributes.text(1);
+      const std::string name = kind > NFT_MSG_DELTABLE ? attributes.text(chain ? 3 : 2) : "";
       return fmt::format("nftables: {} {}{}{}", verb(h.nlmsg_type), table, name.empty() ? "" : " ",
                          name);
     }
@@ -375,16 +372,6 @@ Result<void> send_whole(netlink::Socket& socket, ByteView datagram) {
   return batch_result(datagram, socket.exchange(datagram, netlink::Until::sent));
 }
 
-// Returns an empty view if the operation has no such attribute.
-ByteView operation_attribute(ByteView operation, std::uint16_t wanted) {
-  ByteView found;
-  netlink::for_each_attribute(operation.subspan(kHeaderBytes),
-                              [&](std::uint16_t type, ByteView data) {
-                                if (type == wanted) found = data;
-                              });
-  return found;
-}
-
 // The rules of new base chains go into the last part, so that no packet sees an incomplete table.
 std::vector<Bytes> split_operations(ByteView operations) {
   std::vector<Bytes> parts;
@@ -395,14 +382,11 @@ std::vector<Bytes> split_operations(ByteView operations) {
     std::memcpy(&header, operations.data(), sizeof header);
     const ByteView operation = operations.first(header.nlmsg_len);
     operations = operations.subspan(header.nlmsg_len);
-    const auto attribute = [&](std::uint16_t type) {
-      const ByteView data = operation_attribute(operation, type);
-      return std::string(data.begin(), data.end());
-    };
+    const Attributes fields(operation.subspan(kHeaderBytes));
     const auto type = NFNL_MSG_TYPE(header.nlmsg_type);
-    if (type == NFT_MSG_NEWCHAIN && !attribute(NFTA_CHAIN_TYPE).empty())
-      base_chains.insert(attribute(NFTA_CHAIN_NAME));
-    const bool last = type == NFT_MSG_NEWRULE && base_chains.contains(attribute(NFTA_RULE_CHAIN));
+    if (type == NFT_MSG_NEWCHAIN && !fields.text(NFTA_CHAIN_TYPE).empty())
+      base_chains.insert(fields.text(NFTA_CHAIN_NAME));
+    const bool last = type == NFT_MSG_NEWRULE && base_chains.contains(fields.text(NFTA_RULE_CHAIN));
     if (!last && (parts.empty() || parts.back().size() >= kPartBytes)) parts.emplace_back();
     Bytes& part = last ? base_rules : parts.back();
     part.insert(part.end(), operation.begin(), operation.end());
@@ -489,6 +473,22 @@ class Committer {
 
 Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
   return Committer(socket, send_whole).commit(std::move(batch), bytes);
+}
+
+Result<void> commit(Batch batch) {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return commit(*socket, std::move(batch));
+}
+
+Result<void> delete_table(Family family, const std::string& name) {
+  Batch batch(family, name);
+  batch.delete_table();
+  return commit(std::move(batch));
+}
+
+Result<void> delete_ip_tables(const std::string& name) {
+  SKIFF_CHECK(delete_table(Family::ipv4, name));
+  return delete_table(Family::ipv6, name);
 }
 
 Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes) {

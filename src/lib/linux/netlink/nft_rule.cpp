@@ -6,6 +6,7 @@
 
 #include <cstring>
 
+#include "firewall/query.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 
 namespace skiff::nft {
@@ -40,11 +41,10 @@ class Expression {
     return *this;
   }
   Writer& writer() { return writer_; }
-  void append_to(Bytes& out) {
+  Bytes finish() {
     writer_.end_nest(data_);
     writer_.end_nest(element_);
-    const auto& bytes = writer_.bytes();
-    out.insert(out.end(), bytes.begin(), bytes.end());
+    return writer_.take();
   }
 
  private:
@@ -58,57 +58,56 @@ ByteView view(const std::uint32_t& v) {
 
 }  // namespace
 
-Rule& Rule::payload(Base base, std::uint32_t offset, std::uint32_t length, Reg to) {
-  Expression("payload")
-      .reg(NFTA_PAYLOAD_DREG, to)
-      .number(NFTA_PAYLOAD_BASE, static_cast<std::uint32_t>(base))
-      .number(NFTA_PAYLOAD_OFFSET, offset)
-      .number(NFTA_PAYLOAD_LEN, length)
-      .append_to(expressions_);
+Rule& Rule::add(const Bytes& expression) {
+  expressions_.insert(expressions_.end(), expression.begin(), expression.end());
   return *this;
+}
+
+Rule& Rule::payload(Base base, std::uint32_t offset, std::uint32_t length, Reg to) {
+  return add(Expression("payload")
+                 .reg(NFTA_PAYLOAD_DREG, to)
+                 .number(NFTA_PAYLOAD_BASE, static_cast<std::uint32_t>(base))
+                 .number(NFTA_PAYLOAD_OFFSET, offset)
+                 .number(NFTA_PAYLOAD_LEN, length)
+                 .finish());
 }
 
 Rule& Rule::set_transport(std::uint32_t offset, std::uint32_t length, Reg from,
                           std::uint32_t checksum_offset) {
-  Expression("payload")
-      .reg(NFTA_PAYLOAD_SREG, from)
-      .number(NFTA_PAYLOAD_BASE, NFT_PAYLOAD_TRANSPORT_HEADER)
-      .number(NFTA_PAYLOAD_OFFSET, offset)
-      .number(NFTA_PAYLOAD_LEN, length)
-      .number(NFTA_PAYLOAD_CSUM_TYPE, NFT_PAYLOAD_CSUM_INET)
-      .number(NFTA_PAYLOAD_CSUM_OFFSET, checksum_offset)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("payload")
+                 .reg(NFTA_PAYLOAD_SREG, from)
+                 .number(NFTA_PAYLOAD_BASE, NFT_PAYLOAD_TRANSPORT_HEADER)
+                 .number(NFTA_PAYLOAD_OFFSET, offset)
+                 .number(NFTA_PAYLOAD_LEN, length)
+                 .number(NFTA_PAYLOAD_CSUM_TYPE, NFT_PAYLOAD_CSUM_INET)
+                 .number(NFTA_PAYLOAD_CSUM_OFFSET, checksum_offset)
+                 .finish());
 }
 
 Rule& Rule::meta(Meta key, Reg to) {
-  Expression("meta")
-      .number(NFTA_META_KEY, static_cast<std::uint32_t>(key))
-      .reg(NFTA_META_DREG, to)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("meta")
+                 .number(NFTA_META_KEY, static_cast<std::uint32_t>(key))
+                 .reg(NFTA_META_DREG, to)
+                 .finish());
 }
 
 Rule& Rule::set_meta(Meta key, Reg from) {
-  Expression("meta")
-      .number(NFTA_META_KEY, static_cast<std::uint32_t>(key))
-      .reg(NFTA_META_SREG, from)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("meta")
+                 .number(NFTA_META_KEY, static_cast<std::uint32_t>(key))
+                 .reg(NFTA_META_SREG, from)
+                 .finish());
 }
 
 Rule& Rule::ct_state(Reg to) {
-  Expression("ct").number(NFTA_CT_KEY, NFT_CT_STATE).reg(NFTA_CT_DREG, to).append_to(expressions_);
-  return *this;
+  return add(Expression("ct").number(NFTA_CT_KEY, NFT_CT_STATE).reg(NFTA_CT_DREG, to).finish());
 }
 
 Rule& Rule::compare(Compare op, Reg reg, ByteView value) {
-  Expression("cmp")
-      .reg(NFTA_CMP_SREG, reg)
-      .number(NFTA_CMP_OP, static_cast<std::uint32_t>(op))
-      .value(NFTA_CMP_DATA, value)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("cmp")
+                 .reg(NFTA_CMP_SREG, reg)
+                 .number(NFTA_CMP_OP, static_cast<std::uint32_t>(op))
+                 .value(NFTA_CMP_DATA, value)
+                 .finish());
 }
 
 Rule& Rule::compare_u32(Compare op, Reg reg, std::uint32_t host_order) {
@@ -116,75 +115,67 @@ Rule& Rule::compare_u32(Compare op, Reg reg, std::uint32_t host_order) {
 }
 
 Rule& Rule::bitwise(Reg from, Reg to, ByteView mask, ByteView flip) {
-  Expression("bitwise")
-      .reg(NFTA_BITWISE_SREG, from)
-      .reg(NFTA_BITWISE_DREG, to)
-      .number(NFTA_BITWISE_LEN, static_cast<std::uint32_t>(mask.size()))
-      .value(NFTA_BITWISE_MASK, mask)
-      .value(NFTA_BITWISE_XOR, flip)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("bitwise")
+                 .reg(NFTA_BITWISE_SREG, from)
+                 .reg(NFTA_BITWISE_DREG, to)
+                 .number(NFTA_BITWISE_LEN, static_cast<std::uint32_t>(mask.size()))
+                 .value(NFTA_BITWISE_MASK, mask)
+                 .value(NFTA_BITWISE_XOR, flip)
+                 .finish());
 }
 
 Rule& Rule::load(Reg to, ByteView value) {
-  Expression("immediate")
-      .reg(NFTA_IMMEDIATE_DREG, to)
-      .value(NFTA_IMMEDIATE_DATA, value)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("immediate")
+                 .reg(NFTA_IMMEDIATE_DREG, to)
+                 .value(NFTA_IMMEDIATE_DATA, value)
+                 .finish());
 }
 
 Rule& Rule::in_set(std::string_view set, Reg key, bool inverted) {
   Expression e("lookup");
   e.text(NFTA_LOOKUP_SET, set).reg(NFTA_LOOKUP_SREG, key);
   if (inverted) e.number(NFTA_LOOKUP_FLAGS, NFT_LOOKUP_F_INV);
-  e.append_to(expressions_);
-  return *this;
+  return add(e.finish());
 }
 
 Rule& Rule::map(std::string_view map, Reg key, Reg to) {
-  Expression("lookup")
-      .text(NFTA_LOOKUP_SET, map)
-      .reg(NFTA_LOOKUP_SREG, key)
-      .reg(NFTA_LOOKUP_DREG, to)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("lookup")
+                 .text(NFTA_LOOKUP_SET, map)
+                 .reg(NFTA_LOOKUP_SREG, key)
+                 .reg(NFTA_LOOKUP_DREG, to)
+                 .finish());
 }
 
 Rule& Rule::verdict_map(std::string_view map, Reg key) {
-  Expression("lookup")
-      .text(NFTA_LOOKUP_SET, map)
-      .reg(NFTA_LOOKUP_SREG, key)
-      .number(NFTA_LOOKUP_DREG, NFT_REG_VERDICT)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("lookup")
+                 .text(NFTA_LOOKUP_SET, map)
+                 .reg(NFTA_LOOKUP_SREG, key)
+                 .number(NFTA_LOOKUP_DREG, NFT_REG_VERDICT)
+                 .finish());
 }
 
 Rule& Rule::random(std::uint32_t modulus, Reg to) {
-  Expression("numgen")
-      .reg(NFTA_NG_DREG, to)
-      .number(NFTA_NG_MODULUS, modulus)
-      .number(NFTA_NG_TYPE, NFT_NG_RANDOM)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("numgen")
+                 .reg(NFTA_NG_DREG, to)
+                 .number(NFTA_NG_MODULUS, modulus)
+                 .number(NFTA_NG_TYPE, NFT_NG_RANDOM)
+                 .finish());
 }
 
 Rule& Rule::source_type(Reg to) {
-  Expression("fib")
-      .reg(NFTA_FIB_DREG, to)
-      .number(NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE)
-      .number(NFTA_FIB_FLAGS, NFTA_FIB_F_SADDR)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("fib")
+                 .reg(NFTA_FIB_DREG, to)
+                 .number(NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE)
+                 .number(NFTA_FIB_FLAGS, NFTA_FIB_F_SADDR)
+                 .finish());
 }
 
 Rule& Rule::destination_type(Reg to) {
-  Expression("fib")
-      .reg(NFTA_FIB_DREG, to)
-      .number(NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE)
-      .number(NFTA_FIB_FLAGS, NFTA_FIB_F_DADDR)
-      .append_to(expressions_);
-  return *this;
+  return add(Expression("fib")
+                 .reg(NFTA_FIB_DREG, to)
+                 .number(NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE)
+                 .number(NFTA_FIB_FLAGS, NFTA_FIB_F_DADDR)
+                 .finish());
 }
 
 Rule& Rule::dnat(Family family, Reg address, std::optional<Reg> port) {
@@ -193,15 +184,13 @@ Rule& Rule::dnat(Family family, Reg address, std::optional<Reg> port) {
       .number(NFTA_NAT_FAMILY, static_cast<std::uint32_t>(family))
       .reg(NFTA_NAT_REG_ADDR_MIN, address);
   if (port) e.reg(NFTA_NAT_REG_PROTO_MIN, *port);
-  e.append_to(expressions_);
-  return *this;
+  return add(e.finish());
 }
 
 Rule& Rule::masquerade(bool random_ports) {
   Expression e("masq");
   if (random_ports) e.number(NFTA_MASQ_FLAGS, NF_NAT_RANGE_PROTO_RANDOM_FULLY);
-  e.append_to(expressions_);
-  return *this;
+  return add(e.finish());
 }
 
 Rule& Rule::reject(Family family) {
@@ -214,13 +203,11 @@ Rule& Rule::reject(Family family) {
     e.number(NFTA_REJECT_TYPE, NFT_REJECT_ICMP_UNREACH);
     e.writer().u8(NFTA_REJECT_ICMP_CODE, family == Family::ipv4 ? 3 : 4);
   }
-  e.append_to(expressions_);
-  return *this;
+  return add(e.finish());
 }
 
 Rule& Rule::reject_tcp() {
-  Expression("reject").number(NFTA_REJECT_TYPE, NFT_REJECT_TCP_RST).append_to(expressions_);
-  return *this;
+  return add(Expression("reject").number(NFTA_REJECT_TYPE, NFT_REJECT_TCP_RST).finish());
 }
 
 Rule& Rule::change_set(SetOp op, std::string_view set, Reg key, std::optional<Reg> data,
@@ -231,8 +218,7 @@ Rule& Rule::change_set(SetOp op, std::string_view set, Reg key, std::optional<Re
       .reg(NFTA_DYNSET_SREG_KEY, key);
   if (data) e.reg(NFTA_DYNSET_SREG_DATA, *data);
   if (timeout_ms != 0) e.writer().be64(NFTA_DYNSET_TIMEOUT, timeout_ms);
-  e.append_to(expressions_);
-  return *this;
+  return add(e.finish());
 }
 
 Rule& Rule::verdict(Verdict v) {
@@ -240,37 +226,12 @@ Rule& Rule::verdict(Verdict v) {
   e.number(NFTA_IMMEDIATE_DREG, NFT_REG_VERDICT);
   auto& w = e.writer();
   const auto data = w.begin_nest(NFTA_IMMEDIATE_DATA);
-  const auto nest = w.begin_nest(NFTA_DATA_VERDICT);
-  std::int32_t code = NF_ACCEPT;
-  switch (v.type) {
-    case Verdict::Type::drop:
-      code = NF_DROP;
-      break;
-    case Verdict::Type::accept:
-      code = NF_ACCEPT;
-      break;
-    case Verdict::Type::jump:
-      code = NFT_JUMP;
-      break;
-    case Verdict::Type::go:
-      code = NFT_GOTO;
-      break;
-    case Verdict::Type::ret:
-      code = NFT_RETURN;
-      break;
-  }
-  w.be32(NFTA_VERDICT_CODE, static_cast<std::uint32_t>(code));
-  if (!v.chain.empty()) w.attribute(NFTA_VERDICT_CHAIN, std::string_view(v.chain));
-  w.end_nest(nest);
+  write_verdict(w, v);
   w.end_nest(data);
-  e.append_to(expressions_);
-  return *this;
+  return add(e.finish());
 }
 
-Rule& Rule::counter() {
-  Expression("counter").append_to(expressions_);
-  return *this;
-}
+Rule& Rule::counter() { return add(Expression("counter").finish()); }
 
 Rule& Rule::comment(std::string_view text) {
   comment_ = text.substr(0, 128);

@@ -26,6 +26,18 @@ T read(ByteView data) {
   return v;
 }
 
+template <class Header>
+Writer route_message(std::uint16_t type, std::uint16_t flags, const Header& head) {
+  Writer w;
+  w.begin_message(type, flags);
+  w.header(head);
+  return w;
+}
+
+std::string destination_of(const RouteEntry& route) {
+  return route.destination ? route.destination->to_string() : "default";
+}
+
 std::string text(ByteView data) {
   return {reinterpret_cast<const char*>(data.data()),
           ::strnlen(reinterpret_cast<const char*>(data.data()), data.size())};
@@ -119,8 +131,7 @@ RouteEntry parse_route(const rtmsg& head, ByteView attributes, std::uint32_t& ta
 constexpr std::uint64_t kTunnelId = 1;        // VXLAN's network identifier
 constexpr std::uint16_t kTunnelChecksum = 1;  // TUNNEL_CSUM of linux/if_tunnel.h
 
-void write_route(Writer& w, std::uint16_t type, std::uint16_t flags, const RouteEntry& route) {
-  w.begin_message(type, flags);
+Writer write_route(std::uint16_t type, std::uint16_t flags, const RouteEntry& route) {
   rtmsg head{};
   const bool v6 =
       (route.destination && route.destination->address.v6) || (route.gateway && route.gateway->v6);
@@ -131,7 +142,7 @@ void write_route(Writer& w, std::uint16_t type, std::uint16_t flags, const Route
   head.rtm_scope = route.link_scope ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
   head.rtm_type = RTN_UNICAST;
   if (route.tunnel) head.rtm_flags = RTNH_F_ONLINK;  // the gateway is not in a local subnet
-  w.header(head);
+  Writer w = route_message(type, flags, head);
   if (route.destination) w.attribute(RTA_DST, route.destination->address.view());
   if (route.gateway) w.attribute(RTA_GATEWAY, route.gateway->view());
   if (route.source) w.attribute(RTA_PREFSRC, route.source->view());
@@ -145,20 +156,19 @@ void write_route(Writer& w, std::uint16_t type, std::uint16_t flags, const Route
     if (route.tunnel->v6) w.be16(LWTUNNEL_IP6_FLAGS, kTunnelChecksum);
     w.end_nest(nest);
   }
-  w.end_message();
+  return w;
 }
 
-void write_address(Writer& w, std::uint16_t type, std::uint16_t flags, int link, const Prefix& p) {
-  w.begin_message(type, flags);
+Writer write_address(std::uint16_t type, std::uint16_t flags, int link, const Prefix& p) {
   ifaddrmsg head{};
   head.ifa_family = family_of(p.address);
   head.ifa_prefixlen = p.length;
   head.ifa_index = static_cast<std::uint32_t>(link);
   if (p.address.v6) head.ifa_flags = IFA_F_NODAD;
-  w.header(head);
+  Writer w = route_message(type, flags, head);
   w.attribute(IFA_LOCAL, p.address.view());
   w.attribute(IFA_ADDRESS, p.address.view());
-  w.end_message();
+  return w;
 }
 
 Result<void> check_name(std::string_view name) {
@@ -168,6 +178,7 @@ Result<void> check_name(std::string_view name) {
 }
 
 constexpr std::uint16_t kCreate = NLM_F_CREATE | NLM_F_EXCL | NLM_F_ACK;
+constexpr std::uint16_t kReplace = NLM_F_CREATE | NLM_F_REPLACE | NLM_F_ACK;
 
 }  // namespace
 
@@ -176,19 +187,23 @@ Result<Route> Route::open(const std::string& netns_path) {
   return Route(std::move(socket));
 }
 
-Result<Reply> Route::request(const Writer& writer, Until until, std::string_view what) {
-  auto reply = socket_->exchange(writer.bytes(), until);
-  if (!reply) return annotate(reply.error(), what);
-  if (!reply->rejections.empty()) return kernel_error(reply->rejections.front(), what);
-  return reply;
+Result<void> Route::submit(Writer message, std::string_view what, std::optional<Code> harmless) {
+  const Result<Reply> reply = send_message(*socket_, message, Until::ack, what);
+  if (!reply && reply.error().code != harmless) return reply.error();
+  return {};
+}
+
+Result<std::set<IpAddress>> local_addresses() {
+  SKIFF_TRY(auto route, Route::open());
+  SKIFF_TRY(const auto all, route.addresses());
+  std::set<IpAddress> out;
+  for (const LinkAddress& a : all) out.insert(a.prefix.address);
+  return out;
 }
 
 Result<std::vector<Link>> Route::links() {
-  Writer w;
-  w.begin_message(RTM_GETLINK, NLM_F_DUMP);
-  w.header(ifinfomsg{});
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::done, "failed to list links"));
+  Writer w = route_message(RTM_GETLINK, NLM_F_DUMP, ifinfomsg{});
+  SKIFF_TRY(auto reply, send_message(*socket_, w, Until::done, "failed to list links"));
   std::vector<Link> links;
   for (const auto& m : reply.messages) {
     if (m.type == RTM_NEWLINK) links.push_back(parse_link(m));
@@ -198,21 +213,16 @@ Result<std::vector<Link>> Route::links() {
 
 Result<Link> Route::link(std::string_view name) {
   SKIFF_CHECK(check_name(name));
-  Writer w;
-  w.begin_message(RTM_GETLINK, NLM_F_ACK);
-  w.header(ifinfomsg{});
+  Writer w = route_message(RTM_GETLINK, NLM_F_ACK, ifinfomsg{});
   w.attribute(IFLA_IFNAME, name);
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("link {}", name)));
+  SKIFF_TRY(auto reply, send_message(*socket_, w, Until::ack, fmt::format("link {}", name)));
   if (reply.messages.empty()) return Error{Code::internal, "the netlink response contains no link"};
   return parse_link(reply.messages.front());
 }
 
 Result<void> Route::add_bridge(std::string_view name, const MacAddress& mac, std::uint32_t mtu) {
   SKIFF_CHECK(check_name(name));
-  Writer w;
-  w.begin_message(RTM_NEWLINK, kCreate);
-  w.header(ifinfomsg{});
+  Writer w = route_message(RTM_NEWLINK, kCreate, ifinfomsg{});
   w.attribute(IFLA_IFNAME, name);
   w.u32(IFLA_MTU, mtu);
   // Set a fixed MAC address. Otherwise the bridge uses its lowest port's, which can change.
@@ -224,17 +234,13 @@ Result<void> Route::add_bridge(std::string_view name, const MacAddress& mac, std
   w.u32(IFLA_BR_STP_STATE, 0);
   w.end_nest(data);
   w.end_nest(info);
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to create bridge {}", name)));
-  return {};
+  return submit(std::move(w), fmt::format("failed to create bridge {}", name));
 }
 
 Result<void> Route::add_veth(const VethPair& pair) {
   SKIFF_CHECK(check_name(pair.name));
   SKIFF_CHECK(check_name(pair.peer_name));
-  Writer w;
-  w.begin_message(RTM_NEWLINK, kCreate);
-  w.header(ifinfomsg{});
+  Writer w = route_message(RTM_NEWLINK, kCreate, ifinfomsg{});
   w.attribute(IFLA_IFNAME, pair.name);
   w.u32(IFLA_MTU, pair.mtu);
   const auto info = w.begin_nest(IFLA_LINKINFO);
@@ -249,17 +255,13 @@ Result<void> Route::add_veth(const VethPair& pair) {
   w.end_nest(peer);
   w.end_nest(data);
   w.end_nest(info);
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to create veth {}", pair.name)));
-  return {};
+  return submit(std::move(w), fmt::format("failed to create veth {}", pair.name));
 }
 
 Result<void> Route::add_vxlan(std::string_view name, const MacAddress& mac, std::uint16_t port,
                               std::uint32_t mtu) {
   SKIFF_CHECK(check_name(name));
-  Writer w;
-  w.begin_message(RTM_NEWLINK, kCreate);
-  w.header(ifinfomsg{});
+  Writer w = route_message(RTM_NEWLINK, kCreate, ifinfomsg{});
   w.attribute(IFLA_IFNAME, name);
   w.u32(IFLA_MTU, mtu);
   w.attribute(IFLA_ADDRESS, ByteView(mac));
@@ -271,35 +273,27 @@ Result<void> Route::add_vxlan(std::string_view name, const MacAddress& mac, std:
   w.be16(IFLA_VXLAN_PORT, port);
   w.end_nest(data);
   w.end_nest(info);
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to create tunnel {}", name)));
-  return {};
+  return submit(std::move(w), fmt::format("failed to create tunnel {}", name));
 }
 
 Result<void> Route::add_wireguard(std::string_view name) {
   SKIFF_CHECK(check_name(name));
-  Writer w;
-  w.begin_message(RTM_NEWLINK, kCreate);
-  w.header(ifinfomsg{});
+  Writer w = route_message(RTM_NEWLINK, kCreate, ifinfomsg{});
   w.attribute(IFLA_IFNAME, name);
   const auto info = w.begin_nest(IFLA_LINKINFO);
   w.attribute(IFLA_INFO_KIND, std::string_view("wireguard"));
   w.end_nest(info);
-  w.end_message();
-  SKIFF_CHECK(request(w, Until::ack, fmt::format("failed to create WireGuard link {}", name)));
-  return {};
+  return submit(std::move(w), fmt::format("failed to create WireGuard link {}", name));
 }
 
 Result<void> Route::change_link(int index, const LinkChange& change) {
-  Writer w;
-  w.begin_message(RTM_NEWLINK, NLM_F_ACK);
   ifinfomsg head{};
   head.ifi_index = index;
   if (change.up) {
     head.ifi_change = IFF_UP;
     head.ifi_flags = *change.up ? IFF_UP : 0;
   }
-  w.header(head);
+  Writer w = route_message(RTM_NEWLINK, NLM_F_ACK, head);
   if (change.master) w.u32(IFLA_MASTER, static_cast<std::uint32_t>(*change.master));
   if (change.mtu) w.u32(IFLA_MTU, *change.mtu);
   if (change.mac) w.attribute(IFLA_ADDRESS, ByteView(*change.mac));
@@ -309,44 +303,36 @@ Result<void> Route::change_link(int index, const LinkChange& change) {
     w.attribute(IFLA_IFALIAS, ByteView(reinterpret_cast<const std::uint8_t*>(change.alias->data()),
                                        change.alias->size()));
   }
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to change link {}", index)));
-  return {};
+  return submit(std::move(w), fmt::format("failed to change link {}", index));
 }
 
 Result<void> Route::delete_link(int index) {
-  Writer w;
-  w.begin_message(RTM_DELLINK, NLM_F_ACK);
-  ifinfomsg head{};
-  head.ifi_index = index;
-  w.header(head);
-  w.end_message();
-  const auto reply = request(w, Until::ack, fmt::format("failed to delete link {}", index));
-  if (!reply && reply.error().code != Code::not_found) return reply.error();
-  return {};
+  Writer w = route_message(RTM_DELLINK, NLM_F_ACK, ifinfomsg{.ifi_index = index});
+  return submit(std::move(w), fmt::format("failed to delete link {}", index), Code::not_found);
 }
 
-Result<void> Route::set_hairpin(int port, bool on) {
-  Writer w;
-  w.begin_message(RTM_SETLINK, NLM_F_ACK);
-  ifinfomsg head{};
-  head.ifi_family = AF_BRIDGE;
-  head.ifi_index = port;
-  w.header(head);
+Result<void> Route::pin_bridge_port(int port, const MacAddress& mac) {
+  // NUD_NOARP means "static".
+  const ndmsg neighbour{.ndm_family = AF_BRIDGE,
+                        .ndm_ifindex = port,
+                        .ndm_state = NUD_NOARP,
+                        .ndm_flags = NTF_MASTER};
+  Writer entry = route_message(RTM_NEWNEIGH, kReplace, neighbour);
+  entry.attribute(NDA_LLADDR, ByteView(mac));
+  SKIFF_CHECK(submit(std::move(entry), "failed to configure a bridge port"));
+  Writer w =
+      route_message(RTM_SETLINK, NLM_F_ACK, ifinfomsg{.ifi_family = AF_BRIDGE, .ifi_index = port});
   const auto options = w.begin_nest(IFLA_PROTINFO);
-  w.u8(IFLA_BRPORT_MODE, on ? 1 : 0);
+  w.u8(IFLA_BRPORT_MODE, 1);
+  w.u8(IFLA_BRPORT_LEARNING, 0);
+  w.u8(IFLA_BRPORT_UNICAST_FLOOD, 0);
   w.end_nest(options);
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("hairpin mode of link {}", port)));
-  return {};
+  return submit(std::move(w), "failed to configure a bridge port");
 }
 
 Result<std::vector<LinkAddress>> Route::addresses() {
-  Writer w;
-  w.begin_message(RTM_GETADDR, NLM_F_DUMP);
-  w.header(ifaddrmsg{});
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::done, "failed to list addresses"));
+  Writer w = route_message(RTM_GETADDR, NLM_F_DUMP, ifaddrmsg{});
+  SKIFF_TRY(auto reply, send_message(*socket_, w, Until::done, "failed to list addresses"));
   std::vector<LinkAddress> found;
   for (const auto& m : reply.messages) {
     if (m.type != RTM_NEWADDR || m.payload.size() < sizeof(ifaddrmsg)) continue;
@@ -374,26 +360,18 @@ Result<std::vector<Prefix>> Route::addresses(int link) {
 }
 
 Result<void> Route::add_address(int link, const Prefix& address) {
-  Writer w;
-  write_address(w, RTM_NEWADDR, kCreate, link, address);
-  auto reply = request(w, Until::ack, "failed to add address " + address.to_string());
-  if (!reply && reply.error().code != Code::already_exists) return reply.error();
-  return {};
+  Writer w = write_address(RTM_NEWADDR, kCreate, link, address);
+  return submit(std::move(w), "failed to add address " + address.to_string(), Code::already_exists);
 }
 
 Result<void> Route::delete_address(int link, const Prefix& address) {
-  Writer w;
-  write_address(w, RTM_DELADDR, NLM_F_ACK, link, address);
-  SKIFF_TRY(auto reply, request(w, Until::ack, "failed to delete address " + address.to_string()));
-  return {};
+  Writer w = write_address(RTM_DELADDR, NLM_F_ACK, link, address);
+  return submit(std::move(w), "failed to delete address " + address.to_string());
 }
 
 Result<std::vector<RouteEntry>> Route::routes() {
-  Writer w;
-  w.begin_message(RTM_GETROUTE, NLM_F_DUMP);
-  w.header(rtmsg{});
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::done, "failed to list routes"));
+  Writer w = route_message(RTM_GETROUTE, NLM_F_DUMP, rtmsg{});
+  SKIFF_TRY(auto reply, send_message(*socket_, w, Until::done, "failed to list routes"));
   std::vector<RouteEntry> found;
   for (const auto& m : reply.messages) {
     if (m.type != RTM_NEWROUTE || m.payload.size() < sizeof(rtmsg)) continue;
@@ -408,43 +386,30 @@ Result<std::vector<RouteEntry>> Route::routes() {
 }
 
 Result<void> Route::add_route(const RouteEntry& route) {
-  Writer w;
-  write_route(w, RTM_NEWROUTE, kCreate, route);
-  const std::string to = route.destination ? route.destination->to_string() : "default";
-  auto reply = request(w, Until::ack, "failed to add route to " + to);
-  if (!reply && reply.error().code != Code::already_exists) return reply.error();
-  return {};
+  Writer w = write_route(RTM_NEWROUTE, kCreate, route);
+  return submit(std::move(w), "failed to add route to " + destination_of(route),
+                Code::already_exists);
 }
 
 Result<void> Route::replace_route(const RouteEntry& route) {
-  Writer w;
-  write_route(w, RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE | NLM_F_ACK, route);
-  const std::string to = route.destination ? route.destination->to_string() : "default";
-  SKIFF_CHECK(request(w, Until::ack, "failed to replace route to " + to));
-  return {};
+  Writer w = write_route(RTM_NEWROUTE, kReplace, route);
+  return submit(std::move(w), "failed to replace route to " + destination_of(route));
 }
 
 Result<void> Route::delete_route(const RouteEntry& route) {
-  Writer w;
-  write_route(w, RTM_DELROUTE, NLM_F_ACK, route);
-  const std::string to = route.destination ? route.destination->to_string() : "default";
-  SKIFF_TRY(auto reply, request(w, Until::ack, "failed to delete route to " + to));
-  return {};
+  Writer w = write_route(RTM_DELROUTE, NLM_F_ACK, route);
+  return submit(std::move(w), "failed to delete route to " + destination_of(route));
 }
 
 Result<void> Route::set_neighbour(int link, const IpAddress& address, const MacAddress& mac) {
-  Writer w;
-  w.begin_message(RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE | NLM_F_ACK);
   ndmsg head{};
   head.ndm_family = family_of(address);
   head.ndm_ifindex = link;
   head.ndm_state = NUD_PERMANENT;
-  w.header(head);
+  Writer w = route_message(RTM_NEWNEIGH, kReplace, head);
   w.attribute(NDA_DST, address.view());
   w.attribute(NDA_LLADDR, ByteView(mac));
-  w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, "neighbour " + address.to_string()));
-  return {};
+  return submit(std::move(w), "neighbour " + address.to_string());
 }
 
 }  // namespace skiff::netlink

@@ -5,11 +5,11 @@
 
 #include <algorithm>
 
-#include "skiff/lib/linux/traffic.hpp"
+#include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::netlink {
 
-Result<void> limit_rate(Socket& route, int link, std::uint64_t bits_per_second) {
+Result<void> Route::limit_rate(int link, std::uint64_t bits_per_second) {
   // The largest packet that a link hands over at once must fit into the bucket.
   constexpr std::uint64_t kMaxPacket = 64U << 10U, kMaxBytes = 256U << 20U;
   const std::uint64_t bytes_per_second = std::max<std::uint64_t>(bits_per_second / 8, 1);
@@ -37,15 +37,10 @@ Result<void> limit_rate(Socket& route, int link, std::uint64_t bits_per_second) 
                                        sizeof bytes_per_second));
   w.u32(TCA_TBF_BURST, burst);
   w.end_nest(nest);
-  w.end_message();
-  SKIFF_TRY(const Reply reply, route.exchange(w.bytes(), Until::ack));
-  if (reply.rejections.empty()) return {};
-  Error e = kernel_error(reply.rejections.front(), "failed to limit the rate of a link");
-  if (reply.rejections.front().number == ENOENT) {
-    e.code = Code::unavailable;
-    e.message = "this kernel cannot limit the rate of links: it lacks CONFIG_NET_SCH_TBF";
-  }
-  return e;
+  Result<void> done = submit(std::move(w), "failed to limit the rate of a link");
+  if (done || done.error().code != Code::not_found) return done;
+  return Error{Code::unavailable,
+               "this kernel cannot limit the rate of links: it lacks CONFIG_NET_SCH_TBF"};
 }
 
 }  // namespace skiff::netlink

@@ -14,9 +14,7 @@ using Visitor = std::function<void(std::uint16_t, ByteView)>;
 
 // Ends the message, sends it, and calls `visit` for the attributes of all replies.
 Result<void> send_request(Socket& socket, Writer& w, Until until, const Visitor& visit = {}) {
-  w.end_message();
-  SKIFF_TRY(const Reply reply, socket.exchange(w.bytes(), until));
-  if (!reply.rejections.empty()) return kernel_error(reply.rejections.front(), "WireGuard");
+  SKIFF_TRY(const Reply reply, send_message(socket, w, until, "WireGuard"));
   for (const Message& m : reply.messages) {
     if (!visit || m.payload.size() < sizeof(genlmsghdr)) continue;
     for_each_attribute(ByteView(m.payload).subspan(sizeof(genlmsghdr)), visit);

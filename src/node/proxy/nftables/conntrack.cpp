@@ -19,10 +19,7 @@ bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& change
 
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                  const std::vector<UdpFrontends>& changed) {
-  SKIFF_TRY(auto route, netlink::Route::open());
-  SKIFF_TRY(const auto addresses, route.addresses());
-  std::set<IpAddress> local_addresses;
-  for (const netlink::LinkAddress& a : addresses) local_addresses.insert(a.prefix.address);
+  SKIFF_TRY(const auto local_addresses, netlink::local_addresses());
   std::vector<netlink::Flow> found;
   SKIFF_CHECK(conntrack.for_each(v6, static_cast<std::uint8_t>(Protocol::udp),
                                  [&](const netlink::Flow& flow) {

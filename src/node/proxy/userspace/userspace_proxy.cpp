@@ -40,14 +40,6 @@ struct OpenRequest {
   Result<int> socket = 0;
 };
 
-Result<std::set<IpAddress>> own_addresses() {
-  SKIFF_TRY(auto route, netlink::Route::open());
-  SKIFF_TRY(const auto all, route.addresses());
-  std::set<IpAddress> own;
-  for (const netlink::LinkAddress& a : all) own.insert(a.prefix.address);
-  return own;
-}
-
 // Sets up both IP families, because a Service may get an address of either later.
 Result<void> ensure_namespace(KernelState& kernel_state) {
   if (kernel_state.netns) {
@@ -248,7 +240,7 @@ Task<void> UserspaceProxy::State::relay_client(ListenerPtr listener, int fd) {
 // Assigns the virtual IPs in the Service network namespace.
 Task<void> UserspaceProxy::State::sync_service_addresses(std::set<IpAddress> addresses,
                                                          std::set<IpAddress> other_nodes) {
-  auto found = co_await env.blocking->run([] { return own_addresses(); });
+  auto found = co_await env.blocking->run(&netlink::local_addresses);
   if (found) own = std::move(*found);
   std::erase_if(addresses,
                 [&](const IpAddress& a) { return own.contains(a) || other_nodes.contains(a); });
