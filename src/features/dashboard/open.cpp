@@ -118,7 +118,7 @@ class DashboardBackend {
     std::string path = "/api/v1/nodes";
     if (revision != 0)
       path += fmt::format("?resourceVersionMatch=Exact&resourceVersion={}", revision);
-    const Result<Value> nodes = co_await diagnostics::read_list(client_, path);
+    const Result<Value> nodes = co_await cmdutil::get_json(client_, path);
     if (!nodes)
       workloads.unreadable.push_back("the state of nodes is unknown: " + nodes.error().message);
     // Other distributions have no such status, and it has no history.
@@ -149,7 +149,7 @@ class DashboardBackend {
 
   Task<Result<Value>> traffic(std::string ns) {
     SKIFF_CO_TRY(const auto workloads, co_await diagnostics::read_workloads(env_, client_, ns, 0));
-    const Result<Value> listed = co_await diagnostics::read_list(client_, "/api/v1/nodes");
+    const Result<Value> listed = co_await cmdutil::get_json(client_, "/api/v1/nodes");
     const Value nodes = listed ? *listed : Value();
     diagnostics::TrafficReport report = co_await diagnostics::check_traffic(
         env_, client_, ns, &workloads, &nodes, diagnostics::ConnectTo::proxy_backends);

@@ -28,12 +28,7 @@ namespace skiff::diagnostics {
 namespace {
 
 sys::Finding finding(const char* what, const Result<void>& result, const char* impact) {
-  sys::Finding f;
-  f.what = what;
-  f.ok = result.has_value();
-  f.detail = result ? "works" : result.error().message;
-  if (!result) f.advice = impact;
-  return f;
+  return {what, result.has_value(), result ? "works" : result.error().message, impact};
 }
 
 std::string format_bytes(std::uint64_t bytes) {

@@ -4,6 +4,7 @@
 #include "commands.hpp"
 #include "ingress_backends.hpp"
 #include "probe_timeout_flag.hpp"
+#include "related_workloads.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
@@ -108,10 +109,8 @@ bool has_ready_endpoints(const Cluster& cluster, corev1::Service service) {
 
 Objects<corev1::Pod> selected_pods(const Cluster& cluster, corev1::Service service) {
   Objects<corev1::Pod> pods;
-  if (service.spec().selector().empty()) return pods;
-  const auto selector = api::LabelSelector::from_map(service.spec().selector().json());
   for (const auto& pod : cluster.pods) {
-    if (pod->ns() == service.ns() && selector.matches(pod->labels().json())) pods.push_back(pod);
+    if (selects_pod(service, *pod)) pods.push_back(pod);
   }
   return pods;
 }
@@ -305,7 +304,7 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
 
 Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
                                        std::chrono::milliseconds timeout, CheckResults* results) {
-  SKIFF_CO_TRY(const Value nodes, co_await read_list(client, "/api/v1/nodes"));
+  SKIFF_CO_TRY(const Value nodes, co_await cmdutil::get_json(client, "/api/v1/nodes"));
   // Only skiff has this path.
   const auto status =
       co_await cmdutil::get_record<cmdutil::ClusterStatus>(client, "/skiff/v1/status");

@@ -247,15 +247,11 @@ Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
   Value checks = Value::array();
   for (const Control& control : kControls) {
     const Finding finding = co_await run_check(&control, &context);
-    const char* label = finding.status == CheckStatus::pass             ? "ok"
-                        : finding.status == CheckStatus::fail           ? "FAIL"
-                        : finding.status == CheckStatus::not_applicable ? "-"
-                                                                        : "CHECK";
+    // In the order of CheckStatus.
+    constexpr std::pair<const char*, const char*> kNames[] = {
+        {"ok", "pass"}, {"FAIL", "fail"}, {"-", "notApplicable"}, {"CHECK", "manual"}};
+    const auto [label, result] = kNames[static_cast<std::size_t>(finding.status)];
     if (finding.status == CheckStatus::fail) ++failed;
-    const char* result = finding.status == CheckStatus::pass             ? "pass"
-                         : finding.status == CheckStatus::fail           ? "fail"
-                         : finding.status == CheckStatus::not_applicable ? "notApplicable"
-                                                                         : "manual";
     checks.push_back(Value::object({{"id", control.id},
                                     {"name", control.title},
                                     {"result", result},

@@ -187,7 +187,11 @@ class StatusCheck {
   void check_target_numbers(corev1::ServiceSpec service, const std::vector<corev1::Pod>& pods) {
     std::set<std::int64_t> declared;
     for (const corev1::Pod pod : pods) {
-      for (const auto port : declared_ports(pod)) declared.insert(port.container_port());
+      for (const auto containers : api::container_lists(pod.spec())) {
+        for (const auto container : containers) {
+          for (const auto port : container.ports()) declared.insert(port.container_port());
+        }
+      }
     }
     std::set<std::int64_t> targets;
     for (const auto port : service.ports()) {
@@ -210,16 +214,6 @@ class StatusCheck {
       add("calls the Service " + service.to_string() + ", which does not exist",
           "install it or, if its operator was removed: skiff kubectl delete " + argument());
     }
-  }
-
-  static std::vector<corev1::ContainerPort> declared_ports(corev1::Pod pod) {
-    std::vector<corev1::ContainerPort> out;
-    for (const auto containers : api::container_lists(pod.spec())) {
-      for (const auto container : containers) {
-        for (const auto port : container.ports()) out.push_back(port);
-      }
-    }
-    return out;
   }
 
   void check_conditions(api::ListView<api::metav1::Condition> conditions) {

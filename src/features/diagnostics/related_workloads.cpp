@@ -73,8 +73,9 @@ class RelatedObjects {
 }  // namespace
 
 bool selects_pod(api::corev1::Service service, api::corev1::Pod pod) {
+  if (service.ns() != pod.ns()) return false;
   const auto selector = api::LabelSelector::from_map(service.spec().selector().json());
-  return service.ns() == pod.ns() && !selector.empty() && selector.matches(pod.labels().json());
+  return !selector.empty() && selector.matches(pod.labels().json());
 }
 
 std::set<api::NamespacedName> webhook_services(const api::Resource& resource,

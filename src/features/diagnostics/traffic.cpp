@@ -11,6 +11,7 @@
 #include "skiff/features/ingress/support.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/node/network/explain.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
@@ -64,9 +65,10 @@ class TrafficCheck {
     if (listed) policies_ = listed->items;
     if (!listed) skip("NetworkPolicies: " + listed.error().message);
     // A user of one namespace may not read these two. The built-in names then stand in for them.
-    const auto classes = co_await read_list(client_, "/apis/networking.k8s.io/v1/ingressclasses");
+    const auto classes =
+        co_await cmdutil::get_json(client_, "/apis/networking.k8s.io/v1/ingressclasses");
     if (classes) classes_ = *classes;
-    const auto system = co_await read_list(client_, "/api/v1/namespaces/kube-system");
+    const auto system = co_await cmdutil::get_json(client_, "/api/v1/namespaces/kube-system");
     if (system) system_labels_ = corev1::Namespace(*system).labels().json();
     system_labels_.set("kubernetes.io/metadata.name", "kube-system");
   }

@@ -174,7 +174,7 @@ Task<std::string> last_event_of(client::HttpClient* client, const Subject* subje
   const std::string url =
       "/api/v1/namespaces/" + http::percent_encode(object.ns().empty() ? "default" : object.ns()) +
       "/events?fieldSelector=involvedObject.uid%3D" + http::percent_encode(object.uid());
-  const Result<Value> events = co_await read_list(client, url);
+  const Result<Value> events = co_await cmdutil::get_json(client, url);
   if (!events) co_return std::string();  // reported with the workloads
   std::string time;
   std::string message;
@@ -229,9 +229,9 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   SKIFF_CO_TRY(const Workloads all, co_await read_workloads(session->env, client, ns, 0));
   // A user of one namespace may lack these two. They only add causes.
   std::string path = client::path_of(client::Ref{"apps", "v1", "deployments", ns});
-  const Result<Value> deployments = co_await read_list(client, path);
+  const Result<Value> deployments = co_await cmdutil::get_json(client, path);
   path = "/api/v1/nodes";
-  const Result<Value> nodes = co_await read_list(client, path);
+  const Result<Value> nodes = co_await cmdutil::get_json(client, path);
   if (!nodes && (subject->resource->is("", "nodes") || arguments->all_nodes))
     co_return nodes.error();
   const Workloads related = related_workloads(*subject, all, deployments ? *deployments : Value());

@@ -12,6 +12,7 @@
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/pull_failure.hpp"
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {
@@ -311,16 +312,6 @@ class Diagnosis {
 
 }  // namespace
 
-Task<Result<Value>> read_list(client::HttpClient* client, std::string url) {
-  http::ClientRequest request;
-  request.url = std::move(url);
-  request.timeout = 20s;
-  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
-  if (response.status != 200) co_return client::error_from_response(response.status, response.body);
-  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  co_return api::parse_json(response.body, limits);
-}
-
 Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,
                                        std::int64_t revision) {
   struct Source {
@@ -349,7 +340,7 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
     if (events) url += "?fieldSelector=type%3DWarning";
     if (revision != 0)
       url += fmt::format("?resourceVersion={}&resourceVersionMatch=Exact", revision);
-    Result<Value> list = co_await read_list(client, url);
+    Result<Value> list = co_await cmdutil::get_json(client, url);
     if (!list && source.list == &Workloads::pods) co_return list.error();
     if (list) {
       out.*source.list = std::move(*list);

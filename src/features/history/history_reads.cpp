@@ -55,11 +55,8 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
   query.add("limit", fmt::to_string(page.limit));
   if (page.after != 0) query.add("after", fmt::to_string(page.after));
   if (page.until != 0) query.add("until", fmt::to_string(page.until));
-  SKIFF_CO_TRY(const auto response,
-               co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  SKIFF_CO_TRY(History out, api::parse_record<History>(response.body, limits));
+  SKIFF_CO_TRY(const Value document, co_await s->get("/skiff/v1/history?" + query.to_string()));
+  SKIFF_CO_TRY(History out, api::decode_record<History>(document));
   std::vector<Change> received = std::exchange(out.changes, {});
   std::map<std::string, Value> last;  // each object's state after its previous change
   for (Change& c : received) {

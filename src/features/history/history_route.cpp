@@ -33,19 +33,8 @@ Result<std::int64_t> query_number(const http::Query& query, std::string_view nam
   return value;
 }
 
-std::string_view verb_name(StoredChange::Verb verb) {
-  switch (verb) {
-    case StoredChange::Verb::created:
-      return "created";
-    case StoredChange::Verb::modified:
-      return "modified";
-    case StoredChange::Verb::deleted:
-      return "deleted";
-    case StoredChange::Verb::kept:
-      return "kept";
-  }
-  return {};
-}
+// In the order of StoredChange::Verb.
+constexpr const char* kVerbNames[] = {"created", "modified", "deleted", "kept"};
 
 // Resolves the resource that `a` names, if any, and corrects `a` to the scope that is served.
 Result<registry::Target> history_target(registry::Catalog& catalog, std::string_view version,
@@ -97,7 +86,7 @@ void append_change(std::string& out, const StoredChange& c, bool with_previous,
       api::record_json(Change{.revision = c.revision,
                               .time = c.time == WallTime{} ? "" : format_micro_time(c.time),
                               .author = std::string(c.author),
-                              .verb = std::string(verb_name(c.verb)),
+                              .verb = kVerbNames[static_cast<std::size_t>(c.verb)],
                               .group = std::string(c.resource->group),
                               .version = std::string(c.resource->version),
                               .plural = std::string(c.resource->plural)});

@@ -40,10 +40,6 @@ constexpr std::array<std::string_view, 11> kCreationOrder = {
     "configmaps",     "roles",           "rolebindings",        "persistentvolumeclaims",
     "services",       "networkpolicies", "poddisruptionbudgets"};
 
-bool is_resource(const Resource& r, std::string_view group, std::string_view plural) {
-  return r.group == group && r.plural == plural;
-}
-
 int creation_rank(const Resource& r) {
   if (api::find_resource(r.group, r.version, r.plural) == nullptr) return kCreationOrder.size();
   const auto at = std::find(kCreationOrder.begin(), kCreationOrder.end(), r.plural);
@@ -101,10 +97,10 @@ void copy_identity(Value& doc, const Value& live) {
 
 // The same for the node of a pod and the volume of a claim.
 void copy_binding(const Resource& r, Value& doc, const Value& live) {
-  if (is_resource(r, "", "pods")) {
+  if (r.is("", "pods")) {
     api::edit<corev1::Pod>(doc).spec().set_node_name(
         omit_empty(corev1::Pod(live).spec().node_name()));
-  } else if (is_resource(r, "", "persistentvolumeclaims")) {
+  } else if (r.is("", "persistentvolumeclaims")) {
     using Claim = corev1::PersistentVolumeClaim;
     api::edit<Claim>(doc).spec().set_volume_name(omit_empty(Claim(live).spec().volume_name()));
   }
@@ -137,7 +133,7 @@ void copy_token(Value& doc, const Value& live) {
 // The token is valid only with the UIDs of this Secret and its ServiceAccount. A controller fills
 // in a new one.
 bool is_token_secret(const Resource& r, const Value& doc) {
-  return is_resource(r, "", "secrets") &&
+  return r.is("", "secrets") &&
          api::corev1::Secret(doc).type() == "kubernetes.io/service-account-token";
 }
 
@@ -165,7 +161,7 @@ Value comparable(const Resource& r, const Value& doc) {
   Value out = without_status_and_versions(doc);
   copy_controller_annotations(out, none);
   copy_identity(out, none);
-  if (is_resource(r, "", "services") && has_cluster_ip(doc)) copy_cluster_ips(out, none);
+  if (r.is("", "services") && has_cluster_ip(doc)) copy_cluster_ips(out, none);
   copy_binding(r, out, none);
   if (is_token_secret(r, doc)) copy_token(out, none);
   return out;
@@ -178,12 +174,7 @@ std::string key_of(const ResourceObject& d) {
 }
 
 RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d) {
-  RestoreStep s;
-  s.type = type;
-  s.resource = d.resource;
-  s.name = ObjectView(d.object).name();
-  s.ns = ObjectView(d.object).ns();
-  return s;
+  return {type, d.resource, ObjectView(d.object).name(), ObjectView(d.object).ns()};
 }
 
 }  // namespace
@@ -192,7 +183,7 @@ Value document_for_update(const Resource& r, const Value& earlier, const Value& 
   Value doc = without_status_and_versions(earlier);
   copy_identity(doc, live);
   copy_controller_annotations(doc, live);
-  if (is_resource(r, "", "services") && has_cluster_ip(earlier) && has_cluster_ip(live))
+  if (r.is("", "services") && has_cluster_ip(earlier) && has_cluster_ip(live))
     copy_cluster_ips(doc, live);
   copy_binding(r, doc, live);
   if (is_token_secret(r, earlier)) copy_token(doc, live);
@@ -209,7 +200,7 @@ Value document_for_create(const Resource& r, const Value& earlier) {
   restore_managers(doc, earlier, none);
   if (is_token_secret(r, earlier)) copy_token(doc, none);
   copy_binding(r, doc, none);
-  if (is_resource(r, "batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
+  if (r.is("batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
     // The server generates these from the new UID.
     const auto spec = api::edit<api::batchv1::Job>(doc).spec();
     spec.clear_selector();
@@ -232,21 +223,20 @@ bool has_controller(const ResourceObject& d) {
 }
 
 bool is_ephemeral_claim(const ResourceObject& d) {
-  return is_resource(*d.resource, "", "persistentvolumeclaims") &&
+  return d.resource->is("", "persistentvolumeclaims") &&
          std::ranges::any_of(api::object_meta(d.object).owner_references(),
                              [](auto owner) { return owner.kind() == "Pod"; });
 }
 
 // Recreating a finished Job would run it again.
 bool is_finished_job(const ResourceObject& d) {
-  return is_resource(*d.resource, "batch", "jobs") &&
-         (api::is_condition_true(d.object, "Complete") ||
-          api::is_condition_true(d.object, "Failed"));
+  return d.resource->is("batch", "jobs") && (api::is_condition_true(d.object, "Complete") ||
+                                             api::is_condition_true(d.object, "Failed"));
 }
 
 // A controller would recreate its PVC, but with an empty volume.
 bool is_bound_claim(const ResourceObject& d) {
-  return is_resource(*d.resource, "", "persistentvolumeclaims") &&
+  return d.resource->is("", "persistentvolumeclaims") &&
          !corev1::PersistentVolumeClaim(d.object).spec().volume_name().empty() &&
          !is_ephemeral_claim(d);
 }
@@ -257,14 +247,14 @@ class StatefulClaims {
  public:
   void add(const std::vector<ResourceObject>& objects) {
     for (const ResourceObject& d : objects) {
-      if (!is_resource(*d.resource, "apps", "statefulsets")) continue;
+      if (!d.resource->is("apps", "statefulsets")) continue;
       for (const auto claim : api::appsv1::StatefulSet(d.object).spec().volume_claim_templates()) {
         prefixes_.insert(claim.name() + "-" + ObjectView(d.object).name() + "-");
       }
     }
   }
   bool contains(const ResourceObject& d) const {
-    if (!is_resource(*d.resource, "", "persistentvolumeclaims")) return false;
+    if (!d.resource->is("", "persistentvolumeclaims")) return false;
     const std::string& name = ObjectView(d.object).name();
     return prefixes_.contains(name.substr(0, name.find_last_not_of("0123456789") + 1));
   }
@@ -307,8 +297,7 @@ class Comparison {
     if (is_terminating(*live)) return Omission::terminating;
     // A controller that replaced a deleted Secret or ConfigMap may have generated other data.
     const bool regenerated =
-        (is_resource(*earlier.resource, "", "secrets") ||
-         is_resource(*earlier.resource, "", "configmaps")) &&
+        (earlier.resource->is("", "secrets") || earlier.resource->is("", "configmaps")) &&
         api::object_meta(earlier.object).uid() != api::object_meta(live->object).uid();
     if (is_managed(earlier) && !regenerated) return Omission::controlled;
     return std::nullopt;
@@ -342,13 +331,12 @@ std::map<std::string, int> owner_depths(const std::vector<ResourceObject>& objec
 bool is_derived(const ResourceObject& d) {
   if (is_ephemeral_claim(d)) return true;
   const auto meta = api::object_meta(d.object);
-  const bool endpoints = is_resource(*d.resource, "", "endpoints");
+  const bool endpoints = d.resource->is("", "endpoints");
   if (endpoints && meta.labels()["endpoints.kubernetes.io/managed-by"] == "endpoint-controller") {
     return true;
   }
   const bool of_api_server = meta.namespace_() == "default" && meta.name() == "kubernetes";
-  if (of_api_server &&
-      (endpoints || is_resource(*d.resource, "discovery.k8s.io", "endpointslices")))
+  if (of_api_server && (endpoints || d.resource->is("discovery.k8s.io", "endpointslices")))
     return true;
   return has_controller(d) &&
          std::ranges::count(kDerived, std::pair(d.resource->group, d.resource->plural)) > 0;
@@ -425,16 +413,13 @@ std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& earlier
     s.resource_version = ObjectView(d.object).resource_version();
     removals.push_back(std::move(s));
   }
-  const auto by_rank = [](const RestoreStep& a, const RestoreStep& b) {
-    return creation_rank(*a.resource) < creation_rank(*b.resource);
-  };
+  const auto rank = [](const RestoreStep& s) { return creation_rank(*s.resource); };
   std::map<std::string, int> depths = owner_depths(earlier);
   std::ranges::stable_sort(creates, {}, [&](const RestoreStep& s) {
     return std::pair(creation_rank(*s.resource), -depths[api::object_meta(s.before).uid()]);
   });
-  std::stable_sort(updates.begin(), updates.end(), by_rank);
-  std::stable_sort(removals.begin(), removals.end(),
-                   [&](const RestoreStep& a, const RestoreStep& b) { return by_rank(b, a); });
+  std::ranges::stable_sort(updates, {}, rank);
+  std::ranges::stable_sort(removals, std::greater<>(), rank);
   std::vector<RestoreStep> steps = std::move(creates);
   std::move(updates.begin(), updates.end(), std::back_inserter(steps));
   std::move(removals.begin(), removals.end(), std::back_inserter(steps));

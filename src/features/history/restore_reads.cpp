@@ -50,11 +50,9 @@ Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s,
 }  // namespace
 
 Task<Result<api::Value>> read_document(Session* s, std::string path) {
-  SKIFF_CO_TRY(const auto response, co_await s->get(std::move(path), "application/json"));
-  if (response.status == 404) co_return api::Value();
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  co_return api::parse_json(response.body, limits);
+  Result<api::Value> document = co_await s->get(std::move(path));
+  if (!document && document.error().code == Code::not_found) co_return api::Value();
+  co_return document;
 }
 
 std::string exact_revision_query(std::int64_t revision) {

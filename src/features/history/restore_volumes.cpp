@@ -44,15 +44,13 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
       provisioner != wellknown::local_path::kRancherProvisioner) {
     co_return "volume " + volume + " was deleted";
   }
-  SKIFF_CO_TRY(const auto response, co_await s->get("/api/v1/nodes/" + http::percent_encode(node) +
-                                                        "/proxy/released-volumes",
-                                                    "application/json"));
-  if (response.status != 200) {
+  const Result<Value> retained =
+      co_await s->get("/api/v1/nodes/" + http::percent_encode(node) + "/proxy/released-volumes");
+  if (!retained) {
     co_return "failed to ask node " + node + " for the data of volume " + volume + ": " +
-        client::error_from_response(response.status, response.body).message;
+        retained.error().message;
   }
-  SKIFF_CO_TRY(const Value retained, api::parse_json(response.body));
-  if (std::ranges::count(retained.items(), Value(step->ns + "_" + volume)) == 0) {
+  if (std::ranges::count(retained->items(), Value(step->ns + "_" + volume)) == 0) {
     co_return "node " + node + " no longer has the data of volume " + volume;
   }
   const auto annotations =

@@ -97,12 +97,8 @@ Task<Result<void>> apply_step(Session* s, const RestoreStep* step, bool dry_run,
   client::WriteOptions options;
   options.dry_run = dry_run;
   options.field_manager = revision > 0 ? undo_manager(revision) : std::string(kUndoManager);
-  Result<void> result;
-  if (step->type == RestoreStep::Type::create) {
-    result = co_await recreate(s, step, ref, options);
-  } else {
-    result = co_await update_or_delete(s, step, ref, options);
-  }
+  const auto write = step->type == RestoreStep::Type::create ? recreate : update_or_delete;
+  const Result<void> result = co_await write(s, step, ref, options);
   if (result) co_return Result<void>();
   Error e = result.error();
   if (e.code == Code::conflict || e.code == Code::already_exists) {

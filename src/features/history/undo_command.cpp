@@ -83,10 +83,7 @@ Task<Result<ResourceObject>> deleted_namespace(Session* s, std::int64_t revision
 Task<Result<void>> recreate_namespace(Session* s, UndoOptions options,
                                       const ResourceObject* earlier, std::int64_t revision,
                                       UndoReport* report) {
-  RestoreStep step;
-  step.type = RestoreStep::Type::create;
-  step.resource = earlier->resource;
-  step.name = s->ns;
+  RestoreStep step{RestoreStep::Type::create, earlier->resource, s->ns};
   step.document = document_for_create(*earlier->resource, earlier->object);
   SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run, revision));
   report_step(step, options.dry_run, report);
@@ -266,7 +263,10 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
   co_await restore_all_owner_references(s, options, &dependents.deleted, &omitted, report);
   co_await restore_all_owner_references(s, options, &dependents.surviving, &omitted, report);
   if (r.is("apiextensions.k8s.io", "customresourcedefinitions")) {
-    report_recreated_crd(state->revision, report);
+    report->text += fmt::format(
+        "its custom resources are not recreated; undo them or their namespaces with --to-revision "
+        "{}\n",
+        state->revision);
   }
   co_return Result<void>();
 }
@@ -297,7 +297,7 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
   const std::vector<ResourceObject> before(1, state.earlier);
   const Omissions omitted = find_omissions(before, {{&r, live}});
   if (omitted.replaced_claims.empty() && equal_in_restorable_fields(r, earlier, live)) {
-    report_unchanged(name, report);
+    report->text += name + " unchanged\n";
     co_return Result<void>();
   }
   const std::span<RestoreStep> steps(&step, 1);
@@ -352,10 +352,12 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   co_await restore_all_owner_references(s, options, &earlier.objects, &omitted, report);
   if (deleted.resource == nullptr && report->text.size() == report_size &&
       report->rejections.empty()) {
-    report_unchanged("namespace " + s->ns, report);
+    report->text += "namespace " + s->ns + " unchanged\n";
     co_return Result<void>();
   }
-  report_totals(s->ns, steps.size() - failed, options.dry_run, report);
+  report->text +=
+      fmt::format("namespace {}: {} changes {}, {} failed\n", s->ns, steps.size() - failed,
+                  options.dry_run ? "would be made" : "made", report->rejections.size());
   co_return Result<void>();
 }
 

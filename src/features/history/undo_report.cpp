@@ -61,22 +61,6 @@ void report_warning(const std::string& lines, UndoReport* report) {
   if (!lines.empty()) report->text += "warning: " + lines;
 }
 
-void report_unchanged(const std::string& name, UndoReport* report) {
-  report->text += name + " unchanged\n";
-}
-
-void report_recreated_crd(std::int64_t revision, UndoReport* report) {
-  report->text += fmt::format(
-      "its custom resources are not recreated; undo them or their namespaces with --to-revision "
-      "{}\n",
-      revision);
-}
-
-void report_totals(const std::string& ns, std::size_t changes, bool dry_run, UndoReport* report) {
-  report->text += fmt::format("namespace {}: {} changes {}, {} failed\n", ns, changes,
-                              dry_run ? "would be made" : "made", report->rejections.size());
-}
-
 void print_report(const UndoReport& report, const UndoOptions& options) {
   for (const std::string& rejection : report.rejections) {
     print_err("error: {}\n", rejection);

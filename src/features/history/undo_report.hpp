@@ -14,9 +14,6 @@ void report_omissions(const std::string& unread, const Omissions& omitted, std::
                       UndoReport* report);
 // `lines` end with a newline. Does nothing if there are none.
 void report_warning(const std::string& lines, UndoReport* report);
-void report_unchanged(const std::string& name, UndoReport* report);
-void report_recreated_crd(std::int64_t revision, UndoReport* report);
-void report_totals(const std::string& ns, std::size_t changes, bool dry_run, UndoReport* report);
 // Prints the rejections to stderr, and the rest to stdout.
 void print_report(const UndoReport& report, const UndoOptions& options);
 

@@ -12,11 +12,6 @@ namespace {
 namespace clientcmdv1 = api::clientcmdv1;
 using api::Value;
 
-int fail(const std::string& message) {
-  print_err("error: {}\n", message);
-  return 1;
-}
-
 template <class Named>
 const Value* find_named(api::ListView<Named> list, const std::string& name) {
   for (const Named entry : list) {
@@ -41,12 +36,12 @@ bool minify(Value& config, std::string name) {
   return true;
 }
 
-int print_contexts(const Value& config, const Request& r) {
+Result<int> print_contexts(const Value& config, const Request& r) {
   const std::string& current = clientcmdv1::Config(config).current_context();
   const std::vector<std::string> names(r.arguments.begin() + 1, r.arguments.end());
   for (const std::string& name : names) {
     if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr)
-      return fail("context " + name + " not found");
+      return bad_request("context " + name + " not found");
   }
   std::vector<Row> rows;
   if (r.output != "name" && !r.no_headers) {
@@ -90,14 +85,14 @@ Value redacted(Value config) {
 }
 
 // set-context NAME|--current --namespace=NS
-int set_context(const client::Kubeconfig& config, const Request& r, bool namespace_given) {
+Result<int> set_context(const client::Kubeconfig& config, const Request& r, bool namespace_given) {
   if (r.options.current == (r.arguments.size() == 2))
-    return fail("specify either a context name or --current");
+    return bad_request("specify either a context name or --current");
   const std::string name =
       r.options.current ? clientcmdv1::Config(config.merged()).current_context() : r.arguments[1];
   const std::string path = config.file_of_context(name);
   if (path.empty()) {
-    return fail("no context exists with the name: \"" + name + "\"");
+    return bad_request("no context exists with the name: \"" + name + "\"");
   }
   const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
     if (!namespace_given) return false;
@@ -106,7 +101,7 @@ int set_context(const client::Kubeconfig& config, const Request& r, bool namespa
     }
     return true;
   });
-  if (!result) return fail(result.error().message);
+  if (!result) return result.error();
   print_out("Context \"{}\" modified.\n", name);
   return 0;
 }
@@ -118,46 +113,47 @@ Result<cmdutil::ClusterTarget> select_cluster(const Request& r) {
       .select_for_kubectl();
 }
 
-int config_main(const Request& request, bool namespace_given) {
+Result<int> config_main(const Request& request, bool namespace_given) {
   const auto target = select_cluster(request);
   const auto loaded = target ? client::Kubeconfig::load(target->kubeconfig) : target.error();
-  if (!loaded) return fail(loaded.error().message);
+  if (!loaded) return loaded.error();
   Value config = loaded->merged();
   const std::string subcommand = request.arguments.empty() ? "" : request.arguments[0];
   if (subcommand == "get-contexts") return print_contexts(config, request);
   if (subcommand == "current-context") {
     const std::string& current = clientcmdv1::Config(config).current_context();
-    if (current.empty()) return fail("current-context is not set");
+    if (current.empty()) return bad_request("current-context is not set");
     print_out("{}\n", current);
     return 0;
   }
   if (subcommand == "view") {
     const bool raw = request.options.raw_config;
     if (request.options.minify && !minify(config, request.context)) {
-      return fail("the context to minify does not exist");
+      return bad_request("the context to minify does not exist");
     }
     const auto output =
         render(request.output.empty() ? "yaml" : request.output, raw ? config : redacted(config));
-    if (!output) return fail(output.error().message);
+    if (!output) return output.error();
     print_out("{}", *output);
     return 0;
   }
   if ((subcommand == "use-context" || subcommand == "use") && request.arguments.size() == 2) {
     const std::string& name = request.arguments[1];
     if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr) {
-      return fail("no context exists with the name: \"" + name + "\"");
+      return bad_request("no context exists with the name: \"" + name + "\"");
     }
     const std::string& path = target->kubeconfig.file_to_change();
     const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
       api::edit<clientcmdv1::Config>(c).set_current_context(name);
       return true;
     });
-    if (!result) return fail(result.error().message);
+    if (!result) return result.error();
     print_out("Switched to context \"{}\".\n", name);
     return 0;
   }
   if (subcommand == "set-context") return set_context(*loaded, request, namespace_given);
-  return fail("expected config get-contexts, current-context, use-context, set-context or view");
+  return bad_request(
+      "expected config get-contexts, current-context, use-context, set-context or view");
 }
 
 }  // namespace skiff::kubectl

@@ -9,6 +9,6 @@ namespace skiff::kubectl {
 Result<cmdutil::ClusterTarget> select_cluster(const Request& request);
 
 // `namespace_given` distinguishes --namespace="" from an absent flag.
-int config_main(const Request& request, bool namespace_given);
+Result<int> config_main(const Request& request, bool namespace_given);
 
 }  // namespace skiff::kubectl

@@ -1,5 +1,4 @@
 // Uses API discovery to resolve kinds without a built-in schema, such as custom resources.
-#include "kinds.hpp"
 
 #include <deque>
 
@@ -87,9 +86,7 @@ Error with_suggestion(const Session& s, Error error) {
 Task<Result<void>> discover_resources(Session* s) {
   if (s->discovered_strings) co_return Result<void>();
   const std::string accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
-  SKIFF_CO_TRY(const auto response, co_await s->get("/apis", accept));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  SKIFF_CO_TRY(const Value groups, api::parse_json(response.body, {1U << 28U, 1000}));
+  SKIFF_CO_TRY(const Value groups, co_await s->get("/apis", accept));
   const auto strings = std::make_shared<StringPool>();
   s->discovered_strings = strings;
   for (const auto group : api::apidiscoveryv2::APIGroupDiscoveryList(groups).items()) {

@@ -9,6 +9,7 @@
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/terminal.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -64,7 +65,7 @@ class JsonPathParser {
     while (position_ < text_.size()) {
       if (text_[position_] != '{') {
         const std::size_t end = std::min(text_.find('{', position_), text_.size());
-        out.push_back(literal(text_.substr(position_, end - position_)));
+        out.push_back(TemplateNode{text_.substr(position_, end - position_)});
         position_ = end;
         continue;
       }
@@ -82,12 +83,6 @@ class JsonPathParser {
   }
 
  private:
-  static TemplateNode literal(std::string text) {
-    TemplateNode node;
-    node.text = std::move(text);
-    return node;
-  }
-
   // Returns the text between { and }, allowing for quoted braces.
   Result<std::string> take_action() {
     char quote = 0;
@@ -101,10 +96,7 @@ class JsonPathParser {
       } else if (c == '"' || c == '\'') {
         quote = c;
       } else if (c == '}') {
-        std::string action = text_.substr(begin, position_++ - begin);
-        const std::size_t first = action.find_first_not_of(' ');
-        const std::size_t last = action.find_last_not_of(' ');
-        return first == std::string::npos ? "" : action.substr(first, last - first + 1);
+        return std::string(trim(std::string_view(text_).substr(begin, position_++ - begin), " "));
       }
     }
     return bad_request("error parsing jsonpath " + text_ + ", unclosed action");
@@ -126,7 +118,7 @@ class JsonPathParser {
   Result<TemplateNode> parse_action(const std::string& action) {
     if (action.size() > 1 && (action[0] == '"' || action[0] == '\'') &&
         action.find(action[0], 1) == action.size() - 1) {
-      return literal(unquote(action));
+      return TemplateNode{unquote(action)};
     }
     TemplateNode node;
     std::string path = action;
@@ -173,12 +165,6 @@ void execute_nodes(const std::vector<TemplateNode>& nodes, const Value& root, co
   }
 }
 
-// The items of a List, or else the document itself.
-std::span<const Value> items_of(const Value& document) {
-  const Value& items = api::metav1::PartialObjectMetadataList(document).items().json();
-  return items.is_array() ? items.items() : std::span(&document, 1);
-}
-
 // NAME:.metadata.name,IMAGE:.spec.containers[*].image
 Result<std::string> custom_columns(const std::string& spec, const Value& document, bool headers) {
   std::vector<std::pair<std::string, JsonPath>> columns;
@@ -219,6 +205,11 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
 }
 
 }  // namespace
+
+std::span<const Value> items_of(const Value& document) {
+  const Value& items = api::metav1::PartialObjectMetadataList(document).items().json();
+  return items.is_array() ? items.items() : std::span(&document, 1);
+}
 
 std::string format_table(const std::vector<Row>& cells, std::vector<std::size_t>* saved_widths) {
   constexpr std::size_t kGap = 3;

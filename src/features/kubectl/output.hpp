@@ -14,6 +14,9 @@ using Row = std::vector<std::string>;
 // column widths from one call to the next, and only grows.
 std::string format_table(const std::vector<Row>& rows, std::vector<std::size_t>* widths = nullptr);
 
+// The items of a List, or else the document itself.
+std::span<const api::Value> items_of(const api::Value& document);
+
 // Whether -o asks for documents, and not for a table.
 bool prints_documents(const std::string& format);
 // Returns the format for render() from -o and --template, and reads the file of jsonpath-file.

@@ -15,6 +15,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -140,10 +141,7 @@ Session::Session(Env e, client::ClusterAccess access, Request r)
 }
 
 client::Ref Session::ref_of(const Resource& r, std::string name) const {
-  client::Ref ref;
-  ref.group = std::string(r.group);
-  ref.version = std::string(r.version);
-  ref.resource = std::string(r.plural);
+  client::Ref ref{std::string(r.group), std::string(r.version), std::string(r.plural)};
   if (r.namespaced && !request.all_namespaces) ref.ns = ns;
   ref.name = std::move(name);
   return ref;
@@ -160,11 +158,12 @@ void Session::report_error(const Error& error) {
   failed = true;
 }
 
-Task<Result<http::ClientResponse>> Session::get(std::string path, std::string accept) {
-  http::ClientRequest get;
-  get.url = std::move(path);
-  get.headers.add("Accept", std::move(accept));
-  co_return co_await client.request(std::move(get));
+Task<Result<Value>> Session::get(std::string path, std::string accept) {
+  return cmdutil::get_json(&client, std::move(path), std::move(accept));
+}
+
+TimePoint Session::deadline() const {
+  return request.timeout > Duration::zero() ? env.clock->now() + request.timeout : TimePoint::max();
 }
 
 Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& arguments,
@@ -186,10 +185,7 @@ Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& a
     }
     return out;
   }
-  if (arguments.size() == 1) {
-    SKIFF_CHECK(add_resources(arguments[0], "", discovered, out));
-    return out;
-  }
+  if (arguments.size() == 1) SKIFF_CHECK(add_resources(arguments[0], "", discovered, out));
   for (std::size_t i = 1; i < arguments.size(); ++i)
     SKIFF_CHECK(add_resources(arguments[0], arguments[i], discovered, out));
   return out;

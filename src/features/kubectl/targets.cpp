@@ -37,7 +37,7 @@ client::WriteOptions write_options(const Session& s) {
   return options;
 }
 
-Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::string> arguments) {
+Task<Result<std::vector<Target>>> name_targets(Session* s, std::vector<std::string> arguments) {
   std::vector<Target> out;
   if (!s->request.files.empty()) {
     // cordon and drain pass the type themselves.
@@ -46,9 +46,7 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
     SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
     for (const Value& document : documents) {
       const api::Resource* r = resource_of(*s, document);
-      client::Ref ref = ref_for(*s, *r, document);
-      SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(ref));
-      out.push_back({r, std::move(ref), std::move(object)});
+      out.push_back({r, ref_for(*s, *r, document)});
     }
     co_return out;
   }
@@ -59,9 +57,7 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
   }
   for (const NamedResource& n : names) {
     if (!n.name.empty()) {
-      client::Ref ref = s->ref_of(*n.resource, n.name);
-      SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(ref));
-      out.push_back({n.resource, std::move(ref), std::move(object)});
+      out.push_back({n.resource, s->ref_of(n)});
       continue;
     }
     if (!s->request.all && s->request.selector.empty() && s->request.field_selector.empty()) {
@@ -78,6 +74,15 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
     }
   }
   co_return out;
+}
+
+Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::string> arguments) {
+  SKIFF_CO_TRY(auto targets, co_await name_targets(s, std::move(arguments)));
+  for (Target& target : targets) {
+    if (target.object) continue;
+    SKIFF_CO_TRY(target.object, co_await s->client.get(target.ref));
+  }
+  co_return targets;
 }
 
 void print_result(Session& s, const api::Resource& r, const Value& object,

@@ -1,5 +1,4 @@
 #include "verbs.hpp"
-#include "kinds.hpp"
 #include "skiff/lib/base/print.hpp"
 
 namespace skiff::kubectl {

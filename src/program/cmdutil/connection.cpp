@@ -40,6 +40,13 @@ Task<Result<std::shared_ptr<client::HttpClient>>> make_member_client(Env env,
   co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 
+Result<api::Value> json_of(const Result<http::ClientResponse>& response) {
+  if (!response) return response.error();
+  if (response->status / 100 != 2)
+    return client::error_from_response(response->status, response->body);
+  return api::parse_json(response->body, {.max_bytes = SIZE_MAX, .max_depth = 1000});
+}
+
 Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
                                       std::string path, std::string body) {
   http::ClientRequest request;
@@ -48,22 +55,15 @@ Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method m
   request.timeout = 60s;
   if (!body.empty()) request.headers.add("Content-Type", "application/json");
   request.body = std::move(body);
-  const auto response = co_await client->request(std::move(request));
-  if (!response) co_return response.error();
-  if (response->status / 100 != 2) {
-    co_return client::error_from_response(response->status, response->body);
-  }
-  co_return api::parse_json(response->body);
+  co_return json_of(co_await client->request(std::move(request)));
 }
 
-Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path) {
+Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path,
+                                  std::string accept) {
   http::ClientRequest request;
   request.url = std::move(path);
-  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
-  if (response.status / 100 != 2) {
-    co_return client::error_from_response(response.status, response.body);
-  }
-  co_return api::parse_json(response.body);
+  request.headers.add("Accept", std::move(accept));
+  co_return json_of(co_await client->request(std::move(request)));
 }
 
 }  // namespace skiff::cmdutil

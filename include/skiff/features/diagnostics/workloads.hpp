@@ -35,9 +35,6 @@ struct Workloads {
   api::Value route;                     // one object of the Gateway API, or null
 };
 
-// Reads a list of any size.
-Task<Result<api::Value>> read_list(client::HttpClient* client, std::string url);
-
 // Lists the workloads of namespace `ns` ("" for all) at `revision` (0 for the latest). Fails only
 // if the pods cannot be listed.
 Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,

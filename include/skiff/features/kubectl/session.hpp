@@ -84,8 +84,10 @@ class Session {
   void report_error(const Error& error);
   client::Ref ref_of(const api::Resource& resource, std::string name = "") const;
   client::Ref ref_of(const NamedResource& named) const;
-  // GETs with an Accept header. An HTTP error status is returned as a response.
-  Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
+  // GETs and parses a document.
+  Task<Result<api::Value>> get(std::string path, std::string accept = "application/json");
+  // When --timeout from now is over; never, unless it is positive.
+  TimePoint deadline() const;
 };
 
 // The `kind` of the error's details is the type as it was given.
@@ -97,6 +99,9 @@ Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& a
 // The same, with API discovery for types that are not built in.
 Task<Result<std::vector<NamedResource>>> find_names(Session* session,
                                                     std::vector<std::string> arguments);
+// The same for one argument, such as "pods" or "deploy/web".
+Task<Result<std::vector<NamedResource>>> find_name(Session* session, std::string argument);
+
 // `deployment.apps/web`, as in kubectl's messages.
 std::string display_name(const api::Resource& resource, std::string_view name);
 // Documents of files, directories, or standard input ("-").
@@ -121,6 +126,9 @@ struct Target {
   client::Ref ref;
   client::ObjectPtr object;
 };
+// Like find_targets(), but those that have a name are not read, and have no `object`.
+Task<Result<std::vector<Target>>> name_targets(Session* session,
+                                               std::vector<std::string> arguments);
 // The objects that `arguments`, files, --all and the selectors name, as they are now.
 Task<Result<std::vector<Target>>> find_targets(Session* session,
                                                std::vector<std::string> arguments);

@@ -20,11 +20,14 @@ Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std
 // A client for the selected cluster's server. Any address of the server will do.
 Task<Result<std::shared_ptr<client::HttpClient>>> make_member_client(Env env,
                                                                      ClusterSelector selector);
+// Parses a response of any size, or returns its status as an error.
+Result<api::Value> json_of(const Result<http::ClientResponse>& response);
 // Sends `body`, if any, as JSON, and parses the response. Waits for at most a minute.
 Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
                                       std::string path, std::string body = "");
 // GETs `path` and parses the response.
-Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path);
+Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path,
+                                  std::string accept = "application/json");
 template <class T>
 Task<Result<T>> get_record(client::HttpClient* client, std::string path) {
   SKIFF_CO_TRY(const api::Value document, co_await get_json(client, std::move(path)));

@@ -1,7 +1,6 @@
 // kubectl apply and delete.
 #include <cstdio>
 
-#include "errors.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/patch.hpp"
@@ -36,10 +35,7 @@ Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value objec
   options.force = s->request.options.force_conflicts;
   SKIFF_CO_TRY(Value applied, co_await write_object(s, http::Method::patch, ref, std::move(object),
                                                     options, "application/apply-patch+yaml"));
-  Applied out;
-  out.operation = "serverside-applied";
-  out.object = std::move(applied);
-  co_return out;
+  co_return Applied{"serverside-applied", std::move(applied)};
 }
 
 }  // namespace
@@ -149,76 +145,39 @@ Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string ui
 Task<Result<int>> run_apply(Session* s) {
   if (s->request.files.empty()) co_return Error{Code::bad_request, "must specify one of -f and -k"};
   SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
-  int exit_code = 0;
   for (Value& object : objects) {
     const api::Resource& r = *resource_of(*s, object);
     const auto result = co_await apply_one(s, std::move(object));
     if (result) {
       print_result(*s, r, result->object, result->operation);
     } else {
-      print_err("{}\n", error_line(result.error()));
-      exit_code = 1;
+      s->report_error(result.error());
     }
   }
-  co_return exit_code;
+  co_return 0;
 }
 
 Task<Result<int>> run_delete(Session* s) {
-  const Duration timeout = s->request.timeout;
-  std::vector<std::pair<const api::Resource*, client::Ref>> targets;
-  if (!s->request.files.empty()) {
-    SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
-    for (const Value& object : objects) {
-      const api::Resource* r = resource_of(*s, object);
-      targets.emplace_back(r, ref_for(*s, *r, object));
-    }
-  } else {
-    SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
-    if (names.empty()) {
-      co_return Error{Code::bad_request,
-                      "You must provide one or more resources by argument or filename."};
-    }
-    for (const NamedResource& n : names) {
-      if (!n.name.empty()) {
-        targets.emplace_back(n.resource, s->ref_of(*n.resource, n.name));
-        continue;
-      }
-      if (!s->request.all && s->request.selector.empty() && s->request.field_selector.empty()) {
-        co_return Error{Code::bad_request, "resource(s) were provided, but no name was specified"};
-      }
-      client::ListOptions options;
-      options.label_selector = s->request.selector;
-      options.field_selector = s->request.field_selector;
-      SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*n.resource), options));
-      for (const ObjectPtr& object : list.items) {
-        client::Ref ref = s->ref_of(*n.resource, object->name());
-        ref.ns = object->ns();
-        targets.emplace_back(n.resource, std::move(ref));
-      }
-    }
-  }
+  SKIFF_CO_TRY(const auto targets, co_await name_targets(s, s->request.arguments));
   if (s->request.force && !targets.empty()) {
     print_err("Warning: Immediate deletion does not wait for the containers to stop.\n");
   }
-  int exit_code = 0;
   // Delete everything before waiting: one object's finalizer may wait for another's deletion.
   const bool waits = s->request.wait && s->request.dry_run == DryRun::none && !s->request.force;
   std::vector<std::pair<client::Ref, std::string>> pending;
-  for (const auto& [resource, ref] : targets) {
+  for (const auto& [resource, ref, object] : targets) {
     const Result<ObjectPtr> result = co_await delete_one(s, resource, ref);
     if (result && waits) pending.emplace_back(ref, (*result)->uid());
     if (result || (s->request.ignore_not_found && result.error().code == Code::not_found)) continue;
-    print_err("{}\n", error_line(result.error()));
-    exit_code = 1;
+    s->report_error(result.error());
   }
-  const TimePoint deadline =
-      timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
+  const TimePoint deadline = s->deadline();
   for (const auto& [ref, uid] : pending) {
     const Result<void> gone = co_await wait_for_deletion(s, ref, uid, deadline);
     if (!gone) s->report_error(gone.error());
   }
   if (targets.empty()) print_out("No resources found\n");
-  co_return exit_code;
+  co_return 0;
 }
 
 }  // namespace skiff::kubectl

@@ -1,6 +1,5 @@
 // kubectl create, run, expose and autoscale.
 
-#include "errors.hpp"
 #include "generate.hpp"
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/editors/authentication.hpp"
@@ -225,15 +224,13 @@ Task<Result<int>> run_create(Session* s) {
   } else {
     SKIFF_CO_TRY(objects, co_await find_manifests(s));
   }
-  int exit_code = 0;
   for (Value& object : objects) {
     const auto result = co_await create_and_print(s, std::move(object), "created");
     if (result) continue;
     if (objects.size() == 1) co_return create_error(result.error(), arguments);
-    print_err("{}\n", error_line(result.error()));
-    exit_code = 1;
+    s->report_error(result.error());
   }
-  co_return exit_code;
+  co_return 0;
 }
 
 Task<Result<int>> run_run(Session* s) {

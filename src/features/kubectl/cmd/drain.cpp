@@ -107,8 +107,7 @@ Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) 
   }
   if (s->request.dry_run != DryRun::none) {
     for (const ObjectPtr& pod : selection.to_evict) {
-      print_out("evicting pod {}/{} ({})\n", pod->ns(), pod->name(),
-                s->request.dry_run == DryRun::server ? "server dry run" : "dry run");
+      print_out("evicting pod {}/{}{}\n", pod->ns(), pod->name(), dry_run_suffix(s->request));
     }
     co_return Result<void>();
   }
@@ -129,9 +128,7 @@ Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) 
 }  // namespace
 
 Task<Result<int>> run_drain(Session* s) {
-  const Duration timeout = s->request.timeout;
-  const TimePoint deadline =
-      timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max() - 1h;
+  const TimePoint deadline = s->deadline();
   SKIFF_CO_CHECK(co_await run_cordon(s));
   std::vector<std::string> arguments = {"nodes"};
   arguments.insert(arguments.end(), s->request.arguments.begin(), s->request.arguments.end());

@@ -3,7 +3,6 @@
 #include <cstdio>
 
 #include "describe/description.hpp"
-#include "kinds.hpp"
 #include "output.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/metrics.hpp"
@@ -74,20 +73,10 @@ Task<Result<Value>> fetch_metrics(Session* s, std::string path) {
   http::Query query;
   if (!s->request.selector.empty()) query.add("labelSelector", s->request.selector);
   if (!query.empty()) path += "?" + query.to_string();
-  SKIFF_CO_TRY(const auto response,
-               co_await s->get("/apis/metrics.k8s.io/v1beta1/" + path, "application/json"));
-  if (response.status == 404 && path.find('/') == std::string::npos) {
-    co_return Error{Code::bad_request, "Metrics API not available"};
-  }
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  co_return api::parse_json(response.body, {1U << 28U, 1000});
-}
-
-// The items of a `List`, or the response itself if it is a single object.
-template <class List>
-std::span<const Value> response_items(const Value& response) {
-  const Value& items = List(response).items().json();
-  return items.is_array() ? items.items() : std::span(&response, 1);
+  Result<Value> metrics = co_await s->get("/apis/metrics.k8s.io/v1beta1/" + path);
+  if (metrics || metrics.error().code != Code::not_found || path.find('/') != path.npos)
+    co_return metrics;
+  co_return bad_request("Metrics API not available");
 }
 
 Task<Result<int>> top_nodes(Session* s, std::string name) {
@@ -96,7 +85,7 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto nodes, co_await s->client.list(client::resources::kNodes, all));
   std::vector<ResourceUsage> usages;
-  for (const Value& item : response_items<metricsv1beta1::NodeMetricsList>(metrics)) {
+  for (const Value& item : items_of(metrics)) {
     const metricsv1beta1::NodeMetrics node(item);
     usages.push_back({{node.name()},
                       usage_quantity(node.usage(), "cpu"),
@@ -131,7 +120,7 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
   SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
   const bool containers = s->request.options.containers;
   std::vector<ResourceUsage> usages;
-  for (const Value& item : response_items<metricsv1beta1::PodMetricsList>(metrics)) {
+  for (const Value& item : items_of(metrics)) {
     const metricsv1beta1::PodMetrics m(item);
     ResourceUsage pod;
     if (s->request.all_namespaces) pod.names.push_back(m.ns());

@@ -107,8 +107,18 @@ struct Streams {
   bool terminal = false;
 };
 
-Task<Result<int>> run_streams(Session* s, std::string path, Streams streams, Input* input,
-                              Output* output) {
+// Attaches if there is no command.
+Task<Result<int>> run_streams(Session* s, std::string pod, std::vector<std::string> command,
+                              Streams streams, Input* input, Output* output) {
+  http::Query query;
+  if (!s->request.container.empty()) query.add("container", s->request.container);
+  if (streams.input) query.add("stdin", "true");
+  query.add("stdout", "true");
+  query.add(streams.terminal ? "tty" : "stderr", "true");
+  for (const std::string& argument : command) query.add("command", argument);
+  const client::Ref ref = client::resources::kPods.at(s->ns, pod);
+  std::string path =
+      client::path_of(ref.sub(command.empty() ? "attach" : "exec")) + "?" + query.to_string();
   SKIFF_CO_TRY(const auto channels,
                co_await ChannelClient::open(s, std::move(path), "v5.channel.k8s.io"));
   TaskGroup group(s->env.executor);
@@ -125,28 +135,17 @@ Task<Result<int>> run_streams(Session* s, std::string path, Streams streams, Inp
   co_return code;
 }
 
-http::Query query_for(const Session& s, Streams streams) {
-  http::Query query;
-  if (!s.request.container.empty()) query.add("container", s.request.container);
-  if (streams.input) query.add("stdin", "true");
-  query.add("stdout", "true");
-  if (streams.terminal) {
-    query.add("tty", "true");
-  } else {
-    query.add("stderr", "true");
-  }
-  return query;
-}
-
-Streams requested_streams(const Session& s) {
-  Streams out;
-  out.input = s.request.options.interactive;
-  out.terminal = s.request.options.tty;
-  if (out.terminal && ::isatty(STDIN_FILENO) != 1) {
+Task<Result<int>> connect_terminal(Session* s, std::vector<std::string> command) {
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.arguments[0]));
+  SKIFF_CO_CHECK(co_await choose_container(s, pod));
+  Streams streams{s->request.options.interactive, s->request.options.tty};
+  if (streams.terminal && ::isatty(STDIN_FILENO) != 1) {
     print_err("Unable to use a TTY - input is not a terminal or the right kind of file\n");
-    out.terminal = false;
+    streams.terminal = false;
   }
-  return out;
+  Input input(s->env.executor);
+  Output output;
+  co_return co_await run_streams(s, pod, std::move(command), streams, &input, &output);
 }
 
 }  // namespace
@@ -188,12 +187,8 @@ Task<std::string> Input::read() {
 
 Task<Result<int>> run_in_pod(Session* s, std::string pod, std::vector<std::string> command,
                              Input* input, Output* output) {
-  Streams streams;
-  streams.input = input != nullptr;
-  http::Query query = query_for(*s, streams);
-  for (const std::string& argument : command) query.add("command", argument);
-  const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("exec"));
-  co_return co_await run_streams(s, path + "?" + query.to_string(), streams, input, output);
+  return run_streams(s, std::move(pod), std::move(command), {.input = input != nullptr}, input,
+                     output);
 }
 
 Task<Result<int>> run_exec(Session* s) {
@@ -206,29 +201,14 @@ Task<Result<int>> run_exec(Session* s) {
                     "exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] "
                     "instead"};
   }
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.arguments[0]));
-  SKIFF_CO_CHECK(co_await choose_container(s, pod));
-  const Streams streams = requested_streams(*s);
-  http::Query query = query_for(*s, streams);
-  for (const std::string& argument : command) query.add("command", argument);
-  const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("exec"));
-  Input input(s->env.executor);
-  Output output;
-  co_return co_await run_streams(s, path + "?" + query.to_string(), streams, &input, &output);
+  co_return co_await connect_terminal(s, command);
 }
 
 Task<Result<int>> run_attach(Session* s) {
   if (s->request.arguments.empty()) {
     co_return Error{Code::bad_request, "at least 1 argument is required for attach"};
   }
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.arguments[0]));
-  SKIFF_CO_CHECK(co_await choose_container(s, pod));
-  const Streams streams = requested_streams(*s);
-  const http::Query query = query_for(*s, streams);
-  const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("attach"));
-  Input input(s->env.executor);
-  Output output;
-  co_return co_await run_streams(s, path + "?" + query.to_string(), streams, &input, &output);
+  co_return co_await connect_terminal(s, std::vector<std::string>());
 }
 
 }  // namespace skiff::kubectl

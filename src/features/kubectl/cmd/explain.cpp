@@ -2,7 +2,6 @@
 #include <cstdio>
 #include <sstream>
 
-#include "kinds.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
@@ -157,11 +156,8 @@ Task<Result<int>> run_explain(Session* s) {
   }
   const api::Resource& r = *names->front().resource;
   const std::string prefix = r.group.empty() ? "api/" : "apis/" + std::string(r.group) + "/";
-  SKIFF_CO_TRY(
-      const auto response,
-      co_await s->get("/openapi/v3/" + prefix + std::string(r.version), "application/json"));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  SKIFF_CO_TRY(const Value document, api::parse_json(response.body, {1U << 28U, 1000}));
+  SKIFF_CO_TRY(const Value document,
+               co_await s->get("/openapi/v3/" + prefix + std::string(r.version)));
   const Explainer explainer(document);
   const Value* schema = explainer.find_kind(r);
   if (schema == nullptr)

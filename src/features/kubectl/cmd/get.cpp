@@ -1,7 +1,6 @@
 // kubectl get: prints server-side Tables, or objects in an -o format.
 #include <cstdio>
 
-#include "errors.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
@@ -123,23 +122,19 @@ Task<Result<Value>> fetch(Session* s, NamedResource named, std::string accept) {
   const std::string& subresource = s->request.options.subresource;
   if (!subresource.empty() && !named.name.empty()) path += "/" + subresource;
   path += query_of(s->request);
-  SKIFF_CO_TRY(auto response, co_await s->get(std::move(path), std::move(accept)));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  co_return api::parse_json(response.body, {1U << 30U, 1000});
+  return s->get(std::move(path), std::move(accept));
 }
 
 // -o json, yaml, name, jsonpath, custom-columns.
 Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) {
   std::vector<Value> items;
-  int exit_code = 0;
   for (const NamedResource& n : names) {
     auto document = co_await fetch(s, n, "application/json");
     if (!document) {
       const bool missing = document.error().code == Code::not_found;
       if (missing && s->request.ignore_not_found) continue;
       if (names.size() == 1) co_return document.error();
-      print_err("{}\n", error_line(document.error()));
-      exit_code = 1;
+      s->report_error(document.error());
       continue;
     }
     if (!n.name.empty()) {
@@ -155,7 +150,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
   }
   sort_by(s->request.options.sort_by, items, false);
   const bool single_object = names.size() == 1 && !names[0].name.empty();
-  if (single_object && items.empty()) co_return exit_code;
+  if (single_object && items.empty()) co_return 0;
   Value output;
   if (single_object) {
     output = std::move(items.front());
@@ -171,7 +166,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
                render(s->request.output, output, s->request.options.show_managed_fields,
                       !s->request.no_headers));
   write_data(text);
-  co_return exit_code;
+  co_return 0;
 }
 
 // What a watch has printed so far.
@@ -215,7 +210,9 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
 }
 
 Task<Result<int>> print_raw(Session* s) {
-  SKIFF_CO_TRY(const auto response, co_await s->get(s->request.options.raw, "application/json"));
+  http::ClientRequest request{.url = s->request.options.raw};
+  request.headers.add("Accept", "application/json");
+  SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   write_data(response.body);
   co_return 0;
@@ -223,7 +220,6 @@ Task<Result<int>> print_raw(Session* s) {
 
 struct PrintedTables {
   std::size_t tables = 0;
-  int exit_code = 0;
   std::string revision;  // of the last list
   std::vector<std::size_t> widths;
 };
@@ -243,8 +239,7 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     if (!table) {
       if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
       if (n.name.empty() || names.size() == 1) co_return table.error();
-      print_err("{}\n", error_line(table.error()));
-      out.exit_code = 1;
+      s->report_error(table.error());
       continue;
     }
     out.revision = Table(*table).metadata().resource_version();
@@ -348,12 +343,12 @@ Task<Result<int>> run_get(Session* s) {
   }
   if (prints_documents(s->request.output)) co_return co_await print_documents(s, names);
   SKIFF_CO_TRY(const PrintedTables printed, co_await print_tables(s, names));
-  const bool quiet = printed.exit_code != 0 || s->request.ignore_not_found;
+  const bool quiet = s->failed || s->request.ignore_not_found;
   if (printed.tables == 0 && !quiet) {
     const bool namespaced = names.front().resource->namespaced && !s->request.all_namespaces;
     print_err("No resources found{}\n", namespaced ? fmt::format(" in {} namespace.", s->ns) : "");
   }
-  co_return printed.exit_code;
+  co_return 0;
 }
 
 }  // namespace skiff::kubectl

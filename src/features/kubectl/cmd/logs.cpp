@@ -3,7 +3,6 @@
 #include <tuple>
 
 #include "generate.hpp"
-#include "kinds.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/apps.hpp"
@@ -149,10 +148,7 @@ Task<Result<std::vector<LogSource>>> find_sources(Session* s) {
     SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, arguments[0]));
     if (!all_containers) {
       SKIFF_CO_CHECK(co_await choose_container(s, pod));
-      std::vector<LogSource> single(1);
-      single[0].pod = pod;
-      single[0].container = s->request.container;
-      co_return single;
+      co_return std::vector(1, LogSource{pod, s->request.container});
     }
     SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
     pods.push_back(std::move(object));

@@ -40,18 +40,15 @@ Result<Progress> progress_of_deployment(appsv1::Deployment d) {
   const std::int64_t available = status.available_replicas();
   if (updated < desired) {
     return Progress{
-        fmt::format("{}{} out of {} new replicas have been updated...", waiting, updated, desired),
-        false};
+        fmt::format("{}{} out of {} new replicas have been updated...", waiting, updated, desired)};
   }
   if (total > updated) {
     return Progress{
-        fmt::format("{}{} old replicas are pending termination...", waiting, total - updated),
-        false};
+        fmt::format("{}{} old replicas are pending termination...", waiting, total - updated)};
   }
   if (available < updated) {
     return Progress{
-        fmt::format("{}{} of {} updated replicas are available...", waiting, available, updated),
-        false};
+        fmt::format("{}{} of {} updated replicas are available...", waiting, available, updated)};
   }
   return Progress{"deployment \"" + name + "\" successfully rolled out", true};
 }
@@ -63,12 +60,10 @@ Progress progress_of_daemon_set(appsv1::DaemonSet d) {
   const std::int64_t updated = status.updated_number_scheduled();
   const std::int64_t available = status.number_available();
   if (updated < desired) {
-    return {fmt::format("{}{} out of {} new pods have been updated...", waiting, updated, desired),
-            false};
+    return {fmt::format("{}{} out of {} new pods have been updated...", waiting, updated, desired)};
   }
   if (available < desired) {
-    return {fmt::format("{}{} of {} updated pods are available...", waiting, available, desired),
-            false};
+    return {fmt::format("{}{} of {} updated pods are available...", waiting, available, desired)};
   }
   return {"daemon set \"" + d.name() + "\" successfully rolled out", true};
 }
@@ -80,15 +75,15 @@ Progress progress_of_stateful_set(appsv1::StatefulSet d) {
   const std::int64_t updated = status.updated_replicas();
   const std::string& revision = status.update_revision();
   if (ready < desired) {
-    return {fmt::format("Waiting for {} pods to be ready...", desired - ready), false};
+    return {fmt::format("Waiting for {} pods to be ready...", desired - ready)};
   }
   if (const auto rolling = d.spec().update_strategy().rolling_update(); rolling.has_partition()) {
     const std::int64_t partition = rolling.partition();
     if (updated < desired - partition) {
-      return {fmt::format("Waiting for partitioned roll out to finish: {} out of {} new pods have "
-                          "been updated...",
-                          updated, desired - partition),
-              false};
+      return {
+          fmt::format("Waiting for partitioned roll out to finish: {} out of {} new pods have "
+                      "been updated...",
+                      updated, desired - partition)};
     }
     return {fmt::format("partitioned roll out complete: {} new pods have been updated...", updated),
             true};
@@ -96,8 +91,7 @@ Progress progress_of_stateful_set(appsv1::StatefulSet d) {
   if (revision != status.current_revision()) {
     return {
         fmt::format("waiting for statefulset rolling update to complete {} pods at revision {}...",
-                    updated, revision),
-        false};
+                    updated, revision)};
   }
   return {fmt::format("statefulset rolling update complete {} pods at revision {}...",
                       status.current_replicas(), revision),
@@ -109,7 +103,7 @@ Result<Progress> progress_of(const api::Object& workload) {
     return view.status().observed_generation() < view.generation();
   };
   const auto waiting = [](const std::string& kind) {
-    return Progress{"Waiting for " + kind + " spec update to be observed...", false};
+    return Progress{"Waiting for " + kind + " spec update to be observed..."};
   };
   if (workload.kind() == "DaemonSet") {
     const appsv1::DaemonSet set(workload.root());
@@ -126,9 +120,7 @@ Result<Progress> progress_of(const api::Object& workload) {
 
 Task<Result<int>> rollout_status(Session* s, NamedResource named) {
   const client::Ref ref = s->ref_of(*named.resource, named.name);
-  const Duration timeout = s->request.timeout;
-  const TimePoint deadline =
-      timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
+  const TimePoint deadline = s->deadline();
   std::string last_message;
   for (;;) {
     SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(ref));
@@ -215,12 +207,10 @@ Task<Result<int>> rollout_undo(Session* s, NamedResource named) {
                   named.name + "\""
             : fmt::format("unable to find specified revision {} in history", to_revision));
   }
-  Value operation = Value::object();
-  operation.set("op", "replace");
-  operation.set("path", "/spec/template");
-  operation.set("value", template_to_restore(*target->second));
   Value operations = Value::array();
-  operations.push_back(std::move(operation));
+  operations.push_back(Value::object({{"op", "replace"},
+                                      {"path", "/spec/template"},
+                                      {"value", template_to_restore(*target->second)}}));
   if (s->request.dry_run != DryRun::client) {
     const client::WriteOptions options = write_options(*s);
     SKIFF_CO_CHECK(

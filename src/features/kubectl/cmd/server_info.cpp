@@ -1,11 +1,14 @@
 // kubectl api-resources, api-versions, version, cluster-info and auth.
 
-#include "kinds.hpp"
+#include <set>
+
 #include "output.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/authorization.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -13,26 +16,8 @@ namespace {
 
 using api::Value;
 
-Task<Result<Value>> get_document(Session* s, std::string path) {
-  SKIFF_CO_TRY(const auto response, co_await s->get(std::move(path), "application/json"));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  co_return api::parse_json(response.body, {1U << 28U, 1000});
-}
-
-Task<Result<std::vector<std::string>>> group_versions(Session* s) {
-  std::vector<std::string> out = {"v1"};
-  SKIFF_CO_TRY(const Value groups, co_await get_document(s, "/apis"));
-  for (const auto group : api::metav1::APIGroupList(groups).groups()) {
-    for (const auto version : group.versions()) out.push_back(version.group_version());
-  }
-  std::sort(out.begin(), out.end());
-  co_return out;
-}
-
 std::string comma_separated(api::ListView<std::string> list) {
-  std::string out;
-  for (const std::string& item : list) out += (out.empty() ? "" : ",") + item;
-  return out;
+  return join(api::to_vector(list), ",");
 }
 
 // Creates a review of the caller, or of the user that --as names.
@@ -45,9 +30,7 @@ Task<Result<Value>> create_review(Session* s, client::Ref ref, Value review) {
   if (!o.as.empty()) request.headers.add("Impersonate-User", o.as);
   for (const std::string& group : o.as_group) request.headers.add("Impersonate-Group", group);
   request.body = api::to_json(review);
-  SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  co_return api::parse_json(response.body);
+  co_return cmdutil::json_of(co_await s->client.request(std::move(request)));
 }
 
 Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
@@ -98,10 +81,7 @@ Task<Result<int>> who_am_i(Session* s) {
   }
   const auto user = SelfSubjectReview(response).status().user_info();
   std::vector<Row> rows = {{"ATTRIBUTE", "VALUE"}, {"Username", user.username()}};
-  std::string groups = comma_separated(user.groups());
-  for (std::size_t at = 0; (at = groups.find(',', at)) != std::string::npos; at += 2) {
-    groups.replace(at, 1, " ");
-  }
+  const std::string groups = join(api::to_vector(user.groups()), " ");
   if (!groups.empty()) rows.push_back({"Groups", "[" + groups + "]"});
   for (const auto [key, value] : user.extra()) {
     rows.push_back({"Extra: " + std::string(key), "[" + comma_separated(value) + "]"});
@@ -113,7 +93,11 @@ Task<Result<int>> who_am_i(Session* s) {
 }  // namespace
 
 Task<Result<int>> run_api_versions(Session* s) {
-  SKIFF_CO_TRY(const auto all, co_await group_versions(s));
+  std::set<std::string> all = {"v1"};
+  SKIFF_CO_TRY(const Value groups, co_await s->get("/apis"));
+  for (const auto group : api::metav1::APIGroupList(groups).groups()) {
+    for (const auto version : group.versions()) all.insert(version.group_version());
+  }
   for (const std::string& version : all) print_out("{}\n", version);
   co_return 0;
 }
@@ -121,7 +105,7 @@ Task<Result<int>> run_api_versions(Session* s) {
 Task<Result<int>> run_api_resources(Session* s) {
   const bool wide = s->request.output == "wide";
   const Options& o = s->request.options;
-  SKIFF_CO_TRY(const Value groups, co_await get_document(s, "/apis"));
+  SKIFF_CO_TRY(const Value groups, co_await s->get("/apis"));
   std::vector<std::string> preferred = {"v1"};
   for (const auto group : api::metav1::APIGroupList(groups).groups()) {
     preferred.push_back(group.preferred_version().group_version());
@@ -129,7 +113,7 @@ Task<Result<int>> run_api_resources(Session* s) {
   std::vector<std::pair<std::string, Row>> found;  // sorted by group, then name
   for (const std::string& version : preferred) {
     const std::string path = version == "v1" ? "/api/v1" : "/apis/" + version;
-    const auto list = co_await get_document(s, path);
+    const auto list = co_await s->get(path);
     if (!list) continue;  // an aggregated API that is unavailable
     const std::string group = version == "v1" ? "" : version.substr(0, version.find('/'));
     const std::string& group_filter = o.api_group;
@@ -154,8 +138,7 @@ Task<Result<int>> run_api_resources(Session* s) {
       found.emplace_back(group + " " + name, std::move(row));
     }
   }
-  std::sort(found.begin(), found.end(),
-            [](const auto& a, const auto& b) { return a.first < b.first; });
+  std::ranges::sort(found);
   std::vector<Row> rows;
   if (s->request.output != "name" && !s->request.no_headers) {
     rows.push_back({"NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"});
@@ -167,7 +150,7 @@ Task<Result<int>> run_api_resources(Session* s) {
 }
 
 Task<Result<int>> run_version(Session* s) {
-  SKIFF_CO_TRY(const Value server, co_await get_document(s, "/version"));
+  SKIFF_CO_TRY(const Value server, co_await s->get("/version"));
   const std::string version = server["gitVersion"].as_string();
   if (!s->request.output.empty()) {
     const Value output = Value::object({{"serverVersion", server}});

@@ -62,28 +62,15 @@ Task<Result<int>> run_wait(Session* s) {
   const Duration timeout = s->request.timeout;
   const TimePoint deadline =
       timeout >= Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
-  std::vector<std::pair<const api::Resource*, client::Ref>> refs;
-  SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
-  for (const NamedResource& n : names) {
-    if (!n.name.empty()) refs.emplace_back(n.resource, s->ref_of(*n.resource, n.name));
-  }
-  if (refs.empty()) {
-    SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
-    for (const Target& t : targets) refs.emplace_back(t.resource, t.ref);
-  }
-  if (refs.empty() && condition.type != WaitCondition::Type::deleted) {
+  SKIFF_CO_TRY(const auto targets, co_await name_targets(s, s->request.arguments));
+  if (targets.empty() && condition.type != WaitCondition::Type::deleted) {
     co_return bad_request("no matching resources found");
   }
-  int exit_code = 0;
-  for (const auto& [resource, ref] : refs) {
+  for (const auto& [resource, ref, object] : targets) {
     const auto result = co_await wait_for_one(s, resource, ref, condition, deadline);
-    if (result) continue;
-    const bool from_server = result.error().code == Code::not_found;
-    print_err("{}: {}\n", from_server ? "Error from server (NotFound)" : "error",
-              result.error().message);
-    exit_code = 1;
+    if (!result) s->report_error(result.error());
   }
-  co_return exit_code;
+  co_return 0;
 }
 
 }  // namespace skiff::kubectl

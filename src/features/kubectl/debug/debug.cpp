@@ -83,8 +83,7 @@ void apply_profile(ContainerEditor container, const std::string& profile, bool o
 }
 
 // Applies the flags to a new or existing container.
-Result<void> configure_container(ContainerEditor container, const Request& r,
-                                 bool on_node = false) {
+void configure_container(ContainerEditor container, const Request& r, bool on_node = false) {
   const Options& o = r.options;
   if (!o.debug_image.empty()) container.set_image(o.debug_image);
   if (const std::string& policy = o.image_pull_policy; !policy.empty()) {
@@ -99,7 +98,6 @@ Result<void> configure_container(ContainerEditor container, const Request& r,
   for (const auto& [key, value] : o.debug_env) container.env().add().set_name(key).set_value(value);
   container.set_stdin(o.interactive).set_tty(o.tty);
   apply_profile(container, o.profile, on_node);
-  return {};
 }
 
 Result<DebugPlan> plan_ephemeral(const Session& s) {
@@ -108,7 +106,7 @@ Result<DebugPlan> plan_ephemeral(const Session& s) {
   added.set_name(plan.container);
   const std::string& target = s.request.options.target;
   if (!target.empty()) added.set_target_container_name(target);
-  SKIFF_CHECK(configure_container(ContainerEditor(added.json()), s.request));
+  configure_container(ContainerEditor(added.json()), s.request);
   return plan;
 }
 
@@ -139,7 +137,7 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
     for (const ContainerEditor container : list) {
       if (container.view().name() != s.request.container) continue;
       plan.container = s.request.container;
-      SKIFF_CHECK(configure_container(container, s.request));
+      configure_container(container, s.request);
       return plan;
     }
   }
@@ -148,7 +146,7 @@ Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
     return plan;
   }
   plan.container = debug_container_name(s);
-  SKIFF_CHECK(configure_container(spec.containers().add().set_name(plan.container), s.request));
+  configure_container(spec.containers().add().set_name(plan.container), s.request);
   return plan;
 }
 
@@ -170,7 +168,7 @@ Result<DebugPlan> plan_on_node(const Session& s, const std::string& node) {
   }
   const ContainerEditor container = spec.containers().add().set_name(plan.container);
   if (mounts_root) container.volume_mounts().add().set_name("host-root").set_mount_path("/host");
-  SKIFF_CHECK(configure_container(container, s.request, true));
+  configure_container(container, s.request, true);
   return plan;
 }
 

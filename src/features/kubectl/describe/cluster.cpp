@@ -13,11 +13,6 @@ namespace {
 namespace corev1 = api::corev1;
 using api::Value;
 
-// One value on each line.
-void describe_values(Description& out, const char* label, const std::vector<std::string>& values) {
-  out.field(0, label, values.empty() ? "<none>" : join(values, "\n\t"));
-}
-
 void describe_quota_usage(Description& out, int level, corev1::ResourceQuota quota) {
   std::vector<std::string> scopes;
   for (const auto scope : quota.spec().scopes()) scopes.push_back(scope.str());
@@ -130,7 +125,7 @@ void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const
   for (const auto& pod : pods) {
     if (std::ranges::count(api::pvc_names(*pod), claim.name()) > 0) users.push_back(pod->name());
   }
-  describe_values(out, "Used By", users);
+  out.values(0, "Used By", users);
   describe_conditions(out, claim);
 }
 
@@ -162,7 +157,7 @@ void describe_service_account(Description& out, corev1::ServiceAccount account) 
   for (const auto secret : account.image_pull_secrets()) {
     names.push_back(secret.name());
   }
-  describe_values(out, "Image pull secrets", names);
+  out.values(0, "Image pull secrets", names);
 }
 
 void describe_role(Description& out, api::rbacv1::Role role) {

@@ -76,13 +76,24 @@ void Description::field(int level, std::string_view label, std::string_view valu
   line(level, fmt::format("{}:\t{}", label, value));
 }
 
+void Description::field_if_set(int level, std::string_view label, std::string_view value) {
+  if (!value.empty()) field(level, label, value);
+}
+
+void Description::values(int level, std::string_view label, const std::vector<std::string>& all) {
+  field(level, label, all.empty() ? "<none>" : join(all, "\n\t"));
+}
+
+void Description::quantities(int level, std::string_view label, api::MapView<api::Value> map) {
+  if (!map.empty()) line(level, fmt::format("{}:", label));
+  for (const auto& [name, quantity] : sorted_entries(map))
+    field(level + 1, name, text_of(quantity));
+}
+
 void Description::labels(int level, std::string_view label, api::MapView<std::string> map) {
-  std::string title = std::string(label) + ":";
-  for (const auto& [name, value] : sorted_entries(map)) {
-    line(level, fmt::format("{}\t{}={}", title, name, value));
-    title.clear();
-  }
-  if (!title.empty()) line(level, title + "\t<none>");
+  std::vector<std::string> all;
+  for (const auto& [name, value] : sorted_entries(map)) all.push_back(name + "=" + value);
+  values(level, label, all);
 }
 
 void Description::annotations(int level, std::string_view label, api::MapView<std::string> map) {

@@ -33,6 +33,11 @@ class Description {
   // Adds a line, indented by `level` times two spaces. Tabs separate its cells.
   void line(int level, std::string_view text);
   void field(int level, std::string_view label, std::string_view value);
+  void field_if_set(int level, std::string_view label, std::string_view value);
+  // One value per line; "<none>" if there is none.
+  void values(int level, std::string_view label, const std::vector<std::string>& all);
+  // Nothing for an empty map.
+  void quantities(int level, std::string_view label, api::MapView<api::Value> map);
   // One "key=value" per line, sorted; "<none>" for an empty map.
   void labels(int level, std::string_view label, api::MapView<std::string> map);
   void annotations(int level, std::string_view label, api::MapView<std::string> map);

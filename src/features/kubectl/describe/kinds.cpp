@@ -7,6 +7,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/common.hpp"
 #include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -57,11 +58,7 @@ std::string endpoint_text(const EndpointSlices& slices, const std::string& port_
   return out;
 }
 
-std::string joined(api::ListView<std::string> list) {
-  std::string out;
-  for (const std::string& item : list) out += (out.empty() ? "" : ",") + item;
-  return out;
-}
+std::string joined(api::ListView<std::string> list) { return join(api::to_vector(list), ","); }
 
 void describe_service_addresses(Description& out, corev1::Service service) {
   const auto spec = service.spec();
@@ -70,9 +67,7 @@ void describe_service_addresses(Description& out, corev1::Service service) {
   out.field(0, "IP", spec.cluster_ip());
   out.field(0, "IPs", spec.cluster_ips().empty() ? "<none>" : joined(spec.cluster_ips()));
   if (!spec.external_ips().empty()) out.field(0, "External IPs", joined(spec.external_ips()));
-  if (!spec.load_balancer_ip().empty()) {
-    out.field(0, "Desired LoadBalancer IP", spec.load_balancer_ip());
-  }
+  out.field_if_set(0, "Desired LoadBalancer IP", spec.load_balancer_ip());
   if (!spec.external_name().empty()) out.field(0, "External Name", spec.external_name());
   std::string ingress;
   for (const auto entry : service.status().load_balancer().ingress()) {
@@ -204,18 +199,12 @@ void describe_service(Description& out, corev1::Service service, const EndpointS
     out.field(0, "Endpoints", endpoint_text(slices, port.name()));
   }
   out.field(0, "Session Affinity", spec.session_affinity().str());
-  if (spec.external_traffic_policy().is_set()) {
-    out.field(0, "External Traffic Policy", spec.external_traffic_policy().str());
-  }
-  if (spec.has_internal_traffic_policy()) {
-    out.field(0, "Internal Traffic Policy", spec.internal_traffic_policy().str());
-  }
+  out.field_if_set(0, "External Traffic Policy", spec.external_traffic_policy().str());
+  out.field_if_set(0, "Internal Traffic Policy", spec.internal_traffic_policy().str());
   if (spec.health_check_node_port() != 0) {
     out.field(0, "HealthCheck NodePort", fmt::to_string(spec.health_check_node_port()));
   }
-  if (!spec.load_balancer_source_ranges().empty()) {
-    out.field(0, "LoadBalancer Source Ranges", joined(spec.load_balancer_source_ranges()));
-  }
+  out.field_if_set(0, "LoadBalancer Source Ranges", joined(spec.load_balancer_source_ranges()));
 }
 
 void describe_ingress(Description& out, api::networkingv1::Ingress ingress,

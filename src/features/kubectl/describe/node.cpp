@@ -36,14 +36,13 @@ std::string roles_of(api::MapView<std::string> labels) {
 }
 
 void describe_taints(Description& out, api::ListView<corev1::Taint> taints) {
-  std::string title = "Taints:";
+  std::vector<std::string> all;
   for (const auto taint : taints) {
-    out.line(0,
-             fmt::format("{}\t{}{}:{}", title, taint.key(),
-                         taint.value().empty() ? "" : "=" + taint.value(), taint.effect().str()));
-    title.clear();
+    all.push_back(fmt::format("{}{}:{}", taint.key(),
+                              taint.value().empty() ? "" : "=" + taint.value(),
+                              taint.effect().str()));
   }
-  if (!title.empty()) out.line(0, title + "\t<none>");
+  out.values(0, "Taints", all);
 }
 
 void describe_node_conditions(Description& out, api::ListView<corev1::NodeCondition> conditions) {
@@ -56,13 +55,6 @@ void describe_node_conditions(Description& out, api::ListView<corev1::NodeCondit
                             long_time(c.last_heartbeat_time()), long_time(c.last_transition_time()),
                             c.reason(), c.message()));
   }
-}
-
-void describe_resources(Description& out, const char* label, api::MapView<api::Value> resources) {
-  if (resources.empty()) return;
-  out.line(0, std::string(label) + ":");
-  for (const auto& [name, quantity] : sorted_entries(resources))
-    out.field(1, name, text_of(quantity));
 }
 
 void describe_system_info(Description& out, corev1::NodeSystemInfo info) {
@@ -145,8 +137,8 @@ void describe_node(Description& out, corev1::Node node, api::coordinationv1::Lea
   describe_node_conditions(out, status.conditions());
   out.line(0, "Addresses:");
   for (const auto address : status.addresses()) out.field(1, address.type(), address.address());
-  describe_resources(out, "Capacity", status.capacity());
-  describe_resources(out, "Allocatable", status.allocatable());
+  out.quantities(0, "Capacity", status.capacity());
+  out.quantities(0, "Allocatable", status.allocatable());
   describe_system_info(out, status.node_info());
   if (!spec.pod_cidr().empty()) out.field(0, "PodCIDR", spec.pod_cidr());
   if (!spec.pod_cidrs().empty())

@@ -20,10 +20,6 @@ std::string or_default(const std::string& text, const char* fallback) {
   return text.empty() ? fallback : text;
 }
 
-void field_if_set(Description& out, int level, const char* label, const std::string& value) {
-  if (!value.empty()) out.field(level, label, value);
-}
-
 // In a template, the names of containers and volumes are indented by one more space.
 void name_heading(Description& out, const std::string& name, bool is_template) {
   out.line(1, (is_template ? " " : "") + name + ":");
@@ -59,24 +55,17 @@ void describe_state(Description& out, const char* label, corev1::ContainerState 
   }
   if (!state.has_terminated()) {
     out.field(2, label, "Waiting");
-    field_if_set(out, 3, "Reason", state.waiting().reason());
+    out.field_if_set(3, "Reason", state.waiting().reason());
     return;
   }
   const auto terminated = state.terminated();
   out.field(2, label, "Terminated");
-  field_if_set(out, 3, "Reason", terminated.reason());
-  field_if_set(out, 3, "Message", terminated.message());
+  out.field_if_set(3, "Reason", terminated.reason());
+  out.field_if_set(3, "Message", terminated.message());
   out.field(3, "Exit Code", fmt::to_string(terminated.exit_code()));
   if (terminated.signal() > 0) out.field(3, "Signal", fmt::to_string(terminated.signal()));
   out.field(3, "Started", long_time(terminated.started_at()));
   out.field(3, "Finished", long_time(terminated.finished_at()));
-}
-
-void describe_quantities(Description& out, const char* label, api::MapView<Value> resources) {
-  if (resources.empty()) return;
-  out.line(2, std::string(label) + ":");
-  for (const auto& [name, quantity] : sorted_entries(resources))
-    out.field(3, name, text_of(quantity));
 }
 
 void describe_probe(Description& out, const char* label, corev1::Probe probe) {
@@ -90,11 +79,7 @@ void describe_probe(Description& out, const char* label, corev1::Probe probe) {
   } else if (probe.has_grpc()) {
     handler = fmt::format("grpc <pod>:{} {}", probe.grpc().port(), probe.grpc().service());
   } else if (probe.has_exec()) {
-    std::string command;
-    for (const std::string& argument : probe.exec().command()) {
-      command += (command.empty() ? "" : " ") + argument;
-    }
-    handler = "exec [" + command + "]";
+    handler = "exec [" + join(api::to_vector(probe.exec().command()), " ") + "]";
   }
   out.field(
       2, label,
@@ -182,8 +167,8 @@ void describe_container(Description& out, corev1::Container container,
   out.field(2, "Image", container.image());
   if (status.is_set()) out.field(2, "Image ID", status.image_id());
   describe_ports(out, container);
-  field_if_set(out, 2, "SeccompProfile",
-               container.security_context().seccomp_profile().type().str());
+  out.field_if_set(2, "SeccompProfile",
+                   container.security_context().seccomp_profile().type().str());
   describe_arguments(out, "Command", container.command());
   describe_arguments(out, "Args", container.args());
   if (status.is_set()) {
@@ -193,8 +178,8 @@ void describe_container(Description& out, corev1::Container container,
     out.field(2, "Ready", status.ready() ? "True" : "False");
     out.field(2, "Restart Count", fmt::to_string(status.restart_count()));
   }
-  describe_quantities(out, "Limits", container.resources().limits());
-  describe_quantities(out, "Requests", container.resources().requests());
+  out.quantities(2, "Limits", container.resources().limits());
+  out.quantities(2, "Requests", container.resources().requests());
   describe_probe(out, "Liveness", container.liveness_probe());
   describe_probe(out, "Readiness", container.readiness_probe());
   describe_probe(out, "Startup", container.startup_probe());
@@ -207,10 +192,8 @@ void describe_containers(Description& out, corev1::Pod pod, bool is_template) {
                                  api::ListView<corev1::ContainerStatus> statuses) {
     if (!containers.empty()) out.line(is_template ? 1 : 0, heading);
     for (const auto container : containers) {
-      auto status = api::absent<corev1::ContainerStatus>();
-      for (const auto candidate : statuses) {
-        if (candidate.name() == container.name()) status = candidate;
-      }
+      const auto status =
+          statuses.find_if([&](auto one) { return one.name() == container.name(); });
       name_heading(out, container.name(), is_template);
       describe_container(out, container, status, pod);
     }
@@ -301,12 +284,9 @@ void describe_tolerations(Description& out, int level, corev1::PodSpec spec) {
   for (const auto toleration : spec.tolerations()) {
     by_key.emplace(toleration.key(), toleration_text(toleration));
   }
-  std::string title = "Tolerations:";
-  for (const auto& [key, text] : by_key) {
-    out.line(level, title + "\t" + text);
-    title.clear();
-  }
-  if (!title.empty()) out.line(level, title + "\t<none>");
+  std::vector<std::string> all;
+  for (const auto& [key, text] : by_key) all.push_back(text);
+  out.values(level, "Tolerations", all);
 }
 
 void describe_phase(Description& out, corev1::Pod pod, WallTime now) {
@@ -319,8 +299,8 @@ void describe_phase(Description& out, corev1::Pod pod, WallTime now) {
   } else {
     out.field(0, "Status", pod.status().phase());
   }
-  field_if_set(out, 0, "Reason", pod.status().reason());
-  field_if_set(out, 0, "Message", pod.status().message());
+  out.field_if_set(0, "Reason", pod.status().reason());
+  out.field_if_set(0, "Message", pod.status().message());
 }
 
 }  // namespace
@@ -332,10 +312,10 @@ void describe_template(Description& out, corev1::PodTemplateSpec pod_template) {
   if (!pod_template.annotations().empty()) {
     out.annotations(1, "Annotations", pod_template.annotations());
   }
-  field_if_set(out, 1, "Service Account", spec.service_account_name());
+  out.field_if_set(1, "Service Account", spec.service_account_name());
   describe_containers(out, corev1::Pod(pod_template.json()), true);  // a pod without a status
   describe_volumes(out, spec, true);
-  field_if_set(out, 1, "Priority Class Name", spec.priority_class_name());
+  out.field_if_set(1, "Priority Class Name", spec.priority_class_name());
   out.labels(1, "Node-Selectors", spec.node_selector());
   describe_tolerations(out, 1, spec);
 }
@@ -345,20 +325,20 @@ void describe_pod(Description& out, corev1::Pod pod, WallTime now) {
   const auto status = pod.status();
   describe_name(out, pod);
   if (spec.has_priority()) out.field(0, "Priority", fmt::to_string(spec.priority()));
-  field_if_set(out, 0, "Priority Class Name", spec.priority_class_name());
-  field_if_set(out, 0, "Runtime Class Name", spec.runtime_class_name());
-  field_if_set(out, 0, "Service Account", spec.service_account_name());
+  out.field_if_set(0, "Priority Class Name", spec.priority_class_name());
+  out.field_if_set(0, "Runtime Class Name", spec.runtime_class_name());
+  out.field_if_set(0, "Service Account", spec.service_account_name());
   out.field(0, "Node",
             spec.node_name().empty() ? "<none>" : spec.node_name() + "/" + status.host_ip());
   if (status.has_start_time()) out.field(0, "Start Time", long_time(status.start_time()));
   describe_labels_and_annotations(out, pod);
   describe_phase(out, pod, now);
-  field_if_set(out, 0, "SeccompProfile", spec.security_context().seccomp_profile().type().str());
+  out.field_if_set(0, "SeccompProfile", spec.security_context().seccomp_profile().type().str());
   out.field(0, "IP", status.pod_ip());
   out.line(0, status.pod_ips().empty() ? "IPs:\t<none>" : "IPs:");
   for (const auto address : status.pod_ips()) out.field(1, "IP", address.ip());
   describe_controller(out, pod);
-  field_if_set(out, 0, "NominatedNodeName", status.nominated_node_name());
+  out.field_if_set(0, "NominatedNodeName", status.nominated_node_name());
   describe_containers(out, pod, false);
   if (!status.conditions().empty()) {
     out.line(0, "Conditions:");
@@ -368,7 +348,7 @@ void describe_pod(Description& out, corev1::Pod pod, WallTime now) {
     }
   }
   describe_volumes(out, spec, false);
-  field_if_set(out, 0, "QoS Class", status.qos_class());
+  out.field_if_set(0, "QoS Class", status.qos_class());
   out.labels(0, "Node-Selectors", spec.node_selector());
   describe_tolerations(out, 0, spec);
 }
