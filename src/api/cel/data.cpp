@@ -446,14 +446,10 @@ std::optional<DurationValue> parse_cel_duration(std::string_view text) {
 
 std::string format_cel_duration(DurationValue duration) {
   const std::int64_t nanos = duration.value.count();
-  std::string out = fmt::to_string(nanos / 1'000'000'000);
-  if (std::int64_t rest = std::abs(nanos % 1'000'000'000); rest != 0) {
-    if (nanos < 0 && nanos > -1'000'000'000) out = "-0";
-    std::string fraction = fmt::to_string(rest);
-    fraction.insert(0, 9 - fraction.size(), '0');
-    while (fraction.back() == '0') fraction.pop_back();
-    out += "." + fraction;
-  }
+  std::string out = fmt::format("{}{}.{:09}", nanos < 0 ? "-" : "", std::abs(nanos / 1'000'000'000),
+                                std::abs(nanos % 1'000'000'000));
+  while (out.back() == '0') out.pop_back();
+  if (out.back() == '.') out.pop_back();
   return out + "s";
 }
 

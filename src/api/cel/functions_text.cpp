@@ -25,11 +25,6 @@ std::vector<std::size_t> character_offsets(std::string_view text) {
   return out;
 }
 
-std::int64_t character_index(std::string_view text, std::size_t byte) {
-  return std::count_if(text.begin(), text.begin() + static_cast<std::ptrdiff_t>(byte),
-                       [](char c) { return (c & 0xc0) != 0x80; });
-}
-
 // In the worst case, a search compares `part` at every position.
 void charge_search(const std::string& text, const std::string& part) {
   WorkMeter::charge(clamp_product(text.size(), part.size() / 32));
@@ -86,6 +81,14 @@ bool may_read_ahead(std::string_view pattern) {
   return at != std::string_view::npos && at + 1 < pattern.size();
 }
 
+// The optional last argument that limits the results. Absent or negative: no limit.
+Result<std::size_t> limit_at(Arguments a, std::size_t index) {
+  if (a.size() <= index) return SIZE_MAX;
+  const auto* limit = a[index].get<std::int64_t>();
+  if (!limit) return no_overload();
+  return *limit < 0 ? SIZE_MAX : static_cast<std::size_t>(*limit);
+}
+
 Result<Data> find_all(EvalContext& context, Arguments a, std::size_t limit,
                       std::vector<Data>& out) {
   SKIFF_TRY(const auto regex, regex_for(context, a));
@@ -112,12 +115,7 @@ Result<Data> regex_find(EvalContext& context, Arguments a) {
 }
 
 Result<Data> regex_find_all(EvalContext& context, Arguments a) {
-  std::size_t maximum = SIZE_MAX;
-  if (a.size() == 3) {
-    const auto* limit = a[2].get<std::int64_t>();
-    if (!limit) return no_overload();
-    if (*limit >= 0) maximum = clamp_size(*limit);
-  }
+  SKIFF_TRY(const std::size_t maximum, limit_at(a, 2));
   std::vector<Data> found;
   SKIFF_CHECK(find_all(context, a, maximum, found));
   return make_list(std::move(found));
@@ -151,7 +149,9 @@ Result<Data> index_of(EvalContext&, Arguments a) {
   }
   charge_search(*s, *t);
   const std::size_t found = last ? s->rfind(*t, from) : s->find(*t, from);
-  return Data(found == std::string::npos ? std::int64_t{-1} : character_index(*s, found));
+  return Data(found == std::string::npos
+                  ? std::int64_t{-1}
+                  : std::ssize(character_offsets(std::string_view(*s).substr(0, found))) - 1);
 }
 
 template <std::string (*change)(std::string_view)>
@@ -164,10 +164,7 @@ Result<Data> ascii_case(EvalContext&, Arguments a) {
 Result<Data> trim(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
-  constexpr std::string_view kSpace = " \t\n\v\f\r";
-  const auto begin = s->find_first_not_of(kSpace);
-  if (begin == std::string::npos) return Data(std::string());
-  return Data(s->substr(begin, s->find_last_not_of(kSpace) - begin + 1));
+  return Data(std::string(skiff::trim(*s, " \t\n\v\f\r")));
 }
 
 Result<Data> replace(EvalContext& context, Arguments a) {
@@ -175,12 +172,7 @@ Result<Data> replace(EvalContext& context, Arguments a) {
   const Text from = a[1].get<std::string>();
   const Text to = a[2].get<std::string>();
   if (!s || !from || !to) return no_overload();
-  std::int64_t left = -1;
-  if (a.size() == 4) {
-    const auto* n = a[3].get<std::int64_t>();
-    if (!n) return no_overload();
-    left = *n;
-  }
+  SKIFF_TRY(std::size_t left, limit_at(a, 3));
   charge_search(*s, *from);
   std::string out;
   std::size_t at = 0;
@@ -190,7 +182,7 @@ Result<Data> replace(EvalContext& context, Arguments a) {
     out.append(*s, at, found - at).append(*to);
     at = found + from->size();
     if (!context.charge_cost(1 + to->size() / 10)) return cost_limit_error();
-    if (left > 0) --left;
+    --left;
   }
   return Data(out.append(*s, at));
 }
@@ -199,18 +191,13 @@ Result<Data> split_string(EvalContext& context, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text by = a[1].get<std::string>();
   if (!s || !by) return no_overload();
-  std::int64_t limit = -1;
-  if (a.size() == 3) {
-    const auto* n = a[2].get<std::int64_t>();
-    if (!n) return no_overload();
-    limit = *n;
-  }
+  SKIFF_TRY(const std::size_t limit, limit_at(a, 2));
   std::vector<Data> out;
   if (limit == 0) return make_list({});
   if (!context.charge_cost(s->size() / 10)) return cost_limit_error();
   charge_search(*s, *by);
   std::size_t at = 0;
-  while (limit < 0 || static_cast<std::int64_t>(out.size()) + 1 < limit) {
+  while (out.size() + 1 < limit) {
     WorkMeter::charge(kPieceWork);
     const std::size_t found =
         by->empty() ? (at + 1 < s->size() ? at + 1 : std::string::npos) : s->find(*by, at);
@@ -323,15 +310,10 @@ Result<Data> format(EvalContext& context, Arguments a) {
         out += fmt::format(fmt::runtime(std::string("{:") + (*s)[i] + "}"),
                            static_cast<std::uint64_t>(v.as_int()));
         break;
-      case 'b': {
-        std::string digits;
-        for (auto n = static_cast<std::uint64_t>(v.is_bool() ? v.as_bool() : v.as_int()); n != 0;
-             n >>= 1U) {
-          digits.insert(0, 1, (n & 1U) != 0 ? '1' : '0');
-        }
-        out += digits.empty() ? "0" : digits;
+      case 'b':
+        out +=
+            fmt::format("{:b}", static_cast<std::uint64_t>(v.is_bool() ? v.as_bool() : v.as_int()));
         break;
-      }
       default:
         return evaluation_error("unrecognized formatting clause \"" + std::string(1, (*s)[i]) +
                                 "\"");
@@ -352,34 +334,9 @@ Result<Data> escape_key(EvalContext&, Arguments a) {
 
 struct NamedFormat {
   std::string_view name;
-  ErrorMessages (*check)(std::string_view);
+  ErrorMessages (*check)(std::string_view);  // null: the OpenAPI format of that name
+  const char* message = "";                  // for an OpenAPI format
 };
-ErrorMessages uri_errors(std::string_view text) {
-  return has_openapi_format("uri", std::string(text)) ? ErrorMessages()
-                                                      : ErrorMessages{"invalid URI"};
-}
-ErrorMessages uuid_errors(std::string_view text) {
-  if (has_openapi_format("uuid", std::string(text))) return {};
-  return {"does not match the UUID format"};
-}
-ErrorMessages byte_errors(std::string_view text) {
-  return has_openapi_format("byte", std::string(text)) ? ErrorMessages()
-                                                       : ErrorMessages{"invalid base64"};
-}
-ErrorMessages date_errors(std::string_view text) {
-  return has_openapi_format("date", std::string(text)) ? ErrorMessages()
-                                                       : ErrorMessages{"invalid date"};
-}
-ErrorMessages datetime_errors(std::string_view text) {
-  if (has_openapi_format("datetime", std::string(text))) return {};
-  return {"invalid datetime"};
-}
-ErrorMessages label_value_errors(std::string_view text) {
-  return format_errors("labelvalue", text);
-}
-ErrorMessages qualified_errors(std::string_view text) {
-  return format_errors("qualifiedname", text);
-}
 
 constexpr NamedFormat kFormats[] = {
     {"dns1123Label", dns1123_label_errors},
@@ -388,13 +345,13 @@ constexpr NamedFormat kFormats[] = {
     {"dns1123LabelPrefix", dns1123_label_errors},
     {"dns1123SubdomainPrefix", dns1123_subdomain_errors},
     {"dns1035LabelPrefix", dns1035_label_errors},
-    {"qualifiedName", qualified_errors},
+    {"qualifiedName", label_key_errors},
     {"labelValue", label_value_errors},
-    {"uri", uri_errors},
-    {"uuid", uuid_errors},
-    {"byte", byte_errors},
-    {"date", date_errors},
-    {"datetime", datetime_errors},
+    {"uri", nullptr, "invalid URI"},
+    {"uuid", nullptr, "does not match the UUID format"},
+    {"byte", nullptr, "invalid base64"},
+    {"date", nullptr, "invalid date"},
+    {"datetime", nullptr, "invalid datetime"},
 };
 
 template <std::size_t index>
@@ -421,7 +378,8 @@ Result<Data> validate(EvalContext&, Arguments a) {
     std::string text = *s;
     // A generateName prefix may end with a dash.
     if (f.name.ends_with("Prefix") && text.ends_with('-')) text.back() = 'a';
-    const ErrorMessages messages = f.check(text);
+    ErrorMessages messages = f.check ? f.check(text) : ErrorMessages();
+    if (!f.check && !has_openapi_format(f.name, text)) messages.emplace_back(f.message);
     if (messages.empty()) return Data(Optional{});
     std::vector<Data> list(messages.begin(), messages.end());
     return make_optional(make_list(std::move(list)));

@@ -21,16 +21,12 @@ Error overflow() { return evaluation_error("integer overflow"); }
 Result<Data> equals(EvalContext&, Arguments a) { return Data(equal(a[0], a[1])); }
 Result<Data> not_equals(EvalContext&, Arguments a) { return Data(!equal(a[0], a[1])); }
 
-template <bool (*test)(int)>
+template <class Compare>
 Result<Data> ordered(EvalContext&, Arguments a) {
   const auto order = compare(a[0], a[1]);
   if (!order) return no_overload();
-  return Data(test(*order));
+  return Data(Compare()(*order, 0));
 }
-bool is_less(int order) { return order < 0; }
-bool is_at_most(int order) { return order <= 0; }
-bool is_greater(int order) { return order > 0; }
-bool is_at_least(int order) { return order >= 0; }
 
 Result<Data> in(EvalContext& context, Arguments a) {
   if (is_map(a[1])) return Data(lookup(a[1], a[0]) != nullptr);
@@ -353,10 +349,10 @@ Result<Data> time_part(EvalContext&, Arguments a) {
 constexpr FunctionEntry kOperatorsTable[] = {
     {"==", false, 2, 2, equals},
     {"!=", false, 2, 2, not_equals},
-    {"<", false, 2, 2, ordered<is_less>},
-    {"<=", false, 2, 2, ordered<is_at_most>},
-    {">", false, 2, 2, ordered<is_greater>},
-    {">=", false, 2, 2, ordered<is_at_least>},
+    {"<", false, 2, 2, ordered<std::less<>>},
+    {"<=", false, 2, 2, ordered<std::less_equal<>>},
+    {">", false, 2, 2, ordered<std::greater<>>},
+    {">=", false, 2, 2, ordered<std::greater_equal<>>},
     {"in", false, 2, 2, in},
     {"!", false, 1, 1, not_},
     {"+", false, 2, 2, add},

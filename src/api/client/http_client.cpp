@@ -256,10 +256,9 @@ struct HttpClient::State {
       request.headers.add("Content-Type", std::move(content_type));
       request.body = std::move(body);
     }
-    http::ClientRequest completed = complete(std::move(request));
     const TimePoint began = env.clock->now();
     Result<http::ClientResponse> sent =
-        co_await ServerSession::run(session, http.request(std::move(completed)));
+        co_await ServerSession::run(session, http.request(complete(std::move(request))));
     count(method, sent ? sent->status : 0);
     observe(method, began);
     SKIFF_CO_TRY(http::ClientResponse response, std::move(sent));
@@ -297,9 +296,9 @@ Task<Result<ObjectPtr>> HttpClient::get(Ref ref) {
 }
 
 Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
-  std::string url = with_query(ref, query_of(options));
-  SKIFF_CO_TRY(const std::string body,
-               co_await state_->call(http::Method::get, std::move(url), "", ""));
+  SKIFF_CO_TRY(
+      const std::string body,
+      co_await state_->call(http::Method::get, with_query(ref, query_of(options)), "", ""));
   const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
   SKIFF_CO_TRY(Value doc, api::parse_json(body, limits));
   List out;
@@ -325,9 +324,9 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
   if (options.bookmarks) query.add("allowWatchBookmarks", "true");
   http::ClientRequest request;
   request.url = with_query(ref, query);
-  http::ClientRequest completed = state_->complete(std::move(request));
   const std::shared_ptr<ServerSession> session = state_->session;
-  auto opened = co_await ServerSession::run(session, state_->http.stream(std::move(completed)));
+  auto opened = co_await ServerSession::run(
+      session, state_->http.stream(state_->complete(std::move(request))));
   state_->count(http::Method::get, opened ? (*opened)->status() : 0);
   SKIFF_CO_TRY(auto stream, std::move(opened));
   if (stream->status() != 200) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/patch.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 
@@ -25,11 +26,7 @@ std::string go_text(const Value& v, bool typed) {
                     go_text(m.value, typed));
   }
   if (v.is_object()) std::sort(parts.begin(), parts.end());
-  std::string inner;
-  for (const std::string& part : parts) {
-    if (!inner.empty()) inner += typed ? ", " : " ";
-    inner += part;
-  }
+  const std::string inner = join(parts, typed ? ", " : " ");
   if (typed) return std::string(go_type(v)) + "{" + inner + "}";
   return v.is_object() ? "map[" + inner + "]" : "[" + inner + "]";
 }

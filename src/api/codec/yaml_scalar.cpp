@@ -78,20 +78,11 @@ std::optional<Value> to_integer(std::string_view s) {
   std::uint64_t magnitude = 0;
   const char* last = s.data() + s.size();
   const auto [rest, ec] = std::from_chars(s.data(), last, magnitude, base);
-  if (rest != last || ec == std::errc::invalid_argument) return std::nullopt;
-  constexpr auto kMax = static_cast<std::uint64_t>(std::numeric_limits<std::int64_t>::max());
-  if (ec == std::errc() && magnitude <= kMax) {
-    const auto v = static_cast<std::int64_t>(magnitude);
-    return Value(negative ? -v : v);
-  }
-  if (ec == std::errc() && negative && magnitude == kMax + 1) {
-    return Value(std::numeric_limits<std::int64_t>::min());
-  }
-  if (ec == std::errc()) {
-    const auto wide = static_cast<double>(magnitude);
-    return Value(negative ? -wide : wide);
-  }
-  return std::nullopt;  // a decimal float when it is all digits, text otherwise
+  // Beyond uint64, it is a decimal float when it is all digits, and text otherwise.
+  if (rest != last || ec != std::errc()) return std::nullopt;
+  if (!negative) return Value(magnitude);
+  if (magnitude > std::uint64_t{1} << 63U) return Value(-static_cast<double>(magnitude));
+  return Value(static_cast<std::int64_t>(-magnitude));
 }
 
 // [-+]? (digits [. digits?] | . digits) ([eE] [-+]? digits)?
@@ -156,8 +147,8 @@ YamlScalar resolve_yaml(std::string_view text) {
   if (is_timestamp(text)) return {YamlTag::timestamp, text};
 
   std::string plain(text);
-  if (c != '.') std::erase(plain, '_');
   if (c != '.') {
+    std::erase(plain, '_');
     if (auto integer = to_integer(plain)) return {YamlTag::integer, std::move(*integer)};
   }
   if (auto number = to_number(plain)) return {YamlTag::number, std::move(*number)};

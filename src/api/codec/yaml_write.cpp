@@ -135,8 +135,6 @@ class Emitter {
   void node(const Value& v) {
     switch (v.type()) {
       case Value::Type::null:
-        plain("null");
-        break;
       case Value::Type::boolean:
       case Value::Type::integer:
         plain(to_json(v));

@@ -79,15 +79,17 @@ bool on_windows(PodSpec spec) { return spec.os().name() == corev1::OSName::kWind
 
 // -- Baseline -------------------------------------------------------------------------------------
 
+bool is_unconfined(auto profile, std::set<std::string>& values) {
+  using Type = decltype(profile.type());
+  const Type type = profile.type();
+  if (!profile.is_set() || type == Type::kRuntimeDefault || type == Type::kLocalhost) return false;
+  values.insert(type.str());
+  return true;
+}
+
 void app_armor(ObjectMeta metadata, PodSpec spec, Violations& found) {
   Violators violators = contexts_where(spec, [](auto context, auto& values) {
-    const auto profile = context.app_armor_profile();
-    using Type = corev1::AppArmorProfileType;
-    const Type type = profile.type();
-    if (!profile.is_set() || type == Type::kRuntimeDefault || type == Type::kLocalhost)
-      return false;
-    values.insert(type.str());
-    return true;
+    return is_unconfined(context.app_armor_profile(), values);
   });
   Names values(violators.values.begin(), violators.values.end());
   std::set<std::string> annotations;
@@ -108,11 +110,8 @@ void app_armor(ObjectMeta metadata, PodSpec spec, Violations& found) {
                    names + " must not set AppArmor profile type to " + quoted(values)});
 }
 
-void added_capabilities(ObjectMeta, PodSpec spec, Violations& found) {
-  static const std::set<std::string> allowed{
-      "AUDIT_WRITE", "CHOWN",  "DAC_OVERRIDE", "FOWNER", "FSETID",           "KILL",      "MKNOD",
-      "SETFCAP",     "SETGID", "SETPCAP",      "SETUID", "NET_BIND_SERVICE", "SYS_CHROOT"};
-  const Violators violators = containers_where(spec, [](Container container, auto& values) {
+Violators adding_other_than(PodSpec spec, const std::set<std::string>& allowed) {
+  return containers_where(spec, [&](Container container, auto& values) {
     bool bad = false;
     for (const std::string& c : container.security_context().capabilities().add()) {
       if (allowed.contains(c)) continue;
@@ -121,6 +120,13 @@ void added_capabilities(ObjectMeta, PodSpec spec, Violations& found) {
     }
     return bad;
   });
+}
+
+void added_capabilities(ObjectMeta, PodSpec spec, Violations& found) {
+  static const std::set<std::string> allowed{
+      "AUDIT_WRITE", "CHOWN",  "DAC_OVERRIDE", "FOWNER", "FSETID",           "KILL",      "MKNOD",
+      "SETFCAP",     "SETGID", "SETPCAP",      "SETUID", "NET_BIND_SERVICE", "SYS_CHROOT"};
+  const Violators violators = adding_other_than(spec, allowed);
   if (!violators.any()) return;
   found.push_back({"non-default capabilities", violators.names() + " must not include " +
                                                    quoted(violators.values) +
@@ -211,7 +217,8 @@ void proc_mount(ObjectMeta, PodSpec spec, Violations& found) {
                                     quoted(violators.values)});
 }
 
-void se_linux(PodSpec spec, bool engine_allowed, Violations& found) {
+template <bool engine_allowed>
+void se_linux(ObjectMeta, PodSpec spec, Violations& found) {
   bool user = false;
   bool role = false;
   const Violators violators = contexts_where(spec, [&](auto context, auto& values) {
@@ -238,18 +245,6 @@ void se_linux(PodSpec spec, bool engine_allowed, Violations& found) {
                    violators.names() + " set forbidden securityContext.seLinuxOptions: " + what});
 }
 
-void se_linux_1_0(ObjectMeta, PodSpec spec, Violations& found) { se_linux(spec, false, found); }
-void se_linux_1_31(ObjectMeta, PodSpec spec, Violations& found) { se_linux(spec, true, found); }
-
-constexpr auto bad_seccomp = [](auto context, std::set<std::string>& values) {
-  const auto profile = context.seccomp_profile();
-  using Type = corev1::SeccompProfileType;
-  const Type type = profile.type();
-  if (!profile.is_set() || type == Type::kRuntimeDefault || type == Type::kLocalhost) return false;
-  values.insert(type.str());
-  return true;
-};
-
 void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Violations& found) {
   std::set<std::string> bad;
   const auto visit = [&](const std::string& name) {
@@ -272,7 +267,9 @@ void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Violations& found) {
 }
 
 void seccomp(ObjectMeta, PodSpec spec, Violations& found) {
-  const Violators violators = contexts_where(spec, bad_seccomp);
+  const Violators violators = contexts_where(spec, [](auto context, auto& values) {
+    return is_unconfined(context.seccomp_profile(), values);
+  });
   if (!violators.any()) return;
   found.push_back({"seccompProfile", violators.names() +
                                          " must not set securityContext.seccompProfile.type to " +
@@ -299,18 +296,14 @@ constexpr std::array<SafeSysctl, 14> kSafeSysctls{{{"kernel.shm_rmid_forced", 0}
                                                    {"net.ipv4.tcp_slow_start_after_idle", 37},
                                                    {"net.ipv4.tcp_notsent_lowat", 37}}};
 
-void sysctls(PodSpec spec, int minor, Violations& found) {
+template <int minor>
+void sysctls_of(ObjectMeta, PodSpec spec, Violations& found) {
   std::string bad;
   for (const auto sysctl : spec.security_context().sysctls()) {
     const std::string& name = sysctl.name();
     if (!is_safe_sysctl(name, minor)) bad += (bad.empty() ? "" : ", ") + name;
   }
   if (!bad.empty()) found.push_back({"forbidden sysctls", bad});
-}
-
-template <int kMinor>
-void sysctls_of(ObjectMeta, PodSpec spec, Violations& found) {
-  sysctls(spec, kMinor, found);
 }
 
 void host_process(ObjectMeta, PodSpec spec, Violations& found) {
@@ -338,15 +331,7 @@ void dropped_capabilities(ObjectMeta, PodSpec spec, Violations& found) {
   const Violators not_dropping = containers_where(spec, [](Container container, auto&) {
     return !container.security_context().capabilities().drop().contains("ALL");
   });
-  const Violators add = containers_where(spec, [](Container container, auto& values) {
-    bool bad = false;
-    for (const std::string& c : container.security_context().capabilities().add()) {
-      if (c == "NET_BIND_SERVICE") continue;
-      values.insert(c);
-      bad = true;
-    }
-    return bad;
-  });
+  const Violators add = adding_other_than(spec, {"NET_BIND_SERVICE"});
   if (!not_dropping.any() && !add.any()) return;
   std::string what;
   if (not_dropping.any())
@@ -457,8 +442,8 @@ constexpr std::array<Rule, 31> kRules{{
     {kBaseline, 0, kLatest, privileged},
     {kBaseline, 0, 34, proc_mount},
     {kBaseline, 35, kLatest, outside_user_namespaces<proc_mount>, 35},
-    {kBaseline, 0, 30, se_linux_1_0},
-    {kBaseline, 31, kLatest, se_linux_1_31},
+    {kBaseline, 0, 30, se_linux<false>},
+    {kBaseline, 31, kLatest, se_linux<true>},
     {kBaseline, 0, 18, seccomp_annotations},
     {kBaseline, 19, kLatest, seccomp, 19},
     {kBaseline, 0, 26, sysctls_of<0>},
