@@ -2,10 +2,7 @@
 
 namespace skiff::controllers {
 
-using api::ObjectPtr;
-using api::Value;
 using client::Informer;
-using client::Outcome;
 using client::Ref;
 
 void LoopController::start(TaskGroup& group) {
@@ -31,20 +28,6 @@ void LoopController::enqueue(api::NamespacedName key, Duration delay) {
 
 Informer& LoopController::informer(const Ref& ref, std::string field_selector) const {
   return context_.informers->get(ref, {.field_selector = std::move(field_selector)});
-}
-
-Task<Result<ObjectPtr>> LoopController::create(Ref ref, Value object) const {
-  return context_.client->create(std::move(ref), std::move(object));
-}
-
-Task<Result<ObjectPtr>> LoopController::update(Ref ref, Value object) const {
-  return context_.client->update(std::move(ref), std::move(object));
-}
-
-Task<Result<void>> LoopController::store_status(Informer& cache, ObjectPtr object, Value status,
-                                                Outcome* outcome) const {
-  return client::detail::store_status(*context_.client, cache, std::move(object), std::move(status),
-                                      outcome);
 }
 
 }  // namespace skiff::controllers

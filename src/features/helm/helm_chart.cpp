@@ -4,12 +4,10 @@
 //
 // The Job carries hashes of its inputs. When it is no longer current, it is deleted, pod first,
 // and recreated, so that two helm processes never work on one release.
-#include "helm_kinds.hpp"
 #include "helm_plan.hpp"
 #include "skiff/api/client/cached_resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/lib/base/backoff.hpp"
-#include "static_charts.hpp"
 
 namespace skiff::helm {
 namespace {
@@ -17,7 +15,6 @@ namespace {
 using api::NamespacedName;
 using api::Ptr;
 using api::batchv1::Job;
-using client::Informer;
 using client::Outcome;
 using client::Ref;
 namespace resources = client::resources;
@@ -47,10 +44,10 @@ class HelmController final : public controllers::LoopController {
       : LoopController(context, "helm"),
         settings_(std::move(settings)),
         crd_informers_(context.env, *context.client),
-        charts_(crd_informers_.get(kCharts)),
-        configs_(crd_informers_.get(kConfigs)) {
-    reconciles(client::CachedResource<HelmChart>(*context.client, charts_));
-    reconciles(client::CachedResource<HelmChartConfig>(*context.client, configs_));
+        charts_(*context.client, crd_informers_.get(kCharts)),
+        configs_(*context.client, crd_informers_.get(kConfigs)) {
+    reconciles(charts_);
+    reconciles(configs_);
     watches<Job>([](Job job) { return NamespacedName{job.ns(), job.labels()[kHelmChartLabel]}; });
   }
 
@@ -69,13 +66,13 @@ class HelmController final : public controllers::LoopController {
   Task<Result<bool>> has_release(const api::Object* chart);
   Task<Result<bool>> may_hold_data(const api::Object* chart);
   Task<Result<void>> create_job(ObjectPtr chart, HelmJobPlan plan, Outcome* outcome);
-  Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
-  Task<Result<void>> clean_up(const api::Object* chart);
+  Task<Result<Outcome>> remove_job(Ptr<Job> job);
+  Task<Result<Outcome>> clean_up(ObjectPtr chart);
 
   HelmSettings settings_;
   client::InformerFactory crd_informers_;
-  Informer& charts_;
-  Informer& configs_;
+  client::CachedResource<HelmChart> charts_;
+  client::CachedResource<HelmChartConfig> configs_;
   client::CachedResource<Job> jobs_ = resource<Job>();
 };
 
@@ -87,7 +84,7 @@ Task<Result<void>> HelmController::create_crds() {
     const auto present = co_await context_.client->get(at);
     if (present) continue;
     if (present.error().code != Code::not_found) co_return present.error();
-    const auto created = co_await create(crds, std::move(definition));
+    const auto created = co_await context_.client->create(crds, std::move(definition));
     if (!created && created.error().code != Code::already_exists) co_return created.error();
   }
   client::ListOptions first_page;
@@ -113,9 +110,9 @@ Task<void> HelmController::start_when_served(TaskGroup* group) {
 
 Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
   Outcome outcome;
-  const ObjectPtr chart = charts_.get(key);
+  const ObjectPtr chart = charts_.get(key).object();
   // k3s has this HelmChart by default, and its users configure their ingress this way.
-  if (const ObjectPtr config = configs_.get(key);
+  if (const ObjectPtr config = configs_.get(key).object();
       config && !chart && key == NamespacedName{"kube-system", "traefik"}) {
     event(*config, "Warning", "SettingsIgnored",
           "there is no HelmChart traefik, and the built-in ingress proxy does not read Traefik's "
@@ -124,7 +121,8 @@ Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
   if (!chart || !unmanaged_reason(view_of(*chart)).empty()) co_return outcome;
   if (chart->deleting()) co_return co_await uninstall(chart);
   if (!view_of(*chart).has_finalizer(kFinalizer)) {
-    co_return co_await set_finalizer(chart, true);
+    SKIFF_CO_CHECK(co_await charts_.add_finalizer(Ptr<HelmChart>(chart), kFinalizer, &outcome));
+    co_return outcome;
   }
   co_return co_await install(chart);
 }
@@ -172,17 +170,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     outcome.requeue_after = kMaxRetryDelay;
     co_return outcome;
   }
-  if (job && !job->deleting() && !is_current(*job, plan)) {
-    client::DeleteOptions options;
-    options.propagation_policy = "Foreground";  // wait for its pod to terminate
-    options.uid = job->uid();
-    const Ref at = resources::kJobs.at(job->key());
-    const auto removed = co_await context_.client->remove(at, options);
-    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-    outcome.removed(jobs_.untyped(), *job.object());
-    co_return outcome;  // recreated after the deletion
-  }
-  if (job && job->deleting()) co_return outcome;
+  if (job && (job->deleting() || !is_current(*job, plan))) co_return co_await remove_job(job);
   if (!job) {
     SKIFF_CO_TRY(const bool has_data, co_await may_hold_data(chart.get()));
     if (has_data && forbid_reinstall(plan)) {
@@ -204,7 +192,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
       !api::is_condition_true(view_of(*chart), "Failed")) {
     event(*chart, "Warning", "JobFailed", api::find_condition(*status, "Failed").message());
   }
-  SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status).release(), &outcome));
+  SKIFF_CO_CHECK(co_await charts_.store_status(Ptr<HelmChart>(chart), std::move(status), &outcome));
   if (!secrets.empty() || *resolved != chart) outcome.requeue_after = kInputPollPeriod;
   co_return outcome;
 }
@@ -286,30 +274,18 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   }
   const Ptr<Job> installing = jobs_.get(chart->ns(), install_job_name(view_of(*chart)));
   if (installing && belongs_to(*installing.object(), *chart)) {
-    if (installing->deleting()) co_return outcome;
-    client::DeleteOptions options;
-    options.propagation_policy = "Foreground";
-    const Ref at = resources::kJobs.at(installing->key());
-    const auto removed = co_await context_.client->remove(at, options);
-    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-    outcome.removed(jobs_.untyped(), *installing.object());
-    co_return outcome;
+    co_return co_await remove_job(installing);
   }
   const Ptr<Job> job = jobs_.get(chart->ns(), uninstall_job_name(view_of(*chart)));
   const bool done = api::is_condition_true(*job, "Complete");
   SKIFF_CO_TRY(const bool release_exists, co_await has_release(chart.get()));
-  if (done || (!job && !release_exists)) {
-    SKIFF_CO_CHECK(co_await clean_up(chart.get()));
-    co_return co_await set_finalizer(chart, false);
-  }
+  if (done || (!job && !release_exists)) co_return co_await clean_up(chart);
   if (job) co_return outcome;
   HelmJobPlan plan = plan_uninstall(*chart, settings_);
   const Result<void> created = co_await create_job(chart, std::move(plan), &outcome);
   // Deleting the namespace also deletes the release's objects in it.
-  if (!created && has_cause(created.error(), "NamespaceTerminating")) {
-    SKIFF_CO_CHECK(co_await clean_up(chart.get()));
-    co_return co_await set_finalizer(chart, false);
-  }
+  if (!created && has_cause(created.error(), "NamespaceTerminating"))
+    co_return co_await clean_up(chart);
   if (!created) co_return created.error();
   event(*chart, "Normal", "RemoveJob",
         "Uninstalling HelmChart using Job " + chart->ns() + "/" +
@@ -317,7 +293,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   co_return outcome;
 }
 
-Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
+Task<Result<Outcome>> HelmController::clean_up(ObjectPtr chart) {
   const HelmChart view = view_of(*chart);
   std::vector<Ref> refs;
   refs.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(view)));
@@ -333,21 +309,17 @@ Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
     const auto removed = co_await context_.client->remove(at, options);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }
-  co_return Result<void>();
+  Outcome outcome;
+  SKIFF_CO_CHECK(co_await charts_.remove_finalizer(Ptr<HelmChart>(chart), kFinalizer, &outcome));
+  co_return outcome;
 }
 
-Task<Result<Outcome>> HelmController::set_finalizer(ObjectPtr chart, bool desired) {
+Task<Result<Outcome>> HelmController::remove_job(Ptr<Job> job) {
   Outcome outcome;
-  Value next = chart->root();
-  const auto finalizers =
-      api::edit<api::metav1::PartialObjectMetadata>(next).metadata().finalizers();
-  finalizers.erase_if([](const std::string& name) { return name == kFinalizer; });
-  if (desired) finalizers.add(kFinalizer);
-  const Ref at = kCharts.at(chart->key());
-  const auto written = co_await update(at, std::move(next));
-  if (!written && written.error().code != Code::not_found) co_return written.error();
-  if (desired && written) outcome.wrote(charts_, **written);
-  if (!desired) outcome.removed(charts_, *chart);
+  if (job->deleting()) co_return outcome;
+  client::DeleteOptions options;
+  options.propagation_policy = "Foreground";  // wait for its pod to terminate
+  SKIFF_CO_CHECK(co_await jobs_.remove(job, &outcome, options));
   co_return outcome;
 }
 

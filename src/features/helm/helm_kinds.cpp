@@ -1,5 +1,5 @@
 // The CRDs of HelmChart and HelmChartConfig, with k3s' names and fields.
-#include "helm_kinds.hpp"
+#include "helm_plan.hpp"
 
 namespace skiff::helm {
 namespace {

@@ -3,7 +3,6 @@
 #include "helm_plan.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "static_charts.hpp"
 
 namespace skiff::helm {
 namespace {

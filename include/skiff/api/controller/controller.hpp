@@ -137,14 +137,6 @@ class LoopController : public Controller, public client::Reconciler {
     context_.events->event(about, type, reason, std::move(message));
   }
 
-  // Writes of unstructured objects, such as custom resources. For built-in kinds use resource().
-  Task<Result<api::ObjectPtr>> create(client::Ref ref, api::Value object) const;
-  Task<Result<api::ObjectPtr>> update(client::Ref ref, api::Value object) const;
-  // Updates the status only if it changed. `cache` is the informer for `object`. Succeeds if the
-  // object is gone.
-  Task<Result<void>> store_status(client::Informer& cache, api::ObjectPtr object, api::Value status,
-                                  client::Outcome* outcome) const;
-
   Context context_;
 
  private:
