@@ -9,12 +9,8 @@
 #include "node/port_publisher.hpp"
 #include "node/proxy_manager.hpp"
 #include "proxy/main.hpp"
-#include "server/controllers.hpp"
+#include "server/extensions.hpp"
 #include "server/gateway_crds.hpp"
-#include "server/host_claims.hpp"
-#include "server/node_access.hpp"
-#include "server/roles.hpp"
-#include "server/warnings.hpp"
 #include "skiff/api/controller/component_pods.hpp"
 #include "skiff/api/wellknown/component_labels.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
@@ -161,7 +157,7 @@ class IngressFeature final : public Feature {
       Options own = options;
       if (c.component_pods != nullptr)
         own.pod = &c.component_pods->add({"skiff-ingress", wellknown::ingress_labels()});
-      return controllers::make_controller<ProxyManager>(c.env, *c.client, *c.informers, own);
+      return make_proxy_manager(c, own);
     };
     out.push_back({"ingress", "", make});
   }

@@ -1,6 +1,6 @@
 // Reads the Secrets that an Ingress's annotations refer to, and the CA bundles of the Gateway API.
 // The nodes pass the result to the proxy, and the controllers report the problems. No
-// src/features/ingress/O.
+// I/O.
 #pragma once
 
 #include <functional>

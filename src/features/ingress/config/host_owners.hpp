@@ -11,7 +11,7 @@
 namespace skiff::ingress {
 
 // "HOST=TIME,..." for the hosts that an object has named later than its creationTimestamp. Only
-// admission writes it (server/host_claims.hpp).
+// admission writes it (server/extensions.hpp).
 inline constexpr const char* kHostsAddedAnnotation = "skiff.io/hosts-added";
 
 struct HostOwner {

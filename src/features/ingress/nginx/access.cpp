@@ -1,5 +1,5 @@
 // The annotations that decide who may reach a backend.
-#include "nginx/sections.hpp"
+#include "nginx/reader.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress::nginx {

@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include "nginx/patterns.hpp"
-#include "nginx/sections.hpp"
+#include "nginx/reader.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/features/ingress/classes.hpp"

@@ -48,4 +48,11 @@ class Reader {
 bool is_word(std::string_view text, std::string_view punctuation);
 bool is_ip_address(const std::string& text);
 
+// The groups of annotations that parse_annotations() reads.
+// Source ranges, authentication and rate limits.
+void read_access(Reader& in, Annotations& out);
+// Redirects, rewrites, CORS, affinity and the connection to the backend.
+void read_routing(Reader& in, Annotations& out);
+std::optional<Canary> read_canary(Reader& in);
+
 }  // namespace skiff::ingress::nginx

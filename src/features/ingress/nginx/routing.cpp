@@ -1,5 +1,5 @@
 // The annotations that decide where a request goes, and how it and its response are changed.
-#include "nginx/sections.hpp"
+#include "nginx/reader.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress::nginx {

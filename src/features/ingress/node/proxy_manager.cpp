@@ -41,8 +41,8 @@ Result<UniqueFd> open_log(const std::string& path) {
 
 }  // namespace
 
-struct ProxyManager::State {
-  State(Env e, client::Client& client, client::InformerFactory& informers, Options o)
+struct ProxyManager final : controllers::Controller {
+  ProxyManager(Env e, client::Client& client, client::InformerFactory& informers, Options o)
       : env(e),
         options(std::move(o)),
         wakeup(env.executor),
@@ -50,6 +50,11 @@ struct ProxyManager::State {
                options.cluster_domain, [this] { wakeup.notify_all(); }),
         listeners(options.address) {
     if (!options.node_name.empty()) publisher.emplace(env, client, informers, options.node_name);
+  }
+
+  void start(TaskGroup& tasks) override {
+    tasks.spawn("ingress", run(&tasks));
+    if (!options.log_file.empty()) tasks.spawn("ingress log", watch_log());
   }
 
   Task<void> run(TaskGroup* tasks) {
@@ -217,15 +222,10 @@ struct ProxyManager::State {
   std::string logged_error;
 };
 
-ProxyManager::ProxyManager(Env env, client::Client& client, client::InformerFactory& informers,
-                           Options options)
-    : state_(std::make_unique<State>(env, client, informers, std::move(options))) {}
-
-ProxyManager::~ProxyManager() = default;
-
-void ProxyManager::start(TaskGroup& group) {
-  group.spawn("ingress", state_->run(&group));
-  if (!state_->options.log_file.empty()) group.spawn("ingress log", state_->watch_log());
+std::unique_ptr<controllers::Controller> make_proxy_manager(controllers::Context context,
+                                                            Options options) {
+  return std::make_unique<ProxyManager>(context.env, *context.client, *context.informers,
+                                        std::move(options));
 }
 
 }  // namespace skiff::ingress

@@ -17,8 +17,7 @@
 #include <memory>
 #include <string>
 
-#include "skiff/api/client/informer.hpp"
-#include "skiff/lib/base/env.hpp"
+#include "skiff/api/controller/controller.hpp"
 #include "skiff/lib/linux/pod_namespace.hpp"
 
 namespace skiff::ingress {
@@ -35,21 +34,9 @@ struct Options {
   sys::PodNamespace* pod = nullptr;
 };
 
-class ProxyManager {
- public:
-  // Gets informers, so construct before the factory's start(). `client` reads Secrets, and
-  // annotates the Node.
-  ProxyManager(Env env, client::Client& client, client::InformerFactory& informers,
-               Options options);
-  // The proxy stops accepting and drains its requests for a few seconds.
-  ~ProxyManager();
-
-  // Spawns the sync tasks, which end when the group is cancelled. *this must outlive the group.
-  void start(TaskGroup& group);
-
- private:
-  struct State;
-  std::unique_ptr<State> state_;
-};
+// The context's client reads Secrets and annotates the Node. When the manager is destroyed, the
+// proxy stops accepting and drains its requests for a few seconds.
+std::unique_ptr<controllers::Controller> make_proxy_manager(controllers::Context context,
+                                                            Options options);
 
 }  // namespace skiff::ingress

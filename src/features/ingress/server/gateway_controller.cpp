@@ -3,7 +3,7 @@
 #include "config/credentials.hpp"
 #include "config/gateway_informers.hpp"
 #include "config/gateway_plan.hpp"
-#include "server/controllers.hpp"
+#include "server/extensions.hpp"
 #include "server/gateway_crds.hpp"
 #include "server/gateway_services.hpp"
 #include "server/gateway_status.hpp"

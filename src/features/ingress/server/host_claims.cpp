@@ -1,4 +1,4 @@
-#include "server/host_claims.hpp"
+#include "server/extensions.hpp"
 
 #include <fmt/format.h>
 

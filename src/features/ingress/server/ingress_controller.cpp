@@ -1,7 +1,7 @@
 // Maintains the built-in IngressClass and publishes the node addresses in Ingress status. Every
 // node that can open its ports serves every Ingress.
 #include "config/credentials.hpp"
-#include "server/controllers.hpp"
+#include "server/extensions.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/controller/node_addresses.hpp"

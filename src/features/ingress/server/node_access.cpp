@@ -1,4 +1,4 @@
-#include "server/node_access.hpp"
+#include "server/extensions.hpp"
 
 #include "config/gateway_references.hpp"
 #include "config/reference_grant.hpp"

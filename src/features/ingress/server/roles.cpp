@@ -1,4 +1,4 @@
-#include "server/roles.hpp"
+#include "server/extensions.hpp"
 
 namespace skiff::ingress {
 

@@ -1,4 +1,4 @@
-#include "server/warnings.hpp"
+#include "server/extensions.hpp"
 
 #include "config/gateway.hpp"
 #include "server/stored_objects.hpp"
