@@ -24,7 +24,7 @@ struct Volumes {
 };
 
 // Changes the volumes in the storage directory of k3s to use `storage`/NAME, and changes the
-// provisioner of classes and claims.
+// provisioner of the class local-path.
 Volumes adopt_volumes(std::vector<Object>& objects, const std::string& storage);
 
 }  // namespace skiff::migrate

@@ -39,12 +39,13 @@ Result<std::string> parse_storage_dir(std::string_view text) {
 
 void add_storage_flags(cmdutil::Flags& f, kubelet::Options& kubelet) {
   f.add("default-local-storage-path", &kubelet.default_storage_dir, "DIR",
-        "directory of this node for new local-path volumes (default DATA_DIR/storage)",
+        "directory of this node for new local-path volumes; gets mode 0700 (default "
+        "DATA_DIR/storage)",
         parse_storage_dir);
-  f.add(
-      "local-storage-paths", &kubelet.class_storage_dirs, "DIR,...",
-      "further directories of this node that a StorageClass may choose with the parameter nodePath",
-      parse_storage_dir);
+  f.add("local-storage-paths", &kubelet.class_storage_dirs, "DIR,...",
+        "further directories of this node that a StorageClass may choose with the parameter "
+        "nodePath; they get mode 0700",
+        parse_storage_dir);
   f.add("deleted-volume-retention", &kubelet.deleted_volume_retention, "DURATION",
         "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
         "it at once (default: --history on a server, {} on an agent)",
