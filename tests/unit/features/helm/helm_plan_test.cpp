@@ -3,7 +3,6 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "helm.hpp"
-#include "helm_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
