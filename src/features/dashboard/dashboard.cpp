@@ -25,29 +25,6 @@ constexpr const char* kContentSecurityPolicy =
     "font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
     "frame-ancestors 'none'";
 
-int status_of(const Error& e) {
-  switch (e.code) {
-    case Code::unauthorized:
-      return 401;
-    case Code::forbidden:
-      return 403;
-    case Code::not_found:
-      return 404;
-    case Code::bad_request:
-      return 400;
-    case Code::conflict:
-      return 409;
-    case Code::expired:
-      return 410;
-    case Code::invalid:
-      return 422;
-    case Code::unavailable:
-      return 503;
-    default:
-      return 500;
-  }
-}
-
 http::Response json_response(int status, const Value& document) {
   http::Buffers body;
   body.emplace_back(api::to_json(document));
@@ -56,7 +33,7 @@ http::Response json_response(int status, const Value& document) {
 
 // Formats the error as a Status, so that the dashboard handles one error format.
 http::Response error_response(const Error& e) {
-  const int status = status_of(e);
+  const int status = http_status(e.code);
   api::Document<api::metav1::Status> body;
   body.edit().set_kind("Status").set_api_version("v1").set_status("Failure");
   body.edit().set_message(e.message).set_code(status);

@@ -11,6 +11,44 @@
 #include "skiff/lib/base/print.hpp"
 
 namespace skiff {
+namespace {
+
+struct CodeInfo {
+  Code code;
+  std::string_view name;
+  int status;
+  std::string_view reason;
+};
+
+// Where codes share a status or a reason, the first is the more general one.
+constexpr CodeInfo kCodes[] = {
+    {Code::bad_request, "bad_request", 400, "BadRequest"},
+    {Code::unauthorized, "unauthorized", 401, "Unauthorized"},
+    {Code::forbidden, "forbidden", 403, "Forbidden"},
+    {Code::not_found, "not_found", 404, "NotFound"},
+    {Code::method_not_allowed, "method_not_allowed", 405, "MethodNotAllowed"},
+    {Code::not_acceptable, "not_acceptable", 406, "NotAcceptable"},
+    {Code::conflict, "conflict", 409, "Conflict"},
+    {Code::already_exists, "already_exists", 409, "AlreadyExists"},
+    {Code::expired, "expired", 410, "Expired"},
+    {Code::too_large, "too_large", 413, "RequestEntityTooLarge"},
+    {Code::unsupported_media, "unsupported_media", 415, "UnsupportedMediaType"},
+    {Code::invalid, "invalid", 422, "Invalid"},
+    {Code::too_many_requests, "too_many_requests", 429, "TooManyRequests"},
+    {Code::internal, "internal", 500, "InternalError"},
+    {Code::unavailable, "unavailable", 503, "ServiceUnavailable"},
+    {Code::timeout, "timeout", 504, "Timeout"},
+    {Code::canceled, "canceled", 500, "InternalError"},
+};
+static_assert(std::size(kCodes) == static_cast<std::size_t>(Code::canceled) + 1);
+
+template <class T, class Member>
+const CodeInfo& find_code(T value, Member member, Code fallback = Code::internal) noexcept {
+  const CodeInfo* found = std::ranges::find(kCodes, value, member);
+  return found != std::end(kCodes) ? *found : *std::ranges::find(kCodes, fallback, &CodeInfo::code);
+}
+
+}  // namespace
 
 const Error ResultBase::kEmpty;
 
@@ -45,44 +83,18 @@ void ResultBase::abort_without_value() const noexcept {
   assertion_failed("has_value()", "a failed Result was dereferenced", __FILE__, __LINE__);
 }
 
-std::string_view name_of(Code code) noexcept {
-  switch (code) {
-    case Code::bad_request:
-      return "bad_request";
-    case Code::unauthorized:
-      return "unauthorized";
-    case Code::forbidden:
-      return "forbidden";
-    case Code::not_found:
-      return "not_found";
-    case Code::method_not_allowed:
-      return "method_not_allowed";
-    case Code::not_acceptable:
-      return "not_acceptable";
-    case Code::already_exists:
-      return "already_exists";
-    case Code::conflict:
-      return "conflict";
-    case Code::expired:
-      return "expired";
-    case Code::too_large:
-      return "too_large";
-    case Code::unsupported_media:
-      return "unsupported_media";
-    case Code::invalid:
-      return "invalid";
-    case Code::too_many_requests:
-      return "too_many_requests";
-    case Code::internal:
-      return "internal";
-    case Code::unavailable:
-      return "unavailable";
-    case Code::timeout:
-      return "timeout";
-    case Code::canceled:
-      return "canceled";
-  }
-  return "internal";
+std::string_view name_of(Code code) noexcept { return find_code(code, &CodeInfo::code).name; }
+int http_status(Code code) noexcept { return find_code(code, &CodeInfo::code).status; }
+std::string_view status_reason(Code code) noexcept {
+  return find_code(code, &CodeInfo::code).reason;
+}
+
+Code code_of_status(std::int64_t status, Code fallback) noexcept {
+  return find_code(status, &CodeInfo::status, fallback).code;
+}
+
+Code code_of_reason(std::string_view reason, Code fallback) noexcept {
+  return find_code(reason, &CodeInfo::reason, fallback).code;
 }
 
 ErrorReason ErrorReason::from_errno(int number) noexcept {

@@ -226,6 +226,12 @@ bool has_cause(const Error& error, std::string_view type) noexcept;
 
 // The code's name in lower case, for logs ("not_found").
 std::string_view name_of(Code code) noexcept;
+// Its HTTP status (404) and its StatusReason ("NotFound").
+int http_status(Code code) noexcept;
+std::string_view status_reason(Code code) noexcept;
+// Their inverses, which return `fallback` if no code matches. 409 is Code::conflict.
+Code code_of_status(std::int64_t status, Code fallback) noexcept;
+Code code_of_reason(std::string_view reason, Code fallback) noexcept;
 
 // The error with `prefix: ` before its message; keeps everything else.
 Error annotate(Error error, std::string_view prefix);

@@ -35,13 +35,6 @@ std::set<std::string> variables_of(admissionregistrationv1::ValidatingAdmissionP
   return out;
 }
 
-Code code_of_reason(std::string_view reason) {
-  if (reason == "Unauthorized") return Code::unauthorized;
-  if (reason == "Forbidden") return Code::forbidden;
-  if (reason == "RequestEntityTooLarge") return Code::too_large;
-  return Code::invalid;
-}
-
 auto is_operation(std::string_view op) {
   return [op](const Value& operation) {
     return api::admissionv1::PatchOperation(operation).op() == op;
@@ -393,7 +386,7 @@ Task<void> Policies::run_validations(const BoundPolicy* bound, RequestExpression
     }
     if (reason.empty()) reason = trim(v.message);
     if (reason.empty()) reason = "failed expression: " + std::string(trim(v.program.text()));
-    decisions->fail(*bound, i, code_of_reason(v.reason), reason);
+    decisions->fail(*bound, i, code_of_reason(v.reason, Code::invalid), reason);
   }
   for (const api::cel::Variable& annotation : policy.audit_annotations) {
     const auto value = co_await expressions->evaluate(&annotation.program);

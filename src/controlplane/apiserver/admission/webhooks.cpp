@@ -22,14 +22,9 @@ using registry::AdmissionRequest;
 constexpr std::string_view kReview = "AdmissionReview";
 
 Code code_of(metav1::Status status) {
-  std::optional<Code> found;
-  for (int i = 0; i < static_cast<int>(Code::canceled); ++i) {
-    const auto code = static_cast<Code>(i);
-    if (http_status(code) != status.code()) continue;
-    found = code;
-    if (reason_of(code) == status.reason()) break;
-  }
-  return found.value_or(Code::bad_request);
+  const Code general = code_of_status(status.code(), Code::bad_request);
+  const Code named = code_of_reason(status.reason(), general);
+  return http_status(named) == status.code() ? named : general;
 }
 
 // For an Invalid error, kubectl prints the details instead of the message.

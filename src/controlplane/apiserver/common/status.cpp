@@ -28,83 +28,6 @@ api::Document<api::metav1::StatusDetails> details_of(const ErrorDetails& d) {
 
 }  // namespace
 
-int http_status(Code code) noexcept {
-  switch (code) {
-    case Code::bad_request:
-      return 400;
-    case Code::unauthorized:
-      return 401;
-    case Code::forbidden:
-      return 403;
-    case Code::not_found:
-      return 404;
-    case Code::method_not_allowed:
-      return 405;
-    case Code::not_acceptable:
-      return 406;
-    case Code::already_exists:
-    case Code::conflict:
-      return 409;
-    case Code::expired:
-      return 410;
-    case Code::too_large:
-      return 413;
-    case Code::unsupported_media:
-      return 415;
-    case Code::invalid:
-      return 422;
-    case Code::too_many_requests:
-      return 429;
-    case Code::internal:
-    case Code::canceled:
-      return 500;
-    case Code::unavailable:
-      return 503;
-    case Code::timeout:
-      return 504;
-  }
-  return 500;
-}
-
-std::string_view reason_of(Code code) noexcept {
-  switch (code) {
-    case Code::bad_request:
-      return "BadRequest";
-    case Code::unauthorized:
-      return "Unauthorized";
-    case Code::forbidden:
-      return "Forbidden";
-    case Code::not_found:
-      return "NotFound";
-    case Code::method_not_allowed:
-      return "MethodNotAllowed";
-    case Code::not_acceptable:
-      return "NotAcceptable";
-    case Code::already_exists:
-      return "AlreadyExists";
-    case Code::conflict:
-      return "Conflict";
-    case Code::expired:
-      return "Expired";
-    case Code::too_large:
-      return "RequestEntityTooLarge";
-    case Code::unsupported_media:
-      return "UnsupportedMediaType";
-    case Code::invalid:
-      return "Invalid";
-    case Code::too_many_requests:
-      return "TooManyRequests";
-    case Code::internal:
-    case Code::canceled:
-      return "InternalError";
-    case Code::unavailable:
-      return "ServiceUnavailable";
-    case Code::timeout:
-      return "Timeout";
-  }
-  return "InternalError";
-}
-
 std::string status_json(const Error& error) {
   api::Value doc;
   const auto status = api::edit<api::metav1::Status>(doc).set_kind("Status").set_api_version("v1");
@@ -114,7 +37,7 @@ std::string status_json(const Error& error) {
       if (c.reason == kContinueCause) metadata.set_continue(c.message);
     }
   }
-  status.set_status("Failure").set_message(error.message).set_reason(reason_of(error.code));
+  status.set_status("Failure").set_message(error.message).set_reason(status_reason(error.code));
   if (error.details) {
     auto details = details_of(*error.details);
     if (!details.json().empty()) status.set_details(std::move(details));

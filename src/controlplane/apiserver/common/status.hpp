@@ -8,9 +8,6 @@
 
 namespace skiff::apiserver {
 
-int http_status(Code code) noexcept;
-std::string_view reason_of(Code code) noexcept;
-
 // {"kind":"Status","status":"Failure",...}
 std::string status_json(const Error& error);
 
