@@ -27,14 +27,14 @@ void payloads(std::string_view bytes) {
   if (const auto servers = decode_servers(bytes)) {
     SKIFF_ASSERT(*decode_servers(encode_servers(*servers)) == *servers, "servers read back");
   }
-  WireReader ops_in(bytes);
+  store::WireReader ops_in(bytes);
   if (const auto ops = get_ops(ops_in)) {
     for (const store::Op& op : *ops) {
       SKIFF_ASSERT(op.revision_slot == store::kNoSlot || op.revision_slot <= op.value.size(),
                    "a revision is written into the value");
     }
   }
-  WireReader verdicts_in(bytes);
+  store::WireReader verdicts_in(bytes);
   OpResults verdicts;
   (void)get_results(verdicts_in, verdicts);
   if (auto batch = decode_batch(bytes)) {
@@ -43,7 +43,7 @@ void payloads(std::string_view bytes) {
     SKIFF_ASSERT(loaded.first >= 1, "entries begin at 1");
   }
   std::string records(1, '\2');
-  put_fixed64(records, store::checksum(bytes));
+  store::put_fixed64(records, store::checksum(bytes));
   records += bytes;
   (void)decode_records(records, nullptr);
 }

@@ -39,7 +39,7 @@ std::string snapshot(int keys) {
   info.cluster = "c";
   info.revision = 100;
   std::string out(kSnapshotMagic);
-  put_little_endian(out, kSnapshotFormat, 4);
+  put_fixed32(out, kSnapshotFormat);
   out += encode_block(BlockType::metadata, 0, encode_metadata(info));
   std::string body;
   for (int i = 0; i < keys; ++i) {
@@ -53,8 +53,8 @@ std::string snapshot(int keys) {
   std::uint64_t index = 1;
   if (keys > 0) out += encode_block(BlockType::records, index++, body);
   std::string end;
-  put_little_endian(end, static_cast<std::uint64_t>(keys), 8);
-  put_little_endian(end, out.size(), 8);
+  put_fixed64(end, static_cast<std::uint64_t>(keys));
+  put_fixed64(end, out.size());
   return out + encode_block(BlockType::trailer, index, end);
 }
 

@@ -19,14 +19,14 @@ constexpr std::uint64_t kComparesState = 1U << 16U;
 std::string make_frame(const FrameHeader& header, std::string_view payload) {
   std::string out;
   out.reserve(kFixedHeaderBytes + 40 + header.address.size() + payload.size());
-  put_fixed32(out, kFrameMagic);
+  store::put_fixed32(out, kFrameMagic);
   out.push_back(static_cast<char>(kVersion));
   out.push_back(static_cast<char>(header.type));
   out.append(8, '\0');
-  put_fixed64(out, header.cluster);
-  put_fixed64(out, header.from);
-  put_fixed64(out, header.to);
-  put_bytes(out, header.address);
+  store::put_fixed64(out, header.cluster);
+  store::put_fixed64(out, header.from);
+  store::put_fixed64(out, header.to);
+  store::put_bytes(out, header.address);
   out.append(payload);
   const std::uint64_t sum = store::checksum(std::string_view(out).substr(kFixedHeaderBytes),
                                             static_cast<std::uint64_t>(header.type));
@@ -35,7 +35,7 @@ std::string make_frame(const FrameHeader& header, std::string_view payload) {
 }
 
 Result<Frame> parse_frame(std::string_view bytes) {
-  if (bytes.size() < kFixedHeaderBytes || get_fixed(bytes.data(), 4) != kFrameMagic) {
+  if (bytes.size() < kFixedHeaderBytes || store::get_fixed(bytes.data(), 4) != kFrameMagic) {
     return bad_request("not a skiff Raft frame");
   }
   const auto version = static_cast<unsigned char>(bytes[4]);
@@ -45,13 +45,14 @@ Result<Frame> parse_frame(std::string_view bytes) {
         "frame of version {}, but this server supports version {}; see skiff upgrade status",
         version, kVersion));
   }
-  if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixedHeaderBytes), type)) {
+  if (store::get_fixed(bytes.data() + 6, 8) !=
+      store::checksum(bytes.substr(kFixedHeaderBytes), type)) {
     return bad_request("a frame is corrupt");
   }
   if (type < 1 || type > static_cast<unsigned>(FrameType::verdict)) {
     return bad_request("a frame is of an unknown type");
   }
-  WireReader in(bytes.substr(kFixedHeaderBytes));
+  store::WireReader in(bytes.substr(kFixedHeaderBytes));
   Frame frame;
   frame.header.type = static_cast<FrameType>(type);
   frame.header.cluster = in.fixed(8);
@@ -74,26 +75,26 @@ std::string encode_core(const skiff_message& m, std::span<const Entry> entries,
   out.push_back(static_cast<char>(m.type));
   out.push_back(static_cast<char>(m.version));
   const auto latency = static_cast<std::uint64_t>(disk_latency / std::chrono::milliseconds(1));
-  put_number(out, (m.disrupt ? 1U : 0U) | (m.pre_vote ? 2U : 0U) | (m.granted ? 4U : 0U) |
-                      latency << kLatencyShift);
-  put_number(out, m.features | kComparesState);
-  put_number(out, m.capacity);
-  put_number(out, m.term);
-  put_number(out, m.index);
-  put_number(out, m.log_term);
-  put_number(out, m.commit);
-  put_number(out, m.rejected);
-  put_number(out, entries.size());
+  store::put_number(out, (m.disrupt ? 1U : 0U) | (m.pre_vote ? 2U : 0U) | (m.granted ? 4U : 0U) |
+                             latency << kLatencyShift);
+  store::put_number(out, m.features | kComparesState);
+  store::put_number(out, m.capacity);
+  store::put_number(out, m.term);
+  store::put_number(out, m.index);
+  store::put_number(out, m.log_term);
+  store::put_number(out, m.commit);
+  store::put_number(out, m.rejected);
+  store::put_number(out, entries.size());
   for (const Entry& entry : entries) {
-    put_number(out, entry.term);
+    store::put_number(out, entry.term);
     out.push_back(static_cast<char>(entry.kind));
-    put_bytes(out, *entry.data);
+    store::put_bytes(out, *entry.data);
   }
   return out;
 }
 
 Result<CoreMessage> decode_core(std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   CoreMessage out;
   skiff_message& m = out.fields;
   m.type = static_cast<std::uint8_t>(in.fixed(1));
@@ -134,18 +135,18 @@ Result<CoreMessage> decode_core(std::string_view payload) {
 
 std::string encode_report(Index index, const StateReport& report) {
   std::string out;
-  put_number(out, index);
-  put_fixed64(out, report.nonce);
-  put_number(out, (report.digest ? 1U : 0U) | (report.verified ? 2U : 0U));
+  store::put_number(out, index);
+  store::put_fixed64(out, report.nonce);
+  store::put_number(out, (report.digest ? 1U : 0U) | (report.verified ? 2U : 0U));
   if (report.digest) {
-    put_signed(out, report.digest->revision);
-    put_number(out, report.digest->keys);
-    put_fixed64(out, report.digest->hash);
+    store::put_signed(out, report.digest->revision);
+    store::put_number(out, report.digest->keys);
+    store::put_fixed64(out, report.digest->hash);
   }
   return out;
 }
 
-StateReport get_report(WireReader& in) {
+StateReport get_report(store::WireReader& in) {
   StateReport report;
   report.nonce = in.fixed(8);
   const std::uint64_t flags = in.number();
@@ -161,25 +162,25 @@ StateReport get_report(WireReader& in) {
 std::string encode_chunk(const SnapshotChunk& chunk) {
   std::string out;
   out.reserve(128 + chunk.records.size());
-  put_fixed64(out, chunk.transfer);
-  put_number(out, chunk.seq);
-  put_number(out, (chunk.last ? 1U : 0U) | (chunk.repair ? 2U : 0U));
-  put_number(out, chunk.term);
+  store::put_fixed64(out, chunk.transfer);
+  store::put_number(out, chunk.seq);
+  store::put_number(out, (chunk.last ? 1U : 0U) | (chunk.repair ? 2U : 0U));
+  store::put_number(out, chunk.term);
   if (chunk.seq == 0) {
-    put_number(out, chunk.metadata.index);
-    put_number(out, chunk.metadata.term);
-    put_number(out, chunk.metadata.servers_index);
-    put_bytes(out, chunk.metadata.servers);
-    put_signed(out, chunk.at.revision);
-    put_signed(out, chunk.at.compacted);
-    put_signed(out, chunk.at.resumable);
+    store::put_number(out, chunk.metadata.index);
+    store::put_number(out, chunk.metadata.term);
+    store::put_number(out, chunk.metadata.servers_index);
+    store::put_bytes(out, chunk.metadata.servers);
+    store::put_signed(out, chunk.at.revision);
+    store::put_signed(out, chunk.at.compacted);
+    store::put_signed(out, chunk.at.resumable);
   }
   out.append(chunk.records);
   return out;
 }
 
 Result<SnapshotChunk> decode_chunk(std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   SnapshotChunk chunk;
   chunk.transfer = in.fixed(8);
   chunk.seq = in.number();

@@ -54,7 +54,7 @@ std::string encode_core(const skiff_message& message, std::span<const Entry> ent
 Result<CoreMessage> decode_core(std::string_view payload);
 
 std::string encode_report(Index index, const StateReport& report);
-StateReport get_report(WireReader& in);  // after the index
+StateReport get_report(store::WireReader& in);  // after the index
 
 // Only the first chunk (seq 0) carries `metadata` and `at`.
 struct SnapshotChunk {

@@ -20,7 +20,7 @@ std::string encode_frames(const std::vector<std::string>& frames) {
   out.reserve(size);
   out.push_back(kPostFrames);
   for (const std::string& frame : frames) {
-    put_fixed32(out, static_cast<std::uint32_t>(frame.size()));
+    store::put_fixed32(out, static_cast<std::uint32_t>(frame.size()));
     out += frame;
   }
   return out;
@@ -30,9 +30,9 @@ std::string encode_fragment(const Fragment& fragment) {
   std::string out;
   out.reserve(fragment.bytes.size() + 17);
   out.push_back(kPostFragment);
-  put_fixed64(out, fragment.id);
-  put_fixed32(out, fragment.number);
-  put_fixed32(out, fragment.count);
+  store::put_fixed64(out, fragment.id);
+  store::put_fixed32(out, fragment.number);
+  store::put_fixed32(out, fragment.count);
   out += fragment.bytes;
   return out;
 }
@@ -41,7 +41,7 @@ Result<Post> decode_post(std::string_view body) {
   const Error bad{Code::bad_request, "the body contains no valid Raft frames"};
   Post out;
   if (body.empty()) return bad;
-  WireReader in(body.substr(1));
+  store::WireReader in(body.substr(1));
   if (body.front() == kPostFragment) {
     Fragment fragment;
     fragment.id = in.fixed(8);
@@ -59,7 +59,7 @@ Result<Post> decode_post(std::string_view body) {
   std::string_view rest = body.substr(1);
   while (!rest.empty()) {
     if (rest.size() < 4) return bad;
-    const std::uint64_t size = get_fixed(rest.data(), 4);
+    const std::uint64_t size = store::get_fixed(rest.data(), 4);
     rest.remove_prefix(4);
     if (size == 0 || size > rest.size()) return bad;
     out.frames.push_back(rest.substr(0, size));

@@ -6,8 +6,8 @@
 #include <optional>
 #include <vector>
 
-#include "common/wire.hpp"
 #include "skiff/lib/base/result.hpp"
+#include "skiff/storage/store/wire.hpp"
 
 namespace skiff::raft {
 

@@ -115,7 +115,7 @@ void RaftLogImpl::request_comparison() {
   if (now < next_comparison_request_) return;
   next_comparison_request_ = now + options_.heartbeat / 2;
   std::string request;
-  put_fixed64(request, nonce_);
+  store::put_fixed64(request, nonce_);
   send_to_leader(FrameType::comparison_wanted, request);
 }
 
@@ -161,7 +161,7 @@ void RaftLogImpl::apply_comparison_result(Integrity verdict, Index index) {
 }
 
 void RaftLogImpl::receive_comparison(FrameType type, Id from, std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   if (type == FrameType::comparison_wanted) {
     if (!leading() || !core_.find(from)) return;
     comparison_wanted_ = true;
@@ -219,8 +219,8 @@ void RaftLogImpl::compare_when_due() {
   }
   comparisons_.try_emplace(index);
   std::string request;
-  put_number(request, index);
-  put_number(request, core_.term());
+  store::put_number(request, index);
+  store::put_number(request, core_.term());
   for (const Server& server : core_.servers()) {
     send_to_member(FrameType::compare, server.id, request);
   }
@@ -254,10 +254,10 @@ void RaftLogImpl::receive_report(Id from, Index index, const StateReport& report
       change_signal_.notify_all();
     }
     std::string message;
-    put_number(message, index);
-    put_number(message, core_.term());
-    put_fixed64(message, reported.nonce);
-    put_number(message, static_cast<std::uint64_t>(verdict));
+    store::put_number(message, index);
+    store::put_number(message, core_.term());
+    store::put_fixed64(message, reported.nonce);
+    store::put_number(message, static_cast<std::uint64_t>(verdict));
     send_to_member(FrameType::verdict, id, message);
   }
   if (integrity_ == Integrity::verified) {

@@ -98,9 +98,9 @@ Task<Result<void>> RaftLogImpl::change(ChangeType change_type, Server server) {
   if (leader_role() == LeaderRole::leader)
     co_return co_await change_as_leader(change_type, std::move(server));
   std::string payload;
-  put_number(payload, static_cast<std::uint64_t>(change_type));
-  put_number(payload, server.id);
-  put_bytes(payload, server.address);
+  store::put_number(payload, static_cast<std::uint64_t>(change_type));
+  store::put_number(payload, server.id);
+  store::put_bytes(payload, server.address);
   const auto response = co_await request_leader(FrameType::change, std::move(payload));
   if (removed_ && change_type == ChangeType::remove && server.id == options_.id)
     co_return Result<void>();
@@ -227,7 +227,7 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   const auto outcome = co_await submit_servers(std::move(all));
   if (outcome) {
     std::string notice;
-    put_number(notice, core_.term());
+    store::put_number(notice, core_.term());
     send_frame_to(FrameType::not_a_member, removed, notice);
   }
   co_return outcome;

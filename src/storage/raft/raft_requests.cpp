@@ -31,7 +31,7 @@ Task<Result<OpResults>> RaftLogImpl::request_leader(FrameType type, std::string 
   }
   Requests::PendingRequest request = requests_.open();
   std::string body;
-  put_fixed64(body, request.number());
+  store::put_fixed64(body, request.number());
   body += payload;
   send_frame_to(type, *to, body);
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
@@ -75,7 +75,7 @@ Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
 }
 
 void RaftLogImpl::receive_response(std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   const std::uint64_t number = in.fixed(8);
   OpResults results;
   if (get_results(in, results) && in.done()) {
@@ -89,7 +89,7 @@ void RaftLogImpl::receive_response(std::string_view payload) {
 
 void RaftLogImpl::respond(FrameType type, Id to, std::uint64_t request, const OpResults& results) {
   std::string body;
-  put_fixed64(body, request);
+  store::put_fixed64(body, request);
   put_results(body, results);
   send_frame(type, to, body);
 }
@@ -100,7 +100,7 @@ Task<bool> RaftLogImpl::wait_until_writable() {
 }
 
 void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   const std::uint64_t number = in.fixed(8);
   if (!in.ok() || !seen_.insert(header.from, number)) return;
   const bool busy = requests_in_progress_ >= options_.max_requests;
@@ -217,8 +217,8 @@ void RaftLogImpl::next_round() {
   }
   if (!rounds_.begin(env_.clock->now(), std::move(confirmed_by))) return;
   std::string body;
-  put_number(body, core_.term());
-  put_number(body, rounds_.number());
+  store::put_number(body, core_.term());
+  store::put_number(body, rounds_.number());
   for (const Server& server : all) {
     if (server.id == options_.id || server.role != Role::voter) continue;
     send_frame_to(FrameType::confirm, server, body);
@@ -226,18 +226,18 @@ void RaftLogImpl::next_round() {
 }
 
 void RaftLogImpl::receive_confirm(const FrameHeader& header, std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   const Term term = in.number();
   const std::uint64_t round = in.number();
   if (!in.done() || term != core_.term()) return;
   std::string body;
-  put_number(body, term);
-  put_number(body, round);
+  store::put_number(body, term);
+  store::put_number(body, round);
   send_frame(FrameType::confirmed, header.from, body);
 }
 
 void RaftLogImpl::receive_confirmed(const FrameHeader& header, std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   const Term term = in.number();
   const std::uint64_t round = in.number();
   if (!in.done() || !leading() || term != core_.term()) return;

@@ -184,7 +184,7 @@ Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing outgoing,
 }
 
 void RaftLogImpl::receive_ack(const FrameHeader& header, std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   const std::uint64_t transfer = in.fixed(8);
   const std::uint64_t received = in.number();
   const auto outgoing = transfers_.to(header.from);
@@ -228,8 +228,8 @@ void RaftLogImpl::receive_chunk(const FrameHeader& header, std::string_view payl
 
 void RaftLogImpl::acknowledge(Id to, const SnapshotChunk& chunk, std::uint64_t received) {
   std::string ack;
-  put_fixed64(ack, chunk.transfer);
-  put_number(ack, received);
+  store::put_fixed64(ack, chunk.transfer);
+  store::put_number(ack, received);
   send_frame(FrameType::snapshot_ack, to, ack);
 }
 

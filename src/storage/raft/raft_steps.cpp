@@ -409,7 +409,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     if (!peer.notified_non_member || now - *peer.notified_non_member > std::chrono::seconds(1)) {
       peer.notified_non_member = now;
       std::string notice;
-      put_number(notice, core_.term());
+      store::put_number(notice, core_.term());
       send_frame(FrameType::not_a_member, header.from, notice);
     }
     return;
@@ -449,7 +449,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
 }
 
 void RaftLogImpl::receive_non_member(const FrameHeader& header, std::string_view payload) {
-  WireReader in(payload);
+  store::WireReader in(payload);
   const Term term = in.number();
   if (!in.done() || removed_ || leading() || term < core_.term()) return;
   removed_ = true;

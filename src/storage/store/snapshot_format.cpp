@@ -8,23 +8,10 @@ namespace {
 
 constexpr unsigned char kIsEncrypted = 1;
 
-bool take_little_endian(std::string_view& in, std::size_t bytes, std::uint64_t& out) {
-  if (in.size() < bytes) return false;
-  out = get_little_endian(in.substr(0, bytes));
-  in.remove_prefix(bytes);
-  return true;
-}
-
 }  // namespace
 
-void put_little_endian(std::string& out, std::uint64_t n, std::size_t bytes) {
-  for (std::size_t i = 0; i < bytes; ++i, n >>= 8) out += static_cast<char>(n);
-}
-
 std::uint64_t get_little_endian(std::string_view in) {
-  std::uint64_t n = 0;
-  for (std::size_t i = in.size(); i-- > 0;) n = n << 8 | static_cast<unsigned char>(in[i]);
-  return n;
+  return get_fixed(in.data(), static_cast<int>(in.size()));
 }
 
 std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body) {
@@ -36,9 +23,9 @@ std::string encode_block(BlockType type, std::uint64_t index, std::string_view b
   const auto number = static_cast<std::uint32_t>(type);
   std::string out;
   out.reserve(kBlockHeaderBytes + body.size());
-  put_little_endian(out, number, 4);
-  put_little_endian(out, body.size(), 4);
-  put_little_endian(out, block_checksum(number, index, body), 8);
+  put_fixed32(out, number);
+  put_fixed32(out, body.size());
+  put_fixed64(out, block_checksum(number, index, body));
   return out.append(body);
 }
 
@@ -51,30 +38,26 @@ BlockHeader decode_block_header(std::string_view bytes) {
 void put_record(std::string& out, const Item& item, const Encryptor* encryptor) {
   const bool encrypted = encryptor != nullptr && encryptor->covers(item.key);
   out += static_cast<char>(encrypted ? kIsEncrypted : 0);
-  put_little_endian(out, static_cast<std::uint64_t>(item.created), 8);
-  put_little_endian(out, static_cast<std::uint64_t>(item.modified), 8);
-  put_text(out, item.key);
-  put_text(out, encode_attributes(item.attributes));
-  put_text(out, encrypted ? encryptor->encrypt(item.key, item.value) : item.value);
+  put_fixed64(out, static_cast<std::uint64_t>(item.created));
+  put_fixed64(out, static_cast<std::uint64_t>(item.modified));
+  put_bytes(out, item.key);
+  put_bytes(out, encode_attributes(item.attributes));
+  put_bytes(out, encrypted ? encryptor->encrypt(item.key, item.value) : item.value);
 }
 
 Result<Record> get_record(std::string_view& in, const Encryptor* encryptor) {
-  const Error bad{Code::invalid, "an unreadable record"};
-  std::uint64_t flags = 0;
-  std::uint64_t created = 0;
-  std::uint64_t modified = 0;
-  std::string_view key;
-  std::string_view attributes;
-  std::string_view value;
-  const bool complete = take_little_endian(in, 1, flags) && take_little_endian(in, 8, created) &&
-                        take_little_endian(in, 8, modified) && get_text(in, key) &&
-                        get_text(in, attributes) && get_text(in, value);
-  if (!complete || flags > kIsEncrypted) return bad;
+  WireReader reader(in);
   auto item = std::make_shared<Item>();
-  item->key = key;
-  item->created = static_cast<Revision>(created);
-  item->modified = static_cast<Revision>(modified);
-  if (!decode_attributes(attributes, item->attributes)) return bad;
+  const std::uint64_t flags = reader.fixed(1);
+  item->created = static_cast<Revision>(reader.fixed(8));
+  item->modified = static_cast<Revision>(reader.fixed(8));
+  item->key = reader.bytes();
+  const std::string_view attributes = reader.bytes();
+  const std::string_view value = reader.bytes();
+  if (!reader.ok() || flags > kIsEncrypted || !decode_attributes(attributes, item->attributes)) {
+    return Error{Code::invalid, "an unreadable record"};
+  }
+  in = reader.rest();
   if (flags == 0) {
     item->value = value;
   } else if (encryptor == nullptr) {
@@ -82,7 +65,7 @@ Result<Record> get_record(std::string_view& in, const Encryptor* encryptor) {
         Code::invalid,
         "encrypted values and no key was given; provide the key that was in use when it was taken"};
   } else {
-    auto plaintext = encryptor->decrypt(key, value);
+    auto plaintext = encryptor->decrypt(item->key, value);
     if (!plaintext) return annotate(plaintext.error(), item->key);
     item->value = std::move(*plaintext);
   }
@@ -93,24 +76,18 @@ Result<Record> get_record(std::string_view& in, const Encryptor* encryptor) {
 
 std::string encode_metadata(const SnapshotInfo& info) {
   std::string out;
-  put_text(out, info.cluster);
-  put_little_endian(out, static_cast<std::uint64_t>(info.revision), 8);
-  put_little_endian(out, static_cast<std::uint64_t>(info.time.time_since_epoch().count()), 8);
+  put_bytes(out, info.cluster);
+  put_fixed64(out, static_cast<std::uint64_t>(info.revision));
+  put_fixed64(out, static_cast<std::uint64_t>(info.time.time_since_epoch().count()));
   return out;
 }
 
 bool decode_metadata(std::string_view bytes, SnapshotInfo& info) {
-  std::string_view cluster;
-  std::uint64_t revision = 0;
-  std::uint64_t time = 0;
-  if (!get_text(bytes, cluster) || !take_little_endian(bytes, 8, revision) ||
-      !take_little_endian(bytes, 8, time) || !bytes.empty()) {
-    return false;
-  }
-  info.cluster = cluster;
-  info.revision = static_cast<Revision>(revision);
-  info.time = WallTime{std::chrono::microseconds(static_cast<std::int64_t>(time))};
-  return true;
+  WireReader in(bytes);
+  info.cluster = in.bytes();
+  info.revision = static_cast<Revision>(in.fixed(8));
+  info.time = WallTime{std::chrono::microseconds(static_cast<std::int64_t>(in.fixed(8)))};
+  return in.done();
 }
 
 }  // namespace skiff::store

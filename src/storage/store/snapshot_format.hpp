@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "skiff/storage/store/snapshot.hpp"
+#include "skiff/storage/store/wire.hpp"
 
 namespace skiff::store {
 
@@ -23,7 +24,6 @@ struct BlockHeader {
   std::uint64_t checksum = 0;
 };
 
-void put_little_endian(std::string& out, std::uint64_t n, std::size_t bytes);
 std::uint64_t get_little_endian(std::string_view in);  // all of it, little-endian
 
 // Encodes `body` as block number `index`.

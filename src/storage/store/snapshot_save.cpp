@@ -18,7 +18,7 @@ Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr
   files::AtomicFile file(info.path);
   SKIFF_CHECK(file.open());
   std::string header(kSnapshotMagic);
-  put_little_endian(header, kSnapshotFormat, 4);
+  put_fixed32(header, kSnapshotFormat);
   SKIFF_CHECK(file.write(header));
   std::uint64_t index = 0;
   SKIFF_CHECK(file.write(encode_block(BlockType::metadata, index++, encode_metadata(info))));
@@ -32,8 +32,8 @@ Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr
   }
   if (!body.empty()) SKIFF_CHECK(file.write(encode_block(BlockType::records, index++, body)));
   std::string end;
-  put_little_endian(end, items.size(), 8);
-  put_little_endian(end, file.size(), 8);
+  put_fixed64(end, items.size());
+  put_fixed64(end, file.size());
   SKIFF_CHECK(file.write(encode_block(BlockType::trailer, index, end)));
   SKIFF_CHECK(file.sync());
   SKIFF_CHECK(file.commit());

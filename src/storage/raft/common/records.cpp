@@ -26,14 +26,14 @@ constexpr std::uint64_t kAuthor = 8;
 Error damaged(std::string_view what) { return {Code::internal, std::string(what) + " is corrupt"}; }
 
 void put_attributes(std::string& out, const store::Attributes& attributes) {
-  put_number(out, attributes.size());
+  store::put_number(out, attributes.size());
   for (const auto& [name, value] : attributes) {
-    put_bytes(out, name);
-    put_bytes(out, value);
+    store::put_bytes(out, name);
+    store::put_bytes(out, value);
   }
 }
 
-store::Attributes get_attributes(WireReader& in) {
+store::Attributes get_attributes(store::WireReader& in) {
   store::Attributes out;
   const std::size_t n = in.count();
   for (std::size_t i = 0; i < n && in.ok(); ++i) {
@@ -46,19 +46,19 @@ store::Attributes get_attributes(WireReader& in) {
 void put_record(std::string& out, const Record& record, const store::Encryptor* encryptor) {
   const store::Item& item = *record.item;
   const bool encrypted = encryptor != nullptr && encryptor->covers(item.key);
-  put_number(out, (record.erase ? kErase : 0U) | (record.is_volatile ? kVolatile : 0U) |
-                      (encrypted ? kEncrypted : 0U) | (record.author ? kAuthor : 0U));
-  put_bytes(out, item.key);
-  put_signed(out, item.modified);
-  put_signed(out, item.created);
-  put_signed(out, record.previous);
-  put_signed(out, record.time.time_since_epoch().count());
-  if (record.author) put_bytes(out, *record.author);
+  store::put_number(out, (record.erase ? kErase : 0U) | (record.is_volatile ? kVolatile : 0U) |
+                             (encrypted ? kEncrypted : 0U) | (record.author ? kAuthor : 0U));
+  store::put_bytes(out, item.key);
+  store::put_signed(out, item.modified);
+  store::put_signed(out, item.created);
+  store::put_signed(out, record.previous);
+  store::put_signed(out, record.time.time_since_epoch().count());
+  if (record.author) store::put_bytes(out, *record.author);
   put_attributes(out, item.attributes);
-  put_bytes(out, encrypted ? encryptor->encrypt(item.key, item.value) : item.value);
+  store::put_bytes(out, encrypted ? encryptor->encrypt(item.key, item.value) : item.value);
 }
 
-Result<Record> get_record(WireReader& in, const store::Encryptor* encryptor) {
+Result<Record> get_record(store::WireReader& in, const store::Encryptor* encryptor) {
   const std::uint64_t flags = in.number();
   auto item = std::make_shared<store::Item>();
   Record record;
@@ -99,7 +99,7 @@ std::string encode_records(std::span<const Record> records, const store::Encrypt
   body.reserve(size);
   body.push_back(kRecordsVersions[index]);
   body.append(8, '\0');  // the checksum
-  put_number(body, records.size());
+  store::put_number(body, records.size());
   for (const Record& record : records) put_record(body, record, encryptor);
   const std::uint64_t sum = store::checksum(std::string_view(body).substr(9));
   for (int i = 0; i < 8; ++i)
@@ -120,8 +120,8 @@ Result<std::vector<Record>> decode_records(std::string_view bytes,
   if (bytes.size() < 9) return damaged("an entry of the log");
   const std::string_view body = bytes.substr(9);
   const std::uint64_t sum = store::checksum(body);
-  if (get_fixed(bytes.data() + 1, 8) != sum) return damaged("an entry of the log");
-  WireReader in(body);
+  if (store::get_fixed(bytes.data() + 1, 8) != sum) return damaged("an entry of the log");
+  store::WireReader in(body);
   std::vector<Record> out;
   const std::size_t n = in.count();
   out.reserve(n);
@@ -148,32 +148,32 @@ void preload_data_keys(std::span<const Entry> entries, const store::Encryptor* e
 }
 
 void put_ops(std::string& out, const std::vector<store::Op>& ops) {
-  put_number(out, ops.size());
+  store::put_number(out, ops.size());
   for (const store::Op& op : ops) {
-    put_number(out, (op.type == store::Op::Type::erase ? 1U : 0U) | (op.is_volatile ? 2U : 0U) |
-                        (op.expect ? 4U : 0U) | (op.author ? 8U : 0U) |
-                        (op.revision_slot != store::kNoSlot ? 16U : 0U) |
-                        (op.guards.empty() ? 0U : 32U) | (op.puts.empty() ? 0U : 64U) |
-                        (op.increments.empty() ? 0U : 128U));
-    put_bytes(out, op.key);
-    if (op.expect) put_signed(out, *op.expect);
-    if (op.author) put_bytes(out, *op.author);
-    if (op.revision_slot != store::kNoSlot) put_number(out, op.revision_slot);
+    store::put_number(
+        out, (op.type == store::Op::Type::erase ? 1U : 0U) | (op.is_volatile ? 2U : 0U) |
+                 (op.expect ? 4U : 0U) | (op.author ? 8U : 0U) |
+                 (op.revision_slot != store::kNoSlot ? 16U : 0U) | (op.guards.empty() ? 0U : 32U) |
+                 (op.puts.empty() ? 0U : 64U) | (op.increments.empty() ? 0U : 128U));
+    store::put_bytes(out, op.key);
+    if (op.expect) store::put_signed(out, *op.expect);
+    if (op.author) store::put_bytes(out, *op.author);
+    if (op.revision_slot != store::kNoSlot) store::put_number(out, op.revision_slot);
     put_attributes(out, op.attributes);
-    put_bytes(out, op.value);
-    if (!op.guards.empty()) put_number(out, op.guards.size());
+    store::put_bytes(out, op.value);
+    if (!op.guards.empty()) store::put_number(out, op.guards.size());
     for (const store::Guard& guard : op.guards) {
-      put_bytes(out, guard.range.begin);
-      put_bytes(out, guard.range.end);
-      put_signed(out, guard.modified);
+      store::put_bytes(out, guard.range.begin);
+      store::put_bytes(out, guard.range.end);
+      store::put_signed(out, guard.modified);
     }
     if (!op.puts.empty()) put_ops(out, op.puts);
-    if (!op.increments.empty()) put_number(out, op.increments.size());
+    if (!op.increments.empty()) store::put_number(out, op.increments.size());
     for (const store::Increment& increment : op.increments) {
-      put_bytes(out, increment.key);
-      put_number(out, increment.seen);
-      put_number(out, increment.tolerance);
-      put_number(out, increment.amount);
+      store::put_bytes(out, increment.key);
+      store::put_number(out, increment.seen);
+      store::put_number(out, increment.tolerance);
+      store::put_number(out, increment.amount);
     }
   }
 }
@@ -181,7 +181,7 @@ void put_ops(std::string& out, const std::vector<store::Op>& ops) {
 namespace {
 
 // Fails on an unknown flag, which could be a condition that must not be ignored.
-std::vector<store::Op> read_ops(WireReader& in, std::uint64_t allowed_flags) {
+std::vector<store::Op> read_ops(store::WireReader& in, std::uint64_t allowed_flags) {
   std::vector<store::Op> out;
   const std::size_t n = in.count();
   for (std::size_t i = 0; i < n && in.ok(); ++i) {
@@ -222,18 +222,18 @@ std::vector<store::Op> read_ops(WireReader& in, std::uint64_t allowed_flags) {
 
 }  // namespace
 
-Result<std::vector<store::Op>> get_ops(WireReader& in) {
+Result<std::vector<store::Op>> get_ops(store::WireReader& in) {
   std::vector<store::Op> out = read_ops(in, 255U);
   if (!in.ok()) return Error{Code::bad_request, "forwarded writes are corrupt"};
   return out;
 }
 
 void put_error(std::string& out, const Error& error) {
-  put_number(out, static_cast<std::uint64_t>(error.code));
-  put_bytes(out, error.message);
+  store::put_number(out, static_cast<std::uint64_t>(error.code));
+  store::put_bytes(out, error.message);
 }
 
-Error get_error(WireReader& in) {
+Error get_error(store::WireReader& in) {
   const std::uint64_t code = in.number();
   std::string message(in.bytes());
   if (code > static_cast<std::uint64_t>(Code::canceled)) return {Code::internal, message};
@@ -241,18 +241,18 @@ Error get_error(WireReader& in) {
 }
 
 void put_results(std::string& out, const OpResults& results) {
-  put_number(out, results.size());
+  store::put_number(out, results.size());
   for (const auto& result : results) {
-    put_number(out, result ? 1 : 0);
+    store::put_number(out, result ? 1 : 0);
     if (result) {
-      put_signed(out, *result);
+      store::put_signed(out, *result);
     } else {
       put_error(out, result.error());
     }
   }
 }
 
-bool get_results(WireReader& in, OpResults& out) {
+bool get_results(store::WireReader& in, OpResults& out) {
   const std::size_t n = in.count();
   for (std::size_t i = 0; i < n && in.ok(); ++i) {
     if (in.number() != 0) {
@@ -273,9 +273,9 @@ bool is_address(std::string_view address) {
 std::string encode_servers(const Servers& servers) {
   std::string out;
   out.push_back(1);
-  put_fixed64(out, servers.size());
+  store::put_fixed64(out, servers.size());
   for (const Server& s : servers) {
-    put_fixed64(out, s.id);
+    store::put_fixed64(out, s.id);
     out.append(s.address);
     out.push_back('\0');
     // The core's numbers.
@@ -288,7 +288,7 @@ std::string encode_servers(const Servers& servers) {
 Result<Servers> decode_servers(std::string_view bytes) {
   const Error bad = damaged("the list of servers");
   if (bytes.size() < 9 || bytes.size() % 8 != 0 || bytes.front() != 1) return bad;
-  const std::uint64_t n = get_fixed(bytes.data() + 1, 8);
+  const std::uint64_t n = store::get_fixed(bytes.data() + 1, 8);
   if (n == 0 || n > kMaxServers) return bad;
   std::string_view rest = bytes.substr(9);
   Servers out;
@@ -297,7 +297,7 @@ Result<Servers> decode_servers(std::string_view bytes) {
   for (std::uint64_t i = 0; i < n; ++i) {
     if (rest.size() < 8) return bad;
     Server s;
-    s.id = get_fixed(rest.data(), 8);
+    s.id = store::get_fixed(rest.data(), 8);
     rest.remove_prefix(8);
     const std::size_t end = rest.find('\0');
     if (end == rest.npos || end == 0 || end > 255 || end + 1 >= rest.size()) return bad;

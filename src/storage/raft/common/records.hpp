@@ -4,8 +4,8 @@
 
 #include <span>
 
-#include "common/wire.hpp"
 #include "skiff/storage/raft/raft.hpp"
+#include "skiff/storage/store/wire.hpp"
 
 namespace skiff::raft {
 
@@ -25,14 +25,14 @@ void preload_data_keys(std::span<const Entry> entries, const store::Encryptor* e
 // Not encrypted here: the leader writes the revision into the values, and TLS protects them in
 // transit.
 void put_ops(std::string& out, const std::vector<store::Op>& ops);
-Result<std::vector<store::Op>> get_ops(WireReader& in);
+Result<std::vector<store::Op>> get_ops(store::WireReader& in);
 
 using OpResults = std::vector<Result<store::Revision>>;
 void put_results(std::string& out, const OpResults& results);
-bool get_results(WireReader& in, OpResults& out);
+bool get_results(store::WireReader& in, OpResults& out);
 
 void put_error(std::string& out, const Error& error);
-Error get_error(WireReader& in);
+Error get_error(store::WireReader& in);
 
 // Uses the core's format, since the core reads it too. Decoding here is strict.
 std::string encode_servers(const Servers& servers);

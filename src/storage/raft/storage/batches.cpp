@@ -21,29 +21,30 @@ std::string encode_batch(const Entries::Batch& batch) {
   out.reserve(size);
   out.push_back(kBatchVersion);
   const bool has_revision = batch.snapshot && batch.snapshot->revision != 0;
-  put_number(out, (batch.state ? kState : 0U) | (batch.snapshot ? kSnapshot : 0U) |
-                      (batch.restart ? kRestart : 0U) | (has_revision ? kSnapshotRevision : 0U));
+  store::put_number(out, (batch.state ? kState : 0U) | (batch.snapshot ? kSnapshot : 0U) |
+                             (batch.restart ? kRestart : 0U) |
+                             (has_revision ? kSnapshotRevision : 0U));
   if (batch.state) {
-    put_number(out, batch.state->term);
-    put_number(out, batch.state->vote);
-    put_number(out, batch.state->cluster);
-    put_number(out, batch.state->self);
+    store::put_number(out, batch.state->term);
+    store::put_number(out, batch.state->vote);
+    store::put_number(out, batch.state->cluster);
+    store::put_number(out, batch.state->self);
   }
   if (batch.snapshot) {
-    put_number(out, batch.snapshot->index);
-    put_number(out, batch.snapshot->term);
-    put_number(out, batch.snapshot->servers_index);
-    put_bytes(out, batch.snapshot->servers);
-    if (has_revision) put_signed(out, batch.snapshot->revision);
+    store::put_number(out, batch.snapshot->index);
+    store::put_number(out, batch.snapshot->term);
+    store::put_number(out, batch.snapshot->servers_index);
+    store::put_bytes(out, batch.snapshot->servers);
+    if (has_revision) store::put_signed(out, batch.snapshot->revision);
   }
-  put_number(out, batch.retain_from);
-  put_number(out, batch.committed);
-  put_number(out, batch.first);
-  put_number(out, batch.entries.size());
+  store::put_number(out, batch.retain_from);
+  store::put_number(out, batch.committed);
+  store::put_number(out, batch.first);
+  store::put_number(out, batch.entries.size());
   for (const Entry& entry : batch.entries) {
-    put_number(out, entry.term);
+    store::put_number(out, entry.term);
     out.push_back(static_cast<char>(entry.kind));
-    put_bytes(out, *entry.data);
+    store::put_bytes(out, *entry.data);
   }
   return out;
 }
@@ -53,7 +54,7 @@ Result<Entries::Batch> decode_batch(std::string_view bytes) {
   if (bytes.front() != kBatchVersion) {
     return Error{Code::internal, "the Raft log was written by a newer skiff; upgrade this server"};
   }
-  WireReader in(bytes.substr(1));
+  store::WireReader in(bytes.substr(1));
   Entries::Batch out;
   const std::uint64_t flags = in.number();
   if ((flags & kState) != 0) {

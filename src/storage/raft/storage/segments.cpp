@@ -37,11 +37,11 @@ struct FileHeader {
 
 std::string encode_header(const FileHeader& header) {
   std::string out(kMagic);
-  put_fixed32(out, header.format);
-  put_fixed32(out, 0);
-  put_fixed64(out, header.seq);
-  put_fixed64(out, header.previous_end);
-  put_fixed64(out, store::checksum(out));
+  store::put_fixed32(out, header.format);
+  store::put_fixed32(out, 0);
+  store::put_fixed64(out, header.seq);
+  store::put_fixed64(out, header.previous_end);
+  store::put_fixed64(out, store::checksum(out));
   return out;
 }
 
@@ -49,9 +49,9 @@ std::string encode_header(const FileHeader& header) {
 std::optional<FileHeader> decode_header(std::string_view file) {
   if (file.size() < kFileHeaderBytes || !file.starts_with(kMagic)) return std::nullopt;
   FileHeader out;
-  out.format = static_cast<std::uint32_t>(get_fixed(file.data() + 8, 4));
-  out.seq = get_fixed(file.data() + 16, 8);
-  out.previous_end = get_fixed(file.data() + 24, 8);
+  out.format = static_cast<std::uint32_t>(store::get_fixed(file.data() + 8, 4));
+  out.seq = store::get_fixed(file.data() + 16, 8);
+  out.previous_end = store::get_fixed(file.data() + 24, 8);
   if (out.format != kFormat) return std::nullopt;
   if (!file.starts_with(encode_header(out))) return std::nullopt;
   return out;
@@ -60,9 +60,9 @@ std::optional<FileHeader> decode_header(std::string_view file) {
 std::string encode_record(std::uint64_t seq, std::string_view payload) {
   std::string out;
   out.reserve(kRecordHeaderBytes + padded(payload.size()));
-  put_fixed64(out, payload.size());
-  put_fixed64(out, seq);
-  put_fixed64(out, store::checksum(payload, seq ^ payload.size()));
+  store::put_fixed64(out, payload.size());
+  store::put_fixed64(out, seq);
+  store::put_fixed64(out, store::checksum(payload, seq ^ payload.size()));
   out.append(payload);
   out.resize(kRecordHeaderBytes + padded(payload.size()), '\0');
   return out;
@@ -72,12 +72,12 @@ std::string encode_record(std::uint64_t seq, std::string_view payload) {
 std::optional<std::string_view> record_at(std::string_view file, std::size_t at,
                                           const FileHeader& header) {
   if (at + kRecordHeaderBytes > file.size()) return std::nullopt;
-  const std::uint64_t size = get_fixed(file.data() + at, 8);
+  const std::uint64_t size = store::get_fixed(file.data() + at, 8);
   if (size == 0 || size > file.size() - at - kRecordHeaderBytes) return std::nullopt;
-  if (get_fixed(file.data() + at + 8, 8) != header.seq) return std::nullopt;
+  if (store::get_fixed(file.data() + at + 8, 8) != header.seq) return std::nullopt;
   const std::string_view payload = file.substr(at + kRecordHeaderBytes, size);
   const std::uint64_t sum = store::checksum(payload, header.seq ^ size);
-  if (get_fixed(file.data() + at + 16, 8) != sum) return std::nullopt;
+  if (store::get_fixed(file.data() + at + 16, 8) != sum) return std::nullopt;
   return payload;
 }
 
@@ -160,15 +160,17 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t e
   SKIFF_TRY(const auto file, read_file(name));
   const auto header = decode_header(file);
   if (!header || header->seq != segment.seq) {
-    if (file.size() >= 16 && file.starts_with(kMagic) && get_fixed(file.data() + 8, 4) > kFormat) {
+    if (file.size() >= 16 && file.starts_with(kMagic) &&
+        store::get_fixed(file.data() + 8, 4) > kFormat) {
       return Error{Code::internal, name + " was written by a newer skiff: upgrade this server"};
     }
     // After a crash, a newly recycled file may still have its old contents.
     const bool unused = file.find_first_not_of('\0') == file.npos ||
                         (file.size() >= kFileHeaderBytes && file.starts_with(kMagic) &&
-                         get_fixed(file.data() + 16, 8) < segment.seq);
+                         store::get_fixed(file.data() + 16, 8) < segment.seq);
     if (newest && unused) return false;
-    if (file.size() >= 16 && file.starts_with(kMagic) && get_fixed(file.data() + 8, 4) == 1) {
+    if (file.size() >= 16 && file.starts_with(kMagic) &&
+        store::get_fixed(file.data() + 8, 4) == 1) {
       return store::obsolete_format(name);
     }
     return bad;
@@ -199,8 +201,9 @@ Result<Entries::Loaded> Segments::load() {
   std::vector<std::size_t> ends(segments_.size() + 1, 0);
   for (std::size_t i = 0; i < segments_.size(); ++i) {
     SKIFF_TRY(const auto file, read_file(path(segments_[i].seq)));
-    if (file.size() >= kFileHeaderBytes && get_fixed(file.data() + 16, 8) == segments_[i].seq) {
-      ends[i] = get_fixed(file.data() + 24, 8);
+    if (file.size() >= kFileHeaderBytes &&
+        store::get_fixed(file.data() + 16, 8) == segments_[i].seq) {
+      ends[i] = store::get_fixed(file.data() + 24, 8);
     }
   }
   for (std::size_t i = 0; i < segments_.size(); ++i) {

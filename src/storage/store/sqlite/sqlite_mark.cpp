@@ -14,7 +14,7 @@ constexpr std::size_t kSize = 24;
 
 std::string encode_revision(Revision revision) {
   std::string out(kMagic);
-  put_little_endian(out, static_cast<std::uint64_t>(revision), 8);
+  put_fixed64(out, static_cast<std::uint64_t>(revision));
   return out;
 }
 
@@ -61,7 +61,7 @@ std::optional<Revision> DurableRevisionFile::read() {
 void DurableRevisionFile::write(Revision revision) {
   if (!open()) return;
   std::string bytes = encode_revision(revision);
-  put_little_endian(bytes, checksum(bytes, kSize), 8);
+  put_fixed64(bytes, checksum(bytes, kSize));
   file_->pMethods->xWrite(file_, bytes.data(), static_cast<int>(bytes.size()), 0);
 }
 

@@ -61,7 +61,7 @@ TEST_CASE("samples: a forwarded write and its results") {
   ops[0].guards.push_back({{"/a", "/b"}, 4});
   std::string request;
   put_ops(request, ops);
-  WireReader request_reader(request);
+  store::WireReader request_reader(request);
   check_sample("raft-forward", request);
   CHECK(get_ops(request_reader).value().at(0).guards.at(0).modified == 4);
 
@@ -74,7 +74,7 @@ TEST_CASE("samples: a forwarded write and its results") {
   }
   std::string response;
   put_results(response, results);
-  WireReader response_reader(response);
+  store::WireReader response_reader(response);
   check_sample("raft-results", response);
   OpResults decoded;
   REQUIRE(get_results(response_reader, decoded));
@@ -87,11 +87,11 @@ TEST_CASE("samples: a forwarded transaction") {
   std::string request, again, nested;
   put_ops(request, {op});
   check_sample("raft-transaction", request);
-  WireReader reader(request);
+  store::WireReader reader(request);
   put_ops(again, get_ops(reader).value());
   CHECK(again == request);
   put_ops(nested, {{.key = "/c", .puts = {op}}});
-  WireReader nested_reader(nested);
+  store::WireReader nested_reader(nested);
   CHECK_FALSE(get_ops(nested_reader).has_value());
 }
 

@@ -54,7 +54,7 @@ TEST_CASE("a database of a pre-release format is rejected and not modified") {
 TEST_CASE("a snapshot of a pre-release format is rejected") {
   Directory directory;
   std::string bytes(kSnapshotMagic);
-  put_little_endian(bytes, 1, 4);
+  put_fixed32(bytes, 1);
   write_contents(directory.file(), bytes);
   const auto info = check_snapshot(directory.file());
   REQUIRE_FALSE(info.has_value());

@@ -5,8 +5,9 @@
 #include <string>
 #include <string_view>
 
-namespace skiff::raft {
+namespace skiff::store {
 
+// Fixed-width numbers are little-endian.
 inline void put_fixed32(std::string& out, std::uint32_t v) {
   for (int i = 0; i < 4; ++i) out.push_back(static_cast<char>(v >> (8 * i)));
 }
@@ -89,4 +90,4 @@ class WireReader {
   bool ok_ = true;
 };
 
-}  // namespace skiff::raft
+}  // namespace skiff::store
