@@ -21,6 +21,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/descriptor_passing.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/program.hpp"
@@ -338,54 +339,23 @@ std::string machine_address(int number) {
 Result<void> send_init_message(int fd, const InitMessage& message) {
   std::string text;
   for (const std::string& word : message.fields) text += word + '\0';
-  iovec data{text.data(), text.size()};
-  alignas(cmsghdr) char space[CMSG_SPACE(kMaxDescriptors * sizeof(int))] = {};
-  msghdr header{};
-  header.msg_iov = &data;
-  header.msg_iovlen = 1;
-  const std::size_t size = message.descriptors.size() * sizeof(int);
-  if (size > 0) {
-    header.msg_control = space;
-    header.msg_controllen = CMSG_SPACE(size);
-    cmsghdr* rights = CMSG_FIRSTHDR(&header);
-    rights->cmsg_level = SOL_SOCKET;
-    rights->cmsg_type = SCM_RIGHTS;
-    rights->cmsg_len = CMSG_LEN(size);
-    std::memcpy(CMSG_DATA(rights), message.descriptors.data(), size);
-  }
-  if (::sendmsg(fd, &header, MSG_NOSIGNAL) >= 0) return {};
+  if (sys::send_with_descriptors(fd, text, message.descriptors) >= 0) return {};
   return errno_error(errno, "failed to communicate over the cluster's control socket");
 }
 
 Result<InitMessage> receive_init_message(int fd) {
   std::string text(kMessageBytes, '\0');
-  iovec data{text.data(), text.size()};
-  alignas(cmsghdr) char space[CMSG_SPACE(kMaxDescriptors * sizeof(int))] = {};
-  msghdr header{};
-  header.msg_iov = &data;
-  header.msg_iovlen = 1;
-  header.msg_control = space;
-  header.msg_controllen = sizeof space;
-  ssize_t n = 0;
+  sys::ReceivedBytes received;
   do {
-    n = ::recvmsg(fd, &header, MSG_CMSG_CLOEXEC);
-  } while (n < 0 && errno == EINTR);
-  if (n < 0 && errno == EAGAIN)
+    received = sys::receive_with_descriptors(fd, text, kMaxDescriptors);
+  } while (received.size < 0 && errno == EINTR);
+  if (received.size < 0 && errno == EAGAIN)
     return Error{Code::unavailable, "no control message is available yet"};
-  if (n <= 0) return Error{Code::canceled, "the cluster's control socket was closed"};
+  if (received.size <= 0) return Error{Code::canceled, "the cluster's control socket was closed"};
   InitMessage message;
-  for (const cmsghdr* c = CMSG_FIRSTHDR(&header); c != nullptr;
-       c = CMSG_NXTHDR(&header, const_cast<cmsghdr*>(c))) {
-    if (c->cmsg_level != SOL_SOCKET || c->cmsg_type != SCM_RIGHTS) continue;
-    message.descriptors.resize((c->cmsg_len - CMSG_LEN(0)) / sizeof(int));
-    std::memcpy(message.descriptors.data(), CMSG_DATA(c), message.descriptors.size() * sizeof(int));
-  }
-  text.resize(static_cast<std::size_t>(n));
-  for (std::size_t at = 0; at < text.size();) {
-    const std::size_t end = text.find('\0', at);
-    message.fields.push_back(text.substr(at, end - at));
-    at = end == std::string::npos ? text.size() : end + 1;
-  }
+  for (UniqueFd& passed : received.descriptors) message.descriptors.push_back(passed.release());
+  std::string_view rest(text.data(), static_cast<std::size_t>(received.size));
+  while (!rest.empty()) message.fields.emplace_back(next_token(rest, '\0'));
   return message;
 }
 

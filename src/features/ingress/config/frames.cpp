@@ -6,6 +6,8 @@
 #include <cerrno>
 #include <cstring>
 
+#include "skiff/lib/linux/descriptor_passing.hpp"
+
 namespace skiff::ingress {
 namespace {
 
@@ -13,46 +15,6 @@ constexpr std::size_t kMaxFrameBytes = 512 * 1024 * 1024;
 constexpr std::size_t kReadBytes = 64 * 1024;
 
 Error peer_exited() { return {Code::unavailable, "the peer process has exited"}; }
-
-// Control message space for one file descriptor.
-union Control {
-  cmsghdr header;
-  char bytes[CMSG_SPACE(sizeof(int))];
-};
-
-ssize_t send_some(int socket, std::string_view bytes, int fd) {
-  iovec buffer{const_cast<char*>(bytes.data()), bytes.size()};
-  msghdr message{};
-  message.msg_iov = &buffer;
-  message.msg_iovlen = 1;
-  Control control{};
-  if (fd >= 0) {
-    message.msg_control = control.bytes;
-    message.msg_controllen = sizeof control.bytes;
-    cmsghdr* header = CMSG_FIRSTHDR(&message);
-    header->cmsg_level = SOL_SOCKET;
-    header->cmsg_type = SCM_RIGHTS;
-    header->cmsg_len = CMSG_LEN(sizeof fd);
-    std::memcpy(CMSG_DATA(header), &fd, sizeof fd);
-  }
-  return ::sendmsg(socket, &message, MSG_NOSIGNAL);
-}
-
-ssize_t receive_some(int socket, char* into, std::size_t size, int* fd) {
-  iovec buffer{into, size};
-  msghdr message{};
-  message.msg_iov = &buffer;
-  message.msg_iovlen = 1;
-  Control control{};
-  message.msg_control = control.bytes;
-  message.msg_controllen = sizeof control.bytes;
-  const ssize_t n = ::recvmsg(socket, &message, MSG_CMSG_CLOEXEC);
-  for (cmsghdr* h = n > 0 ? CMSG_FIRSTHDR(&message) : nullptr; h != nullptr;
-       h = CMSG_NXTHDR(&message, h)) {
-    if (h->cmsg_type == SCM_RIGHTS) std::memcpy(fd, CMSG_DATA(h), sizeof *fd);
-  }
-  return n;
-}
 
 }  // namespace
 
@@ -63,7 +25,8 @@ Task<Result<void>> FrameSocket::send(ConfigFrame value, int fd) {
   std::memcpy(text.data(), &size, sizeof size);
   std::string_view remaining = text;
   while (!remaining.empty()) {
-    const ssize_t n = send_some(socket_.native_handle(), remaining, fd);
+    const ssize_t n = sys::send_with_descriptors(socket_.native_handle(), remaining,
+                                                 std::span(&fd, fd >= 0 ? 1 : 0));
     if (n > 0) {
       remaining.remove_prefix(static_cast<std::size_t>(n));
       fd = -1;  // the descriptor is sent with the first byte
@@ -83,9 +46,10 @@ Task<Result<void>> FrameSocket::read(std::string* into, std::size_t size, int* f
   while (into->size() < size) {
     const std::size_t offset = into->size();
     into->resize(std::min(size, offset + kReadBytes));
-    const ssize_t n =
-        receive_some(socket_.native_handle(), into->data() + offset, into->size() - offset, fd);
+    auto [n, passed] = sys::receive_with_descriptors(socket_.native_handle(),
+                                                     std::span<char>(*into).subspan(offset), 1);
     const int error_number = n < 0 ? errno : 0;
+    if (!passed.empty()) *fd = passed.front().release();
     into->resize(offset + static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
     if (n == 0 || (n < 0 && error_number != EAGAIN && error_number != EINTR))
       co_return peer_exited();

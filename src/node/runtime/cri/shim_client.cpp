@@ -8,6 +8,7 @@
 #include <cerrno>
 
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/linux/descriptor_passing.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -72,24 +73,9 @@ Task<void> ShimClient::write_pending(std::shared_ptr<ShimClient> self) {
 bool ShimClient::flush() {
   while (!output_.empty()) {
     Outgoing& out = output_.front();
-    iovec part{out.bytes.data() + out.sent, out.bytes.size() - out.sent};
-    alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * protocol::max_descriptors)] = {};
-    msghdr message{};
-    message.msg_iov = &part;
-    message.msg_iovlen = 1;
-    if (!out.descriptors.empty()) {
-      message.msg_control = control;
-      message.msg_controllen = CMSG_SPACE(sizeof(int) * out.descriptors.size());
-      cmsghdr* header = CMSG_FIRSTHDR(&message);
-      header->cmsg_level = SOL_SOCKET;
-      header->cmsg_type = SCM_RIGHTS;
-      header->cmsg_len = CMSG_LEN(sizeof(int) * out.descriptors.size());
-      for (std::size_t i = 0; i < out.descriptors.size(); ++i) {
-        int fd = out.descriptors[i].get();
-        std::memcpy(CMSG_DATA(header) + i * sizeof fd, &fd, sizeof fd);
-      }
-    }
-    ssize_t n = ::sendmsg(socket_.native_handle(), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    const ssize_t n = sys::send_with_descriptors(socket_.native_handle(),
+                                                 std::string_view(out.bytes).substr(out.sent),
+                                                 out.descriptors, MSG_DONTWAIT);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN) return false;
     if (n < 0) {
@@ -156,25 +142,11 @@ Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
 
 bool ShimClient::receive(const std::function<void(const Message&)>& on_exit) {
   char buffer[16384];
-  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * protocol::max_descriptors)];
-  iovec part{buffer, sizeof buffer};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  message.msg_control = control;
-  message.msg_controllen = sizeof control;
-  ssize_t n = ::recvmsg(socket_.native_handle(), &message, MSG_CMSG_CLOEXEC | MSG_DONTWAIT);
+  auto [n, passed] = sys::receive_with_descriptors(socket_.native_handle(), buffer,
+                                                   protocol::max_descriptors, MSG_DONTWAIT);
   if (n < 0 && (errno == EAGAIN || errno == EINTR)) return true;
   if (n <= 0) return false;
-  for (cmsghdr* h = CMSG_FIRSTHDR(&message); h; h = CMSG_NXTHDR(&message, h)) {
-    if (h->cmsg_level != SOL_SOCKET || h->cmsg_type != SCM_RIGHTS) continue;
-    std::size_t count = (h->cmsg_len - CMSG_LEN(0)) / sizeof(int);
-    for (std::size_t i = 0; i < count; ++i) {
-      int fd = -1;
-      std::memcpy(&fd, CMSG_DATA(h) + i * sizeof fd, sizeof fd);
-      received_descriptors_.emplace_back(fd);
-    }
-  }
+  for (UniqueFd& fd : passed) received_descriptors_.push_back(std::move(fd));
   input_.append(buffer, static_cast<std::size_t>(n));
   std::size_t at = 0;
   Message m;

@@ -8,6 +8,7 @@
 #include <ctime>
 
 #include "shim/shim.hpp"
+#include "skiff/lib/linux/descriptor_passing.hpp"
 
 namespace skiff::runtime::shim {
 namespace {
@@ -62,28 +63,14 @@ void Client::ready() {
 
 void Client::receive() {
   static char buffer[16384];
-  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * protocol::max_descriptors)];
-  iovec part{buffer, sizeof buffer};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  message.msg_control = control;
-  message.msg_controllen = sizeof control;
-  ssize_t n = ::recvmsg(fd_.get(), &message, MSG_CMSG_CLOEXEC | MSG_DONTWAIT);
+  auto [n, passed] =
+      sys::receive_with_descriptors(fd_.get(), buffer, protocol::max_descriptors, MSG_DONTWAIT);
   if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
   if (n <= 0) {
     dead_ = true;
     return;
   }
-  for (cmsghdr* h = CMSG_FIRSTHDR(&message); h; h = CMSG_NXTHDR(&message, h)) {
-    if (h->cmsg_level != SOL_SOCKET || h->cmsg_type != SCM_RIGHTS) continue;
-    std::size_t count = (h->cmsg_len - CMSG_LEN(0)) / sizeof(int);
-    for (std::size_t i = 0; i < count; ++i) {
-      int fd = -1;
-      std::memcpy(&fd, CMSG_DATA(h) + i * sizeof fd, sizeof fd);
-      received_.emplace_back(fd);
-    }
-  }
+  for (UniqueFd& fd : passed) received_.push_back(std::move(fd));
   if (received_.size() > 2 * protocol::max_descriptors) {
     dead_ = true;
     return;
@@ -134,24 +121,8 @@ void Client::send(std::string frame, std::vector<UniqueFd> descriptors) {
 void Client::flush() {
   while (!output_.empty() && !dead_) {
     Outgoing& out = output_.front();
-    iovec part{out.bytes.data() + out.sent, out.bytes.size() - out.sent};
-    alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int) * protocol::max_descriptors)] = {};
-    msghdr message{};
-    message.msg_iov = &part;
-    message.msg_iovlen = 1;
-    if (!out.descriptors.empty()) {
-      message.msg_control = control;
-      message.msg_controllen = CMSG_SPACE(sizeof(int) * out.descriptors.size());
-      cmsghdr* header = CMSG_FIRSTHDR(&message);
-      header->cmsg_level = SOL_SOCKET;
-      header->cmsg_type = SCM_RIGHTS;
-      header->cmsg_len = CMSG_LEN(sizeof(int) * out.descriptors.size());
-      for (std::size_t i = 0; i < out.descriptors.size(); ++i) {
-        int fd = out.descriptors[i].get();
-        std::memcpy(CMSG_DATA(header) + i * sizeof fd, &fd, sizeof fd);
-      }
-    }
-    ssize_t n = ::sendmsg(fd_.get(), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    const ssize_t n = sys::send_with_descriptors(
+        fd_.get(), std::string_view(out.bytes).substr(out.sent), out.descriptors, MSG_DONTWAIT);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN) break;
     if (n < 0) {

@@ -17,6 +17,8 @@
 #include <csignal>
 #include <utility>
 
+#include "skiff/lib/linux/descriptor_passing.hpp"
+
 namespace skiff::runtime::shim {
 
 bool StepRunner::run(std::string_view plan) {
@@ -219,20 +221,8 @@ int StepRunner::terminal(uid_t uid, bool console) {
     if (::ioctl(slave, TIOCSCTTY, 0) < 0) return -errno;
   }
   for (int fd = 0; fd < 3; ++fd) ::dup2(slave, fd);
-  char kind = terminal_message;
-  iovec part{&kind, 1};
-  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  message.msg_control = control;
-  message.msg_controllen = sizeof control;
-  cmsghdr* header = CMSG_FIRSTHDR(&message);
-  header->cmsg_level = SOL_SOCKET;
-  header->cmsg_type = SCM_RIGHTS;
-  header->cmsg_len = CMSG_LEN(sizeof(int));
-  std::memcpy(CMSG_DATA(header), &master, sizeof master);
-  return ::sendmsg(report_, &message, MSG_NOSIGNAL) < 0 ? -errno : 0;
+  const char kind = terminal_message;
+  return sys::send_with_descriptors(report_, {&kind, 1}, std::span(&master, 1)) < 0 ? -errno : 0;
 }
 
 // chdir(2) would follow a link to /proc/self/fd/N out of the root (CVE-2024-21626).

@@ -6,6 +6,7 @@
 
 #include "shim/shim.hpp"
 #include "shim/step_runner.hpp"
+#include "skiff/lib/linux/descriptor_passing.hpp"
 
 namespace skiff::runtime::shim {
 
@@ -58,25 +59,13 @@ void Output::close() {
 void Report::drain(bool exited) {
   while (fd_) {
     char buffer[4096];
-    alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))];
-    iovec part{buffer, sizeof buffer};
-    msghdr message{};
-    message.msg_iov = &part;
-    message.msg_iovlen = 1;
-    if (!about_to_exec_) {  // later, a container could pass off any descriptor as a terminal
-      message.msg_control = control;
-      message.msg_controllen = sizeof control;
-    }
-    ssize_t n = ::recvmsg(fd_.get(), &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    // After exec, a container could pass off any descriptor as a terminal.
+    auto [n, passed] =
+        sys::receive_with_descriptors(fd_.get(), buffer, about_to_exec_ ? 0 : 1, MSG_DONTWAIT);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN && !exited) return;
     if (n <= 0) break;
-    cmsghdr* header = CMSG_FIRSTHDR(&message);
-    if (header && header->cmsg_type == SCM_RIGHTS) {
-      int fd = -1;
-      std::memcpy(&fd, CMSG_DATA(header), sizeof fd);
-      receive_terminal(UniqueFd(fd));
-    }
+    if (!passed.empty()) receive_terminal(std::move(passed.front()));
     if (buffer[0] == StepRunner::about_to_exec && n == 1) {
       about_to_exec_ = true;
     } else if (buffer[0] != StepRunner::terminal_message) {
