@@ -5,6 +5,7 @@
 
 #include "encrypted_snapshot.hpp"
 #include "skiff/lib/base/created_files.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup {
@@ -91,14 +92,9 @@ SnapshotEntry describe_file(const fs::path& path, const std::string& passphrase,
 }  // namespace
 
 std::vector<std::string> list_snapshots(const std::string& directory) {
-  std::vector<std::string> out;
-  std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(directory, ec)) {
-    const std::string name = entry.path().filename();
-    if (SnapshotName::parse(name)) out.push_back(name);
-  }
-  std::sort(out.begin(), out.end());
-  return out;
+  std::vector<std::string> names = files::list_or_empty(directory);
+  std::erase_if(names, [](const std::string& name) { return !SnapshotName::parse(name); });
+  return names;
 }
 
 Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directory,

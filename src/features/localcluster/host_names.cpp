@@ -19,8 +19,7 @@ constexpr const char* kHostsFile = "/etc/hosts";
 
 dns::HostAddresses read_hosts_file() {
   constexpr std::size_t kMaxBytes = 64U << 20U;  // block lists are long
-  const auto text = files::read(kHostsFile, kMaxBytes);
-  return dns::parse_hosts_file(text ? *text : "");
+  return dns::parse_hosts_file(files::read_or_empty(kHostsFile, kMaxBytes));
 }
 
 std::vector<IpAddress> host_ipv4_addresses() {
@@ -58,8 +57,8 @@ std::vector<std::pair<Prefix, std::string>> known_destinations() {
 }  // namespace
 
 std::vector<std::string> host_search_domains() {
-  const auto text = files::read("/etc/resolv.conf");
-  std::vector<std::string> out = sys::parse_resolv_conf(text ? *text : "").searches;
+  std::vector<std::string> out =
+      sys::parse_resolv_conf(files::read_or_empty("/etc/resolv.conf")).searches;
   for (std::string& domain : out) domain = lower(trim(domain, "."));
   std::erase(out, "");
   return out;

@@ -15,13 +15,8 @@ using BlobNames = std::set<std::string>;  // hexadecimal digits
 std::string blob_name(const std::string& digest) { return digest.substr(digest.find(':') + 1); }
 
 Result<BlobNames> names_in(const std::string& directory) {
-  BlobNames out;
-  std::error_code ec;
-  for (fs::directory_iterator it(directory, ec), end; !ec && it != end; it.increment(ec)) {
-    out.insert(it->path().filename());
-  }
-  if (!ec || ec == std::errc::no_such_file_or_directory) return out;
-  return errno_error(ec.value(), "failed to read " + directory);
+  SKIFF_TRY(const std::vector<std::string> names, files::list(directory));
+  return BlobNames(names.begin(), names.end());
 }
 
 // `roots`, and all that the `manifests` among them refer to, directly or through an index.

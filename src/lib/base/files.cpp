@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
 
@@ -68,6 +69,27 @@ Result<std::string> read(const std::string& path, std::size_t max_bytes) {
       return Error{Code::too_large, fmt::format("{} is larger than {} bytes", path, max_bytes)};
     }
   }
+}
+
+Result<std::vector<std::string>> list(const std::string& directory) {
+  std::vector<std::string> names;
+  std::error_code ec;
+  for (fs::directory_iterator it(directory, ec), end; !ec && it != end; it.increment(ec)) {
+    names.push_back(it->path().filename());
+  }
+  if (ec && ec.value() != ENOENT) return errno_error(ec.value(), "failed to read " + directory);
+  std::ranges::sort(names);
+  return names;
+}
+
+std::string read_or_empty(const std::string& path, std::size_t max_bytes) {
+  Result<std::string> text = read(path, max_bytes);
+  return text ? std::move(*text) : "";
+}
+
+std::vector<std::string> list_or_empty(const std::string& directory) {
+  Result<std::vector<std::string>> names = list(directory);
+  return names ? std::move(*names) : std::vector<std::string>();
 }
 
 Result<std::string> read_at(int fd, std::uint64_t offset, std::size_t count,

@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "pem.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
 
@@ -154,10 +155,8 @@ Result<void> trust_system(SSL_CTX* context) {
   for (const auto& path : split_nonempty<std::string>(directories ? directories : "", ":")) {
     // The system's bundle already holds the certificates beside it.
     if (bundle == kSystemRoots[0] && path == "/etc/ssl/certs") continue;
-    std::error_code ec;
-    for (std::filesystem::directory_iterator it(path, ec), end; !ec && it != end;
-         it.increment(ec)) {
-      SSL_CTX_load_verify_file(context, it->path().c_str());
+    for (const std::string& name : files::list_or_empty(path)) {
+      SSL_CTX_load_verify_file(context, (path + "/" + name).c_str());
     }
   }
   ERR_clear_error();

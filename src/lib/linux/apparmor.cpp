@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <sstream>
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/security.hpp"
@@ -34,15 +35,9 @@ profile skiff-default flags=(attach_disconnected,mediate_deleted) {
 }
 )";
 
-std::string read_apparmor_file(const char* path) {
-  std::string text;
-  real_system().read_file(path, text);
-  return text;
-}
-
 bool is_loaded(std::string_view profile) {
   // Each line has the form "NAME (enforce)".
-  std::istringstream lines(read_apparmor_file("/sys/kernel/security/apparmor/profiles"));
+  std::istringstream lines(files::read_or_empty("/sys/kernel/security/apparmor/profiles"));
   for (std::string line; std::getline(lines, line);) {
     if (line.substr(0, line.rfind(" (")) == profile) return true;
   }
@@ -66,7 +61,7 @@ Result<void> load_default() {
 }  // namespace
 
 bool has_apparmor() {
-  return read_apparmor_file("/sys/module/apparmor/parameters/enabled").starts_with('Y');
+  return files::read_or_empty("/sys/module/apparmor/parameters/enabled").starts_with('Y');
 }
 
 Result<std::string> apparmor_profile(const std::string& requested, bool privileged) {
@@ -79,7 +74,7 @@ Result<std::string> apparmor_profile(const std::string& requested, bool privileg
   }
   if (privileged) return std::string();
   // If skiff itself is confined, it cannot select a profile, and containers inherit its own.
-  const bool unconfined = read_apparmor_file("/proc/self/attr/current").starts_with("unconfined");
+  const bool unconfined = files::read_or_empty("/proc/self/attr/current").starts_with("unconfined");
   const Result<void> loaded =
       unconfined ? load_default()
                  : Error{Code::unavailable, "skiff itself is confined by AppArmor"};

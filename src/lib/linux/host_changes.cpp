@@ -74,10 +74,7 @@ std::vector<std::string> sysctls_changed_with(const std::string& name) {
   if (!v4 && name != "net/ipv6/conf/all/forwarding") return names;
   if (v4) names.emplace_back("net/ipv4/conf/all/accept_redirects");
   const std::string links = v4 ? "net/ipv4/conf/" : "net/ipv6/conf/";
-  std::error_code ec;
-  for (std::filesystem::directory_iterator it("/proc/sys/" + links, ec), end; !ec && it != end;
-       it.increment(ec)) {
-    const std::string link = it->path().filename();
+  for (const std::string& link : files::list_or_empty("/proc/sys/" + links)) {
     if (link != "all") names.push_back(links + link + "/forwarding");
   }
   return names;

@@ -20,12 +20,6 @@ std::vector<std::string> split_fields(std::string_view line) {
   return fields;
 }
 
-// Empty if the file cannot be read.
-std::string read_text(const std::string& path) {
-  Result<std::string> text = files::read(path);
-  return text ? std::move(*text) : "";
-}
-
 bool only_loopback(const ResolvConf& conf) {
   return std::all_of(conf.servers.begin(), conf.servers.end(), [](const std::string& server) {
     const auto address = netlink::IpAddress::parse(server);
@@ -60,9 +54,9 @@ ResolvConf parse_resolv_conf(std::string_view text) {
 }
 
 ResolvConf read_resolv_conf(const std::string& path) {
-  ResolvConf conf = parse_resolv_conf(read_text(path));
+  ResolvConf conf = parse_resolv_conf(files::read_or_empty(path));
   if (!only_loopback(conf) || path != "/etc/resolv.conf") return conf;
-  ResolvConf resolved = parse_resolv_conf(read_text(kSystemdResolvConf));
+  ResolvConf resolved = parse_resolv_conf(files::read_or_empty(kSystemdResolvConf));
   return resolved.servers.empty() ? conf : resolved;
 }
 

@@ -11,18 +11,13 @@
 #include <filesystem>
 #include <sstream>
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::sys {
 namespace {
 
 constexpr const char* kAttribute = "security.selinux";
-
-std::string read_selinux_file(const std::string& path) {
-  std::string text;
-  real_system().read_file(path.c_str(), text);
-  return text;
-}
 
 // From a line NAME=VALUE or NAME = "VALUE".
 std::string config_value(std::string_view text, std::string_view name, std::string fallback) {
@@ -116,13 +111,13 @@ Result<SelinuxLabels> selinux_labels(const SelinuxOptions& options, std::string_
   // Until a policy is loaded every process is just "kernel".
   const bool wanted =
       !options.empty() &&
-      read_selinux_file("/proc/filesystems").find("selinuxfs") != std::string::npos &&
-      read_selinux_file("/proc/self/attr/current").find(':') != std::string::npos;
+      files::read_or_empty("/proc/filesystems").find("selinuxfs") != std::string::npos &&
+      files::read_or_empty("/proc/self/attr/current").find(':') != std::string::npos;
   if (!wanted) return SelinuxLabels();
   const std::string policy =
-      config_value(read_selinux_file("/etc/selinux/config"), "SELINUXTYPE", "targeted");
+      config_value(files::read_or_empty("/etc/selinux/config"), "SELINUXTYPE", "targeted");
   return compose_labels(
-      options, read_selinux_file("/etc/selinux/" + policy + "/contexts/lxc_contexts"), pod);
+      options, files::read_or_empty("/etc/selinux/" + policy + "/contexts/lxc_contexts"), pod);
 }
 
 Result<void> relabel(const std::string& path, const std::string& label) {

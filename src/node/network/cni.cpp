@@ -20,19 +20,11 @@ using api::Value;
 constexpr std::size_t kMaxConcurrent = 4;  // concurrent plugin processes
 constexpr Duration kConfigPollPeriod = 250ms, kCniRetryDelay = 5s;
 
-// Sorted; empty if the directory does not exist.
-std::vector<std::string> list_sorted(const std::string& directory) {
-  std::vector<std::string> names;
-  sys::real_system().list_directory(directory.c_str(), names);
-  std::ranges::sort(names);
-  return names;
-}
-
 Result<cni::Config> load_config(const CniOptions& options) {
   const std::string& directory = options.config_dir;
   Error unusable{Code::unavailable,
                  "no CNI configuration in " + directory + ": install a network plugin"};
-  for (const std::string& name : list_sorted(directory)) {
+  for (const std::string& name : files::list_or_empty(directory)) {
     if (!name.ends_with(".conflist") && !name.ends_with(".conf") && !name.ends_with(".json"))
       continue;
     const std::string path = directory + "/" + name;
@@ -216,8 +208,8 @@ CniNetwork::CniNetwork(Env env, CniOptions options)
 CniNetwork::~CniNetwork() = default;
 
 Task<void> CniNetwork::open(std::set<std::string> live) {
-  const std::vector<std::string> ids =
-      co_await state_->threads.run([this] { return list_sorted(state_->options.state_dir); });
+  const std::vector<std::string> ids = co_await state_->threads.run(
+      [this] { return files::list_or_empty(state_->options.state_dir); });
   for (const std::string& id : ids) {
     const bool is_temporary = id.find('.') != std::string::npos;
     if (!is_temporary && !live.contains(id)) state_->stale.insert(id);

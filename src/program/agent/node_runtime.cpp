@@ -14,8 +14,7 @@ std::string runtime_record_path(const std::string& data_dir) { return data_dir +
 }  // namespace
 
 std::string last_runtime_socket(const std::string& data_dir) {
-  const Result<std::string> socket = files::read(runtime_record_path(data_dir));
-  return socket ? *socket : "";
+  return files::read_or_empty(runtime_record_path(data_dir));
 }
 
 bool runtime_ran_since_boot(const std::string& data_dir) {

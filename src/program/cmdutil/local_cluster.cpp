@@ -41,19 +41,12 @@ bool is_valid_cluster_name(const std::string& name) {
 
 // The state and the parent PID from /proc/PID/stat. They follow the name, which may hold anything.
 std::vector<std::string> stat_fields(pid_t pid) {
-  std::string text;
-  const std::string path = fmt::format("/proc/{}/stat", pid);
-  if (sys::real_system().read_file(path.c_str(), text) < 0) return {};
+  const std::string text = files::read_or_empty(fmt::format("/proc/{}/stat", pid));
   const std::size_t end = text.rfind(')');
   if (end == std::string::npos) return {};
-  std::vector<std::string> out;
-  std::size_t at = end + 2;
-  for (int i = 0; i < 2 && at < text.size(); ++i) {
-    const std::size_t space = text.find(' ', at);
-    out.push_back(text.substr(at, space - at));
-    at = space == std::string::npos ? text.size() : space + 1;
-  }
-  return out;
+  auto fields = split_nonempty<std::string>(text.substr(end + 1), " ");
+  if (fields.size() > 2) fields.resize(2);
+  return fields;
 }
 
 struct flock whole_file_lock(short type) {
@@ -326,10 +319,8 @@ Result<void> LocalCluster::become_owner() const {
 }
 
 std::vector<pid_t> process_tree(pid_t pid) {
-  std::vector<std::string> names;
-  sys::real_system().list_directory("/proc", names, true);
   std::multimap<pid_t, pid_t> children;
-  for (const std::string& name : names) {
+  for (const std::string& name : files::list_or_empty("/proc")) {
     const pid_t child = std::atoi(name.c_str());
     if (child <= 0) continue;
     children.emplace(parent_process(child), child);

@@ -5,20 +5,12 @@
 #include <cstdlib>
 #include <vector>
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::cmdutil {
-namespace {
-
-std::string read_or_empty(const char* path) {
-  std::string text;
-  if (sys::real_system().read_file(path, text) < 0) return "";
-  return text;
-}
-
-}  // namespace
 
 std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid) {
   constexpr std::size_t kFields = 7;  // name, password, uid, gid, comment, home, shell
@@ -38,7 +30,7 @@ std::optional<LocalUser> sudo_user() {
 }
 
 std::optional<LocalUser> user_by_id(uid_t uid) {
-  if (auto user = find_user(read_or_empty("/etc/passwd"), uid)) return user;
+  if (auto user = find_user(files::read_or_empty("/etc/passwd"), uid)) return user;
   // A static executable cannot load NSS modules itself.
   sys::Program getent;
   getent.argv = {"/usr/bin/getent", "passwd", fmt::to_string(uid)};
@@ -77,7 +69,7 @@ std::string userns_blocker() {
   };
   if (::geteuid() == 0) return "";
   for (const Sysctl& s : kSysctls) {
-    if (trim(read_or_empty(s.file)) != s.disabled_value) continue;
+    if (trim(files::read_or_empty(s.file)) != s.disabled_value) continue;
     return std::string("unprivileged user namespaces are disabled (") + s.name + " is " +
            s.disabled_value + "). Use sudo, or enable them: sudo sysctl -w " + s.name + "=" +
            s.enabled_value + s.alternative;

@@ -89,11 +89,9 @@ Result<void> count_crash(const std::string& path, const Subject& subject, WallTi
 std::vector<std::string> crash_reports_in(const std::string& directory) {
   constexpr const char* kArchived = R"(crash-????-??-??T??????.??????Z.txt)";
   std::vector<std::string> out;
-  std::error_code ec;
-  for (const auto& file : std::filesystem::directory_iterator(directory, ec)) {
-    if (::fnmatch(kArchived, file.path().filename().c_str(), 0) == 0) out.push_back(file.path());
+  for (const std::string& name : files::list_or_empty(directory)) {
+    if (::fnmatch(kArchived, name.c_str(), 0) == 0) out.push_back(directory + "/" + name);
   }
-  std::ranges::sort(out);
   return out;
 }
 

@@ -92,20 +92,6 @@ bool is_data_entry(const std::string& data_dir, std::string_view name) {
 // A cluster takes over a supplied CA and a restored snapshot, and adds its own secrets to them.
 bool is_taken_over(std::string_view name) { return name == "pki" || name.starts_with("state.db"); }
 
-Result<std::vector<std::string>> entry_names(const std::string& directory) {
-  std::vector<std::string> names;
-  std::error_code ec;
-  for (std::filesystem::directory_iterator it(directory, ec), end; !ec && it != end;
-       it.increment(ec)) {
-    names.push_back(it->path().filename());
-  }
-  if (ec && ec != std::errc::no_such_file_or_directory) {
-    return errno_error(ec.value(), "failed to read " + directory);
-  }
-  std::ranges::sort(names);
-  return names;
-}
-
 Result<void> check_no_foreign_files(const std::string& data_dir) {
   // Uninstalling keeps the image store if its directory was there first, such as a mount point.
   std::error_code ec;
@@ -114,7 +100,7 @@ Result<void> check_no_foreign_files(const std::string& data_dir) {
   for (const std::string_view name : kCleanedDirectories) {
     if (has_image_store && name.starts_with("images/")) continue;
     const std::string path = data_dir + "/" + std::string(name);
-    SKIFF_TRY(const std::vector<std::string> inside, entry_names(path));
+    SKIFF_TRY(const std::vector<std::string> inside, files::list(path));
     if (inside.empty()) continue;
     return invalid(path + " holds files that skiff did not create and would delete; move them, " +
                    "or choose another --data-dir");
@@ -199,7 +185,7 @@ Result<void> claim_data_dir(const std::string& data_dir) {
     ownership.mode = status.st_mode & 07777;
   }
   SKIFF_CHECK(make_data_dir(data_dir));
-  SKIFF_TRY(const std::vector<std::string> names, entry_names(data_dir));
+  SKIFF_TRY(const std::vector<std::string> names, files::list(data_dir));
   for (const std::string& name : names) {
     if (is_data_entry(data_dir, name) && !is_taken_over(name) && name != kOwnerFile) {
       ownership.found.push_back(name);
@@ -211,7 +197,7 @@ Result<void> claim_data_dir(const std::string& data_dir) {
 
 Result<DataEntries> list_data(const std::string& data_dir) {
   const std::optional<Ownership> ownership = read_ownership(data_dir);
-  SKIFF_TRY(const std::vector<std::string> names, entry_names(data_dir));
+  SKIFF_TRY(const std::vector<std::string> names, files::list(data_dir));
   DataEntries out;
   for (const std::string& name : names) {
     const bool own = ownership && is_data_entry(data_dir, name) &&

@@ -34,8 +34,7 @@ volatile bool fault_continues = true;  // NOLINT: keeps the compiler from removi
 }
 
 std::vector<std::string> load_faults(Supervisor* supervisor, const std::string& path) {
-  const Result<std::string> text = files::read(path);
-  auto lines = split_nonempty<std::string>(text ? *text : std::string(), "\n");
+  auto lines = split_nonempty<std::string>(files::read_or_empty(path), "\n");
   supervisor->on_activity([lines](const Subject& subject) {
     const std::string wanted = subject.component + ":" + subject.operation + ":" + subject.name;
     for (std::string_view line : lines) {

@@ -5,6 +5,7 @@
 
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "skiff/lib/base/result.hpp"
 
@@ -16,5 +17,10 @@ Result<void> write_public(const std::string& path, std::string_view bytes);   //
 // Also reads files that report no size, such as those of /proc. Fails with too_large beyond
 // `max_bytes`.
 Result<std::string> read(const std::string& path, std::size_t max_bytes = 4U << 20U);
+// The sorted names of a directory's entries. A missing directory has none.
+Result<std::vector<std::string>> list(const std::string& directory);
+// For callers to which unreadable means the same as empty.
+std::string read_or_empty(const std::string& path, std::size_t max_bytes = 4U << 20U);
+std::vector<std::string> list_or_empty(const std::string& directory);
 
 }  // namespace skiff::files

@@ -22,9 +22,7 @@ namespace {
 // Whether no thread of the process can still change a file.
 bool is_suspended(pid_t pid) {
   const std::string tasks = fmt::format("/proc/{}/task/", pid);
-  std::vector<std::string> threads;
-  sys::real_system().list_directory(tasks.c_str(), threads);
-  return std::ranges::all_of(threads, [&](const std::string& thread) {
+  return std::ranges::all_of(files::list_or_empty(tasks), [&](const std::string& thread) {
     const Result<std::string> stat = files::read(tasks + thread + "/stat");
     const std::size_t name_end = stat ? stat->rfind(") ") : std::string::npos;
     return name_end == std::string::npos ||  // it has exited

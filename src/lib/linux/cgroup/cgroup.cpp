@@ -160,13 +160,8 @@ Result<void> CgroupsImpl::move_to_leaf(const std::string& group) {
 
 std::vector<pid_t> CgroupsImpl::parse_pids(std::string_view text) {
   std::vector<pid_t> pids;
-  const char* p = text.data();
-  const char* end = p + text.size();
-  while (p < end) {
-    pid_t pid = 0;
-    auto [next, error] = std::from_chars(p, end, pid);
-    if (error == std::errc{} && pid > 0) pids.push_back(pid);
-    p = next + 1;
+  for (const std::string_view line : split_nonempty(text, " \n")) {
+    if (const auto pid = parse_integer<pid_t>(line); pid && *pid > 0) pids.push_back(*pid);
   }
   return pids;
 }

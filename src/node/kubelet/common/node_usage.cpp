@@ -14,11 +14,6 @@
 namespace skiff::kubelet {
 namespace {
 
-std::string read_or_empty(const std::string& path) {
-  Result<std::string> text = files::read(path);
-  return text ? std::move(*text) : "";
-}
-
 std::uint64_t number_at(std::string_view text) {
   const std::size_t start = text.find_first_of("0123456789");
   if (start == std::string_view::npos) return 0;
@@ -68,17 +63,18 @@ NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
 
 NodeUsage read_node_usage() {
   const auto ticks = static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
-  NodeUsage u = parse_node_usage(read_or_empty("/proc/stat"), read_or_empty("/proc/meminfo"),
-                                 read_or_empty("/proc/loadavg"), ticks);
-  u.max_processes = std::min(number_at(read_or_empty("/proc/sys/kernel/pid_max")),
-                             number_at(read_or_empty("/proc/sys/kernel/threads-max")));
+  NodeUsage u =
+      parse_node_usage(files::read_or_empty("/proc/stat"), files::read_or_empty("/proc/meminfo"),
+                       files::read_or_empty("/proc/loadavg"), ticks);
+  u.max_processes = std::min(number_at(files::read_or_empty("/proc/sys/kernel/pid_max")),
+                             number_at(files::read_or_empty("/proc/sys/kernel/threads-max")));
   return u;
 }
 
 // "  eth0: 8 numbers for receiving, then 8 for transmitting" (proc_net(5))
 std::vector<InterfaceUsage> read_network_usage(int pid) {
   std::vector<InterfaceUsage> out;
-  const std::string text = read_or_empty(fmt::format("/proc/{}/net/dev", pid));
+  const std::string text = files::read_or_empty(fmt::format("/proc/{}/net/dev", pid));
   for (std::string_view line : split_nonempty(text, "\n")) {
     const std::string_view name = trim(next_token(line, ':'));
     const std::vector<std::string_view> columns = split_nonempty(line, " ");

@@ -4,22 +4,16 @@
 
 #include <filesystem>
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-// Empty if the process has exited.
-std::string process_file(const std::string& directory, const char* name) {
-  std::string text;
-  const std::string path = directory + "/" + name;
-  return sys::real_system().read_file(path.c_str(), text, 64 << 10) < 0 ? "" : text;
-}
-
 // The sum of utime and stime, and of cutime and cstime if `with_children`.
 std::uint64_t cpu_nanoseconds_of(const std::string& directory, bool with_children) {
-  const std::string text = process_file(directory, "stat");
+  const std::string text = files::read_or_empty(directory + "/stat");
   const std::string_view stat = text;  // the command's name may contain any character
   const auto fields = split_nonempty(stat.substr(stat.rfind(')') + 1), " ");
   std::uint64_t ticks = 0;
@@ -41,13 +35,13 @@ std::uint64_t memory_field(std::string_view text, std::string_view name) {
 
 void add_process_memory(const std::string& directory, ProcessUsage& usage) {
   // Unlike the resident set size, this counts shared pages once, but it needs ptrace access.
-  const std::string proportional = process_file(directory, "smaps_rollup");
+  const std::string proportional = files::read_or_empty(directory + "/smaps_rollup");
   if (!proportional.empty()) {
     usage.memory += memory_field(proportional, "Pss:");
     usage.anonymous_memory += memory_field(proportional, "Pss_Anon:");
     return;
   }
-  const std::string status = process_file(directory, "status");
+  const std::string status = files::read_or_empty(directory + "/status");
   usage.memory += memory_field(status, "VmRSS:");
   usage.anonymous_memory += memory_field(status, "RssAnon:");
 }
@@ -80,7 +74,7 @@ sys::CgroupStats read_host_counters() {
 }
 
 std::optional<ProcessUsage> read_process_usage() {
-  const std::string own_cgroup = process_file("/proc/self", "cgroup");
+  const std::string own_cgroup = files::read_or_empty("/proc/self/cgroup");
   ProcessUsage usage;
   std::error_code ec;
   for (std::filesystem::directory_iterator it("/proc", ec), end; !ec && it != end;
@@ -88,7 +82,7 @@ std::optional<ProcessUsage> read_process_usage() {
     if (!parse_integer<pid_t>(it->path().filename().string())) continue;
     const std::string directory = it->path();
     usage.cpu_nanoseconds += cpu_nanoseconds_of(directory, true);
-    const std::string cgroup = process_file(directory, "cgroup");
+    const std::string cgroup = files::read_or_empty(directory + "/cgroup");
     const bool in_pod = cgroup != own_cgroup && cgroup.find("/kubepods/") != std::string::npos;
     if (!in_pod) add_process_memory(directory, usage);
   }

@@ -74,12 +74,6 @@ std::optional<File> load_record(const std::string& path) {
 
 bool exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
 
-std::vector<std::string> directory_entries(const std::string& path) {
-  std::vector<std::string> names;
-  sys::real_system().list_directory(path.c_str(), names);
-  return names;
-}
-
 Result<RecoveredState> open_state_directory(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
   // Other local users must neither read the pods' Secrets, nor run the setuid programs that
@@ -95,13 +89,13 @@ Result<RecoveredState> open_state_directory(const Layout& layout) {
     found.overlay = false;
     found.overlay_error = probed.error().message;
   }
-  for (const auto& id : directory_entries(layout.sandboxes())) {
+  for (const auto& id : files::list_or_empty(layout.sandboxes())) {
     RecoveredSandbox s;
     s.id = id;
     if (exists(layout.sandbox(id) + "/ready"))
       s.record = load_record<SandboxFile>(layout.sandbox(id) + "/sandbox.json");
     s.stopped = exists(layout.sandbox(id) + "/stopped");
-    for (const auto& cid : directory_entries(layout.containers(id))) {
+    for (const auto& cid : files::list_or_empty(layout.containers(id))) {
       auto record = load_record<ContainerFile>(layout.container(id, cid) + "/container.json");
       if (!record) {
         s.incomplete.push_back(cid);
@@ -147,16 +141,16 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
   };
   std::set<std::string> pins;
   for (const auto& id : sandboxes) pins.insert(layout.netns(id));
-  for (const auto& name : directory_entries(layout.netns_dir)) {
+  for (const auto& name : files::list_or_empty(layout.netns_dir)) {
     const std::string path = layout.netns_dir + "/" + name;
     if (path.starts_with(layout.netns_prefix()) && !pins.contains(path)) {
       log_failure(sys::unpin_namespace(path));
     }
   }
-  for (const auto& id : directory_entries(layout.writable_layers())) {
+  for (const auto& id : files::list_or_empty(layout.writable_layers())) {
     if (containers.count(id) == 0) log_failure(remove_all(layout.layer(id)));
   }
-  for (const auto& id : directory_entries(layout.all_shared_files())) {
+  for (const auto& id : files::list_or_empty(layout.all_shared_files())) {
     if (!sandboxes.contains(id)) log_failure(remove_all(layout.shared_files(id)));
   }
   for (const char* qos : qos_classes) {
@@ -182,8 +176,8 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
 std::set<std::string> recorded_images(const std::string& state_dir) {
   const Layout layout{state_dir, "", ""};
   std::set<std::string> images;
-  for (const std::string& sandbox : directory_entries(layout.sandboxes())) {
-    for (const std::string& id : directory_entries(layout.containers(sandbox))) {
+  for (const std::string& sandbox : files::list_or_empty(layout.sandboxes())) {
+    for (const std::string& id : files::list_or_empty(layout.containers(sandbox))) {
       const auto record =
           load_record<ContainerFile>(layout.container(sandbox, id) + "/container.json");
       if (!record) continue;
@@ -310,7 +304,7 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
     const auto record = load_record<SandboxFile>(layout.sandbox(id) + "/sandbox.json");
     const SandboxConfig config = record ? record->config : SandboxConfig();
     std::vector<std::string> containers;
-    if (!config.uid.empty()) containers = directory_entries(layout.containers(id));
+    if (!config.uid.empty()) containers = files::list_or_empty(layout.containers(id));
     SKIFF_CHECK(release_sandbox(layout, config, id, containers, *cgroups));
     for (const auto& c : containers) {
       SKIFF_CHECK(remove_container_files(layout, config, id, c, *cgroups));

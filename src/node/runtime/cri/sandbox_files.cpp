@@ -48,8 +48,7 @@ constexpr const char* default_hosts =
 
 std::string read_host_file(const char* path) {
   constexpr std::size_t kMaxBytes = 64U << 20U;  // /etc/hosts may hold a long blocklist
-  auto text = files::read(path, kMaxBytes);
-  return text ? *text : std::string();
+  return files::read_or_empty(path, kMaxBytes);
 }
 
 Result<void> write_shared_files(const SandboxContext& s) {

@@ -33,15 +33,6 @@ namespace fs = std::filesystem;
 
 constexpr std::size_t kMaxStoreFileBytes = 256U << 20U;  // of the index or a blob
 
-std::vector<std::string> names_in(const std::string& directory) {
-  std::vector<std::string> names;
-  std::error_code error;
-  for (fs::directory_iterator it(directory, error), end; !error && it != end; it.increment(error)) {
-    names.push_back(it->path().filename().string());
-  }
-  return names;
-}
-
 // Running containers may use a replaced layer, so it is kept until the next boot.
 std::string replaced_prefix() {
   const auto boot = files::read("/proc/sys/kernel/random/boot_id");
@@ -83,8 +74,7 @@ struct LayerRecord {
 };
 
 LayerRecord read_layer_record(const std::string& path) {
-  const auto text = files::read(path);
-  const auto fields = split_nonempty<std::string>(text ? *text : "", " \n");
+  const auto fields = split_nonempty<std::string>(files::read_or_empty(path), " \n");
   if (fields.size() != 3) return {};
   return {parse_integer<std::uint64_t>(fields[0]).value_or(0), fields[1], fields[2]};
 }
@@ -162,11 +152,11 @@ Result<ImageIndex> ImageDisk::read_index() const {
 }
 
 void ImageDisk::adopt_unlisted(ImageIndex& index) const {
-  for (const auto& id : names_in(root_ + "/layers")) {
+  for (const auto& id : files::list_or_empty(root_ + "/layers")) {
     if (is_digest_name(id)) index.layers.try_emplace(id, read_layer_record(record_path(id)).size);
   }
   const auto present = [&](const std::string& id) { return index.layers.contains(id); };
-  for (const auto& hex : names_in(root_ + "/blobs/sha256")) {
+  for (const auto& hex : files::list_or_empty(root_ + "/blobs/sha256")) {
     const auto text = files::read(blob_path(hex), kMaxStoreFileBytes);
     if (!text || sha256_hex(*text) != hex || index.images.contains("sha256:" + hex)) continue;
     const auto config = parse_config(*text);
@@ -336,7 +326,7 @@ void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& lay
                          disk.f_bavail * 100 >= disk.f_blocks * retention.free_percent;
   if (!has_space || ::rename(path.c_str(), compressed_path(layer).c_str()) != 0)
     ::unlink(path.c_str());
-  for (const auto& name : names_in(root_ + "/packed")) {
+  for (const auto& name : files::list_or_empty(root_ + "/packed")) {
     const std::string old = root_ + "/packed/" + name;
     struct stat s {};
     if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < retention.oldest))
@@ -355,7 +345,7 @@ Result<int> ImageDisk::open_compressed(const LayerDigests& layer) const {
 }
 
 void ImageDisk::remove_compressed(const std::string& prefix) const {
-  for (const auto& name : names_in(root_ + "/packed")) {
+  for (const auto& name : files::list_or_empty(root_ + "/packed")) {
     if (name.starts_with(prefix)) ::unlink((root_ + "/packed/" + name).c_str());
   }
 }
@@ -380,18 +370,18 @@ std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& laye
   const std::set<std::string> kept_layers(layers.begin(), layers.end());
   const std::set<std::string> kept_blobs(blobs.begin(), blobs.end());
   std::vector<std::string> orphans;
-  for (const auto& name : names_in(root_ + "/layers")) {
+  for (const auto& name : files::list_or_empty(root_ + "/layers")) {
     if (kept_layers.contains(name)) continue;
     log::info("runtime", "removing a layer that the image index does not list", {{"layer", name}});
     orphans.push_back(layer_path(name));
   }
-  for (const auto& name : names_in(root_ + "/checksums")) {
+  for (const auto& name : files::list_or_empty(root_ + "/checksums")) {
     if (!kept_layers.contains(name)) orphans.push_back(record_path(name));
   }
-  for (const auto& name : names_in(root_ + "/blobs/sha256")) {
+  for (const auto& name : files::list_or_empty(root_ + "/blobs/sha256")) {
     if (!kept_blobs.contains(name)) orphans.push_back(blob_path(name));
   }
-  for (const auto& name : names_in(root_ + "/ingest")) {
+  for (const auto& name : files::list_or_empty(root_ + "/ingest")) {
     if (name.starts_with(replaced_prefix())) continue;
     const std::string path = root_ + "/ingest/" + name;
     struct stat s {};
@@ -438,7 +428,9 @@ Result<std::string> ImageDisk::make_builtin(const std::string& hex,
   return directory;
 }
 
-std::vector<std::string> ImageDisk::builtins() const { return names_in(root_ + "/builtin"); }
+std::vector<std::string> ImageDisk::builtins() const {
+  return files::list_or_empty(root_ + "/builtin");
+}
 
 Result<int> ImageDisk::spool(int fd) const {
   std::string path = root_ + "/ingest/spool-XXXXXX";

@@ -1,5 +1,6 @@
 #include "image/path_walk.hpp"
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -48,9 +49,7 @@ void for_each_entry(const std::string& root, const EntryVisitor& visit) {
   while (!pending.empty()) {
     const std::string directory = std::move(pending.back());
     pending.pop_back();
-    std::vector<std::string> names;
-    sys::real_system().list_directory((root + directory).c_str(), names);
-    for (const auto& name : names) {
+    for (const auto& name : files::list_or_empty(root + directory)) {
       const std::string path = directory + "/" + name;
       struct stat st {};
       if (::lstat((root + path).c_str(), &st) != 0) continue;

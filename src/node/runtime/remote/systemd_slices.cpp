@@ -111,9 +111,7 @@ class SystemdSlices final : public sys::Cgroups {
     std::erase_if(started_, [&](const std::string& g) { return g.starts_with(group); });
     const std::string name = fs::path(unit_of(group)).stem();
     for (const char* directory : {kUnitDirectory, kPropertyDirectory}) {
-      std::vector<std::string> entries;
-      sys::real_system().list_directory(directory, entries);
-      for (const std::string& entry : entries) {
+      for (const std::string& entry : files::list_or_empty(directory)) {
         const bool is_own = entry.starts_with(name + ".") || entry.starts_with(name + "-kubepods");
         std::error_code ignored;  // /run is cleared at the next boot
         if (is_own && (entry.ends_with(".slice") || entry.ends_with(".slice.d")))

@@ -5,6 +5,7 @@
 
 #include <cerrno>
 
+#include "skiff/lib/base/files.hpp"
 #include "spec/oci_config.hpp"
 
 namespace skiff::runtime {
@@ -23,13 +24,9 @@ HostDevice from_stat(const struct stat& st, std::string path) {
 }
 
 void collect_devices(const std::string& directory, int depth, std::vector<HostDevice>& out) {
-  DIR* dir = ::opendir(directory.c_str());
-  if (!dir) return;
-  while (dirent* entry = ::readdir(dir)) {
-    std::string name = entry->d_name;
-    if (name == "." || name == ".." || name == "pts" || name == "shm" || name == "fd" ||
-        name == "mqueue" || name == "console" || name == ".lxc" || name == ".lxd-mounts" ||
-        name == ".udev") {
+  for (const std::string& name : files::list_or_empty(directory)) {
+    if (name == "pts" || name == "shm" || name == "fd" || name == "mqueue" || name == "console" ||
+        name == ".lxc" || name == ".lxd-mounts" || name == ".udev") {
       continue;
     }
     std::string path = directory + "/" + name;
@@ -39,7 +36,6 @@ void collect_devices(const std::string& directory, int depth, std::vector<HostDe
     if (S_ISDIR(st.st_mode) && depth < max_depth) collect_devices(path, depth + 1, out);
     if (S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode)) out.push_back(from_stat(st, path));
   }
-  ::closedir(dir);
 }
 
 }  // namespace
