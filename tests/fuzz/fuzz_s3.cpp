@@ -3,6 +3,7 @@
 #include "s3/error_response.hpp"
 #include "s3/settings.hpp"
 #include "s3/xml.hpp"
+#include "skiff/lib/base/text.hpp"
 
 using namespace skiff;
 using namespace skiff::s3;

@@ -50,5 +50,7 @@ class Schedule {
 
 // Parses a Go duration: "1h30m", "1.5s", "300ms". Errors are bad_request.
 Result<Duration> parse_go_duration(std::string_view text);
+// Formats a duration that is not negative as Go does, truncated to milliseconds: "1h0m1.5s".
+std::string format_go_duration(Duration duration);
 
 }  // namespace skiff::api

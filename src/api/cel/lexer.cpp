@@ -2,36 +2,13 @@
 
 #include <charconv>
 
+#include "codec/json_text.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {
 
 bool starts_name(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_'; }
-int hex_digit(char c) {
-  if (is_digit(c)) return c - '0';
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-  return -1;
-}
-
-void append_utf8(std::string& out, std::uint32_t c) {
-  if (c < 0x80) {
-    out += static_cast<char>(c);
-  } else if (c < 0x800) {
-    out += static_cast<char>(0xc0 | c >> 6U);
-    out += static_cast<char>(0x80 | (c & 0x3fU));
-  } else if (c < 0x10000) {
-    out += static_cast<char>(0xe0 | c >> 12U);
-    out += static_cast<char>(0x80 | (c >> 6U & 0x3fU));
-    out += static_cast<char>(0x80 | (c & 0x3fU));
-  } else {
-    out += static_cast<char>(0xf0 | c >> 18U);
-    out += static_cast<char>(0x80 | (c >> 12U & 0x3fU));
-    out += static_cast<char>(0x80 | (c >> 6U & 0x3fU));
-    out += static_cast<char>(0x80 | (c & 0x3fU));
-  }
-}
 
 class Lexer {
  public:

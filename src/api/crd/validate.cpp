@@ -7,6 +7,7 @@
 #include "skiff/api/regex.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/step_limit.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -74,11 +75,6 @@ std::string child_path(const std::string& path, std::string_view name) {
 
 bool is_whole(const Value& v) {
   return v.is_int() || (v.is_number() && std::nearbyint(v.as_double()) == v.as_double());
-}
-
-std::size_t character_count(const std::string& text) {
-  return static_cast<std::size_t>(
-      std::count_if(text.begin(), text.end(), [](char c) { return (c & 0xc0) != 0x80; }));
 }
 
 class Validator {

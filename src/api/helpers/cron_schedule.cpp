@@ -219,4 +219,12 @@ Result<Duration> parse_go_duration(std::string_view text) {
   return negative ? -out : out;
 }
 
+std::string format_go_duration(Duration duration) {
+  if (duration >= 1ms && duration < 1s) return fmt::format("{}ms", duration / 1ms);
+  std::string out;
+  if (duration >= 1h) out += fmt::format("{}h", duration / 1h);
+  if (duration >= 1min) out += fmt::format("{}m", duration % 1h / 1min);
+  return out + fmt::format("{}s", static_cast<double>(duration % 1min / 1ms) / 1000);
+}
+
 }  // namespace skiff::api

@@ -8,6 +8,7 @@
 
 #include "skiff/api/version.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::pod_security {
 namespace {
@@ -502,13 +503,10 @@ void read_version(const Value& labels, std::string_view mode, int& minor, FieldE
     minor = kLatest;
     return;
   }
-  int number = 0;
   const bool well_formed =
       text.starts_with("v1.") && text.size() > 3 && (text.size() == 4 || text[3] != '0');
-  const auto [end, error] =
-      well_formed ? std::from_chars(text.data() + 3, text.data() + text.size(), number)
-                  : std::from_chars_result{text.data(), std::errc::invalid_argument};
-  if (error == std::errc() && end == text.data() + text.size() && number >= 0 && number < kLatest) {
+  const int number = well_formed ? parse_integer<int>(text.substr(3)).value_or(-1) : -1;
+  if (number >= 0 && number < kLatest) {
     minor = number;
   } else {
     add_error(errors, label, value, "must be \"latest\" or \"v1.x\"");

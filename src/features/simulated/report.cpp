@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <functional>
 
+#include "skiff/lib/base/text.hpp"
+
 namespace skiff::simulated {
 namespace {
 
@@ -13,22 +15,6 @@ std::string duration_text(Duration d) {
   if (seconds < 60) return fmt::format("{}s", seconds);
   if (seconds < 3600) return fmt::format("{}m{:02}s", seconds / 60, seconds % 60);
   return fmt::format("{}h{:02}m", seconds / 3600, seconds / 60 % 60);
-}
-
-std::string escaped(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    if (c == '<') {
-      out += "&lt;";
-    } else if (c == '&') {
-      out += "&amp;";
-    } else if (c == '"') {
-      out += "&quot;";
-    } else {
-      out += c;
-    }
-  }
-  return out;
 }
 
 struct Line {
@@ -59,7 +45,7 @@ std::string chart(const SimReport& report, const char* title, const char* unit, 
   for (const SimEvent& event : report.scenario.events) {
     if (event.at == Duration::zero()) continue;
     out += fmt::format("<path class=\"event\" d=\"M{:.1f} 0V{}\"><title>{}: {}</title></path>",
-                       x(event.at), kHeight, duration_text(event.at), escaped(event.text));
+                       x(event.at), kHeight, duration_text(event.at), xml_escape(event.text));
   }
   for (const Line& line : lines) {
     std::string path;
@@ -142,8 +128,8 @@ std::string as_html(const SimReport& report) {
   std::string out =
       "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">"
       "<meta name=\"viewport\" content=\"width=device-width\"><title>" +
-      escaped(report.name) + "</title><style>" + std::string(kStyle) + "</style>";
-  out += "<h1>" + escaped(report.name) + "</h1><p>" + escaped(headline(report)) + "</p>\n";
+      xml_escape(report.name) + "</title><style>" + std::string(kStyle) + "</style>";
+  out += "<h1>" + xml_escape(report.name) + "</h1><p>" + xml_escape(headline(report)) + "</p>\n";
   const auto count = [](std::int64_t SimSample::*field) {
     return [field](const SimSample& s) { return static_cast<double>(s.*field); };
   };
@@ -158,11 +144,11 @@ std::string as_html(const SimReport& report) {
   out += chart(report, "Nodes", "", 1, {{"ready", "d", count(&SimSample::ready_nodes)}});
   out += "<table>";
   for (const SimEvent& e : report.scenario.events) {
-    out += "<tr><td>" + duration_text(e.at) + "<td>" + escaped(e.text);
+    out += "<tr><td>" + duration_text(e.at) + "<td>" + xml_escape(e.text);
   }
   for (const SimWarning& p : report.warnings) {
-    out += fmt::format("<tr><td>{}&times;<td><b>{}</b> {}", p.count, escaped(p.reason),
-                       escaped(p.message));
+    out += fmt::format("<tr><td>{}&times;<td><b>{}</b> {}", p.count, xml_escape(p.reason),
+                       xml_escape(p.message));
   }
   return out + "</table></html>\n";
 }

@@ -3,6 +3,7 @@
 
 #include "skiff/api/schedule.hpp"
 #include "skiff/features/simulated/nodes.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -22,11 +23,8 @@ Result<DurationRange> parse_duration_range(const std::string& text) {
 // "10%"
 Result<double> parse_percentage(const Value& value) {
   const std::string& text = value.as_string();
-  int percent = -1;
-  const char* end = text.data() + text.size();
-  const auto read = std::from_chars(text.data(), end, percent);
-  const bool good = read.ec == std::errc() && read.ptr + 1 == end && *read.ptr == '%';
-  if (!good || percent < 0 || percent > 100)
+  const int percent = parse_integer<int>(text.substr(0, text.size() - 1)).value_or(-1);
+  if (!text.ends_with('%') || percent < 0 || percent > 100)
     return bad_request("fails: expected a percentage, such as 10%");
   return percent / 100.0;
 }

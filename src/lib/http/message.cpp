@@ -148,13 +148,6 @@ std::string join(const Buffers& buffers) {
 
 namespace {
 
-int hex_digit(char c) noexcept {
-  if (c >= '0' && c <= '9') return c - '0';
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-  return -1;
-}
-
 bool unreserved(char c) noexcept {
   return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
          c == '.' || c == '_' || c == '~';
@@ -307,6 +300,11 @@ std::string Url::authority() const {
   std::string out = bracket_host(host);
   if (port != (tls ? 443 : 80)) out += fmt::format(":{}", port);
   return out;
+}
+
+std::string bearer_token(const Request& request) {
+  std::string_view header = request.headers.get("Authorization");
+  return iequals(next_token(header, ' '), "bearer") ? std::string(header) : "";
 }
 
 }  // namespace skiff::http

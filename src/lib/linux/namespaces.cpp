@@ -39,12 +39,6 @@ std::string unescape(std::string_view text) {
   return out;
 }
 
-int to_int(std::string_view text) {
-  int value = 0;
-  std::from_chars(text.data(), text.data() + text.size(), value);
-  return value;
-}
-
 }  // namespace
 
 Result<void> pin_namespace(const std::string& source, const std::string& path) {
@@ -78,8 +72,8 @@ std::vector<MountEntry> parse_mountinfo(std::string_view text) {
     while (dash < fields.size() && fields[dash] != "-") ++dash;
     if (fields.size() < 7 || dash + 1 >= fields.size()) continue;
     MountEntry entry;
-    entry.id = to_int(fields[0]);
-    entry.parent = to_int(fields[1]);
+    entry.id = parse_integer<int>(fields[0]).value_or(0);
+    entry.parent = parse_integer<int>(fields[1]).value_or(0);
     entry.root = unescape(fields[3]);
     entry.mount_point = unescape(fields[4]);
     for (std::size_t i = 6; i < dash; ++i) entry.shared |= fields[i].starts_with("shared:");
@@ -97,12 +91,8 @@ UserRange user_range() {
   constexpr std::uint64_t kAllUids = 4294967295;
   UserRange range{false, 0};
   for (std::string_view line : split_nonempty(text, "\n")) {
-    std::uint64_t count = 0;  // FIRST-INSIDE FIRST-OUTSIDE COUNT
-    const auto fields = split_nonempty(line, " ");
-    if (fields.size() == 3) {
-      std::from_chars(fields[2].data(), fields[2].data() + fields[2].size(), count);
-    }
-    range.count += count;
+    const auto fields = split_nonempty(line, " ");  // FIRST-INSIDE FIRST-OUTSIDE COUNT
+    if (fields.size() == 3) range.count += parse_integer<std::uint64_t>(fields[2]).value_or(0);
   }
   range.maps_all_uids = range.count == kAllUids;
   return range;

@@ -19,6 +19,10 @@ std::string lower(std::string_view text);
 std::string upper(std::string_view text);
 bool iequals(std::string_view a, std::string_view b) noexcept;  // case-insensitive equality
 inline bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
+// The number of code points in UTF-8 text.
+std::size_t character_count(std::string_view text) noexcept;
+// Escapes text for an XML or HTML element, or an attribute in double quotes.
+std::string xml_escape(std::string_view text);
 bool contains(const std::vector<std::string>& list, std::string_view text) noexcept;
 
 // Strips the characters in `blank` from both ends.
@@ -46,6 +50,7 @@ std::optional<T> parse_integer(std::string_view text) noexcept {
   return value;
 }
 
+int hex_digit(char c) noexcept;              // 0 to 15, or -1
 std::string to_hex(std::string_view bytes);  // lower-case digits
 
 // RFC 4648 section 4, with padding. Like Go, decoding skips line breaks and reports `illegal base64

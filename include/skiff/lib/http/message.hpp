@@ -148,6 +148,9 @@ struct Request {
   std::shared_ptr<const ConnectionInfo> connection;
 };
 
+// The token of an `Authorization: Bearer` header (RFC 6750), or "".
+std::string bearer_token(const Request& request);
+
 struct Response {
   int status = 200;
   // The server sets Content-Length, Transfer-Encoding, Connection and Date.
@@ -171,9 +174,10 @@ struct Response {
     return r;
   }
   static Response text(int status, std::string body) {
-    Buffers buffers;
-    buffers.emplace_back(std::move(body));
-    return make(status, "text/plain; charset=utf-8", std::move(buffers));
+    return make(status, "text/plain; charset=utf-8", {std::move(body)});
+  }
+  static Response json(int status, std::string body) {
+    return make(status, "application/json", {std::move(body)});
   }
 };
 

@@ -5,20 +5,6 @@
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
-namespace {
-
-constexpr std::string_view kBearer = "Bearer ";
-
-std::string bearer_token(const http::Request& request) {
-  const std::string_view header = request.headers.get("Authorization");
-  if (header.size() <= kBearer.size()) return "";
-  for (std::size_t i = 0; i < kBearer.size(); ++i) {
-    if ((header[i] | 0x20) != (kBearer[i] | 0x20)) return "";
-  }
-  return std::string(header.substr(kBearer.size()));
-}
-
-}  // namespace
 
 // Browsers cannot set Authorization on a WebSocket, and send the token as a subprotocol. Move it to
 // the header, so that it is not forwarded.
@@ -56,7 +42,7 @@ Result<void> AuthenticationFilter::authenticate(Context& c) {
 // Try local authenticators first, so that cluster credentials are not sent to external ones.
 Task<Result<void>> AuthenticationFilter::authenticate_remote(Context* c) {
   const Result<void> known = authenticate(*c);
-  std::string token = bearer_token(c->request);
+  std::string token = http::bearer_token(c->request);
   if (known || known.error().code != Code::unauthorized || token.empty()) co_return known;
   SKIFF_CO_TRY(c->real_user, co_await access_->state().authenticate(std::move(token)));
   co_return Result<void>();
@@ -65,7 +51,7 @@ Task<Result<void>> AuthenticationFilter::authenticate_remote(Context* c) {
 http::Authentication AuthenticationFilter::check_header(const http::Request& header) {
   using enum http::Authentication;
   if (const auto user = authenticator_.authenticate(header); user && *user) return succeeded;
-  const std::string token = bearer_token(header);
+  const std::string token = http::bearer_token(header);
   if (token.empty()) return failed;
   if (authenticator_.may_be_valid_elsewhere(token)) return unknown;
   if (!access_) return failed;
@@ -78,7 +64,8 @@ std::string AuthenticationFilter::tenant_of(const http::Request& header) {
   const Result<UserPtr> local = authenticator_.authenticate(header);
   UserPtr user = local ? *local : nullptr;
   if (!user && access_) {
-    const auto* known = access_->state().token_cache.find(bearer_token(header), env_.clock->now());
+    const auto* known =
+        access_->state().token_cache.find(http::bearer_token(header), env_.clock->now());
     if (known != nullptr) user = *known;
   }
   return user ? registry::tenant_of(user->name) : "";

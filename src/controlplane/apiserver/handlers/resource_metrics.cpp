@@ -4,6 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/metrics.hpp"
+#include "skiff/api/schedule.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/kubeletstats.hpp"
 #include "skiff/lib/base/contain.hpp"
@@ -29,19 +30,6 @@ UsageSample parse_sample(Stats stats, WallTime at) {
   return {at, stats.cpu().usage_core_nano_seconds(), stats.memory().working_set_bytes()};
 }
 
-// As Go prints a duration of whole milliseconds: "15.022s", "1m0.5s".
-std::string window_text(Duration window) {
-  const auto millis = std::chrono::duration_cast<std::chrono::milliseconds>(window).count();
-  std::string out = millis >= 60'000 ? fmt::format("{}m", millis / 60'000) : "";
-  out += fmt::to_string(millis % 60'000 / 1000);
-  if (const auto rest = millis % 1000; rest != 0) {
-    std::string digits = fmt::to_string(1000 + rest).substr(1);
-    while (digits.back() == '0') digits.pop_back();
-    out += "." + digits;
-  }
-  return out + "s";
-}
-
 // `T` is NodeMetrics or PodMetrics.
 template <class T>
 api::Document<T> metrics_of(const api::Object& object, const UsageSample& before,
@@ -52,7 +40,9 @@ api::Document<T> metrics_of(const api::Object& object, const UsageSample& before
       .set_namespace(api::omit_empty(object.ns()))
       .set_creation_timestamp(format_time(after.at));
   if (!object.labels().empty()) metadata.set_labels(api::MapView<std::string>(object.labels()));
-  out.edit().set_timestamp(format_time(after.at)).set_window(window_text(after.at - before.at));
+  out.edit()
+      .set_timestamp(format_time(after.at))
+      .set_window(api::format_go_duration(after.at - before.at));
   return out;
 }
 

@@ -49,10 +49,6 @@ std::string_view response_type(const http::Request& request) {
   return "";
 }
 
-http::Response json(std::string text) {
-  return http::Response::make(200, "application/json", {http::Buffer(std::move(text))});
-}
-
 std::string v3_document(const std::vector<api::ResourcePtr>& resources,
                         const std::string& version) {
   Value doc = Value::object({{"openapi", "3.0.0"}, {"info", info(version)}});
@@ -130,7 +126,7 @@ http::Response OpenApi::index() {
     const std::string hash = remote_.openapi_hash(*other);
     if (!hash.empty()) add("apis/" + other->group + "/" + other->version, hash);
   }
-  return json(api::to_json(Value::object({{"paths", std::move(paths)}})));
+  return http::Response::json(200, api::to_json(Value::object({{"paths", std::move(paths)}})));
 }
 
 std::optional<http::Response> OpenApi::group_document(const http::Request& request) {
@@ -140,7 +136,8 @@ std::optional<http::Response> OpenApi::group_document(const http::Request& reque
   const std::string hash = digest();
   http::Response response;
   const Result<void> built =
-      offload([&] { response = json(v3_document(resources, version_)); }, StepOutput::response);
+      offload([&] { response = http::Response::json(200, v3_document(resources, version_)); },
+              StepOutput::response);
   if (!built) return status_response(built.error());
   response.headers.add("ETag", "\"" + hash + "\"");
   if (request.query.get("hash") == hash) response.headers.add("Cache-Control", "public, immutable");

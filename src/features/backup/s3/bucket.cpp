@@ -10,6 +10,7 @@
 #include "s3/xml.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/pki/keys.hpp"
 

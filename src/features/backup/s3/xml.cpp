@@ -81,22 +81,4 @@ Result<void> read_xml(std::string_view text, const XmlVisitor& each) {
   return invalid(fmt::format("the response is not valid XML: {}", cause));
 }
 
-std::string xml_escape(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    if (c == '<') {
-      out += "&lt;";
-    } else if (c == '>') {
-      out += "&gt;";
-    } else if (c == '&') {
-      out += "&amp;";
-    } else if (c == '"') {
-      out += "&quot;";
-    } else {
-      out += c;
-    }
-  }
-  return out;
-}
-
 }  // namespace skiff::s3

@@ -17,7 +17,4 @@ using XmlVisitor = std::function<void(std::string_view path, const std::string& 
 // Fails with invalid if malformed or truncated, possibly after some calls to `each`.
 Result<void> read_xml(std::string_view text, const XmlVisitor& each);
 
-// Replaces XML's special characters with entities.
-std::string xml_escape(std::string_view text);
-
 }  // namespace skiff::s3

@@ -8,6 +8,8 @@
 
 #include <cerrno>
 
+#include "skiff/lib/base/unique_fd.hpp"
+
 namespace skiff::ingress {
 namespace {
 
@@ -25,40 +27,31 @@ sockaddr_in6 to_socket_address(const std::string& address, std::uint16_t port) {
   return out;
 }
 
+// Returns `fd`, or closes it and returns a negative errno.
+template <class Address>
+int bind_and_listen(int fd, const Address& address) {
+  const int on = 1;
+  ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  UniqueFd owned(fd);
+  if (::bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) return -errno;
+  return ::listen(fd, kBacklog) == 0 ? owned.release() : -errno;
+}
+
 int listen_on_ipv4(const sockaddr_in6& address) {
   const in6_addr* ip = &address.sin6_addr;
   if (!IN6_IS_ADDR_UNSPECIFIED(ip) && !IN6_IS_ADDR_V4MAPPED(ip)) return -EAFNOSUPPORT;
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (fd < 0) return -errno;
-  sockaddr_in v4{};
-  v4.sin_family = AF_INET;
-  v4.sin_port = address.sin6_port;
-  v4.sin_addr.s_addr = ip->s6_addr32[3];
-  const int on = 1;
-  ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  if (::bind(fd, reinterpret_cast<const sockaddr*>(&v4), sizeof v4) == 0 &&
-      ::listen(fd, kBacklog) == 0) {
-    return fd;
-  }
-  const int error_number = errno;
-  ::close(fd);
-  return -error_number;
+  return bind_and_listen(fd, sockaddr_in{AF_INET, address.sin6_port, {ip->s6_addr32[3]}});
 }
 
 int listen_on(const std::string& address, std::uint16_t port) {
   const sockaddr_in6 socket_address = to_socket_address(address, port);
   const int fd = ::socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (fd < 0) return listen_on_ipv4(socket_address);  // a kernel without IPv6
-  const int on = 1, off = 0;
-  ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  const int off = 0;
   ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
-  if (::bind(fd, reinterpret_cast<const sockaddr*>(&socket_address), sizeof socket_address) == 0 &&
-      ::listen(fd, kBacklog) == 0) {
-    return fd;
-  }
-  const int error_number = errno;
-  ::close(fd);
-  return -error_number;
+  return bind_and_listen(fd, socket_address);
 }
 
 }  // namespace

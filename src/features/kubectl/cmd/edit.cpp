@@ -12,6 +12,7 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -39,12 +40,6 @@ class TempDirectory {
  private:
   std::string path_;
 };
-
-std::string shell_quote(const std::string& text) {
-  std::string out = "'";
-  for (const char c : text) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
-  return out + "'";
-}
 
 int run_shell(const std::string& command) {
   const int status = std::system(command.c_str());  // NOLINT: the user's own editor
@@ -74,7 +69,7 @@ Task<Result<void>> edit_one(Session* s, Target target) {
   std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
                          "ignored,\n# and an empty file will abort the edit.\n#\n"
                       << before;
-  if (run_shell(editor() + " " + shell_quote(file)) != 0)
+  if (run_shell(editor() + " " + cmdutil::shell_word(file)) != 0)
     co_return bad_request("the editor failed: " + editor());
   SKIFF_CO_TRY(const std::string text, files::read(file));
   SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
@@ -204,7 +199,8 @@ Task<Result<int>> run_diff(Session* s) {
   const char* external = std::getenv("KUBECTL_EXTERNAL_DIFF");
   const std::string program = external != nullptr && *external != '\0' ? external : "diff -u -N";
   std::fflush(stdout);
-  co_return run_shell(program + " " + shell_quote(live.path()) + " " + shell_quote(merged.path()));
+  co_return run_shell(program + " " + cmdutil::shell_word(live.path()) + " " +
+                      cmdutil::shell_word(merged.path()));
 }
 
 }  // namespace skiff::kubectl

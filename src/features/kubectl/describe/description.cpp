@@ -15,13 +15,6 @@ using api::Value;
 
 constexpr std::size_t kGap = 2;  // between columns
 
-// Counts UTF-8 characters, not bytes.
-std::size_t width_of(std::string_view text) {
-  return static_cast<std::size_t>(std::count_if(text.begin(), text.end(), [](char c) {
-    return (static_cast<unsigned char>(c) & 0xC0) != 0x80;
-  }));
-}
-
 using Line = std::vector<std::string_view>;
 
 // Widths of `column` and those right of it, for the lines in [from, to); a column ends where a line
@@ -36,7 +29,7 @@ void measure_columns(const std::vector<Line>& lines, std::size_t from, std::size
     std::size_t end = from;
     std::size_t width = 0;
     for (; end < to && column + 1 < lines[end].size(); ++end) {
-      width = std::max(width, width_of(lines[end][column]) + kGap);
+      width = std::max(width, character_count(lines[end][column]) + kGap);
     }
     for (std::size_t i = from; i < end; ++i) widths[i].push_back(width);
     measure_columns(lines, from, end, column + 1, widths);
@@ -60,7 +53,7 @@ std::string align(std::string_view text) {
     if (i > 0) out += '\n';
     for (std::size_t j = 0; j < lines[i].size(); ++j) {
       out += lines[i][j];
-      if (j < widths[i].size()) out.append(widths[i][j] - width_of(lines[i][j]), ' ');
+      if (j < widths[i].size()) out.append(widths[i][j] - character_count(lines[i][j]), ' ');
     }
   }
   return out;

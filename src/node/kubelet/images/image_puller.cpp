@@ -6,6 +6,7 @@
 
 #include "common/pod.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/schedule.hpp"
 #include "skiff/api/wellknown/pull_failure.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -16,12 +17,6 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr Duration kNeverPullRetry = 10s;
-
-std::string seconds_text(Duration d) {
-  const auto milliseconds = d / 1ms;
-  return d < 1s ? fmt::format("{}ms", milliseconds)
-                : fmt::format("{}s", static_cast<double>(milliseconds) / 1000);
-}
 
 wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_copy) {
   using enum wellknown::PullFailure;
@@ -177,7 +172,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
     failures_.erase(key);
     if (access_to(request, *image).is_restricted())
       (anonymous ? public_images_ : verified_[pod->uid()]).insert(image->id);
-    const std::string took = seconds_text(env_.clock->now() - start);
+    const std::string took = api::format_go_duration(env_.clock->now() - start);
     events_.event(*pod, "Normal", "Pulled",
                   fmt::format("Successfully pulled image \"{}\" in {} ({} including waiting). "
                               "Image size: {} bytes.",

@@ -4,6 +4,7 @@
 #include "pod/container_files.hpp"
 #include "pod/lifecycle_hooks.hpp"
 #include "pod/log_files.hpp"
+#include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/error_reasons.hpp"
@@ -20,12 +21,6 @@ constexpr Duration kSlowStart = 15s;
 // Waiting reasons.
 constexpr const char* kConfigError = "CreateContainerConfigError";
 constexpr const char* kCreateError = "CreateContainerError";
-
-// "40s", "1m20s".
-std::string format_seconds(Duration d) {
-  const auto s = std::chrono::duration_cast<std::chrono::seconds>(d).count();
-  return s >= 60 ? fmt::format("{}m{}s", s / 60, s % 60) : fmt::format("{}s", s);
-}
 
 std::size_t back_off_key(corev1::Container container) {
   return std::hash<std::string>()(container.image() + api::to_json(container.resources().json()));
@@ -131,7 +126,7 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
       const std::string label = format_pod(*pod_);
       waiting_[name] = {"CrashLoopBackOff",
                         fmt::format("back-off {} restarting failed container={} pod={}",
-                                    format_seconds(delay), name, label)};
+                                    api::format_go_duration(delay), name, label)};
       pod_.event("Warning", "BackOff",
                  "Back-off restarting failed container " + name + " in pod " + label, name);
     }
@@ -265,7 +260,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
 Task<void> ContainerStarter::report_blocked(std::string name) {
   co_await ctx_.env.clock->sleep_for(kSlowStart);
   pod_.event("Warning", "SlowContainerStart",
-             "The container has not started after " + format_seconds(kSlowStart) +
+             "The container has not started after " + api::format_go_duration(kSlowStart) +
                  "; the file system of a volume may be slow or not responding",
              name);
   if (!pod_.ending()) pod_.publish_status();

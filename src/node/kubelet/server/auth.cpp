@@ -23,15 +23,6 @@ constexpr std::size_t kMaxPendingReviews = 256;
 // Upstream's default webhook cache TTLs.
 constexpr Duration kAuthorizedTtl = 2min, kUnauthorizedTtl = 30s;
 
-std::string bearer_token(const http::Request& request) {
-  constexpr std::string_view kScheme = "bearer ";
-  const std::string_view header = request.headers.get("Authorization");
-  const bool bearer =
-      header.size() > kScheme.size() && std::equal(kScheme.begin(), kScheme.end(), header.begin(),
-                                                   [](char a, char b) { return a == (b | 0x20); });
-  return bearer ? std::string(header.substr(kScheme.size())) : "";
-}
-
 // A stream runs commands even if it is opened with GET, so its verb is "create".
 std::string verb_of(const http::Request& request) {
   if (is_stream_path(request.path)) return "create";
@@ -92,7 +83,7 @@ KubeletAuth::KubeletAuth(Env env, client::Client& client, const Options& options
 
 http::Authentication KubeletAuth::authenticate(const http::Request& header) const {
   using enum http::Authentication;
-  const std::string token = bearer_token(header);
+  const std::string token = http::bearer_token(header);
   if (token.empty()) return failed;
   const auto known = decisions_.find(decision_key(token, header));
   if (known == decisions_.end() || known->second.until <= env_.clock->now()) return unknown;
@@ -114,7 +105,7 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
       co_return Result<void>();
     }
   }
-  const std::string token = bearer_token(*request);
+  const std::string token = http::bearer_token(*request);
   if (!certificate && token.empty()) co_return Error{Code::unauthorized, "Unauthorized"};
   // No role grants access to the image API, which upstream lacks.
   if (is_image_path(request->path)) co_return Error{Code::forbidden, "Forbidden"};
@@ -165,7 +156,7 @@ Task<Result<KubeletAuth::UserInfo>> KubeletAuth::identify(const http::Request* r
     co_return out;
   }
   api::Document<TokenReview> token_review;
-  token_review.edit().spec().set_token(bearer_token(*request));
+  token_review.edit().spec().set_token(http::bearer_token(*request));
   SKIFF_CO_TRY(const auto response,
                co_await client::Resource<TokenReview>(client_).create(std::move(token_review)));
   const auto status = response->status();

@@ -4,22 +4,13 @@
 
 #include "node/node.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
+#include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
 using api::Value;
-
-// Formats a duration as Go does: "1m30s".
-std::string go_duration(Duration d) {
-  const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(d).count();
-  const auto hours = seconds / 3600, minutes = seconds % 3600 / 60;
-  std::string out;
-  if (hours > 0) out += fmt::format("{}h", hours);
-  if (hours > 0 || minutes > 0) out += fmt::format("{}m", minutes);
-  return out + fmt::format("{}s", seconds % 60);
-}
 
 }  // namespace
 
@@ -44,13 +35,13 @@ Value configz(const Options& o) {
   if (!o.eviction_soft.empty()) {
     for (const auto& [signal, text] : o.eviction_soft) config.eviction_soft().set(signal, text);
     for (const auto& [signal, length] : o.eviction_soft_grace)
-      config.eviction_soft_grace_period().set(signal, go_duration(length));
+      config.eviction_soft_grace_period().set(signal, api::format_go_duration(length));
     config.set_eviction_max_pod_grace_period(
         std::chrono::duration_cast<std::chrono::seconds>(o.eviction_max_grace).count());
   }
   for (const auto& [name, amount] : o.reserved) config.system_reserved().set(name, amount);
-  config.set_shutdown_grace_period(go_duration(o.shutdown_grace))
-      .set_shutdown_grace_period_critical_pods(go_duration(o.shutdown_grace_critical))
+  config.set_shutdown_grace_period(api::format_go_duration(o.shutdown_grace))
+      .set_shutdown_grace_period_critical_pods(api::format_go_duration(o.shutdown_grace_critical))
       .set_pod_logs_dir(o.log_dir)
       .set_enable_system_log_handler(!o.node_log_dir.empty())
       .set_enable_system_log_query(o.node_log_query)

@@ -10,6 +10,7 @@
 
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "volumes/mount_points.hpp"
 
@@ -23,15 +24,8 @@ bool is_version_option(const std::string& option) {
 }
 
 Result<std::string> address_of(const std::string& host) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  const int error = ::getaddrinfo(host.c_str(), nullptr, &hints, &found);
-  if (error != 0) return Error{Code::unavailable, host + ": " + ::gai_strerror(error)};
-  char text[INET6_ADDRSTRLEN] = "";
-  ::getnameinfo(found->ai_addr, found->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST);
-  ::freeaddrinfo(found);
-  return std::string(text);
+  SKIFF_TRY(const auto addresses, http::resolve_addresses(host));
+  return addresses.at(0);
 }
 
 // Without mount.nfs, the server address must be passed as an option (nfs(5)).

@@ -2,7 +2,7 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
@@ -101,11 +101,8 @@ Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
   const Error unsafe_path{Code::invalid, fmt::format("unsafe path in the image: \"{}\"", path)};
   if (path.size() > max_bytes || path.find('\0') != std::string_view::npos) return unsafe_path;
   std::vector<std::string_view> parts;
-  while (!path.empty()) {
-    const auto slash = path.find('/');
-    const auto part = path.substr(0, slash);
-    path.remove_prefix(slash == std::string_view::npos ? path.size() : slash + 1);
-    if (part.empty() || part == ".") continue;
+  for (const std::string_view part : split_nonempty(path, "/")) {
+    if (part == ".") continue;
     if (part == "..") {
       if (parts.empty()) return unsafe_path;
       parts.pop_back();
@@ -114,12 +111,7 @@ Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
       parts.push_back(part);
     }
   }
-  std::string clean;
-  for (const auto part : parts) {
-    if (!clean.empty()) clean += '/';
-    clean += part;
-  }
-  return clean;
+  return fmt::to_string(fmt::join(parts, "/"));
 }
 
 std::span<const dev_t> harmless_devices() {

@@ -4,6 +4,7 @@
 
 #include "s3/sign.hpp"
 #include "s3/xml.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::s3::parts_test {
