@@ -24,6 +24,14 @@ struct ListOptions {
   std::optional<bool> send_initial_events;
 };
 
+// Select the object called `name`, and the pods that are bound to `node`.
+inline ListOptions select_by_name(const std::string& name) {
+  return {.field_selector = "metadata.name=" + name};
+}
+inline ListOptions select_by_node(const std::string& node) {
+  return {.field_selector = "spec.nodeName=" + node};
+}
+
 struct DeleteOptions {
   std::optional<std::int64_t> grace_period_seconds;
   std::string propagation_policy;  // "", Orphan, Background, Foreground

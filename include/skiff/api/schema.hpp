@@ -95,6 +95,11 @@ enum Verb : std::uint16_t {
   kDelete = 64,
   kDeleteCollection = 128
 };
+// In the order in which discovery lists them.
+inline constexpr std::pair<Verb, std::string_view> kVerbNames[] = {
+    {kCreate, "create"}, {kDelete, "delete"}, {kDeleteCollection, "deletecollection"},
+    {kGet, "get"},       {kList, "list"},     {kPatch, "patch"},
+    {kUpdate, "update"}, {kWatch, "watch"}};
 
 struct Subresource {
   std::string_view name;   // "status"

@@ -231,6 +231,8 @@ Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits 
 void append_json(std::string& out, const Value& v);
 void append_json_string(std::string& out, std::string_view text);
 std::string to_json(const Value& v, int indent = 0);
+// Sorts the members of every object in `v` by name, as Go encodes maps.
+Value with_sorted_keys(Value v);
 // YAML as kubectl prints it: members sorted, two spaces.
 std::string to_yaml(const Value& v);
 

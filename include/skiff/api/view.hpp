@@ -14,6 +14,7 @@
 #include <concepts>
 #include <cstdint>
 #include <iterator>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -47,6 +48,12 @@ template <std::derived_from<View> T>
 T absent() noexcept {
   static const Value null;
   return T(null);
+}
+
+// For an editor's setter, to copy a field that may be absent: `set_ports(if_set(other.ports()))`.
+template <std::derived_from<View> T>
+std::optional<T> if_set(T view) {
+  return view.is_set() ? std::optional(view) : std::nullopt;
 }
 
 // A string from a closed set. It compares only with the constants of its own type.

@@ -19,6 +19,9 @@ inline constexpr const char* kBoundByController = "pv.kubernetes.io/bound-by-con
 std::string storage_class_of(corev1::PersistentVolumeClaim claim);
 std::string storage_class_of(corev1::PersistentVolume volume);
 
+// As kubectl prints them: "RWO,ROX".
+std::string access_modes_text(ListView<corev1::PersistentVolumeAccessMode> modes);
+
 // Returns `storage` from a ResourceList, such as a PV's capacity or a PVC's requests.
 Quantity storage_size(MapView<Value> resources);
 

@@ -379,18 +379,6 @@ FieldSet client_side_applied_fields(const FieldWrite& write, const Value& live) 
   return out;
 }
 
-void sort_members(Value& v) {
-  if (v.is_array()) {
-    for (Value& item : v.mutable_items()) sort_members(item);
-  } else if (v.is_object()) {
-    std::vector<Member>& members = v.mutable_members();
-    std::sort(members.begin(), members.end(), [](const Member& a, const Member& b) {
-      return std::string_view(a.name) < std::string_view(b.name);
-    });
-    for (Member& m : members) sort_members(m.value);
-  }
-}
-
 // Updates the last-applied annotation, so that client-side apply keeps working.
 void refresh_last_applied(const Value& config, Value& doc) {
   if (ObjectView(doc).annotations()[kLastApplied].empty()) return;
@@ -400,7 +388,7 @@ void refresh_last_applied(const Value& config, Value& doc) {
     const auto metadata = edit<metav1::PartialObjectMetadata>(applied).metadata();
     metadata.set_annotations(MapView<std::string>(own));
   }
-  sort_members(applied);
+  applied = with_sorted_keys(std::move(applied));
   const auto annotations = edit<metav1::PartialObjectMetadata>(doc).metadata().annotations();
   annotations.set(kLastApplied, to_json(applied) + "\n");
   std::size_t size = 0;

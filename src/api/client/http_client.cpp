@@ -46,23 +46,6 @@ http::Query query_of(const WriteOptions& options) {
   return query;
 }
 
-std::string body_of(const DeleteOptions& options) {
-  Value doc;
-  const auto body = api::edit<api::metav1::DeleteOptions>(doc);
-  body.set_api_version("v1").set_kind("DeleteOptions");
-  body.set_grace_period_seconds(options.grace_period_seconds);
-  if (!options.propagation_policy.empty()) {
-    body.set_propagation_policy(
-        api::metav1::DeletionPropagation::Constant{options.propagation_policy});
-  }
-  if (!options.uid.empty()) body.preconditions().set_uid(options.uid);
-  if (!options.resource_version.empty()) {
-    body.preconditions().set_resource_version(options.resource_version);
-  }
-  if (options.dry_run) body.dry_run().add("All");
-  return api::to_json(doc);
-}
-
 std::string_view media_type(api::PatchType type) {
   switch (type) {
     case api::PatchType::json:
@@ -358,8 +341,8 @@ Task<Result<ObjectPtr>> HttpClient::patch(Ref ref, api::PatchType type, Value pa
 Task<Result<ObjectPtr>> HttpClient::remove(Ref ref, DeleteOptions options) {
   // Without a name, the path is that of the whole collection.
   if (ref.name.empty()) co_return bad_request("resource name may not be empty");
-  co_return co_await state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
-                                             "application/json");
+  co_return co_await state_->call_for_object(
+      http::Method::delete_, path_of(ref), api::to_json(delete_body(options)), "application/json");
 }
 
 namespace {
@@ -446,6 +429,23 @@ Task<Result<http::ClientResponse>> HttpClient::request(http::ClientRequest reque
 Task<Result<std::unique_ptr<http::ResponseStream>>> HttpClient::stream(
     http::ClientRequest request) {
   return state_->http.stream(state_->complete(std::move(request)));
+}
+
+Value delete_body(const DeleteOptions& options) {
+  Value doc;
+  const auto body = api::edit<api::metav1::DeleteOptions>(doc);
+  body.set_api_version("v1").set_kind("DeleteOptions");
+  body.set_grace_period_seconds(options.grace_period_seconds);
+  if (!options.propagation_policy.empty()) {
+    body.set_propagation_policy(
+        api::metav1::DeletionPropagation::Constant{options.propagation_policy});
+  }
+  if (!options.uid.empty()) body.preconditions().set_uid(options.uid);
+  if (!options.resource_version.empty()) {
+    body.preconditions().set_resource_version(options.resource_version);
+  }
+  if (options.dry_run) body.dry_run().add("All");
+  return doc;
 }
 
 }  // namespace skiff::client

@@ -277,4 +277,15 @@ std::string to_json(const Value& v, int indent) {
   return out;
 }
 
+Value with_sorted_keys(Value v) {
+  if (v.is_array()) {
+    for (Value& item : v.mutable_items()) item = with_sorted_keys(std::move(item));
+  } else if (v.is_object()) {
+    std::vector<Member>& members = v.mutable_members();
+    std::ranges::sort(members, {}, [](const Member& m) -> std::string_view { return m.name; });
+    for (Member& m : members) m.value = with_sorted_keys(std::move(m.value));
+  }
+  return v;
+}
+
 }  // namespace skiff::api

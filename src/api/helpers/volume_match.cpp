@@ -5,6 +5,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {
@@ -96,6 +97,20 @@ bool volume_matches_claim(corev1::PersistentVolume volume, corev1::PersistentVol
   if (volume.deleting() || !volume_mismatch(volume, claim).empty()) return false;
   if (volume.spec().has_claim_ref()) return prebound_to(volume, claim);
   return matches_selector(volume.labels(), claim.spec().selector());
+}
+
+std::string access_modes_text(ListView<corev1::PersistentVolumeAccessMode> modes) {
+  using Mode = corev1::PersistentVolumeAccessMode;
+  constexpr std::pair<Mode::Constant, const char*> kAbbreviations[] = {
+      {Mode::kReadWriteOnce, "RWO"},
+      {Mode::kReadOnlyMany, "ROX"},
+      {Mode::kReadWriteMany, "RWX"},
+      {Mode::kReadWriteOncePod, "RWOP"}};
+  std::vector<std::string> out;
+  for (const auto& [mode, abbreviation] : kAbbreviations) {
+    if (modes.contains(mode)) out.emplace_back(abbreviation);
+  }
+  return join(out, ",");
 }
 
 }  // namespace skiff::api

@@ -64,10 +64,6 @@ inline bool is_field(const Member& member, const std::string& field) {
 }
 
 // For an editor's setter, which clears the field if it is given no value.
-template <std::derived_from<View> T>
-std::optional<T> if_set(T view) {
-  return view.is_set() ? std::optional(view) : std::nullopt;
-}
 template <class T>
 std::optional<T> if_set(bool is_set, T value) {
   return is_set ? std::optional(value) : std::nullopt;

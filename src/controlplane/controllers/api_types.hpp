@@ -28,13 +28,6 @@ ListDocument<T> to_list(std::vector<Document<T>> items) {
   return ListDocument<T>(std::move(list));
 }
 
-// For copying a field that may be absent: `set_ports(if_set(other.ports()))`.
-template <std::derived_from<api::View> T>
-std::optional<T> if_set(T view) {
-  if (!view.is_set()) return std::nullopt;
-  return view;
-}
-
 // A copy of `present`, or a new object if it is null.
 template <class T>
 Document<T> copy_or_new(const Ptr<T>& present) {

@@ -62,13 +62,6 @@ api::Editor<api::metav1::ObjectMeta> edit_metadata(Value& object) {
   return api::edit<api::metav1::PartialObjectMetadata>(object).metadata();
 }
 
-// For a setter: copies `field`, or clears the destination if `field` is absent.
-template <class T>
-std::optional<T> if_set(T field) {
-  if (!field.is_set()) return std::nullopt;
-  return field;
-}
-
 // Replaces the controller-managed annotations of `doc` with those of `live`.
 void copy_controller_annotations(Value& doc, const Value& live) {
   Value merged;

@@ -28,16 +28,9 @@ struct StringPool {
 namespace {
 
 std::uint16_t verbs_of(api::ListView<std::string> list) {
-  constexpr std::pair<std::string_view, api::Verb> kVerbs[] = {
-      {"get", api::kGet},       {"list", api::kList},
-      {"watch", api::kWatch},   {"create", api::kCreate},
-      {"update", api::kUpdate}, {"patch", api::kPatch},
-      {"delete", api::kDelete}, {"deletecollection", api::kDeleteCollection}};
   std::uint16_t verbs = 0;
-  for (const std::string& item : list) {
-    for (const auto& [name, verb] : kVerbs) {
-      if (item == name) verbs |= verb;
-    }
+  for (const auto& [verb, name] : api::kVerbNames) {
+    if (list.contains(std::string(name))) verbs |= verb;
   }
   return verbs;
 }

@@ -17,23 +17,6 @@ namespace {
 using api::JsonPath;
 using api::Value;
 
-// Go prints the keys of maps in sorted order.
-Value with_sorted_keys(const Value& v) {
-  if (v.is_array()) {
-    Value out = Value::array();
-    for (const Value& item : v.items()) out.push_back(with_sorted_keys(item));
-    return out;
-  }
-  if (!v.is_object()) return v;
-  std::vector<const api::Member*> members;
-  for (const api::Member& m : v.members()) members.push_back(&m);
-  std::sort(members.begin(), members.end(),
-            [](const api::Member* a, const api::Member* b) { return a->name < b->name; });
-  Value out = Value::object();
-  for (const api::Member* m : members) out.set(m->name, with_sorted_keys(m->value));
-  return out;
-}
-
 // `document` is any JSON value, to which an editor would add the missing fields.
 void drop_managed_fields(Value& document) {
   if (Value* metadata = document.find("metadata")) metadata->erase("managedFields");
@@ -43,7 +26,7 @@ void drop_managed_fields(Value& document) {
 }
 
 std::string value_text(const Value& v) {
-  return v.is_string() ? v.as_string() : api::to_json(with_sorted_keys(v));
+  return v.is_string() ? v.as_string() : api::to_json(api::with_sorted_keys(v));
 }
 
 // Literal text, a path, or a loop over the matches of a path.
@@ -245,7 +228,7 @@ std::string go_json(const Value& value, int indent) {
                                                                         {"&", "\\u0026"},
                                                                         {"\u2028", "\\u2028"},
                                                                         {"\u2029", "\\u2029"}};
-  const std::string json = api::to_json(with_sorted_keys(value), indent);
+  const std::string json = api::to_json(api::with_sorted_keys(value), indent);
   std::string out;
   for (std::string_view rest = json; !rest.empty();) {
     const auto* escape =

@@ -28,12 +28,6 @@ constexpr Duration kNetworkTimeout = 5s;
 constexpr Duration kOrphanTimeout = 10s;
 constexpr Duration kApiTimeout = 3s;  // for startup steps that can proceed without the API
 
-client::ListOptions on_node(const std::string& node) {
-  client::ListOptions options;
-  options.field_selector = "spec.nodeName=" + node;
-  return options;
-}
-
 http::ClientOptions probe_options() {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
@@ -80,7 +74,7 @@ class Kubelet::Impl {
         probes_(env, probe_options()),
         services_(informers),
         peers_(make_peers(env, informers, options_)),
-        pod_informer_(env, client, resources::kPods, on_node(options_.node_name)),
+        pod_informer_(env, client, resources::kPods, api::select_by_node(options_.node_name)),
         static_pods_(env, client, pods_, statuses_, options_),
         context_{env,
                  client,

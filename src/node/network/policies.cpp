@@ -25,12 +25,6 @@ namespace {
 
 constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min, kPolicySyncTimeout = 10s;
 
-client::ListOptions on_node(const std::string& name) {
-  client::ListOptions options;
-  options.field_selector = "spec.nodeName=" + name;
-  return options;
-}
-
 // Includes the UID, because a deleted pod can still run beside its successor. A mirror pod has the
 // key of its static pod.
 NamespacedName local_key(Pod pod) {
@@ -53,7 +47,7 @@ struct PolicyController::State {
         factory(f),
         options(std::move(o)),
         policies(f),
-        local_pods(f, on_node(options.node_name)),
+        local_pods(f, api::select_by_node(options.node_name)),
         tables(tables_for(options.cluster_cidr)),
         rules(e, "network", "NetworkPolicy rules"),
         changed(e.executor),

@@ -41,18 +41,6 @@ constexpr const char* kSlicesByService = "service-name";  // shared with the DNS
 constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min;
 constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 1s;
 
-client::ListOptions on_node(const std::string& name) {
-  client::ListOptions options;
-  options.field_selector = "spec.nodeName=" + name;
-  return options;
-}
-
-client::ListOptions with_name(const std::string& name) {
-  client::ListOptions options;
-  options.field_selector = "metadata.name=" + name;
-  return options;
-}
-
 NamespacedName service_of(EndpointSlice slice) {
   return {slice.ns(), slice.labels()[kServiceLabel]};
 }
@@ -99,8 +87,8 @@ struct Proxy::State {
         options(std::move(o)),
         services(factory),
         slices(factory),
-        pods(factory, on_node(options.node_name)),
-        node(factory, with_name(options.node_name)),
+        pods(factory, api::select_by_node(options.node_name)),
+        node(factory, api::select_by_name(options.node_name)),
         healthz(e, options.health_address, options.health_port,
                 options.userspace ? "userspace" : "nftables"),
         health(e, healthz, options.cluster_cidr.of(true) != nullptr),

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/client/http_client.hpp"
 #include "skiff/api/client/watch_line.hpp"
 #include "skiff/api/editors/meta.hpp"
 
@@ -19,19 +20,6 @@ std::string unescaped_path(const client::Ref& ref) {
 
 bool is_review(const client::Ref& ref) {
   return ref.group == "authentication.k8s.io" || ref.group == "authorization.k8s.io";
-}
-
-api::Value body_of(const client::DeleteOptions& options) {
-  using api::metav1::DeletionPropagation;
-  api::Document<api::metav1::DeleteOptions> body;
-  const auto out = body.edit().set_api_version("v1").set_kind("DeleteOptions");
-  if (!options.propagation_policy.empty()) {
-    out.set_propagation_policy(DeletionPropagation::Constant{options.propagation_policy});
-  }
-  if (!options.uid.empty()) out.preconditions().set_uid(options.uid);
-  if (!options.resource_version.empty())
-    out.preconditions().set_resource_version(options.resource_version);
-  return std::move(body).release();
 }
 
 // Watches an aggregated API server by long polling: each request returns the changes, and the next
@@ -98,7 +86,8 @@ Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
                                                          client::DeleteOptions options) {
   if (!is_aggregated(ref)) co_return co_await direct_.remove(std::move(ref), std::move(options));
   if (ref.name.empty()) co_return bad_request("resource name may not be empty");
-  SKIFF_CO_TRY(api::Value response, co_await api_.remove(unescaped_path(ref), body_of(options)));
+  SKIFF_CO_TRY(api::Value response,
+               co_await api_.remove(unescaped_path(ref), client::delete_body(options)));
   co_return api::Object::make(std::move(response));
 }
 

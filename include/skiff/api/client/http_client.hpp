@@ -67,4 +67,7 @@ class HttpClient final : public Client {
   std::unique_ptr<State> state_;
 };
 
+// The body of a DELETE request.
+Value delete_body(const DeleteOptions& options);
+
 }  // namespace skiff::client

@@ -18,4 +18,10 @@ inline constexpr const char* kExtendedResourceClaim =
 std::map<std::string, std::string, std::less<>> extended_resource_classes(
     const std::vector<ObjectPtr>& device_classes);
 
+// Whether `name` is outside the kubernetes.io domain, such as example.com/gpu.
+inline bool is_extended_resource(std::string_view name) {
+  return name.find('/') != name.npos && name.find("kubernetes.io/") == name.npos &&
+         !name.starts_with("requests.");
+}
+
 }  // namespace skiff::api

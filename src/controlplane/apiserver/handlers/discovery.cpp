@@ -92,18 +92,8 @@ void sort(std::vector<Group>& groups) {
 }
 
 std::vector<std::string> verb_names(std::uint16_t mask) {
-  // In the order upstream lists them: alphabetical.
-  static constexpr std::pair<api::Verb, std::string_view> kNames[] = {
-      {api::kCreate, "create"},
-      {api::kDelete, "delete"},
-      {api::kDeleteCollection, "deletecollection"},
-      {api::kGet, "get"},
-      {api::kList, "list"},
-      {api::kPatch, "patch"},
-      {api::kUpdate, "update"},
-      {api::kWatch, "watch"}};
   std::vector<std::string> out;
-  for (const auto& [bit, name] : kNames) {
+  for (const auto& [bit, name] : api::kVerbNames) {
     if ((mask & bit) != 0) out.emplace_back(name);
   }
   return out;

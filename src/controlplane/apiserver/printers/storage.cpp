@@ -3,6 +3,7 @@
 
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver::print {
@@ -16,28 +17,11 @@ std::string volume_phase(T object) {
   return object.deleting() ? "Terminating" : object.status().phase();
 }
 
-template <class T>
-const std::string& storage_class_of(T object) {
-  constexpr std::string_view kBeta = "volume.beta.kubernetes.io/storage-class";
-  return object.annotations().contains(kBeta) ? object.annotations()[kBeta]
-                                              : object.spec().storage_class_name();
-}
-
 template <class Spec>
 std::string_view attributes_class(Spec spec) {
   return spec.has_volume_attributes_class_name()
              ? std::string_view(spec.volume_attributes_class_name())
              : kUnset;
-}
-
-std::string access_modes(api::ListView<corev1::PersistentVolumeAccessMode> modes) {
-  using Mode = corev1::PersistentVolumeAccessMode;
-  std::vector<std::string> parts;
-  if (modes.contains(Mode::kReadWriteOnce)) parts.emplace_back("RWO");
-  if (modes.contains(Mode::kReadOnlyMany)) parts.emplace_back("ROX");
-  if (modes.contains(Mode::kReadWriteMany)) parts.emplace_back("RWX");
-  if (modes.contains(Mode::kReadWriteOncePod)) parts.emplace_back("RWOP");
-  return join(parts, ",");
 }
 
 }  // namespace
@@ -46,9 +30,10 @@ Cells volume(const Value& o, WallTime now) {
   const corev1::PersistentVolume volume(o);
   const auto spec = volume.spec();
   const auto ref = spec.claim_ref();
-  return row(name(o), spec.capacity()["storage"].as_string(), access_modes(spec.access_modes()),
+  return row(name(o), spec.capacity()["storage"].as_string(),
+             api::access_modes_text(spec.access_modes()),
              spec.persistent_volume_reclaim_policy().str(), volume_phase(volume),
-             ref.is_set() ? ref.namespace_() + "/" + ref.name() : "", storage_class_of(volume),
+             ref.is_set() ? ref.namespace_() + "/" + ref.name() : "", api::storage_class_of(volume),
              attributes_class(spec), volume.status().reason(), age(o, now),
              text_or(spec.volume_mode().str(), kUnset));
 }
@@ -59,8 +44,8 @@ Cells claim(const Value& o, WallTime now) {
   const auto bound = spec.volume_name().empty() ? api::absent<corev1::PersistentVolumeClaimStatus>()
                                                 : claim.status();
   return row(name(o), volume_phase(claim), spec.volume_name(),
-             bound.capacity()["storage"].as_string(), access_modes(bound.access_modes()),
-             storage_class_of(claim), attributes_class(spec), age(o, now),
+             bound.capacity()["storage"].as_string(), api::access_modes_text(bound.access_modes()),
+             api::storage_class_of(claim), attributes_class(spec), age(o, now),
              text_or(spec.volume_mode().str(), kUnset));
 }
 

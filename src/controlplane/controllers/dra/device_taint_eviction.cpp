@@ -5,6 +5,7 @@
 #include "dra/resource_claim.hpp"
 #include "node/taint_eviction.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/device_taints.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
 
@@ -175,7 +176,7 @@ class DeviceTaintEviction final : public LoopController {
     std::optional<WallTime> first;
     if (pod.spec().node_name().empty()) return first;
     for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-      const auto claim = claims_.get(pod.ns(), resource_claim_name(pod, entry).value_or(""));
+      const auto claim = claims_.get(pod.ns(), api::resource_claim_name(pod, entry).value_or(""));
       if (!claim || !reserved_for(*claim, pod.uid())) continue;
       const auto when = claim_eviction_time(*claim);
       if (when) first = std::min(first.value_or(*when), *when);

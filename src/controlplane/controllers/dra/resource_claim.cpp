@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "live_read.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/lib/base/budget.hpp"
 
 namespace skiff::controllers {
@@ -25,7 +26,7 @@ bool has_claims(corev1::Pod pod) {
 std::vector<std::string> claims_of(corev1::Pod pod) {
   std::vector<std::string> out;
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-    const auto name = resource_claim_name(pod, entry);
+    const auto name = api::resource_claim_name(pod, entry);
     if (name && !name->empty()) out.push_back(*name);
   }
   const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
@@ -82,16 +83,6 @@ Document<ResourceClaim> claim_from(corev1::Pod pod, const std::string& entry,
 
 }  // namespace
 
-std::optional<std::string> resource_claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
-  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
-  for (const auto status : pod.status().resource_claim_statuses()) {
-    if (status.name() != entry.name()) continue;
-    if (!status.has_resource_claim_name()) return std::nullopt;
-    return status.resource_claim_name();
-  }
-  return "";
-}
-
 bool reserved_for(ResourceClaim claim, const std::string& pod_uid) {
   return std::ranges::any_of(claim.status().reserved_for(),
                              [&](auto consumer) { return consumer.uid() == pod_uid; });
@@ -111,7 +102,7 @@ PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& 
   constexpr std::size_t kMaxNewClaimBytes = 2U << 20U;
   Budget memory(kMaxNewClaimBytes);
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-    const auto name = resource_claim_name(pod, entry);
+    const auto name = api::resource_claim_name(pod, entry);
     if (!name) continue;
     const std::string& entry_name = entry.name();
     const auto is_for_entry = [&](const auto& c) {

@@ -20,9 +20,6 @@ using resourcev1::ResourceClaim;
 
 inline constexpr const char* kResourceClaimFinalizer = "resource.kubernetes.io/delete-protection";
 
-// Returns the ResourceClaim name for an entry of spec.resourceClaims: "" if not yet created,
-// nullopt if none is needed.
-std::optional<std::string> resource_claim_name(corev1::Pod pod, corev1::PodResourceClaim entry);
 // Whether the pod is among the claim's consumers.
 bool reserved_for(ResourceClaim claim, const std::string& pod_uid);
 

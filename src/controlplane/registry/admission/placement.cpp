@@ -9,6 +9,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
@@ -117,13 +118,6 @@ Result<Value> tolerations_of(const Value& annotations, const char* name, const V
   return api::parse_json(text);
 }
 
-// Names with a domain that is not Kubernetes' own: "example.com/gpu".
-bool is_extended(std::string_view resource) {
-  const bool native = resource.find('/') == std::string_view::npos ||
-                      resource.find("kubernetes.io/") != std::string_view::npos;
-  return !native && !resource.starts_with("requests.");
-}
-
 }  // namespace
 
 Result<void> apply_node_selector(const Call& call, Value& pod) {
@@ -197,7 +191,7 @@ void tolerate_extended_resources(Value& pod) {
   for (const auto list : {spec.containers(), spec.init_containers()}) {
     for (const auto c : list) {
       for (const api::Member& m : c.resources().requests().members()) {
-        if (is_extended(m.name)) extended_resources.emplace(m.name);
+        if (api::is_extended_resource(m.name)) extended_resources.emplace(m.name);
       }
     }
   }

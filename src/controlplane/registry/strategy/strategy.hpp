@@ -61,12 +61,6 @@ struct Strategy {
 // By stored group and plural; a row of defaults for kinds that have none.
 const Strategy& strategy_of(const api::Resource& stored);
 
-// For an editor's setter: copies a list, map or struct, or clears the field if that is absent.
-template <class T>
-std::optional<T> if_set(T view) {
-  return view.is_set() ? std::optional(view) : std::nullopt;
-}
-
 inline api::Editor<api::metav1::ObjectMeta> edit_metadata(Value& doc) {
   return api::edit<api::metav1::PartialObjectMetadata>(doc).metadata();
 }

@@ -5,6 +5,7 @@
 #include "devices/attempt.hpp"
 #include "skiff/api/editors/resource.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -22,17 +23,6 @@ constexpr const char* kExtendedClaimsByPod = "scheduler: extended resource claim
 
 // Placeholder UID until the claim is created.
 std::string extended_uid(const std::string& pod) { return "extended resources of " + pod; }
-
-// Returns "" if the template's claim is not created yet, and nullopt if none is needed.
-std::optional<std::string> claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
-  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
-  for (const auto status : pod.status().resource_claim_statuses()) {
-    if (status.name() != entry.name()) continue;
-    if (!status.has_resource_claim_name()) return std::nullopt;
-    return status.resource_claim_name();
-  }
-  return "";
-}
 
 bool is_reserved_for(ResourceClaim claim, const std::string& pod_uid) {
   return std::ranges::any_of(claim.status().reserved_for(),
@@ -195,7 +185,7 @@ std::vector<std::string> Devices::claim_names(corev1::Pod pod) {
   std::vector<std::string> out;
   std::set<std::string> seen;
   for (const auto entry : pod.spec().resource_claims()) {
-    const auto name = claim_name(pod, entry);
+    const auto name = api::resource_claim_name(pod, entry);
     if (name && !name->empty() && seen.insert(*name).second) out.push_back(*name);
   }
   return out;
@@ -203,7 +193,7 @@ std::vector<std::string> Devices::claim_names(corev1::Pod pod) {
 
 std::string Devices::missing_claim_reason(corev1::Pod pod) const {
   for (const auto entry : pod.spec().resource_claims()) {
-    const auto name = claim_name(pod, entry);
+    const auto name = api::resource_claim_name(pod, entry);
     if (name && name->empty()) {
       return "waiting for ResourceClaim " + entry.name() + " to be created from its template";
     }
@@ -223,7 +213,7 @@ PodDeviceClaims Devices::claims_for(const PodInfo& pod) const {
   out.extended = requested_extended_resources(pod);
   std::set<std::string> seen;  // several entries may name one claim, which is allocated once
   for (const auto entry : pod.object->spec().resource_claims()) {
-    const auto name = claim_name(*pod.object, entry);
+    const auto name = api::resource_claim_name(*pod.object, entry);
     if (!name) continue;
     const Ptr<ResourceClaim> claim = claims_.get(pod.key.ns, *name);
     const bool from_template = !entry.has_resource_claim_name();

@@ -9,12 +9,6 @@ namespace {
 
 constexpr const char* kPortOwner = "ingress";
 
-client::ListOptions pods_on(const std::string& node_name) {
-  client::ListOptions options;
-  options.field_selector = "spec.nodeName=" + node_name;
-  return options;
-}
-
 }  // namespace
 
 PortPublisher::PortPublisher(Env env, client::Client& client, client::InformerFactory& informers,
@@ -23,7 +17,7 @@ PortPublisher::PortPublisher(Env env, client::Client& client, client::InformerFa
       node_name_(std::move(node_name)),
       nodes_(informers),
       services_(informers),
-      pods_(informers, pods_on(node_name_)),
+      pods_(informers, api::select_by_node(node_name_)),
       annotator_({env, &client, &informers}, node_name_) {}
 
 Task<void> PortPublisher::adopt_reservations() {

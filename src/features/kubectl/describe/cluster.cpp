@@ -5,6 +5,7 @@
 #include "describe/description.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -37,20 +38,6 @@ void describe_limits(Description& out, corev1::LimitRangeItem item) {
     for (const auto column : columns) row.append("\t").append(column[resource].as_string_or("-"));
     out.line(0, row);
   }
-}
-
-std::string access_modes_text(api::ListView<corev1::PersistentVolumeAccessMode> modes) {
-  using Mode = corev1::PersistentVolumeAccessMode;
-  constexpr std::pair<Mode::Constant, const char*> kAbbreviations[] = {
-      {Mode::kReadWriteOnce, "RWO"},
-      {Mode::kReadOnlyMany, "ROX"},
-      {Mode::kReadWriteMany, "RWX"},
-      {Mode::kReadWriteOncePod, "RWOP"}};
-  std::vector<std::string> out;
-  for (const auto& [mode, abbreviation] : kAbbreviations) {
-    if (modes.contains(mode)) out.emplace_back(abbreviation);
-  }
-  return join(out, ",");
 }
 
 // What one row of a role applies to: an API group, a resource and a name, or a URL.
@@ -113,7 +100,7 @@ void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const
   describe_labels_and_annotations(out, claim);
   out.field(0, "Finalizers", "[" + join(api::to_vector(claim.metadata().finalizers()), " ") + "]");
   out.field(0, "Capacity", status.capacity()["storage"].as_string());
-  out.field(0, "Access Modes", access_modes_text(status.access_modes()));
+  out.field(0, "Access Modes", api::access_modes_text(status.access_modes()));
   out.field(0, "VolumeMode", claim.spec().volume_mode().str());
   if (const auto source = claim.spec().data_source(); source.is_set()) {
     out.line(0, "DataSource:");

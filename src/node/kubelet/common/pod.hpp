@@ -71,12 +71,6 @@ inline std::string format_pod(corev1::Pod pod) {
   return pod.name() + "_" + pod.ns() + "(" + pod.uid() + ")";
 }
 
-// Whether a device plugin or an administrator may provide the resource.
-inline bool is_extended_resource(std::string_view name) {
-  return name.find('/') != name.npos && name.find("kubernetes.io/") == name.npos &&
-         !name.starts_with("requests.");
-}
-
 // Pods from this priority on are not evicted, and are stopped last: system-cluster-critical.
 inline constexpr std::int64_t kSystemCriticalPriority = 2'000'000'000;
 // A static pod is critical too, because nothing would replace it.

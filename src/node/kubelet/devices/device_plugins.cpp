@@ -7,6 +7,7 @@
 #include "common/pod.hpp"
 #include "devices/checkpoint.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -69,7 +70,7 @@ std::map<std::string, std::int64_t> extended_resources(corev1::Pod pod,
   std::map<std::string, std::int64_t> out;
   for (const auto [key, value] : container.resources().limits()) {
     const std::string name(key);
-    if (!is_extended_resource(name)) continue;
+    if (!api::is_extended_resource(name)) continue;
     const auto quantity = api::Quantity::parse(value.as_string());
     if (quantity && quantity->value() > 0) out[name] = quantity->value();
   }
@@ -191,7 +192,7 @@ Task<Result<void>> DeviceManager::add(Plugin plugin) {
     co_return invalid(fmt::format("the plugin has the API versions [{}], but {} is required",
                                   join(plugin.versions, " "), kVersion));
   }
-  if (!is_extended_resource(name))
+  if (!api::is_extended_resource(name))
     co_return invalid("the ResourceName \"" + name + "\" is invalid");
   const auto reply = co_await grpc::call(
       env_, socket, "/v1beta1.DevicePlugin/GetDevicePluginOptions", "", kDevicePluginTimeout);

@@ -7,6 +7,7 @@
 #include "devices/checkpoint.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -52,29 +53,21 @@ constexpr std::pair<std::string_view, std::string_view> kServices[] = {
     {"v1beta1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin"},
 };
 
-// Returns "" if the claim is not created yet, and nullopt if none is needed.
-std::optional<std::string> claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
-  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
-  const auto status = find_named(pod.status().resource_claim_statuses(), entry.name());
-  if (status.is_set() && !status.has_resource_claim_name()) return std::nullopt;
-  return status.resource_claim_name();
-}
-
 // The claims of the pod's spec, and the one that its scheduler made for extended resources.
 std::vector<std::string> claim_names(corev1::Pod pod) {
   std::vector<std::string> out;
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-    if (auto name = claim_name(pod, entry)) out.push_back(std::move(*name));
+    if (auto name = api::resource_claim_name(pod, entry)) out.push_back(std::move(*name));
   }
   const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
   if (!extended.empty()) out.push_back(extended);
   return out;
 }
 
-// The ResourceClaim that a container's entry refers to, like claim_name().
+// The ResourceClaim that a container's entry refers to, like resource_claim_name().
 std::optional<std::string> claim_name(corev1::Pod pod, corev1::ResourceClaim reference) {
   const auto entry = find_named(pod.spec().resource_claims(), reference.name());
-  return entry.is_set() ? claim_name(pod, entry) : std::nullopt;
+  return entry.is_set() ? api::resource_claim_name(pod, entry) : std::nullopt;
 }
 
 // "gpu" of "gpu/large": drivers name requests without the alternative that was chosen.

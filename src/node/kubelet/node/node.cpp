@@ -11,6 +11,7 @@
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/version.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
@@ -234,13 +235,13 @@ void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
   const Extras extras = read_extras_ ? read_extras_() : Extras();
   // An administrator adds and removes extended resources in the capacity alone. A null removes.
   for (const auto [name, amount] : before.allocatable()) {
-    if (is_extended_resource(name)) status.allocatable().set(name, Value());
+    if (api::is_extended_resource(name)) status.allocatable().set(name, Value());
   }
   for (const auto [key, amount] : before.capacity()) {
     const std::string name(key);
     if (capacity_.contains(name)) continue;
     Value current = name.starts_with("hugepages-") ? Value() : Value(amount);
-    if (!reported_ && extras.reset_extended_resources && is_extended_resource(name))
+    if (!reported_ && extras.reset_extended_resources && api::is_extended_resource(name))
       current = Value("0");
     if (current != amount) status.capacity().set(name, Value(current));
     status.allocatable().set(name, std::move(current));
