@@ -62,8 +62,6 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
         merge_patch(result, merge);
         SKIFF_ASSERT(result == *patch, "a computed merge patch leads to the document");
       }
-      if (const auto two_way = create_strategic_patch(pod, *doc, *patch))
-        check_round_trip(*two_way);
       break;
     }
     default: {

@@ -36,9 +36,6 @@ Result<void> decode_patched(const Type& type, Value& doc, std::vector<std::strin
 // `map[metadata:map[labels:x]]`.
 std::string go_text(const Value& v);
 
-// Returns the strategic merge patch from `original` to `modified`; an empty object if equal.
-Result<Value> create_strategic_patch(const Type& type, const Value& original,
-                                     const Value& modified);
 // Returns the patch that `kubectl apply` sends: deletions from `original` (last applied) to
 // `modified`, additions and changes from `current` (live) to `modified`. Fields that others own
 // stay untouched.

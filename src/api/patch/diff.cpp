@@ -180,11 +180,6 @@ Result<Value> diff_objects(const Value& original, const Value& modified, const T
 }  // namespace
 }  // namespace strategic
 
-Result<Value> create_strategic_patch(const Type& type, const Value& original,
-                                     const Value& modified) {
-  return strategic::diff_objects(original, modified, &type, {});
-}
-
 Result<Value> create_three_way_strategic_patch(const Type& type, const Value& original,
                                                const Value& modified, const Value& current) {
   SKIFF_TRY(Value delta, strategic::diff_objects(current, modified, &type, {.deletions = false}));

@@ -26,7 +26,6 @@ void elements(std::string_view array, F&& visit);
 std::string text(std::string_view raw);
 // Whether the raw token is the string `expected`, without building it unless it has escapes.
 bool equals(std::string_view raw, std::string_view expected);
-std::int64_t integer(std::string_view raw, std::int64_t fallback = 0);
 
 // End of the value that starts at json[at].
 std::size_t skip(std::string_view json, std::size_t at);

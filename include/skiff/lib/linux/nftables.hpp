@@ -94,7 +94,6 @@ class Rule {
   Rule& change_set(SetOp op, std::string_view set, Reg key, std::optional<Reg> data,
                    std::uint64_t timeout_ms);
   Rule& verdict(Verdict v);
-  Rule& counter();
   Rule& comment(std::string_view text);  // shown by `nft list`; up to 128 bytes
 
   ByteView expressions() const noexcept { return expressions_; }

@@ -44,10 +44,4 @@ bool equals(std::string_view raw, std::string_view expected) {
   return text(raw) == expected;
 }
 
-std::int64_t integer(std::string_view raw, std::int64_t fallback) {
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(raw.data(), raw.data() + raw.size(), value);
-  return error == std::errc() ? value : fallback;
-}
-
 }  // namespace skiff::registry::scan

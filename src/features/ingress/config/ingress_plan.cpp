@@ -475,15 +475,8 @@ class IngressPlanner {
 
 }  // namespace
 
-IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
-                           HostOwners owners) {
-  IngressPlanner planner(ingresses, std::move(owners));
-  while (planner.advance()) continue;
-  return planner.finish();
-}
-
-Task<IngressPlan> plan_ingresses_yielding(std::vector<Ptr<networkingv1::Ingress>> ingresses,
-                                          HostOwners owners) {
+Task<IngressPlan> plan_ingresses(std::vector<Ptr<networkingv1::Ingress>> ingresses,
+                                 HostOwners owners) {
   co_await check_patterns(&ingresses);
   IngressPlanner planner(ingresses, std::move(owners));
   while (planner.advance()) co_await yield();

@@ -56,11 +56,8 @@ struct IngressPlan {
   HostOwners owners;  // with the hosts that are refused
 };
 // `ingresses` are those that skiff serves, oldest first. Rules for the hosts of others' Gateways
-// are left out.
-IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
-                           HostOwners owners);
-// The same, but lets other tasks run between Ingresses.
-Task<IngressPlan> plan_ingresses_yielding(std::vector<Ptr<networkingv1::Ingress>> ingresses,
-                                          HostOwners owners);
+// are left out. Lets other tasks run between Ingresses.
+Task<IngressPlan> plan_ingresses(std::vector<Ptr<networkingv1::Ingress>> ingresses,
+                                 HostOwners owners);
 
 }  // namespace skiff::ingress

@@ -124,8 +124,7 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
     }
     HostAssignment hosts = co_await assign_hosts(std::move(claims), web_ports_);
     for (const auto& conflict : hosts.conflicts) report_conflict(*conflict.object, conflict.host);
-    IngressPlan served =
-        co_await plan_ingresses_yielding(std::move(ingresses), std::move(hosts.owners));
+    IngressPlan served = co_await plan_ingresses(std::move(ingresses), std::move(hosts.owners));
     refresh_routes(std::move(served), std::move(gateways), *group);
   }
   if (std::exchange(credentials_stale_, false)) {

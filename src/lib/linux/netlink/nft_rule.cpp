@@ -231,8 +231,6 @@ Rule& Rule::verdict(Verdict v) {
   return add(e.finish());
 }
 
-Rule& Rule::counter() { return add(Expression("counter").finish()); }
-
 Rule& Rule::comment(std::string_view text) {
   comment_ = text.substr(0, 128);
   return *this;

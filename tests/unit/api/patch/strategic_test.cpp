@@ -280,15 +280,15 @@ TEST_CASE("strategic patches are computed") {
     INFO(row.original << " to " << row.modified);
     const Value original = json(row.original);
     const Value modified = json(row.modified);
-    const auto patch = create_strategic_patch(kRoot, original, modified);
+    const auto patch = create_three_way_strategic_patch(kRoot, original, modified, original);
     REQUIRE(patch.has_value());
-    CHECK(to_json(*patch) == to_json(json(row.patch)));
+    CHECK(to_json(with_sorted_keys(*patch)) == to_json(with_sorted_keys(json(row.patch))));
     Value doc = original;
     REQUIRE(strategic_merge_patch(kRoot, doc, *patch).has_value());
     CHECK(doc == modified);
   }
-  CHECK(create_strategic_patch(kRoot, json(R"({"items":[{"name":"a"}]})"),
-                               json(R"({"items":[{"x":1}]})"))
+  const Value named = json(R"({"items":[{"name":"a"}]})");
+  CHECK(create_three_way_strategic_patch(kRoot, named, json(R"({"items":[{"x":1}]})"), named)
             .error()
             .message == R"(map: {"x":1} does not contain declared merge key: name)");
 }

@@ -19,7 +19,7 @@ TEST_CASE("scanning encoded objects agrees with parsing them") {
   const Value doc = parse(json);
   CHECK(scan::find(json, {"a", "b"}) == R"([1,{"c":"x\"}y"}])");
   CHECK(scan::text(scan::find(json, {"a", "d"})) == doc["a"]["d"].as_string());
-  CHECK(scan::integer(scan::find(json, {"n"})) == -12);
+  CHECK(scan::find(json, {"n"}) == "-12");
   CHECK(scan::text(scan::find(json, {"t"})) == "true");
   CHECK(scan::text(scan::find(json, {"z"})).empty());
   CHECK(scan::equals(scan::find(json, {"s"}), "g"));

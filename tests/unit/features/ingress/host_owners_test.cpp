@@ -68,7 +68,7 @@ struct Objects {
       all.claims.push_back({one.object(), {one->ns(), ""}, claimed_hosts(*one)});
     const HostAssignment hosts = co_await assign_hosts(all.claims, WebPorts());
     conflicts = hosts.conflicts.size();
-    IngressPlan served = plan_ingresses(ingresses, hosts.owners);
+    IngressPlan served = co_await plan_ingresses(ingresses, hosts.owners);
     std::ranges::move(served.routes, std::back_inserter(all.routes));
     for (Route& one : all.routes) one = api::decode_record<Route>(api::encode_record(one)).value();
     for (auto& [host, owner] : served.owners.hosts)

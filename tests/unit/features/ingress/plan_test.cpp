@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "config/gateway_plan.hpp"
+#include "planned.hpp"
 #include "skiff/features/ingress/support.hpp"
 
 namespace plan_test {
@@ -36,7 +37,7 @@ spec:
       - {path: /cart, pathType: Exact, backend: {service: {name: cart, port: {number: 8080}}}}
       - {path: /, pathType: Prefix, backend: {service: {name: shop, port: {name: web}}}}
 )");
-  const auto routes = plan_ingresses({ingress}, HostOwners{{8080, 8443}, {}}).routes;
+  const auto routes = planned({ingress}, HostOwners{{8080, 8443}, {}}).routes;
   REQUIRE(routes.size() == 4);
   CHECK(routes[0].exact);
   CHECK(routes[0].host == "shop.example");
@@ -65,7 +66,7 @@ spec:
         pathType: ImplementationSpecific
         backend: {service: {name: api, port: {number: 80}}}
 )");
-  const auto routes = plan_ingresses({ingress}, {}).routes;
+  const auto routes = planned({ingress}, {}).routes;
   REQUIRE(routes.size() == 1);
   CHECK(routes[0].pattern);
   CHECK(routes[0].rewrite_template == "/$2");

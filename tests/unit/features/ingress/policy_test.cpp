@@ -2,6 +2,7 @@
 #include <future>
 
 #include "config/plan.hpp"
+#include "planned.hpp"
 #include "policy/rate_limiter.hpp"
 #include "routing/shared_thread.hpp"
 #include "skiff/features/ingress/support.hpp"
@@ -50,16 +51,16 @@ TEST_CASE("a client cannot choose the authentication server") {
   }
   const auto ingress =
       annotated_ingress("a", "shop.example", "/", {{"auth-url", "https://$host/"}});
-  CHECK(plan_ingresses({ingress}, {}).routes.at(0).auth_pool == "a/@shop.example:443");
+  CHECK(planned({ingress}, {}).routes.at(0).auth_pool == "a/@shop.example:443");
 }
 
 TEST_CASE("canaries and regular expressions do not reach into other namespaces") {
   for (const std::string ns : {"a", "b"}) {
-    const IngressPlan plan = plan_ingresses(
-        {annotated_ingress("a", "shop", "/", {{"ssl-redirect", "false"}}),
-         annotated_ingress(ns, "shop", "/", {{"canary", "true"}, {"canary-weight", "1"}}),
-         annotated_ingress(ns, "shop", "/v.", {{"use-regex", "true"}})},
-        {});
+    const IngressPlan plan =
+        planned({annotated_ingress("a", "shop", "/", {{"ssl-redirect", "false"}}),
+                 annotated_ingress(ns, "shop", "/", {{"canary", "true"}, {"canary-weight", "1"}}),
+                 annotated_ingress(ns, "shop", "/v.", {{"use-regex", "true"}})},
+                {});
     CHECK(plan.routes.at(0).canary_pool.empty() == (ns == "b"));
     CHECK(plan.routes.at(0).pattern == (ns == "a"));
   }

@@ -71,7 +71,8 @@ TEST_CASE("the ruleset state nets changes and shares slots") {
   RulesetState state;
   const Slot x{"set", {1}}, y{"set", {2}};
   const auto none = std::make_shared<const std::vector<nft::Rule>>();
-  const auto some = std::make_shared<const std::vector<nft::Rule>>(1, nft::Rule().counter());
+  const auto some = std::make_shared<const std::vector<nft::Rule>>(
+      1, nft::Rule().verdict({nft::Verdict::Type::accept}));
   state.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
   CHECK(count(state.take_changes()) == Count{1, 0, 1, 0});
   CHECK(state.take_changes().empty());

@@ -120,7 +120,7 @@ TEST_CASE("a rejected batch names the failed operation") {
     Batch batch(Family::ipv4, "t");
     batch.add_table();
     batch.add_chain("web");
-    batch.add_rule("web", Rule().counter());
+    batch.add_rule("web", Rule().verdict({Verdict::Type::accept}));
     batch.delete_elements("services", std::vector<Element>{{.key = {1, 2, 3, 4}}});
     RejectingSocket socket(c.sequence);
     const auto result = commit(socket, std::move(batch));
