@@ -21,14 +21,7 @@ bool is_allowed_destination(const std::string& text) {
 Result<std::vector<std::string>> resolve_addresses(const std::string& host) {
   SKIFF_TRY(const std::vector<Endpoint> endpoints, resolve(host, 0));
   std::vector<std::string> out;
-  for (const Endpoint& endpoint : endpoints) {
-    char text[NI_MAXHOST];
-    if (::getnameinfo(reinterpret_cast<const sockaddr*>(endpoint.bytes.data()),
-                      static_cast<socklen_t>(endpoint.bytes.size()), text, sizeof text, nullptr, 0,
-                      NI_NUMERICHOST) == 0) {
-      out.emplace_back(text);
-    }
-  }
+  for (const Endpoint& endpoint : endpoints) out.push_back(endpoint.address().to_string());
   return out;
 }
 

@@ -4,32 +4,16 @@
 #include "skiff/lib/http/query_flag.hpp"
 
 #include <algorithm>
+#include <boost/beast/http/status.hpp>
 #include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::http {
 
 std::string_view name_of(Method method) noexcept {
-  switch (method) {
-    case Method::get:
-      return "GET";
-    case Method::head:
-      return "HEAD";
-    case Method::post:
-      return "POST";
-    case Method::put:
-      return "PUT";
-    case Method::patch:
-      return "PATCH";
-    case Method::delete_:
-      return "DELETE";
-    case Method::options:
-      return "OPTIONS";
-    case Method::connect:
-      return "CONNECT";
-    case Method::other:
-      break;
-  }
-  return "OTHER";
+  constexpr std::string_view kNames[] = {"GET",    "HEAD",    "POST",    "PUT",  "PATCH",
+                                         "DELETE", "OPTIONS", "CONNECT", "OTHER"};
+  static_assert(std::size(kNames) == static_cast<std::size_t>(Method::other) + 1);
+  return kNames[static_cast<std::size_t>(method)];
 }
 
 Method parse_method(std::string_view text) noexcept {
@@ -40,57 +24,14 @@ Method parse_method(std::string_view text) noexcept {
   return Method::other;
 }
 
-namespace {
-
-struct Reason {
-  int status;
-  std::string_view text;
-};
-constexpr Reason kReasons[] = {
-    {100, "Continue"},
-    {101, "Switching Protocols"},
-    {200, "OK"},
-    {201, "Created"},
-    {202, "Accepted"},
-    {204, "No Content"},
-    {206, "Partial Content"},
-    {301, "Moved Permanently"},
-    {302, "Found"},
-    {303, "See Other"},
-    {304, "Not Modified"},
-    {307, "Temporary Redirect"},
-    {308, "Permanent Redirect"},
-    {400, "Bad Request"},
-    {401, "Unauthorized"},
-    {403, "Forbidden"},
-    {404, "Not Found"},
-    {405, "Method Not Allowed"},
-    {406, "Not Acceptable"},
-    {408, "Request Timeout"},
-    {409, "Conflict"},
-    {410, "Gone"},
-    {413, "Request Entity Too Large"},
-    {414, "Request URI Too Long"},
-    {415, "Unsupported Media Type"},
-    {422, "Unprocessable Entity"},
-    {426, "Upgrade Required"},
-    {429, "Too Many Requests"},
-    {431, "Request Header Fields Too Large"},
-    {500, "Internal Server Error"},
-    {501, "Not Implemented"},
-    {502, "Bad Gateway"},
-    {503, "Service Unavailable"},
-    {504, "Gateway Timeout"},
-    {505, "HTTP Version Not Supported"},
-};
-
-}  // namespace
-
 std::string_view reason_of(int status) noexcept {
-  for (const Reason& r : kReasons) {
-    if (r.status == status) return r.text;
-  }
-  return "";
+  // Go's phrases, which clients of Kubernetes see, differ from Beast's for these two.
+  if (status == 413) return "Request Entity Too Large";
+  if (status == 414) return "Request URI Too Long";
+  const auto known = boost::beast::http::int_to_status(static_cast<unsigned>(status));
+  if (known == boost::beast::http::status::unknown) return "";
+  const auto phrase = boost::beast::http::obsolete_reason(known);
+  return {phrase.data(), phrase.size()};
 }
 
 const std::string* Headers::find(std::string_view name) const noexcept {
@@ -179,17 +120,13 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
 }
 
 std::string percent_encode(std::string_view text, std::string_view also_keep) {
-  static constexpr char kHex[] = "0123456789ABCDEF";
   std::string out;
   out.reserve(text.size());
   for (const char c : text) {
     if (unreserved(c) || also_keep.find(c) != std::string_view::npos) {
       out += c;
     } else {
-      const auto byte = static_cast<unsigned char>(c);
-      out += '%';
-      out += kHex[byte >> 4U];
-      out += kHex[byte & 15U];
+      out += fmt::format("%{:02X}", static_cast<unsigned char>(c));
     }
   }
   return out;
@@ -283,11 +220,8 @@ Result<Url> Url::parse(std::string_view text) {
   if (url.host.find_first_of(" \t\r\n%") != std::string::npos) return refuse("the host is invalid");
   url.port = url.tls ? 443 : 80;
   if (port.size() > 1) {
-    port.remove_prefix(1);
-    const auto [end, ec] = std::from_chars(port.data(), port.data() + port.size(), url.port);
-    if (ec != std::errc{} || end != port.data() + port.size() || url.port == 0) {
-      return refuse("the port must be a number from 1 to 65535");
-    }
+    url.port = parse_integer<std::uint16_t>(port.substr(1)).value_or(0);
+    if (url.port == 0) return refuse("the port must be a number from 1 to 65535");
   }
   for (const char c : rest) {
     if (c <= ' ' || c == '\x7f') return refuse("it contains spaces or control characters");

@@ -50,6 +50,13 @@ Rejection rejection_of(const ErrorCode& ec) {
 // Trailers are dropped. Before Boost 1.90, they arrive in on_field_impl().
 template <bool IsRequest>
 class BeastParser : public beast::basic_parser<IsRequest> {
+  void on_request_impl(beast::verb, string_view, string_view, int, ErrorCode&) override {}
+  void on_response_impl(int, string_view, int, ErrorCode&) override {}
+  void on_chunk_header_impl(std::uint64_t, string_view, ErrorCode&) override {}
+  void on_finish_impl(ErrorCode&) override {}
+  std::size_t on_chunk_body_impl(std::uint64_t, string_view body, ErrorCode& ec) override {
+    return this->on_body_impl(body, ec);
+  }
 #if BOOST_VERSION >= 109000
   void on_trailer_field_impl(beast::field /*field*/, string_view /*name*/, string_view /*value*/,
                              ErrorCode& /*ec*/) override {}
@@ -140,15 +147,6 @@ class RequestMessage final : public BeastParser<true> {
     body_bytes += body.size();
     return body.size();
   }
-  std::size_t on_chunk_body_impl(std::uint64_t /*remain*/, string_view body,
-                                 ErrorCode& ec) override {
-    return on_body_impl(body, ec);
-  }
-  void on_chunk_header_impl(std::uint64_t /*size*/, string_view /*extensions*/,
-                            ErrorCode& /*ec*/) override {}
-  void on_response_impl(int /*code*/, string_view /*reason*/, int /*version*/,
-                        ErrorCode& /*ec*/) override {}
-  void on_finish_impl(ErrorCode& /*ec*/) override {}
 
   const Limits& limits_;
   const RequestParser::ShouldStream& should_stream_;
@@ -193,16 +191,6 @@ class ResponseMessage final : public BeastParser<false> {
     body += std_view(bytes);
     return bytes.size();
   }
-  std::size_t on_chunk_body_impl(std::uint64_t /*remain*/, string_view bytes,
-                                 ErrorCode& /*ec*/) override {
-    body += std_view(bytes);
-    return bytes.size();
-  }
-  void on_chunk_header_impl(std::uint64_t /*size*/, string_view /*extensions*/,
-                            ErrorCode& /*ec*/) override {}
-  void on_request_impl(beast::verb /*verb*/, string_view /*method*/, string_view /*target*/,
-                       int /*version*/, ErrorCode& /*ec*/) override {}
-  void on_finish_impl(ErrorCode& /*ec*/) override {}
 
   bool header_complete_ = false;
 };

@@ -12,6 +12,8 @@
 #include <cstring>
 
 #include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/error_reasons.hpp"
 
 namespace skiff::http {
@@ -19,12 +21,6 @@ namespace {
 
 constexpr int kBacklog = 4096;
 constexpr int kMaxUnsentBytes = 128 * 1024;
-
-union SocketAddress {
-  sockaddr any;
-  sockaddr_in v4;
-  sockaddr_in6 v6;
-};
 
 void set_option(int fd, int level, int name, int value) noexcept {
   ::setsockopt(fd, level, name, &value, sizeof value);
@@ -39,39 +35,21 @@ void set_socket_options(int fd) noexcept {
   set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, 4);
 }
 
-bool parse_address(const std::string& text, std::uint16_t port, SocketAddress& out,
-                   socklen_t& size) {
-  out = SocketAddress{};
-  if (::inet_pton(AF_INET, text.c_str(), &out.v4.sin_addr) == 1) {
-    out.v4.sin_family = AF_INET;
-    out.v4.sin_port = htons(port);
-    size = sizeof out.v4;
-    return true;
-  }
-  if (::inet_pton(AF_INET6, text.c_str(), &out.v6.sin6_addr) == 1) {
-    out.v6.sin6_family = AF_INET6;
-    out.v6.sin6_port = htons(port);
-    size = sizeof out.v6;
-    return true;
-  }
-  return false;
+// IPv4 clients of an IPv6 socket keep their IPv4 address.
+std::string address_text(const Endpoint& endpoint) {
+  if (endpoint.address().is_v4()) return endpoint.address().to_string();
+  const asio::ip::address_v6 v6(endpoint.address().to_v6().to_bytes());  // without its zone
+  return v6.is_v4_mapped() ? asio::ip::make_address_v4(asio::ip::v4_mapped, v6).to_string()
+                           : v6.to_string();
 }
 
-// IPv4 clients of an IPv6 socket keep their IPv4 address.
-std::pair<std::string, std::uint16_t> text_of(const SocketAddress& address) {
-  char text[INET6_ADDRSTRLEN] = "";
-  if (address.any.sa_family == AF_INET) {
-    ::inet_ntop(AF_INET, &address.v4.sin_addr, text, sizeof text);
-    return {text, ntohs(address.v4.sin_port)};
-  }
-  if (address.any.sa_family != AF_INET6) return {"", 0};
-  const in6_addr& a = address.v6.sin6_addr;
-  if (IN6_IS_ADDR_V4MAPPED(&a)) {
-    ::inet_ntop(AF_INET, a.s6_addr + 12, text, sizeof text);
-  } else {
-    ::inet_ntop(AF_INET6, &a, text, sizeof text);
-  }
-  return {text, ntohs(address.v6.sin6_port)};
+// `query` is getsockname or getpeername. Empty if it fails, or for a Unix socket.
+std::pair<std::string, std::uint16_t> socket_name(int fd,
+                                                  int (*query)(int, sockaddr*, socklen_t*)) {
+  Endpoint at;
+  auto size = static_cast<socklen_t>(at.capacity());
+  if (query(fd, at.data(), &size) != 0 || at.data()->sa_family == AF_UNIX) return {};
+  return {address_text(at), at.port()};
 }
 
 Error listen_error(int number, const std::string& address, std::uint16_t port,
@@ -101,23 +79,22 @@ Error listen_error(int number, const std::string& address, std::uint16_t port,
 
 Result<Listener> listen_on(const std::string& address, std::uint16_t port,
                            const std::string& port_flag) {
-  SocketAddress where;
-  socklen_t size = 0;
-  if (!parse_address(address, port, where, size)) {
+  if (!is_numeric(address)) {
     return Error{Code::bad_request, "\"" + address + "\" is not a valid IP address to listen on"};
   }
-  const int family = where.any.sa_family;
+  const Endpoint where(asio::ip::make_address(address), port);
+  const int family = where.protocol().family();
   const int fd = ::socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_TCP);
   if (fd < 0) return listen_error(errno, address, port, port_flag);
   set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
   if (family == AF_INET6) set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
-  if (::bind(fd, &where.any, size) != 0 || ::listen(fd, kBacklog) != 0) {
+  if (::bind(fd, where.data(), static_cast<socklen_t>(where.size())) != 0 ||
+      ::listen(fd, kBacklog) != 0) {
     const int number = errno;
     ::close(fd);
     return listen_error(number, address, port, port_flag);
   }
-  ::getsockname(fd, &where.any, &size);
-  return Listener{fd, text_of(where).second};
+  return Listener{fd, addresses_of(fd).local_port};
 }
 
 Result<Listener> adopt_listener(int fd) {
@@ -139,39 +116,16 @@ int accept_one(int listener) noexcept {
 
 ConnectionInfo addresses_of(int fd) {
   ConnectionInfo info;
-  SocketAddress address{};
-  socklen_t size = sizeof address;
-  if (::getpeername(fd, &address.any, &size) == 0) {
-    std::tie(info.peer_address, info.peer_port) = text_of(address);
-  }
-  size = sizeof address;
-  if (::getsockname(fd, &address.any, &size) == 0) {
-    std::tie(info.local_address, info.local_port) = text_of(address);
-  }
+  std::tie(info.peer_address, info.peer_port) = socket_name(fd, ::getpeername);
+  std::tie(info.local_address, info.local_port) = socket_name(fd, ::getsockname);
   return info;
 }
 
-bool is_numeric(const std::string& host) {
-  SocketAddress address;
-  socklen_t size = 0;
-  return parse_address(host, 0, address, size);
-}
+bool is_numeric(const std::string& host) { return IpAddress::parse(host).has_value(); }
 
 Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t port) {
-  const auto endpoint = [&](const void* bytes, std::size_t size) {
-    SocketAddress address{};
-    std::memcpy(&address, bytes, std::min(size, sizeof address));
-    const auto* first = static_cast<const std::uint8_t*>(bytes);
-    return Endpoint{{first, first + size}, fmt::format("{}:{}", text_of(address).first, port)};
-  };
+  if (is_numeric(host)) return std::vector{Endpoint(asio::ip::make_address(host), port)};
   SKIFF_TRY(const CString name, CString::from(host, "the host name"));
-  std::vector<Endpoint> endpoints;
-  SocketAddress numeric;
-  socklen_t size = 0;
-  if (parse_address(host, port, numeric, size)) {
-    endpoints.push_back(endpoint(&numeric, size));
-    return endpoints;
-  }
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
   hints.ai_flags = AI_ADDRCONFIG;
@@ -186,26 +140,30 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
     return make_error(Code::unavailable, reason,
                       "failed to resolve \"" + host + "\": " + ::gai_strerror(rc));
   }
+  std::vector<Endpoint> endpoints;
   for (const addrinfo* i = found; i != nullptr; i = i->ai_next) {
-    endpoints.push_back(endpoint(i->ai_addr, i->ai_addrlen));
+    Endpoint& to = endpoints.emplace_back();
+    std::memcpy(to.data(), i->ai_addr, std::min<std::size_t>(i->ai_addrlen, to.capacity()));
   }
   ::freeaddrinfo(found);
   return endpoints;
 }
 
 Result<int> start_connect(const Endpoint& endpoint) {
-  SocketAddress address{};
-  std::memcpy(&address, endpoint.bytes.data(), std::min(endpoint.bytes.size(), sizeof address));
-  const int fd =
-      ::socket(address.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_TCP);
-  if (fd < 0) return errno_error(errno, "failed to open a socket");
-  set_socket_options(fd);
-  const auto size = static_cast<socklen_t>(endpoint.bytes.size());
-  if (::connect(fd, &address.any, size) == 0 || errno == EINPROGRESS) return fd;
-  const int number = errno;
-  ::close(fd);
-  return make_error(Code::unavailable, ErrorReason::from_errno(number),
-                    errno_error(number, "failed to connect to " + endpoint.text).message);
+  UniqueFd fd(::socket(endpoint.protocol().family(), SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC,
+                       IPPROTO_TCP));
+  if (!fd) return errno_error(errno, "failed to open a socket");
+  set_socket_options(fd.get());
+  const auto size = static_cast<socklen_t>(endpoint.size());
+  if (::connect(fd.get(), endpoint.data(), size) == 0 || errno == EINPROGRESS) return fd.release();
+  return connect_failure(errno, endpoint);
+}
+
+Error connect_failure(int number, const Endpoint& endpoint) {
+  Error error = errno_error(
+      number, fmt::format("failed to connect to {}:{}", address_text(endpoint), endpoint.port()));
+  error.code = Code::unavailable;
+  return error;
 }
 
 int connect_error(int fd) noexcept {

@@ -2,6 +2,7 @@
 // that no container inherits one.
 #pragma once
 
+#include <boost/asio/ip/tcp.hpp>
 #include <cstdint>
 #include <string>
 #include <vector>
@@ -27,11 +28,7 @@ int accept_one(int listener) noexcept;
 
 ConnectionInfo addresses_of(int fd);
 
-// A numeric address and port, ready for connect(2).
-struct Endpoint {
-  std::vector<std::uint8_t> bytes;  // struct sockaddr_in or sockaddr_in6
-  std::string text;
-};
+using Endpoint = asio::ip::tcp::endpoint;
 // resolve() returns immediately if is_numeric(host). For names it blocks in getaddrinfo.
 bool is_numeric(const std::string& host);
 Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t port);
@@ -39,6 +36,7 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
 // Starts to connect: the socket, which becomes writable when it is done; see connect_error.
 Result<int> start_connect(const Endpoint& endpoint);
 int connect_error(int fd) noexcept;
+Error connect_failure(int number, const Endpoint& endpoint);  // from an errno
 
 // Returns true if the peer has closed an idle connection or sent unsolicited data.
 bool is_stale(int fd) noexcept;

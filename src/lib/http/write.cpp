@@ -76,13 +76,7 @@ std::string request_head(std::string_view method, std::string_view target, const
   return out;
 }
 
-std::string chunk_head(std::size_t size) {
-  char digits[20];
-  const auto end = std::to_chars(digits, digits + sizeof digits, size, 16).ptr;
-  std::string out(digits, end);
-  out += "\r\n";
-  return out;
-}
+std::string chunk_head(std::size_t size) { return fmt::format("{:x}\r\n", size); }
 
 std::string http_date(WallTime time) {
   static constexpr const char* kDays[] = {"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"};

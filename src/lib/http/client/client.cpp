@@ -5,6 +5,7 @@
 #include <span>
 
 #include "client/response_reader.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
 #include "write.hpp"
@@ -32,8 +33,7 @@ std::string origin_of(const Url& url) {
 // Asks the proxy at the other end of `stream` for a tunnel to `url` (RFC 9110 section 9.3.6).
 Task<Result<void>> open_tunnel(Stream* stream, Url url, std::string authorization) {
   constexpr std::size_t kMaxHeader = 64 * 1024;
-  url.tls = false;
-  const std::string target = url.authority() + (url.port == 80 ? ":80" : "");
+  const std::string target = join_host_port(url.host, url.port);
   Outgoing out;
   out.head = "CONNECT " + target + " HTTP/1.1\r\nHost: " + target + "\r\n";
   if (!authorization.empty()) out.head += "Proxy-Authorization: " + authorization + "\r\n";
@@ -82,8 +82,7 @@ Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
     if (rest.empty() || other) co_await stream->writable();
     const int number = connect_error(*fd);
     if (number == 0) co_return std::move(stream);
-    error.message = errno_error(number, "failed to connect to " + endpoints.front().text).message;
-    error.reason = ErrorReason::from_errno(number);
+    error = connect_failure(number, endpoints.front());
   }
   if (rest.empty() || other) co_return error;
   co_return co_await connect_any(pool, rest);
@@ -150,9 +149,9 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
   auto found = co_await look_up(url);
   if (!found) co_return found.error();
   if (found->empty()) co_return unavailable("\"" + url.host + "\" has no address");
-  // The second attempt is in the other IP family, whose socket addresses differ in size.
+  // The second attempt is in the other IP family.
   const auto other = std::ranges::find_if(
-      *found, [&](const Endpoint& e) { return e.bytes.size() != found->front().bytes.size(); });
+      *found, [&](const Endpoint& e) { return e.protocol() != found->front().protocol(); });
   if (other != found->end()) std::rotate(found->begin() + 1, other, other + 1);
   constexpr std::size_t kMaxAddresses = 16;
   found->resize(std::min(found->size(), kMaxAddresses));
@@ -305,13 +304,9 @@ Task<Result<ClientResponse>> perform_buffered(std::shared_ptr<Pool> pool, Prepar
                                               std::size_t max_body) {
   auto reply = co_await perform(std::move(pool), request);
   if (!reply) co_return reply.error();
-  ClientResponse response;
-  response.status = (*reply)->status();
   auto body = co_await (*reply)->read_all(max_body);
   if (!body) co_return body.error();
-  response.headers = (*reply)->headers();
-  response.body = std::move(*body);
-  co_return response;
+  co_return ClientResponse{(*reply)->status(), (*reply)->headers(), std::move(*body)};
 }
 
 template <class T>
