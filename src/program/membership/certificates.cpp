@@ -21,9 +21,7 @@ using pki::KeyPair;
 using pki::LeafOptions;
 
 bool covers(const std::vector<std::string>& have, const std::vector<std::string>& want) {
-  const std::set<std::string> set(have.begin(), have.end());
-  return std::all_of(want.begin(), want.end(),
-                     [&](const std::string& name) { return set.contains(name); });
+  return std::ranges::all_of(want, [&](const std::string& name) { return contains(have, name); });
 }
 
 // Reuses the certificate on disk if it covers `wanted`, was issued by `ca` and is not due for

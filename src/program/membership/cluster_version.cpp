@@ -136,14 +136,12 @@ Task<Result<void>> raise_cluster_version(store::Store* store, ClusterVersion ver
   SKIFF_CO_TRY(const ClusterVersion current, store::read_cluster_version(*store));
   if (current >= version) co_return Result<void>();
   const auto stored = store->get(store::kClusterVersionKey);
-  std::vector<store::Op> ops(1);
-  ops[0].key = store::kClusterVersionKey;
-  ops[0].value = fmt::to_string(version);
-  ops[0].expect = stored ? (*stored)->modified : 0;
-  const auto results = co_await store->commit(std::move(ops));
+  const auto written = co_await store->commit_one({.key = std::string(store::kClusterVersionKey),
+                                                   .value = fmt::to_string(version),
+                                                   .expect = stored ? (*stored)->modified : 0});
   // Another command may have raised it first.
   SKIFF_CO_TRY(const ClusterVersion raised, store::read_cluster_version(*store));
-  if (!results.front() && raised < version) co_return results.front().error();
+  if (!written && raised < version) co_return written.error();
   log::info("membership", "set the cluster version", {{"version", fmt::to_string(version)}});
   co_return Result<void>();
 }

@@ -19,22 +19,6 @@ namespace {
 
 std::string abbreviate(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }
 
-std::vector<std::string> addresses_of(const std::vector<etcd::Candidate>& candidates) {
-  std::vector<std::string> out;
-  for (const etcd::Candidate& c : candidates) {
-    if (const auto record = ServerRecord::parse(c.metadata)) out.push_back(record->address);
-  }
-  return out;
-}
-
-AdvertisedUrls advertised_by(const std::vector<etcd::Candidate>& candidates) {
-  AdvertisedUrls out;
-  for (const etcd::Candidate& c : candidates) {
-    if (const auto r = ServerRecord::parse(c.metadata)) out.set(r->address, r->advertised);
-  }
-  return out;
-}
-
 }  // namespace
 
 EtcdMembership::EtcdMembership(Env env, daemon::NodeOptions node, Options options)
@@ -58,15 +42,7 @@ Task<Result<void>> EtcdMembership::prepare() {
                         "); to join it, set --server https://SERVER:6443 and --token (from skiff "
                         "token create); to create another, set --datastore-prefix"};
   }
-  if (options_.join.token.empty()) {
-    co_return Error{Code::bad_request,
-                    "--token is required to join; run skiff token create on an existing server"};
-  }
-  std::vector<std::string> servers(1, options_.join.server);
-  daemon::JoinWait wait(node_.data_dir);
-  SKIFF_CO_TRY(options_.join.token,
-               co_await joining::resolve_join_token(env_, std::move(servers), options_.join.token,
-                                                    joining::JoinRole::server, &wait));
+  SKIFF_CO_TRY(options_.join.token, co_await resolve_server_token(env_, &node_, &options_));
   SKIFF_CO_TRY(const joining::JoinToken token, joining::JoinToken::parse(options_.join.token));
   bool same = token.cluster_id == cluster;
   if (!same && !cluster.empty()) {  // the CA may have been rotated
@@ -132,8 +108,16 @@ Task<void> EtcdMembership::reconcile_endpoints() {
           std::make_shared<LeadershipTerm>(registry_->store(), election_.get());
       const auto all = co_await election_->candidates();
       if (all) {
+        std::vector<std::string> addresses;
+        AdvertisedUrls advertised;
+        for (const etcd::Candidate& candidate : *all) {
+          const auto record = ServerRecord::parse(candidate.metadata);
+          if (!record) continue;
+          addresses.push_back(record->address);
+          advertised.set(record->address, record->advertised);
+        }
         // A failed write is repeated in the next period.
-        (void)co_await endpoints.sync(addresses_of(*all), advertised_by(*all), term);
+        (void)co_await endpoints.sync(addresses, advertised, term);
       }
       co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
     }

@@ -5,8 +5,10 @@
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/credentials.hpp"
+#include "skiff/program/joining/shared_token.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/trust.hpp"
@@ -106,6 +108,17 @@ Task<Result<void>> join_cluster(Env env, const daemon::NodeOptions* node, const 
   SKIFF_CO_TRY(const auto response, api::decode_record<JoinResponse>(document));
   co_return co_await env.blocking->run(
       [&] { return save_keys(node->data_dir, response, token, *encryption); });
+}
+
+Task<Result<std::string>> resolve_server_token(Env env, const daemon::NodeOptions* node,
+                                               const Options* options) {
+  if (options->join.token.empty()) {
+    co_return bad_request(
+        "--token is required to join; run skiff token create on an existing server");
+  }
+  daemon::JoinWait wait(node->data_dir);
+  co_return co_await joining::resolve_join_token(env, {options->join.server}, options->join.token,
+                                                 joining::JoinRole::server, &wait);
 }
 
 }  // namespace skiff::membership

@@ -71,13 +71,10 @@ Result<void> KeyRecord::wrap(Random& random, const pki::EncryptionKeys& data_key
 
 Task<Result<void>> commit_key_record(store::Store* store, std::string json,
                                      store::Revision expect) {
-  std::vector<store::Op> ops(1);
-  ops[0].key = store::kDataKeysKey;
-  ops[0].value = std::move(json);
-  ops[0].expect = expect;
-  ops[0].author = encryption_author();
-  const auto results = co_await store->commit(std::move(ops));
-  if (!results.front()) co_return results.front().error();
+  SKIFF_CO_CHECK(co_await store->commit_one({.key = std::string(store::kDataKeysKey),
+                                             .value = std::move(json),
+                                             .expect = expect,
+                                             .author = encryption_author()}));
   co_return Result<void>();
 }
 

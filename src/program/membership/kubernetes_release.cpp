@@ -151,12 +151,9 @@ Task<Result<void>> move_cluster(Env env, store::Store* store, std::string server
     SKIFF_CO_TRY(const bool is_empty, is_new_cluster(*store));
     const bool is_new = is_empty && recorded.revision == 0;
     if (!is_new) SKIFF_CO_CHECK(check_move(*store, recorded.release, target));
-    std::vector<store::Op> ops(1);
-    ops[0].key = kReleaseKey;
-    ops[0].value = target.release.text();
-    ops[0].expect = recorded.revision;
-    const auto results = co_await store->commit(std::move(ops));
-    if (results.front()) {
+    if (co_await store->commit_one({.key = std::string(kReleaseKey),
+                                    .value = target.release.text(),
+                                    .expect = recorded.revision})) {
       if (!is_new) {
         log::info("membership", "moved the cluster to another Kubernetes version",
                   {{"from", recorded.release.text()}, {"to", target.release.text()}});
@@ -221,11 +218,8 @@ Task<Result<void>> select_release(Env env, store::Store* store, std::string serv
   static_assert(api::kDefaultRelease == kUnrecordedRelease,
                 "a new cluster must now record the default release");
   SKIFF_CO_TRY(const RecordedRelease recorded, read_release(*store));
-  api::Emulation target;
-  target.release = recorded.release;
-  target.gates = options.gates;
+  const api::Emulation target{options.release.value_or(recorded.release), options.gates};
   if (options.release) {
-    target.release = *options.release;
     SKIFF_CO_CHECK(apply_emulation(target));  // a wrong gate must not leave the cluster moved
     SKIFF_CO_TRY(const bool stays, needs_no_move(*store, server_name, target.release));
     if (!stays) {

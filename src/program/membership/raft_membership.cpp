@@ -153,15 +153,7 @@ Task<Result<void>> RaftMembership::prepare() {
   }
   first_start_ = true;
   if (bootstraps) co_return me_.write(node_.data_dir);
-  if (options_.join.token.empty()) {
-    co_return Error{Code::bad_request,
-                    "--token is required to join; run skiff token create on an existing server"};
-  }
-  std::vector<std::string> servers(1, options_.join.server);
-  daemon::JoinWait wait(node_.data_dir);
-  SKIFF_CO_TRY(options_.join.token,
-               co_await joining::resolve_join_token(env_, std::move(servers), options_.join.token,
-                                                    joining::JoinRole::server, &wait));
+  SKIFF_CO_TRY(options_.join.token, co_await resolve_server_token(env_, &node_, &options_));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(node_.data_dir));
   const Result<void> joined =
@@ -318,13 +310,7 @@ Task<void> RaftMembership::register_member() {
     const std::string key = std::string(kServerRecords) + me.name;
     const auto existing = store.get(key);
     if (existing && (*existing)->value == me.to_json()) co_return;
-    store::Op op;
-    op.key = key;
-    op.value = me.to_json();
-    std::vector<store::Op> ops;
-    ops.push_back(std::move(op));
-    const auto results = co_await store.commit(std::move(ops));
-    if (results.front()) co_return;
+    if (co_await store.commit_one({.key = key, .value = me.to_json()})) co_return;
     co_await env_.clock->sleep_for(kRetryDelay);
   }
 }
@@ -414,13 +400,11 @@ Result<void> RaftMembership::check_joining_server(const ServerRecord& server) co
 // `expect` is the record's present revision, or 0 if there is none. Returns the new one.
 Task<Result<store::Revision>> RaftMembership::write_record(ServerRecord record,
                                                            store::Revision expect) {
-  std::vector<store::Op> ops(1);
-  ops[0].key = std::string(kServerRecords) + record.name;
-  ops[0].value = record.to_json();
-  ops[0].expect = expect;
-  const auto results = co_await registry_->store().commit(std::move(ops));
-  if (!results.front()) co_return results.front().error();
-  co_return (*results.front())->modified;
+  const store::Op op{.key = std::string(kServerRecords) + record.name,
+                     .value = record.to_json(),
+                     .expect = expect};
+  SKIFF_CO_TRY(const store::ItemPtr written, co_await registry_->store().commit_one(op));
+  co_return written->modified;
 }
 
 Task<Result<void>> RaftMembership::admit(ServerRecord record) {

@@ -26,10 +26,10 @@ constexpr Duration kSourceLifetime = 75s;  // more than two of the nodes' poll p
 const std::string kLoopbackPrefix = "127.0.0.1:";
 
 std::string internal_ip_of(api::corev1::Node node) {
-  for (const auto a : node.status().addresses()) {
-    if (a.type() == "InternalIP") return a.address();
-  }
-  return "";
+  return node.status()
+      .addresses()
+      .find_if([](auto a) { return a.type() == "InternalIP"; })
+      .address();
 }
 
 }  // namespace

@@ -31,10 +31,8 @@ class RemoteWatch final : public client::WatchStream {
       : api_(api), path_(std::move(path)), revision_(std::move(revision)) {}
 
   Task<Result<std::vector<client::WatchEvent>>> next() override {
-    std::vector<std::pair<std::string, std::string>> query;
-    query.emplace_back("watch", "true");
-    query.emplace_back("allowWatchBookmarks", "true");
-    query.emplace_back("resourceVersion", revision_);
+    LoopbackClient::Query query{
+        {"watch", "true"}, {"allowWatchBookmarks", "true"}, {"resourceVersion", revision_}};
     SKIFF_CO_TRY(const std::string lines, co_await api_.first_lines(path_, std::move(query)));
     std::vector<client::WatchEvent> events;
     for (std::size_t at = 0, end = 0; (end = lines.find('\n', at)) != lines.npos; at = end + 1) {
@@ -69,7 +67,7 @@ bool AggregatedClient::is_aggregated(const client::Ref& ref) const {
 
 Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListOptions options) {
   if (!is_aggregated(ref)) co_return co_await direct_.list(std::move(ref), std::move(options));
-  std::vector<std::pair<std::string, std::string>> query;
+  LoopbackClient::Query query;
   if (options.limit > 0) query.emplace_back("limit", fmt::to_string(options.limit));
   if (!options.continue_token.empty()) query.emplace_back("continue", options.continue_token);
   if (!options.label_selector.empty()) query.emplace_back("labelSelector", options.label_selector);
@@ -86,8 +84,8 @@ Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
                                                          client::DeleteOptions options) {
   if (!is_aggregated(ref)) co_return co_await direct_.remove(std::move(ref), std::move(options));
   if (ref.name.empty()) co_return bad_request("resource name may not be empty");
-  SKIFF_CO_TRY(api::Value response,
-               co_await api_.remove(unescaped_path(ref), client::delete_body(options)));
+  SKIFF_CO_TRY(api::Value response, co_await api_.send(http::Method::delete_, unescaped_path(ref),
+                                                       client::delete_body(options)));
   co_return api::Object::make(std::move(response));
 }
 
@@ -103,18 +101,14 @@ Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
       out.push_back(co_await remove(std::move(write.ref), std::move(write.delete_options)));
       continue;
     }
-    std::vector<client::Write> one;
-    one.push_back(std::move(write));
-    auto done = co_await direct_.batch(std::move(one));
-    out.push_back(std::move(done.front()));
+    out.push_back((co_await direct_.batch({write})).front());
   }
   co_return out;
 }
 
 Task<Result<client::ObjectPtr>> AggregatedClient::get(client::Ref ref) {
   if (!is_aggregated(ref)) co_return co_await direct_.get(std::move(ref));
-  std::vector<std::pair<std::string, std::string>> no_query;
-  SKIFF_CO_TRY(api::Value found, co_await api_.get(unescaped_path(ref), std::move(no_query)));
+  SKIFF_CO_TRY(api::Value found, co_await api_.get(unescaped_path(ref), {}));
   co_return api::Object::make(std::move(found));
 }
 Task<Result<std::unique_ptr<client::WatchStream>>> AggregatedClient::watch(
@@ -128,7 +122,8 @@ Task<Result<client::ObjectPtr>> AggregatedClient::create(client::Ref ref, api::V
   if (!is_review(ref)) {
     co_return co_await direct_.create(std::move(ref), std::move(object), std::move(options));
   }
-  SKIFF_CO_TRY(api::Value response, co_await api_.create(unescaped_path(ref), std::move(object)));
+  SKIFF_CO_TRY(api::Value response,
+               co_await api_.send(http::Method::post, unescaped_path(ref), std::move(object)));
   co_return api::Object::make(std::move(response));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::Value object,
@@ -137,7 +132,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::V
     co_return co_await direct_.update(std::move(ref), std::move(object), std::move(options));
   }
   const std::string path = unescaped_path(ref.of(object));
-  SKIFF_CO_TRY(api::Value response, co_await api_.update(path, std::move(object)));
+  SKIFF_CO_TRY(api::Value response, co_await api_.send(http::Method::put, path, std::move(object)));
   co_return api::Object::make(std::move(response));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::patch(client::Ref ref, api::PatchType type,

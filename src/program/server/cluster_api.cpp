@@ -22,12 +22,6 @@
 namespace skiff::server {
 namespace {
 
-http::Response json_response(int status, const api::Value& document) {
-  http::Buffers body;
-  body.emplace_back(api::to_json(document) + "\n");
-  return http::Response::make(status, "application/json", std::move(body));
-}
-
 Error unknown_path() { return {Code::not_found, "unknown skiff API path"}; }
 
 }  // namespace
@@ -47,7 +41,7 @@ ClusterApi::ClusterApi(Env env, const daemon::NodeOptions& options,
 
 Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
   const Response result = co_await dispatch(&request);
-  exchange.respond(result ? json_response(200, *result)
+  exchange.respond(result ? http::Response::json(200, api::to_json(*result) + "\n")
                           : apiserver::status_response(result.error()));
 }
 

@@ -90,48 +90,10 @@ LoopbackClient::LoopbackClient(http::Handler& handler, std::string user,
   connection_ = std::move(connection);
 }
 
-Task<Result<api::Value>> LoopbackClient::get(
-    std::string path, std::vector<std::pair<std::string, std::string>> query) const {
-  http::Request request;
-  request.method_name = "GET";
+http::Request LoopbackClient::make_request(http::Method method, std::string path,
+                                           Query query) const {
+  http::Request request{method, std::string(http::name_of(method))};
   for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
-  return send_request(std::move(request), std::move(path));
-}
-
-Task<Result<api::Value>> LoopbackClient::create(std::string path, api::Value document) const {
-  return send(http::Method::post, "POST", std::move(path), std::move(document));
-}
-
-Task<Result<api::Value>> LoopbackClient::update(std::string path, api::Value document) const {
-  return send(http::Method::put, "PUT", std::move(path), std::move(document));
-}
-
-Task<Result<api::Value>> LoopbackClient::remove(std::string path, api::Value options) const {
-  return send(http::Method::delete_, "DELETE", std::move(path), std::move(options));
-}
-
-Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string method_name,
-                                              std::string path, api::Value body) const {
-  http::Request request;
-  request.method = method;
-  request.method_name = std::move(method_name);
-  request.headers.add("Content-Type", "application/json");
-  request.body = api::to_json(body);
-  return send_request(std::move(request), std::move(path));
-}
-
-Task<Result<std::string>> LoopbackClient::first_lines(
-    std::string path, std::vector<std::pair<std::string, std::string>> query) const {
-  http::Request request;
-  request.method_name = "GET";
-  for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
-  request = complete_request(std::move(request), std::move(path));
-  FirstLinesExchange exchange;
-  co_await handler_.handle(std::move(request), exchange);
-  co_return exchange.lines();
-}
-
-http::Request LoopbackClient::complete_request(http::Request request, std::string path) const {
   request.target = http::percent_encode(path, "/");
   if (!request.query.empty()) request.target += "?" + request.query.to_string();
   request.path = std::move(path);
@@ -141,12 +103,26 @@ http::Request LoopbackClient::complete_request(http::Request request, std::strin
   return request;
 }
 
-Task<Result<api::Value>> LoopbackClient::send_request(http::Request request,
-                                                      std::string path) const {
-  request = complete_request(std::move(request), std::move(path));
+Task<Result<api::Value>> LoopbackClient::get(std::string path, Query query) const {
+  BufferedExchange exchange;
+  co_await handler_.handle(make_request(http::Method::get, path, query), exchange);
+  co_return exchange.document();
+}
+
+Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string path,
+                                              api::Value body) const {
+  http::Request request = make_request(method, std::move(path), {});
+  request.headers.add("Content-Type", "application/json");
+  request.body = api::to_json(body);
   BufferedExchange exchange;
   co_await handler_.handle(std::move(request), exchange);
   co_return exchange.document();
+}
+
+Task<Result<std::string>> LoopbackClient::first_lines(std::string path, Query query) const {
+  FirstLinesExchange exchange;
+  co_await handler_.handle(make_request(http::Method::get, path, query), exchange);
+  co_return exchange.lines();
 }
 
 }  // namespace skiff::server

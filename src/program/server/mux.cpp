@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/value.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/controlplane/apiserver/bodies.hpp"
 
 namespace skiff::server {
@@ -11,14 +12,8 @@ namespace {
 Task<void> reject(http::Exchange* exchange, Result<void> cause) {
   std::string message = "the server is starting, or waits for the other servers";
   if (!cause) message += ": " + cause.error().message;
-  http::Buffers body;
-  body.emplace_back(
-      R"({"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","message":)" +
-      api::to_json(api::Value(std::move(message))) +
-      R"(,"reason":"ServiceUnavailable","details":{"retryAfterSeconds":1},"code":503})");
-  http::Response response = http::Response::make(503, "application/json", std::move(body));
-  response.headers.add("Retry-After", "1");
-  exchange->respond(std::move(response));
+  const auto retry = std::make_shared<ErrorDetails>(ErrorDetails{.retry_after_seconds = 1});
+  exchange->respond(apiserver::status_response({Code::unavailable, std::move(message), retry}));
   co_return;
 }
 

@@ -79,19 +79,17 @@ Task<Result<void>> EtcdElection::campaign() {
       tasks_.spawn("etcd lease", hold_leadership());
       co_return Result<void>();
     }
-    Result<void> waited;
+    Result<void> waited = won.error();
     if (won) waited = co_await wait_for_vacancy(observed_revision_ + 1);
-    std::optional<Error> error;
-    if (!won) error = won.error();
-    if (!waited) error = waited.error();
-    if (!error) {
+    if (waited) {
       backoff.reset();
       continue;
     }
-    if (is_permanent(*error)) co_return *error;
-    if (reported != error->message) {
-      reported = error->message;
-      log::warn("etcd", "leader election failed; retrying", {{"error", *error}});
+    const Error& error = waited.error();
+    if (is_permanent(error)) co_return error;
+    if (reported != error.message) {
+      reported = error.message;
+      log::warn("etcd", "leader election failed; retrying", {{"error", error}});
     }
     gateway_.next_endpoint();
     co_await env_.clock->sleep_for(backoff.next());

@@ -4,6 +4,7 @@
 
 #include "etcd_log.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::etcd {
 namespace {
@@ -258,9 +259,7 @@ Task<Result<void>> EtcdLog::compact_once(Revision target) {
   if (!marker) co_return marker.error();
   Revision expect = 0;
   if (!marker->kvs.empty()) {
-    const std::string& text = marker->kvs[0].value;
-    Revision done = 0;
-    std::from_chars(text.data(), text.data() + text.size(), done);
+    const Revision done = parse_integer(marker->kvs[0].value).value_or(0);
     expect = marker->kvs[0].modified;
     compacted_ = std::max(compacted_, std::min(done, next_revision_ - 1));
     if (done >= target) co_return Result<void>();

@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "etcd_log.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::etcd {
 namespace {
@@ -16,12 +17,6 @@ constexpr std::size_t kLargePageBytes = 8U << 20U;
 
 Error malformed_page() {
   return {Code::invalid, "etcd's response is malformed: a page without progress"};
-}
-
-Revision to_revision(std::string_view text) {
-  Revision out = 0;
-  std::from_chars(text.data(), text.data() + text.size(), out);
-  return std::max<Revision>(out, 0);
 }
 
 // skiff would start an empty cluster among another program's keys, and compact their history.
@@ -138,7 +133,7 @@ Task<Result<void>> EtcdLog::refresh_compacted(Revision newest) {
   const auto marker = co_await gateway_.range(RangeRequest{codec_.keys.compaction});
   if (!marker) co_return marker.error();
   Revision low = compacted_;
-  if (!marker->kvs.empty()) low = std::max(low, to_revision(marker->kvs[0].value));
+  if (!marker->kvs.empty()) low = std::max(low, parse_integer(marker->kvs[0].value).value_or(0));
   low = std::clamp<Revision>(low, 1, newest);
   auto is_readable = co_await readable(low);
   if (!is_readable) co_return is_readable.error();
@@ -198,9 +193,7 @@ Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Re
   const auto last = co_await newest_until(until);
   if (!last) co_return co_await as_expired(last.error());
   if (*last <= after) co_return std::vector<store::Record>();
-  std::string key = range.begin;
-  key += '\0';
-  if (range.end == key) {
+  if (range.end == range.begin + '\0') {
     auto records = co_await key_history(range.begin, after, *last);
     if (records) {
       if (limit != 0 && records->size() > limit) records->resize(limit);
@@ -244,14 +237,11 @@ Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, R
     for (const WatchEvent& event : response->events) {
       if (event.kv.modified > last) co_return out;
       if (event.kv.key != name) co_return malformed_page();
-      auto record =
-          event.erase ? Result<store::Record>(Error{Code::not_found, ""}) : codec_.record(event.kv);
       if (event.erase) {
-        const Revision at = event.kv.modified;
-        record = co_await tombstone_at(at);
+        SKIFF_CO_TRY(out.emplace_back(), co_await tombstone_at(event.kv.modified));
+      } else {
+        SKIFF_CO_TRY(out.emplace_back(), codec_.record(event.kv));
       }
-      if (!record) co_return record.error();
-      out.push_back(std::move(*record));
       if (event.kv.modified == last) co_return out;
     }
   }

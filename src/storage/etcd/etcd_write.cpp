@@ -38,19 +38,13 @@ std::size_t cost(const Op& op) { return op.key.size() + op.value.size() + 256; }
 }  // namespace
 
 Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
-  std::optional<Error> refused;
   std::size_t bytes = 0;
   for (const Op& op : ops) bytes += cost(op);
-  if (leader_role() == store::LeaderRole::none) {
-    refused = offline_error();
-  } else if (pending_jobs_ + ops.size() > kMaxJobs || pending_bytes_ + bytes > kMaxBytes) {
-    refused =
-        Error{Code::too_many_requests, "etcd cannot keep up with the writes; try again later"};
-  }
-  if (refused || ops.empty()) {
-    const Result<Revision> shared_result =
-        refused ? Result<Revision>(*refused) : Result<Revision>(0);
-    co_return std::vector<Result<Revision>>(ops.size(), shared_result);
+  const auto refuse = [&](const Error& e) { return std::vector<Result<Revision>>(ops.size(), e); };
+  if (leader_role() == store::LeaderRole::none) co_return refuse(offline_error());
+  if (pending_jobs_ + ops.size() > kMaxJobs || pending_bytes_ + bytes > kMaxBytes) {
+    co_return refuse(
+        {Code::too_many_requests, "etcd cannot keep up with the writes; try again later"});
   }
   const auto call = std::make_shared<Call>(env_.executor, ops.size());
   std::vector<JobPtr> jobs;

@@ -58,31 +58,30 @@ GatewayMetrics::RequestMetrics& GatewayMetrics::of(std::string_view path) {
 }
 
 Result<void> check_options(const EtcdOptions& options) {
-  const auto bad = [](std::string what) { return Error{Code::bad_request, std::move(what)}; };
-  if (options.endpoints.empty()) return bad("etcd: no endpoint is given");
+  if (options.endpoints.empty()) return bad_request("etcd: no endpoint is given");
   for (const std::string& endpoint : options.endpoints) {
     const auto url = http::Url::parse(endpoint);
     if (!url) {
-      return bad("etcd: \"" + endpoint +
-                 "\" is not an http:// or https:// URL: " + url.error().message);
+      return bad_request("etcd: \"" + endpoint +
+                         "\" is not an http:// or https:// URL: " + url.error().message);
     }
     if (url->target != "/") {
-      return bad("etcd: \"" + endpoint + "\" has a path: give only scheme, host and port");
+      return bad_request("etcd: \"" + endpoint + "\" has a path: give only scheme, host and port");
     }
   }
   const std::string& prefix = options.prefix;
   if (prefix.size() < 2 || prefix.front() != '/' || prefix.back() == '/') {
-    return bad("etcd: the prefix \"" + prefix + "\" must begin with / and not end with it");
+    return bad_request("etcd: the prefix \"" + prefix + "\" must begin with / and not end with it");
   }
   if (options.user.empty() != options.password.empty()) {
-    return bad("etcd: user and password must be set together");
+    return bad_request("etcd: user and password must be set together");
   }
   if (options.tls.identity.certificate_pem.empty() != options.tls.identity.key_pem.empty()) {
-    return bad("etcd: client certificate and key must be set together");
+    return bad_request("etcd: client certificate and key must be set together");
   }
   if (options.connections == 0 || options.request_timeout <= Duration::zero() ||
       options.health_interval <= Duration::zero() || options.lease < Duration(1s)) {
-    return bad("etcd: connections, timeouts and lease must be positive");
+    return bad_request("etcd: connections, timeouts and lease must be positive");
   }
   return {};
 }

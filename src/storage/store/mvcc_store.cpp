@@ -490,4 +490,10 @@ Range Range::key(std::string_view k) { return {std::string(k), std::string(k) + 
 
 bool Range::contains(std::string_view k) const { return k >= begin && (end.empty() || k < end); }
 
+Task<Result<ItemPtr>> Store::commit_one(Op op) {
+  std::vector<Op> ops;
+  ops.push_back(std::move(op));
+  co_return (co_await commit(std::move(ops))).front();
+}
+
 }  // namespace skiff::store

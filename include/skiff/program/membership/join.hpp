@@ -57,4 +57,8 @@ inline constexpr const char* kMembershipChangeInProgress = "MembershipChangeInPr
 Task<Result<void>> join_cluster(Env env, const daemon::NodeOptions* node, const Options* options,
                                 std::string id);
 
+// The join token for which --token stands. May wait for the server that --server names.
+Task<Result<std::string>> resolve_server_token(Env env, const daemon::NodeOptions* node,
+                                               const Options* options);
+
 }  // namespace skiff::membership

@@ -134,6 +134,7 @@ class Store {
   // meanwhile, the result is unavailable, and the outcome is unknown unless the message says that
   // nothing was written. With LeaderRole::none, fails immediately with unavailable.
   virtual Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) = 0;
+  Task<Result<ItemPtr>> commit_one(Op op);
 
   // Returns the last append's error, if it failed. For readiness checks.
   virtual std::optional<Error> append_error() const = 0;

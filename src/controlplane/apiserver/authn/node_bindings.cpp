@@ -117,12 +117,8 @@ NodeBindings::Binding NodeBindings::read(const std::string& name) const {
 
 Task<Result<void>> NodeBindings::write(std::string name, Binding binding) {
   binding.time = registry_.env().clock->wall();
-  std::vector<store::Op> ops(1);
-  ops[0].key = binding_key(name);
-  ops[0].value = api::record_json(binding);
-  ops[0].expect = binding.revision;
-  const auto results = co_await registry_.store().commit(std::move(ops));
-  if (!results.front()) co_return results.front().error();
+  SKIFF_CO_CHECK(co_await registry_.store().commit_one(
+      {.key = binding_key(name), .value = api::record_json(binding), .expect = binding.revision}));
   co_return Result<void>();
 }
 
