@@ -54,10 +54,8 @@ class ForkKubelets final : public controllers::LoopController {
         std::ranges::any_of(pod->status().init_container_statuses(), has_failed_to_start) ||
         std::ranges::any_of(pod->status().container_statuses(), has_failed_to_start);
     if (pod->deleting()) {
-      client::DeleteOptions options;
-      options.grace_period_seconds = 0;
-      options.uid = pod->uid();
-      const auto removed = co_await context_.client->remove(ref, options);
+      const auto removed =
+          co_await context_.client->remove(ref, {.grace_period_seconds = 0, .uid = pod->uid()});
       if (!removed && removed.error().code != Code::not_found) co_return removed.error();
     } else if (!fails && (phase.empty() || phase == "Pending")) {
       api::Value patch = running_patch(*pod, format_time(now())).release();

@@ -119,8 +119,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   s3::Bucket bucket(env, location.bucket, r.s3);
   if (!names_file(location)) {
     const std::string prefix = folder_prefix(location);
-    std::string list_prefix = prefix;
-    SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(list_prefix)));
+    SKIFF_CO_TRY(const auto objects, co_await bucket.list(prefix));
     std::vector<std::string> names;
     for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
     SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
@@ -129,8 +128,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   print_out("fetching {}\n", location.to_string());
   const std::string file = stage + "/fetched";
   std::string key = location.key;
-  std::string to = file;
-  SKIFF_CO_CHECK(co_await bucket.get(std::move(key), std::move(to)));
+  SKIFF_CO_CHECK(co_await bucket.get(std::move(key), file));
   co_return file;
 }
 

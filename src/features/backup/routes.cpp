@@ -84,9 +84,7 @@ Task<Result<void>> serve_snapshot_file(registry::Registry* registry, ServerSnaps
     if (length == 0) break;
     chunk.resize(length);
     sent += length;
-    http::Buffers part;
-    part.emplace_back(std::move(chunk));
-    SKIFF_CO_CHECK(co_await call->exchange().write(std::move(part)));
+    SKIFF_CO_CHECK(co_await call->exchange().write({std::move(chunk)}));
   }
   if (sent != info.bytes) call->exchange().abort();  // so that the client notices the truncation
   co_return Result<void>();

@@ -76,9 +76,7 @@ void SnapshotUploader::trigger() {
 Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.location);
   const std::string directory = options_.directory;
-  std::string list_prefix = prefix;
-  SKIFF_CO_TRY(const std::vector<s3::Object> objects,
-               co_await bucket_.list(std::move(list_prefix)));
+  SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(prefix));
   std::vector<std::string> remote_names;
   for (const s3::Object& o : objects) remote_names.push_back(o.key.substr(prefix.size()));
   auto make_plan = [options = options_, remote_names] {
@@ -87,16 +85,14 @@ Task<Result<void>> SnapshotUploader::reconcile() {
   SKIFF_CO_TRY(const UploadPlan plan, co_await env_.blocking->run(std::move(make_plan)));
   for (const std::string& name : plan.send) {
     std::string key = prefix + name;
-    std::string file = directory + "/" + name;
-    SKIFF_CO_CHECK(co_await bucket_.put(std::move(key), std::move(file)));
+    SKIFF_CO_CHECK(co_await bucket_.put(std::move(key), directory + "/" + name));
     last_uploaded_ = name;
     log::info("backup", "snapshot uploaded",
               {{"to", options_.location.to_string()}, {"file", name}});
   }
   // Old snapshots are deleted only after the new ones are uploaded.
   for (const std::string& name : plan.remove) {
-    std::string key = prefix + name;
-    SKIFF_CO_CHECK(co_await bucket_.remove(std::move(key)));
+    SKIFF_CO_CHECK(co_await bucket_.remove(prefix + name));
   }
   co_return Result<void>();
 }

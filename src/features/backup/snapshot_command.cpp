@@ -231,8 +231,7 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
   if (is_remote) {
     if (!names_file(location)) location.key = folder_prefix(location) + encrypted_name(env, info);
     s3::Bucket bucket(env, location.bucket, arguments.s3);
-    std::string key = location.key;
-    SKIFF_CO_CHECK(co_await bucket.put(std::move(key), std::move(path)));
+    SKIFF_CO_CHECK(co_await bucket.put(location.key, std::move(path)));
     path = location.to_string();
   }
   print_saved(info, path);
@@ -289,8 +288,7 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments arguments) {
   SKIFF_CO_CHECK(arguments.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, location.bucket, arguments.s3);
   const std::string prefix = folder_prefix(location);
-  std::string list_prefix = prefix;
-  SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(list_prefix)));
+  SKIFF_CO_TRY(const auto objects, co_await bucket.list(prefix));
   std::vector<SnapshotEntry> items;
   for (const s3::Object& o : objects) {
     const std::string name = o.key.substr(prefix.size());

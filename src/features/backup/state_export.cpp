@@ -39,9 +39,7 @@ Task<Result<store::Page>> read_page(store::Store* store, store::Range range, sto
 }
 
 Task<Result<void>> send_part(http::Exchange* exchange, std::string* text) {
-  http::Buffers part;
-  part.emplace_back(std::exchange(*text, {}));
-  SKIFF_CO_CHECK(co_await exchange->write(std::move(part)));
+  SKIFF_CO_CHECK(co_await exchange->write({std::exchange(*text, {})}));
   co_await yield();
   co_return Result<void>();
 }

@@ -93,9 +93,7 @@ Task<void> copy_stream(http::ResponseStream* from, http::WebSocket* to) {
   for (;;) {
     auto part = co_await from->read();
     if (!part || part->empty()) break;
-    http::Buffers bytes;
-    bytes.emplace_back(std::move(*part));
-    if (!co_await to->write(std::move(bytes))) co_return;
+    if (!co_await to->write({std::move(*part)})) co_return;
   }
   co_await to->close();
 }
@@ -116,9 +114,8 @@ Task<Result<void>> proxy_stream(Env env, client::HttpClient* cluster, http::Requ
   SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(upstream)));
   SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, std::move(request), exchange,
                                                              std::string(kStreamProtocol)));
-  http::Buffers status;
-  status.emplace_back(fmt::format("{{\"status\":{}}}", response->status()));
-  SKIFF_CO_CHECK(co_await socket->write(std::move(status), true));
+  SKIFF_CO_CHECK(
+      co_await socket->write({fmt::format("{{\"status\":{}}}", response->status())}, true));
   co_await race(copy_stream(response.get(), socket.get()), wait_for_disconnect(socket.get()));
   co_return Result<void>();
 }

@@ -26,9 +26,7 @@ constexpr const char* kContentSecurityPolicy =
     "frame-ancestors 'none'";
 
 http::Response json_response(int status, const Value& document) {
-  http::Buffers body;
-  body.emplace_back(api::to_json(document));
-  return http::Response::make(status, "application/json", std::move(body));
+  return http::Response::json(status, api::to_json(document));
 }
 
 // Formats the error as a Status, so that the dashboard handles one error format.
@@ -56,9 +54,7 @@ const Asset* find_asset(std::string_view path) {
 }
 
 http::Response asset_response(const Asset& asset) {
-  http::Buffers body;
-  body.push_back(http::Buffer::literal(asset.gzip));
-  http::Response out = http::Response::make(200, asset.type, std::move(body));
+  http::Response out = http::Response::make(200, asset.type, {http::Buffer::literal(asset.gzip)});
   out.compressible = false;
   out.headers.add("Content-Encoding", "gzip");
   // File names under /assets/ contain a content hash.

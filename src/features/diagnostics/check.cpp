@@ -42,10 +42,7 @@ Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
   auto access = co_await client::load_kubeconfig(env, data_dir + "/kubeconfig", "");
   if (!access) co_return;
   client::HttpClient client(env, std::move(*access));
-  http::ClientRequest request;
-  request.url = "/metrics";
-  request.timeout = 5s;
-  auto response = co_await client.request(std::move(request));
+  auto response = co_await client.request({.url = "/metrics", .timeout = 5s});
   if (response && response->status == 200) *out = std::move(response->body);
 }
 

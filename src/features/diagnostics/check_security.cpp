@@ -84,10 +84,7 @@ Task<int> request_anonymously(Env env, std::string url) {
   options.tls.insecure_skip_verify = true;
   options.connect_timeout = 2s;
   http::Client client(env, std::move(options));
-  http::ClientRequest request;
-  request.url = std::move(url);
-  request.timeout = 3s;
-  const auto response = co_await client.request(std::move(request));
+  const auto response = co_await client.request({.url = std::move(url), .timeout = 3s});
   co_return response ? response->status : 0;
 }
 
@@ -169,9 +166,8 @@ Task<Finding> namespace_admission_enabled(const CheckContext* context) {
   const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
   api::Document<api::corev1::ConfigMap> document;
   document.edit().metadata().set_name("a");
-  client::WriteOptions options;
-  options.dry_run = true;
-  const auto created = co_await context->client->create(at, std::move(document).release(), options);
+  const auto created =
+      co_await context->client->create(at, std::move(document).release(), {.dry_run = true});
   if (!created && created.error().code != Code::not_found)
     co_return Finding{CheckStatus::fail, created.error().message};
   co_return evaluate(!created, created ? "objects can be created in nonexistent namespaces"
@@ -235,9 +231,7 @@ Task<Finding> run_check(const Control* control, const CheckContext* context) {
 Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
   CheckContext context{env, data_dir, client.get(), "", {}};
-  http::ClientRequest request;
-  request.url = "/metrics";
-  const auto metrics = co_await client->request(std::move(request));
+  const auto metrics = co_await client->request({.url = "/metrics"});
   if (!metrics) co_return metrics.error();
   context.metrics = metrics->body;
   const auto encryption =

@@ -72,8 +72,7 @@ void print_table(const cmdutil::ClusterStatus& status) {
 // Prints the status of auto-deployed manifests, if any.
 Task<void> print_manifests(client::HttpClient* client) {
   const client::Ref addons{"k3s.cattle.io", "v1", "addons"};
-  const client::ListOptions all;
-  const auto list = co_await client->list(addons, all);
+  const auto list = co_await client->list(addons, {});
   if (!list || list->items.empty()) co_return;
   print_out("\n{:<20} {:<8} {:<8} {}\n", "MANIFEST", "APPLIED", "OBJECTS", "SOURCE");
   for (const client::ObjectPtr& item : list->items) {
@@ -164,8 +163,7 @@ api::Value describe_health(const Result<Health>& health) {
 // An agent's credentials give access only to its own Node.
 Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::string name) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, arguments.cluster));
-  const client::Ref ref = client::resources::kNodes.at("", name);
-  const auto node = co_await client->get(ref);
+  const auto node = co_await client->get(client::resources::kNodes.at("", name));
   if (!node && node.error().code == Code::not_found) {
     co_return annotate(node.error(), "this agent is not registered; restart it, or see its log");
   }

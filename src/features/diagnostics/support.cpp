@@ -106,10 +106,7 @@ std::string journal() {
 }
 
 Task<std::string> get_text(client::HttpClient* client, std::string path) {
-  http::ClientRequest request;
-  request.url = std::move(path);
-  request.timeout = 30s;
-  const auto response = co_await client->request(std::move(request));
+  const auto response = co_await client->request({.url = std::move(path), .timeout = 30s});
   co_return response ? response->body : "unavailable: " + response.error().message + "\n";
 }
 

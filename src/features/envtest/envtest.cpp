@@ -164,10 +164,7 @@ Result<void> complete_api_options(const ApiFlags& a, server::ServerOptions& o) {
 // Returns the data directory of skiff's fake etcd, or "" for a real etcd.
 Task<std::string> fake_etcd_directory(Env env, std::string url) {
   http::Client client(env);
-  http::ClientRequest request;
-  request.url = url + kDirectoryPath;
-  request.timeout = 5s;
-  const auto response = co_await client.request(std::move(request));
+  const auto response = co_await client.request({.url = url + kDirectoryPath, .timeout = 5s});
   co_return response && response->status == 200 ? response->body : std::string();
 }
 

@@ -132,8 +132,7 @@ Task<Result<HelmSecrets>> HelmController::secrets_of(const api::Object* chart,
   HelmSecrets out;
   const std::vector<std::string> names = helm_watched_secrets(view_of(*chart), config);
   for (const std::string& name : names) {
-    const Ref at = resources::kSecrets.at(chart->ns(), name);
-    const auto secret = co_await context_.client->get(at);
+    const auto secret = co_await context_.client->get(resources::kSecrets.at(chart->ns(), name));
     if (!secret && secret.error().code != Code::not_found) co_return secret.error();
     if (secret) out.emplace_back(*secret);
   }
@@ -232,10 +231,9 @@ Task<Result<bool>> HelmController::has_release(const api::Object* chart) {
   const bool uses_config_maps = view_of(*chart).spec().driver() == "configmap";
   const Ref& collection = uses_config_maps ? resources::kConfigMaps : resources::kSecrets;
   const Ref at = collection.in(helm_target_namespace(view_of(*chart)));
-  client::ListOptions options;
-  options.label_selector = "owner=helm,name=" + chart->name();
-  options.limit = 1;
-  SKIFF_CO_TRY(const client::List found, co_await context_.client->list(at, options));
+  SKIFF_CO_TRY(const client::List found,
+               co_await context_.client->list(
+                   at, {.label_selector = "owner=helm,name=" + chart->name(), .limit = 1}));
   co_return !found.items.empty();
 }
 

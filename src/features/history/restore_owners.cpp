@@ -35,8 +35,7 @@ Task<Result<std::string>> add_owner(Session* s, const ResourceObject* earlier,
   if (resource != nullptr) {
     const NamedResource named{resource, earlier_reference.name(),
                               api::object_meta(earlier->object).namespace_()};
-    std::string path = client::path_of(s->ref_of(named));
-    SKIFF_CO_TRY(owner, co_await read_document(s, std::move(path)));
+    SKIFF_CO_TRY(owner, co_await read_document(s, client::path_of(s->ref_of(named))));
   }
   const std::string name =
       display_name(*earlier->resource, api::object_meta(earlier->object).name());
@@ -79,8 +78,7 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
   for (ResourceObject& d : dependents) {
     const auto meta = api::object_meta(d.object);
     const NamedResource named{d.resource, meta.name(), meta.namespace_()};
-    std::string path = client::path_of(s->ref_of(named));
-    SKIFF_CO_TRY(api::Value live, co_await read_document(s, std::move(path)));
+    SKIFF_CO_TRY(api::Value live, co_await read_document(s, client::path_of(s->ref_of(named))));
     if (api::ObjectView(live).deleting() && !is_derived(d)) {
       co_return bad_request("its dependent " + display_name(*d.resource, meta.name()) +
                             " is being deleted; retry once the deletion completes");

@@ -91,9 +91,7 @@ Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step, bool dry_r
   const auto claim_ref = api::edit<PersistentVolume>(next).spec().claim_ref();
   claim_ref.clear_uid();
   claim_ref.clear_resource_version();
-  client::WriteOptions options;
-  options.dry_run = dry_run;
-  const auto written = co_await s->client.update(ref, std::move(next), options);
+  const auto written = co_await s->client.update(ref, std::move(next), {.dry_run = dry_run});
   co_return written ? Result<void>() : written.error();
 }
 

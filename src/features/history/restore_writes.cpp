@@ -22,8 +22,7 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
   SKIFF_CO_CHECK(co_await rebind_volume(s, step, options.dry_run));
   client::Ref collection = ref;
   collection.name.clear();
-  Value document = step->document;
-  auto result = co_await s->client.create(collection, std::move(document), options);
+  auto result = co_await s->client.create(collection, step->document, options);
   Value reallocated = step->document;
   for (int attempt = 0; attempt < 2 && !result && result.error().code == Code::invalid; ++attempt) {
     // If an address or node port is now in use, let the cluster allocate another.
@@ -68,12 +67,11 @@ Task<Result<void>> update_or_delete(Session* s, const RestoreStep* step, client:
   for (int attempt = 1;; ++attempt) {
     Result<client::ObjectPtr> result = Error{};
     if (removes) {
-      client::DeleteOptions delete_options;
-      delete_options.propagation_policy = "Background";
-      delete_options.uid = step->uid;
-      delete_options.resource_version = api::ObjectView(live).resource_version();
-      delete_options.dry_run = options.dry_run;
-      result = co_await s->client.remove(ref, delete_options);
+      result = co_await s->client.remove(
+          ref, {.propagation_policy = "Background",
+                .uid = step->uid,
+                .resource_version = api::ObjectView(live).resource_version(),
+                .dry_run = options.dry_run});
     } else {
       Value document = document_for_update(*step->resource, step->document, live);
       result = co_await s->client.update(ref, std::move(document), options);

@@ -71,8 +71,7 @@ Task<Result<ResourceObject>> deleted_namespace(Session* s, std::int64_t revision
                           " is being deleted; retry once the deletion completes");
   }
   if (!live.is_null()) co_return ResourceObject();
-  const std::string earlier_path = path + exact_revision_query(revision);
-  SKIFF_CO_TRY(Value earlier, co_await read_document(s, earlier_path));
+  SKIFF_CO_TRY(Value earlier, co_await read_document(s, path + exact_revision_query(revision)));
   if (earlier.is_null()) {
     co_return bad_request(
         fmt::format("namespace {} does not exist, nor did it at revision {}", s->ns, revision));
@@ -95,8 +94,7 @@ Task<Result<void>> recreate_namespace(Session* s, UndoOptions options,
 Task<std::string> deleted_crd_warnings(Session* s, std::int64_t revision) {
   const std::string path = kCrdsPath;
   const Result<Value> live = co_await read_document(s, path);
-  const std::string earlier_path = path + exact_revision_query(revision);
-  const Result<Value> earlier = co_await read_document(s, earlier_path);
+  const Result<Value> earlier = co_await read_document(s, path + exact_revision_query(revision));
   std::string out;
   if (!earlier || !live) co_return out;  // read_objects() reports this
   using api::apiextensionsv1::CustomResourceDefinitionList;

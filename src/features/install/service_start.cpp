@@ -40,9 +40,8 @@ Task<Result<void>> check_service(Env env, const ServiceManager* service,
 }
 
 Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
-  cmdutil::ClusterSelector selector;
-  selector.data_dir = data_dir;
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, selector));
+  SKIFF_CO_TRY(const auto client,
+               co_await cmdutil::make_member_client(env, {.data_dir = data_dir}));
   const client::Resource<api::corev1::Node> nodes(*client);
   SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{
                                     "", daemon::NodeRecord::read(data_dir).node_name}));
@@ -68,13 +67,8 @@ bool has_joined(const std::string& data_dir) {
 }
 
 Task<Result<void>> probe_api(Env env, std::string kubeconfig, const char* path) {
-  cmdutil::ClusterSelector selector;
-  selector.kubeconfig = kubeconfig;
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, selector));
-  http::ClientRequest request;
-  request.url = path;
-  request.timeout = 5s;
-  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, {.kubeconfig = kubeconfig}));
+  SKIFF_CO_TRY(const auto response, co_await client->request({.url = path, .timeout = 5s}));
   if (response.status == 200) co_return Result<void>();
   auto lines = split_nonempty<std::string>(response.body, "\n");
   std::erase_if(lines, [](const std::string& line) { return line.starts_with("[+]"); });

@@ -8,11 +8,9 @@ namespace {
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> request_upgrade(Session* s, std::string path,
                                                                     http::Headers headers) {
-  http::ClientRequest request;
-  request.url = std::move(path);
-  request.headers = std::move(headers);
-  request.timeout = 60s;
-  SKIFF_CO_TRY(auto response, co_await s->client.stream(std::move(request)));
+  SKIFF_CO_TRY(auto response,
+               co_await s->client.stream(
+                   {.url = std::move(path), .headers = std::move(headers), .timeout = 60s}));
   if (response->status() == 101) co_return std::move(response);
   SKIFF_CO_TRY(const std::string body, co_await response->read_all(1U << 20U));
   co_return client::error_from_response(response->status(), body);
@@ -64,9 +62,7 @@ Task<Result<std::optional<ChannelClient::Chunk>>> ChannelClient::next() {
 
 Task<Result<void>> ChannelClient::send(std::string message) {
   const auto lock = co_await state_->write_mutex.lock();
-  http::Buffers frame;
-  frame.emplace_back(std::move(message));
-  co_return co_await state_->socket->write(std::move(frame));
+  co_return co_await state_->socket->write({std::move(message)});
 }
 
 Task<Result<void>> ChannelClient::write(int channel, std::string bytes) {

@@ -181,8 +181,7 @@ Task<Result<int>> run_complete(Session* s) {
   }
   const std::string type_name = takes_pod ? "pods" : arguments[1];
   SKIFF_CO_TRY(const auto names, co_await find_name(s, type_name));
-  const client::ListOptions all;
-  SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*names[0].resource), all));
+  SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*names[0].resource), {}));
   for (const auto& object : list.items) print_out("{}\n", object->name());
   co_return 0;
 }

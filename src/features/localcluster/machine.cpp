@@ -59,13 +59,9 @@ Result<void> configure_network(const MachineStart& start) {
   const Prefix bridge_network = *Prefix::parse(kBridgeNetwork);
   const Prefix address{*IpAddress::parse(machine_address(start.number)), bridge_network.length};
   SKIFF_CHECK(route.add_address(eth0.index, address));
-  netlink::LinkChange up;
-  up.up = true;
-  SKIFF_CHECK(route.change_link(eth0.index, up));
-  netlink::RouteEntry default_route;
-  default_route.gateway = *IpAddress::parse(kBridgeAddress);
-  default_route.interface = eth0.index;
-  return route.add_route(default_route);
+  SKIFF_CHECK(route.change_link(eth0.index, netlink::LinkChange{.up = true}));
+  return route.add_route(
+      netlink::RouteEntry{.gateway = *IpAddress::parse(kBridgeAddress), .interface = eth0.index});
 }
 
 Result<void> redirect_output_to(const std::string& path) {

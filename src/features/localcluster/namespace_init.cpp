@@ -158,13 +158,9 @@ Result<void> make_bridge() {
   SKIFF_TRY(const auto bridge, route.link(kBridge));
   const Prefix address{*IpAddress::parse(kBridgeAddress), Prefix::parse(kBridgeNetwork)->length};
   SKIFF_CHECK(route.add_address(bridge.index, address));
-  netlink::LinkChange up;
-  up.up = true;
-  SKIFF_CHECK(route.change_link(bridge.index, up));
-  netlink::RouteEntry to_services;
-  to_services.gateway = *IpAddress::parse(machine_address(1));
-  to_services.interface = bridge.index;
-  return route.add_route(to_services);
+  SKIFF_CHECK(route.change_link(bridge.index, netlink::LinkChange{.up = true}));
+  return route.add_route(netlink::RouteEntry{.gateway = *IpAddress::parse(machine_address(1)),
+                                             .interface = bridge.index});
 }
 
 Result<void> set_up_mounts() {
@@ -308,10 +304,7 @@ class NamespaceInit {
       SKIFF_CHECK(route.add_veth(veth));
       SKIFF_TRY(const auto port, route.link(veth.name));
       SKIFF_TRY(const auto bridge, route.link(kBridge));
-      netlink::LinkChange change;
-      change.master = bridge.index;
-      change.up = true;
-      return route.change_link(port.index, change);
+      return route.change_link(port.index, netlink::LinkChange{.up = true, .master = bridge.index});
     };
     const Result<void> done = attach();
     ::close(netns);

@@ -80,10 +80,8 @@ Task<Result<void>> NodeWaiter::check(std::string node, NodeStage stage) {
       api::find_condition(api::corev1::Node(object.value()->root()).status(), "Ready");
   if (ready.status() != "True") co_return unavailable(ready.message());
   // After a restart, a Node's stored status is Ready before its kubelet runs.
-  http::ClientRequest request;
-  request.url = client::path_of(ref) + "/proxy/healthz";
-  request.timeout = 5s;
-  const auto response = co_await admin_->request(std::move(request));
+  const auto response =
+      co_await admin_->request({.url = client::path_of(ref) + "/proxy/healthz", .timeout = 5s});
   if (response && response->status == 200) co_return Result<void>();
   co_return unavailable("its kubelet does not answer");
 }

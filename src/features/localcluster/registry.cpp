@@ -251,9 +251,7 @@ Task<Result<void>> LocalRegistry::get_blob(Call* call, std::string hex, std::str
     if (n <= 0) co_return Error{Code::internal, "failed to read the blob"};
     at += n;
     piece.resize(static_cast<std::size_t>(n));
-    http::Buffers part;
-    part.emplace_back(std::move(piece));
-    SKIFF_CO_CHECK(co_await call->exchange->write(std::move(part)));
+    SKIFF_CO_CHECK(co_await call->exchange->write({std::move(piece)}));
   }
   co_return Result<void>();
 }

@@ -252,9 +252,7 @@ class Supervisor {
       auto access = co_await client::load_kubeconfig(env_, cluster_.kubeconfig(), "");
       if (!access) continue;
       client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-supervisor");
-      http::ClientRequest request;
-      request.url = "/readyz";
-      const auto response = co_await client_->request(std::move(request));
+      const auto response = co_await client_->request({.url = "/readyz"});
       if (response && response->status == 200) co_return;
     }
   }

@@ -128,10 +128,7 @@ class Tour {
     int responded = 0;
     for (int i = 0; i < kTries && responded < kSamples; ++i) {
       http::Client client(env);  // a new connection each time
-      http::ClientRequest request;
-      request.url = url;
-      request.timeout = 5s;
-      const auto response = co_await client.request(std::move(request));
+      const auto response = co_await client.request({.url = url, .timeout = 5s});
       if (response && response->status == 200) {
         print_out("{}", response->body);
         ++responded;

@@ -130,8 +130,7 @@ std::string removed_node_with_data(const cmdutil::LocalCluster& cluster, std::in
 // Fails if a node above `nodes` holds the data of a volume that is still claimed or retained.
 Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalCluster cluster,
                                  std::int64_t nodes) {
-  const client::ListOptions all;
-  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, all));
+  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, {}));
   const auto refuse = [](const std::string& node, const std::string& reason) {
     return Error{Code::conflict, "failed to remove " + node + ": it holds " + reason};
   };
@@ -170,18 +169,15 @@ Task<Result<void>> remove_node(Env env, cmdutil::LocalCluster cluster, client::H
                                std::string name) {
   constexpr int kTries = 1000;
   for (int i = 0; i < kTries && power_off(cluster, name); ++i) co_await env.clock->sleep_for(10ms);
-  const client::Ref node = client::resources::kNodes.at("", name);
-  const auto deleted = co_await client->remove(node);
+  const auto deleted = co_await client->remove(client::resources::kNodes.at("", name));
   if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
-  client::ListOptions on_node;
-  on_node.field_selector = "spec.nodeName=" + name;
-  SKIFF_CO_TRY(const auto pods, co_await client->list(client::resources::kPods, on_node));
+  SKIFF_CO_TRY(const auto pods, co_await client->list(client::resources::kPods,
+                                                      {.field_selector = "spec.nodeName=" + name}));
   for (const client::ObjectPtr& pod : pods.items) {  // the pod garbage collector would wait 40 s
     client::DeleteOptions immediately;
     immediately.grace_period_seconds = 0;
     immediately.uid = pod->uid();
-    const client::Ref ref = client::resources::kPods.at(pod->key());
-    (void)co_await client->remove(ref, immediately);
+    (void)co_await client->remove(client::resources::kPods.at(pod->key()), immediately);
   }
   co_return remove_cluster_files(cluster.file(name));
 }
@@ -194,9 +190,8 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
   map.edit().data().set("localRegistryHosting.v1", api::to_yaml(hosting));
   const client::Ref ref =
       client::resources::kConfigMaps.at("kube-public", "local-registry-hosting");
-  client::WriteOptions options;
-  options.field_manager = "skiff-up";
-  SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map.json(), options));
+  SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map.json(),
+                                        {.field_manager = "skiff-up"}));
   co_return Result<void>();
 }
 

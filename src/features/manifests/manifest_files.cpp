@@ -160,9 +160,8 @@ ManifestFiles read_manifests(const std::vector<std::string>& directories) {
 }
 
 Result<std::vector<Value>> parse_manifest(std::string_view text) {
-  api::ParseLimits limits;
-  limits.max_bytes = kMaxFileBytes;
-  SKIFF_TRY(std::vector<Value> documents, api::parse_yaml_stream(text, limits));
+  SKIFF_TRY(std::vector<Value> documents,
+            api::parse_yaml_stream(text, {.max_bytes = kMaxFileBytes}));
   std::vector<Value> out;
   for (std::size_t i = 0; i < documents.size(); ++i) {
     SKIFF_CHECK(add_objects(std::move(documents[i]), i + 1, out));

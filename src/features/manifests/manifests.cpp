@@ -224,8 +224,7 @@ Task<Result<void>> ManifestController::create_addon_crd() {
 }
 
 Task<Result<void>> ManifestController::read_addons() {
-  const client::ListOptions all;
-  SKIFF_CO_TRY(const client::List list, co_await client_.list(kAddons, all));
+  SKIFF_CO_TRY(const client::List list, co_await client_.list(kAddons, {}));
   addons_.clear();
   for (const ObjectPtr& addon : list.items) addons_.emplace(addon->name(), api::Ptr<Addon>(addon));
   co_return Result<void>();
@@ -481,8 +480,7 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
     SKIFF_CO_CHECK(co_await update_addon(&file, std::move(outcome)));
     co_return false;
   }
-  const client::Ref at = kAddons.at(kNamespace, name);
-  const auto removed = co_await client_.remove(at);
+  const auto removed = co_await client_.remove(kAddons.at(kNamespace, name));
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   addons_.erase(name);
   log::info("manifests", "manifest removed", {{"file", file.path}});

@@ -142,11 +142,9 @@ struct Cluster::State {
     } else if (ref.ns.empty()) {
       ref.ns = "default";
     }
-    client::WriteOptions write_options;
-    write_options.field_manager = kApplyFieldManager;
-    write_options.force = true;
-    const auto done = co_await client->patch(std::move(ref), api::PatchType::apply,
-                                             std::move(document), std::move(write_options));
+    const auto done =
+        co_await client->patch(std::move(ref), api::PatchType::apply, std::move(document),
+                               {.field_manager = kApplyFieldManager, .force = true});
     if (!done) co_return annotate(done.error(), what);
     co_return Result<void>();
   }

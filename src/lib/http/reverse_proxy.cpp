@@ -48,9 +48,7 @@ Task<Result<void>> send_rest(ResponseStream* response, Exchange* exchange) {
       co_return part.error();
     }
     if (part->empty()) co_return Result<void>();
-    Buffers bytes;
-    bytes.emplace_back(std::move(*part));
-    SKIFF_CO_CHECK(co_await exchange->write(std::move(bytes)));
+    SKIFF_CO_CHECK(co_await exchange->write({std::move(*part)}));
   }
 }
 

@@ -51,18 +51,14 @@ Result<void> check_identity(const TlsIdentity& identity) {
   if (identity.certificate_pem.size() + identity.key_pem.size() > kMaxPemBytes) {
     return Error{Code::too_large, "the certificates and the key exceed 64 KiB"};
   }
-  TlsServerOptions options;
-  options.identity = identity;
-  SKIFF_CHECK(TlsContext::for_server(options));
+  SKIFF_CHECK(TlsContext::for_server(TlsServerOptions{.identity = identity}));
   return {};
 }
 
 Result<void> TlsContext::add_names(const TlsServerOptions& options) {
   for (const auto& [name, identity] : options.by_name) {
-    TlsServerOptions own;
-    own.identity = identity;
-    own.client_ca_pem = options.client_ca_pem;
-    auto context = for_server(own);
+    auto context =
+        for_server(TlsServerOptions{.identity = identity, .client_ca_pem = options.client_ca_pem});
     if (!context) return annotate(context.error(), name);
     by_name_.emplace(name, std::move(*context));
   }

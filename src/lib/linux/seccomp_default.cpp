@@ -105,11 +105,8 @@ constexpr std::uint64_t namespace_flags = 0x7e020000;
 constexpr std::uint64_t vsock_family = 40;
 
 SeccompRule allow(std::vector<std::string> names, std::vector<SeccompArg> args = {}) {
-  SeccompRule rule;
-  rule.names = std::move(names);
-  rule.action = "SCMP_ACT_ALLOW";
-  rule.args = std::move(args);
-  return rule;
+  return SeccompRule{
+      .names = std::move(names), .action = "SCMP_ACT_ALLOW", .args = std::move(args)};
 }
 
 }  // namespace
@@ -140,11 +137,8 @@ SeccompProfile default_profile_on(std::uint32_t native, CapabilitySet capabiliti
   if (!admin) {
     profile.rules.push_back(allow({"clone"}, {{0, namespace_flags, 0, "SCMP_CMP_MASKED_EQ"}}));
     // A filter cannot look into clone3's structure; ENOSYS makes C libraries fall back to clone.
-    SeccompRule rule;
-    rule.names = {"clone3"};
-    rule.action = "SCMP_ACT_ERRNO";
-    rule.errno_ret = ENOSYS;
-    profile.rules.push_back(std::move(rule));
+    profile.rules.push_back(
+        SeccompRule{.names = {"clone3"}, .action = "SCMP_ACT_ERRNO", .errno_ret = ENOSYS});
   }
   return profile;
 }

@@ -191,10 +191,9 @@ struct Server::State {
         upstream_kubelet_nodes(env.executor, nodes, options.node_name, options.cluster_cidr) {
     resolver.set_hosts([this](const Name& name) { return host_addresses(name); });
     using api::corev1::ConfigMap;
-    client::ListOptions by_name;
-    by_name.field_selector = "metadata.name=kube-dns";
     const client::TypedInformer<ConfigMap> config(
-        informers.get(client::ref_of<ConfigMap>().in("kube-system"), by_name));
+        informers.get(client::ref_of<ConfigMap>().in("kube-system"),
+                      client::ListOptions{.field_selector = "metadata.name=kube-dns"}));
     config.add_handler([this](const auto&, const api::Ptr<ConfigMap>& now) { configure(*now); });
     if (env.metrics == nullptr) return;
     requests = &env.metrics->counter("coredns_dns_requests_total", "Counter of DNS requests made.");

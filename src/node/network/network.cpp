@@ -337,10 +337,8 @@ Task<Result<void>> Network::set_multicast(std::map<IpAddress, bool> allowed) {
   }
   for (const auto& [id, on] : changes) {
     const Mutex::Lock guard = co_await state->mutex.lock();  // excludes restore_veths()
-    auto write = [link = host_interface(id), value = on] {
-      return set_link_multicast(link, value);
-    };
-    const Result<void> done = co_await state->env.blocking->run(std::move(write));
+    const Result<void> done = co_await state->env.blocking->run(
+        [link = host_interface(id), value = on] { return set_link_multicast(link, value); });
     if (!done && done.error().code != Code::not_found) co_return done;
     if (state->pods.contains(id)) state->multicast[id] = on;
   }

@@ -289,8 +289,7 @@ Task<bool> PolicyController::State::sync() {
     bool ok = co_await apply(std::move(batches[i]));
     // In a user namespace, for example, a batch cannot exceed net.core.wmem_max.
     while (!ok && full_sync && tables[i].disable_largest()) {
-      nft::Batch smaller = batch_for(tables[i], true);
-      ok = co_await apply(std::move(smaller));
+      ok = co_await apply(batch_for(tables[i], true));
     }
     if (!ok) co_return false;
     written = true;

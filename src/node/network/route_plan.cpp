@@ -155,12 +155,10 @@ std::optional<RouteEntry> tunnel_to(const Peer& peer, const KernelState& kernel,
   for (const IpAddress& address : peer.addresses) {
     const bool is_local = has_address(kernel, address) || local.ranges.contains(address);
     if (address.loopback() || is_local || !has_routable_address(kernel, address.v6)) continue;
-    RouteEntry route;
-    route.gateway = peer.range.address;
-    route.interface = link->index;
-    route.tunnel = address;
-    route.source = source;
-    return route;
+    return RouteEntry{.gateway = peer.range.address,
+                      .interface = link->index,
+                      .source = source,
+                      .tunnel = address};
   }
   return std::nullopt;
 }

@@ -42,10 +42,7 @@ Result<void> make_tunnel(netlink::Route& route, const LocalNode& local) {
   SKIFF_TRY(const auto link, route.link(local.tunnel));
   // Setting the address causes a link event even if it is the same, and so another sync.
   if (link.up && link.mac == mac) return {};
-  netlink::LinkChange change;
-  change.up = true;
-  change.mac = mac;
-  return route.change_link(link.index, change);
+  return route.change_link(link.index, netlink::LinkChange{.up = true, .mac = mac});
 }
 
 Result<void> configure_tunnel(netlink::Route& route, const LocalNode& local,

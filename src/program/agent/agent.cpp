@@ -168,8 +168,7 @@ class Agent {
     supervise(env_, "cluster-release", tasks_, [this, &client](TaskGroup& group) {
       group.spawn("cluster release", follow_cluster_release(env_, &client));
     });
-    const joining::KubeletIdentity identity = worker_identity();
-    SKIFF_CO_CHECK(co_await worker_->make(identity));
+    SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
     // A server reports its own failed components directly.
     worker_->problems().add_source([this]() -> NodeProblems::Problem {
       const Result<void> running = supervision_.check();

@@ -14,10 +14,8 @@ namespace {
 constexpr Duration kReleaseCheckInterval = 60s;
 
 Task<Result<api::Release>> request_release(client::HttpClient* client) {
-  http::ClientRequest request;
-  request.url = "/version";
-  request.timeout = 10s;
-  SKIFF_CO_TRY(const http::ClientResponse response, co_await client->request(std::move(request)));
+  SKIFF_CO_TRY(const http::ClientResponse response,
+               co_await client->request({.url = "/version", .timeout = 10s}));
   SKIFF_CO_TRY(const api::Value document, api::parse_json(response.body));
   const api::diagnosticsv1::VersionInfo version(document);
   // The gitVersion of a kube-apiserver is that of its binary, whatever it emulates.

@@ -64,8 +64,7 @@ Task<void> PodCidr::save(Ranges ranges) {
 Task<Result<void>> PodCidr::begin() {
   Ranges known = load_saved();
   if (known.empty()) {
-    const client::Ref own = kNodes.at("", node_name_);
-    const auto node = co_await client_.get(own);
+    const auto node = co_await client_.get(kNodes.at("", node_name_));
     if (node) known = pod_cidrs_of(api::corev1::Node((*node)->root()));
   }
   if (known.empty()) co_return Result<void>();

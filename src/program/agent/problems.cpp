@@ -37,14 +37,13 @@ Task<void> NodeProblems::run() {
   const client::Ref ref = client::resources::kNodes.at("", node_name_);
   const TimePoint registered_by = env_.clock->now() + kProblemsPeriod;
   for (;;) {
-    auto find = [this] {
+    const std::string overlap = co_await env_.blocking->run([this] {
       std::string found;
       for (const netlink::Ranges& ranges : reserved_) {
         if (found.empty()) found = network::find_overlap(ranges);
       }
       return found;
-    };
-    const std::string overlap = co_await env_.blocking->run(std::move(find));
+    });
     if (!overlap.empty() && overlap != overlap_) {
       log::error("agent", "an address of the host is in the pod or Service CIDR",
                  {{"address", overlap}});

@@ -325,9 +325,7 @@ Task<void> TestPods::handle(http::Request request, http::Exchange& exchange) {
         http::Response::text(status_of_test_pod_error(result.error()), result.error().message));
     co_return;
   }
-  http::Buffers body;
-  body.emplace_back(api::to_json(*result));
-  exchange.respond(http::Response::make(200, "application/json", std::move(body)));
+  exchange.respond(http::Response::json(200, api::to_json(*result)));
 }
 
 }  // namespace skiff::agent

@@ -35,18 +35,13 @@ namespace {
 constexpr const char* kDemoImage = "skiff/demo:latest";
 
 runtime::ImageConfig demo_image() {
-  runtime::ImageConfig config;
-  config.entrypoint = {"/skiff", "demo"};
-  config.working_dir = "/";
-  config.exposed_ports = {"8080/tcp"};
-  return config;
+  return runtime::ImageConfig{
+      .entrypoint = {"/skiff", "demo"}, .working_dir = "/", .exposed_ports = {"8080/tcp"}};
 }
 
 http::TlsServerOptions kubelet_tls(const joining::KubeletIdentity& identity) {
-  http::TlsServerOptions tls;
-  tls.identity = joining::tls_identity(identity.serving);
-  tls.client_ca_pem = identity.client_ca_pem;
-  return tls;
+  return http::TlsServerOptions{.identity = joining::tls_identity(identity.serving),
+                                .client_ca_pem = identity.client_ca_pem};
 }
 
 // CSI driver manifests mount /var/lib/kubelet, so alias `root` there unless another kubelet uses
@@ -346,9 +341,8 @@ Task<Result<void>> Worker::open_images() {
   const std::string program = std::filesystem::read_symlink("/proc/self/exe", ec);
   images_->register_builtin(kDemoImage, demo_executable(program), std::move(demo));
   if (component_pods_) {
-    runtime::ImageConfig pause;
-    pause.entrypoint = {"/skiff", kPauseCommand};
-    images_->register_builtin(runtime::kPauseImage, demo_executable(program), std::move(pause));
+    images_->register_builtin(runtime::kPauseImage, demo_executable(program),
+                              runtime::ImageConfig{.entrypoint = {"/skiff", kPauseCommand}});
   }
   SKIFF_CO_CHECK(co_await images_->open());
   preload_ = std::make_unique<ImagePreload>(env_, node_.data_dir + "/preload");

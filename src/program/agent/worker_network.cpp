@@ -264,8 +264,7 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
                {"clusterCIDR", node_.cluster.cluster_cidr.to_string()}});
   }
   SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
-  std::set<std::string> live = sandbox_ids();
-  SKIFF_CO_CHECK(co_await network_->recover(std::move(live)));
+  SKIFF_CO_CHECK(co_await network_->recover(sandbox_ids()));
   co_return Result<void>();
 }
 

@@ -32,10 +32,8 @@ std::optional<LocalUser> sudo_user() {
 std::optional<LocalUser> user_by_id(uid_t uid) {
   if (auto user = find_user(files::read_or_empty("/etc/passwd"), uid)) return user;
   // A static executable cannot load NSS modules itself.
-  sys::Program getent;
-  getent.argv = {"/usr/bin/getent", "passwd", fmt::to_string(uid)};
-  getent.timeout = 10s;
-  const auto entry = sys::run_program(getent);
+  const auto entry = sys::run_program(
+      sys::Program{.argv = {"/usr/bin/getent", "passwd", fmt::to_string(uid)}, .timeout = 10s});
   return entry ? find_user(entry->output, uid) : std::nullopt;
 }
 

@@ -124,9 +124,7 @@ class Demo final : public http::Handler {
                    [name = std::string(request.query.get("name"))] { return resolve_host(name); }));
     }
     if (request.path == "/get") {
-      http::ClientRequest get;
-      get.url = std::string(request.query.get("url"));
-      const auto result = co_await client_.request(std::move(get));
+      const auto result = co_await client_.request({.url = std::string(request.query.get("url"))});
       if (!result) co_return http::Response::text(502, result.error().message + "\n");
       co_return http::Response::text(result->status, result->body);
     }
@@ -201,9 +199,7 @@ Task<Result<void>> serve(Env env, Settings settings) {
 
 Task<Result<void>> fetch(Env env, std::string url, int* exit_code) {
   http::Client client(env);
-  http::ClientRequest get;
-  get.url = std::move(url);
-  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(get)));
+  SKIFF_CO_TRY(const auto response, co_await client.request({.url = std::move(url)}));
   write_data(response.body);
   if (response.status >= 400) *exit_code = 1;
   co_return Result<void>();

@@ -85,13 +85,8 @@ constexpr int kNodeAttempts = 100;
 constexpr Duration kNodeRetryDelay = 100ms;
 
 Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
-  http::ClientOptions options;
-  options.tls = access->tls;
-  http::Client http(env, std::move(options));
-  http::ClientRequest request;
-  request.url = access->server + "/livez";
-  request.timeout = 5s;
-  const auto response = co_await http.request(std::move(request));
+  http::Client http(env, http::ClientOptions{.tls = access->tls});
+  const auto response = co_await http.request({.url = access->server + "/livez", .timeout = 5s});
   co_return response.has_value();
 }
 

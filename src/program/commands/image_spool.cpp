@@ -18,9 +18,8 @@ namespace {
 
 // What `ENGINE image inspect` reports, or null if the engine is missing or lacks the image.
 api::Value inspect_image(const std::string& engine, const std::string& image) {
-  sys::Program inspect;
-  inspect.argv = {engine, "image", "inspect", "--", image};
-  const auto result = sys::run_program(inspect);
+  const auto result =
+      sys::run_program(sys::Program{.argv = {engine, "image", "inspect", "--", image}});
   if (!result || result->status != 0) return {};
   const auto list = api::parse_json(result->output);
   return list ? (*list)[std::size_t{0}] : api::Value();

@@ -189,8 +189,7 @@ Task<Result<void>> remove_user(Env env, UserArguments arguments) {
                     arguments.positional[1] + " has no role bindings created by skiff user add"};
   }
   for (const auto& [resource, binding] : found) {
-    const Ref ref = resource.at(binding->key());
-    const auto removed = co_await client->remove(ref);
+    const auto removed = co_await client->remove(resource.at(binding->key()));
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }
   print_out(
@@ -212,8 +211,7 @@ struct UserRole {
 
 Task<Result<void>> list_users(Env env, UserArguments arguments) {
   SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
-  std::string prefix = "skiff:user:";
-  SKIFF_CO_TRY(const auto found, co_await list_bindings(client.get(), std::move(prefix)));
+  SKIFF_CO_TRY(const auto found, co_await list_bindings(client.get(), "skiff:user:"));
   api::ItemList<UserRole> list;
   for (const auto& [resource, binding] : found) {
     const RoleBinding view(binding->root());

@@ -76,10 +76,9 @@ Value statusz_fields(bool kubelet, WallTime now) {
 }
 
 http::Response zpage_response(int status, std::string_view media_type, const Value& document) {
-  http::Buffers body;
-  body.emplace_back(media_type == "application/yaml" ? api::to_yaml(document)
-                                                     : api::to_json(document) + "\n");
-  return http::Response::make(status, media_type, std::move(body));
+  return http::Response::make(
+      status, media_type,
+      {media_type == "application/yaml" ? api::to_yaml(document) : api::to_json(document) + "\n"});
 }
 
 http::Response zpage_error(int code, const char* reason, const std::string& message) {

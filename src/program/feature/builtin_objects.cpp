@@ -43,10 +43,8 @@ Task<Result<void>> remove_builtin_object(client::Client* client, Ref ref,
   const Result<ObjectPtr> object = co_await client->get(ref);
   if (!object && object.error().code != Code::not_found) co_return object.error();
   if (!object || !is_builtin(**object)) co_return Result<void>();
-  client::DeleteOptions options;
-  options.uid = (*object)->uid();
-  options.resource_version = (*object)->resource_version();
-  const Result<ObjectPtr> removed = co_await client->remove(ref, options);
+  const Result<ObjectPtr> removed = co_await client->remove(
+      ref, {.uid = (*object)->uid(), .resource_version = (*object)->resource_version()});
   if (!removed) co_return removed.error();
   log::info("feature", "deleted an object of a built-in add-on",
             {{"kind", (*object)->kind()}, {"name", (*object)->name()}});
@@ -54,8 +52,7 @@ Task<Result<void>> remove_builtin_object(client::Client* client, Ref ref,
 }
 
 Task<Result<void>> clear_load_balancer_addresses(client::Client* client, Ref resource) {
-  const client::ListOptions all;
-  SKIFF_CO_TRY(const client::List list, co_await client->list(resource, all));
+  SKIFF_CO_TRY(const client::List list, co_await client->list(resource, {}));
   for (const ObjectPtr& object : list.items) {
     Value next = without_builtin_balancer(*object);
     if (next == object->root()) continue;

@@ -70,11 +70,9 @@ std::string JoinToken::to_string() const {
 }
 
 JoinToken make_join_token(Random& random, std::string cluster_id) {
-  JoinToken token;
-  token.cluster_id = std::move(cluster_id);
-  token.id = random_string(random, kIdLength);
-  token.secret = random_string(random, kSecretLength);
-  return token;
+  return JoinToken{.cluster_id = std::move(cluster_id),
+                   .id = random_string(random, kIdLength),
+                   .secret = random_string(random, kSecretLength)};
 }
 
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,

@@ -297,15 +297,11 @@ Task<Result<void>> KeyRotation::add_root_key(pki::EncryptionKeys key) {
 
 // The key must not pass through the store, where the holder of the old one could read it.
 Task<Result<void>> KeyRotation::fetch_root_key(std::string id) {
-  http::ClientOptions options;
-  options.tls = peer_tls(identity_);
-  http::Client peers(env_, std::move(options));
+  http::Client peers(env_, http::ClientOptions{.tls = peer_tls(identity_)});
   const ClusterStatus members = co_await membership_.report();
   for (const auto& server : members.servers) {
-    http::ClientRequest request;
-    request.url = fmt::format("{}{}", server.address, kNextRootKeyPath);
-    request.timeout = 5s;
-    const auto response = co_await peers.request(std::move(request));
+    const auto response = co_await peers.request(
+        {.url = fmt::format("{}{}", server.address, kNextRootKeyPath), .timeout = 5s});
     if (!response || response->status != 200) continue;
     SKIFF_CO_TRY(const auto body, api::parse_record<NextRootKey>(response->body));
     SKIFF_CO_TRY(const auto key, pki::EncryptionKeys::parse(body.key));

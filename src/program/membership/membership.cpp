@@ -59,14 +59,11 @@ http::TlsClientOptions peer_tls(const Identity& identity) {
 
 Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
                                         Duration timeout) {
-  http::ClientOptions options;
-  options.tls = peer_tls(*identity);
-  options.connect_timeout = timeout;
-  http::Client client(env, std::move(options));
-  http::ClientRequest request;
-  request.url = address + "/skiff/v1/status?local=true";
-  request.timeout = timeout;
-  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
+  http::Client client(env,
+                      http::ClientOptions{.tls = peer_tls(*identity), .connect_timeout = timeout});
+  SKIFF_CO_TRY(const auto response,
+               co_await client.request(
+                   {.url = address + "/skiff/v1/status?local=true", .timeout = timeout}));
   if (response.status == 200) co_return api::parse_record<ClusterStatus>(response.body);
   co_return unavailable(fmt::format("it answers with HTTP status {}", response.status));
 }

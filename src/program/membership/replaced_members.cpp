@@ -15,11 +15,10 @@ Task<bool> serves_another_cluster(Env env, std::string address, std::string clus
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;
   http::Client client(env, std::move(options));
-  http::ClientRequest request;
-  request.url = fmt::format("{}/skiff/v1/ca?memberOf={}", address, cluster);
-  request.timeout = 2s;
-  request.max_body = 1U << 20U;
-  const auto response = co_await client.request(std::move(request));
+  const auto response =
+      co_await client.request({.url = fmt::format("{}/skiff/v1/ca?memberOf={}", address, cluster),
+                               .timeout = 2s,
+                               .max_body = 1U << 20U});
   if (!response) co_return false;
   const auto info = api::parse_record<joining::ServerInfo>(response->body);
   co_return info && !info->cluster.empty() && info->cluster != cluster;

@@ -184,9 +184,7 @@ Task<void> SharedTokens::handle(http::Request request, http::Exchange& exchange)
     out.of(role) = joining::TokenProof{stored_field(registry_, role, kSaltField),
                                        joining::derive_token(key, cluster_id_, role).proof};
   }
-  http::Buffers body;
-  body.emplace_back(api::record_json(out) + "\n");
-  exchange.respond(http::Response::make(200, "application/json", std::move(body)));
+  exchange.respond(http::Response::json(200, api::record_json(out) + "\n"));
 }
 
 }  // namespace skiff::membership

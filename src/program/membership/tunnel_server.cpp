@@ -161,9 +161,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   const std::string peer = preferred_source(name, request.connection->peer_address);
   const bool direct = !nodes_.contains(name) && co_await reachable(name, peer);
   if (direct) {
-    http::Response not_needed;
-    not_needed.status = 204;
-    exchange.respond(std::move(not_needed));
+    exchange.respond(http::Response{.status = 204});
     co_return;
   }
   request = http::Request();  // this may last for days
@@ -189,9 +187,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   };
   co_await race(wait_for_close(*stream), taken(&idle, tunneled.get()));
   if (!idle.client) co_return;
-  http::Buffers destination;
-  destination.emplace_back(idle.client->listener->target + "\n");
-  const Result<void> sent = co_await (*stream)->write(std::move(destination));
+  const Result<void> sent = co_await (*stream)->write({idle.client->listener->target + "\n"});
   if (sent) co_await http::join(env_.clock, *stream, &idle.client->stream);
 }
 

@@ -59,8 +59,7 @@ Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
   Result<ObjectPtr> present = co_await client->get(ref);
   if (!present && present.error().code == Code::not_found) {
     // As the newest default, it would take the place of the cluster's.
-    const client::ListOptions all;
-    SKIFF_CO_TRY(const client::List list, co_await client->list(classes, all));
+    SKIFF_CO_TRY(const client::List list, co_await client->list(classes, {}));
     const std::vector<api::Ptr<StorageClass>> others(list.items.begin(), list.items.end());
     const auto& keys = api::kDefaultStorageClassAnnotations;
     if (!api::default_class(others, keys).empty()) {

@@ -63,8 +63,7 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
   }
   constexpr std::string_view kServers = "/skiff/v1/servers/";
   if (path.starts_with(kServers) && method == http::Method::delete_) {
-    const std::string name = path.substr(kServers.size());
-    co_return co_await remove_server(name);
+    co_return co_await remove_server(path.substr(kServers.size()));
   }
   if (path == "/skiff/v1/upgrade" && method == http::Method::get) co_return co_await upgrade(false);
   if (path == "/skiff/v1/upgrade/finalize" && method == http::Method::post) {
@@ -266,9 +265,7 @@ Task<void> ClusterApi::measure_readiness(cmdutil::ClusterStatus* report) {
       addresses.push_back(member.address);
     }
   }
-  http::ClientOptions options;
-  options.tls = membership::peer_tls(identity_);
-  http::Client client(env_, std::move(options));
+  http::Client client(env_, http::ClientOptions{.tls = membership::peer_tls(identity_)});
   joining::ReadinessQuery query;
   query.components = true;
   const std::vector<joining::Readiness> results =

@@ -36,9 +36,7 @@ class BufferedExchange : public http::Exchange {
     const std::string body = http::join(response_.body);
     if (!responded_ || aborted_) return Error{Code::unavailable, "the response is incomplete"};
     if (response_.status / 100 != 2) return client::error_from_response(response_.status, body);
-    api::ParseLimits limits;
-    limits.max_bytes = kMaxResponse;
-    return api::parse_json(body, limits);
+    return api::parse_json(body, {.max_bytes = kMaxResponse});
   }
 
  protected:

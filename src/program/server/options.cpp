@@ -28,10 +28,8 @@ struct FileModeFlag {
 // Blocks. A static executable cannot load NSS modules itself.
 Result<gid_t> parse_group(std::string_view name) {
   if (const auto id = parse_integer<gid_t>(name)) return *id;
-  sys::Program getent;
-  getent.argv = {"/usr/bin/getent", "group", std::string(name)};
-  getent.timeout = 10s;
-  const auto found = sys::run_program(getent);
+  const auto found = sys::run_program(
+      sys::Program{.argv = {"/usr/bin/getent", "group", std::string(name)}, .timeout = 10s});
   const Result<std::string> local = files::read("/etc/group");
   const std::string entries = (found ? found->output : "") + (local ? *local : "");
   for (const std::string_view line : split(entries, '\n')) {

@@ -22,8 +22,7 @@ Error malformed_page() {
 // skiff would start an empty cluster among another program's keys, and compact their history.
 Task<Result<void>> check_prefix_is_own(Gateway* gateway, std::string prefix) {
   const Keys keys(prefix);
-  const RangeRequest format{keys.format};
-  SKIFF_CO_TRY(const RangeResponse marked, co_await gateway->range(format));
+  SKIFF_CO_TRY(const RangeResponse marked, co_await gateway->range(RangeRequest{keys.format}));
   if (!marked.kvs.empty()) co_return Result<void>();
   const store::Range all = store::Range::prefix(prefix + "/");
   const RangeRequest first{all.begin, all.end, 0, 1, true};

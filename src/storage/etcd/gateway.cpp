@@ -11,11 +11,9 @@ constexpr Duration kInitialDelay = 20ms;
 constexpr Duration kMaxRetryBackoff = 500ms;
 
 http::ClientOptions client_options(const EtcdOptions& options) {
-  http::ClientOptions out;
-  out.tls = options.tls;
-  out.connect_timeout = options.connect_timeout;
-  out.max_idle_per_host = options.connections;
-  return out;
+  return http::ClientOptions{.tls = options.tls,
+                             .connect_timeout = options.connect_timeout,
+                             .max_idle_per_host = options.connections};
 }
 
 // Together they are shorter than the deadline of /readyz.

@@ -205,10 +205,7 @@ Result<TxnResponse> parse_txn_response(const api::Value& response) {
 }
 
 Result<api::Value> parse_response_json(std::string_view text) {
-  api::ParseLimits limits;
-  limits.max_bytes = kMaxResponseBytes;
-  limits.max_depth = 32;
-  auto value = api::parse_json(text, limits);
+  auto value = api::parse_json(text, {.max_bytes = kMaxResponseBytes, .max_depth = 32});
   if (!value) return malformed(value.error().message);
   return value;
 }

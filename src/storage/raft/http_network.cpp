@@ -189,9 +189,7 @@ class Impl final : public HttpNetwork, public http::Handler {
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
     const Result<void> received = receive_post(request);
     if (received) {
-      http::Response done;
-      done.status = 204;
-      exchange.respond(std::move(done));
+      exchange.respond(http::Response{.status = 204});
       co_return;
     }
     const Error& error = received.error();

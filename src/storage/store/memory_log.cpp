@@ -73,8 +73,7 @@ Task<Result<std::vector<Record>>> Log::superseded_by(std::vector<Record> records
   std::vector<Record> out;
   for (const Record& record : records) {
     if (record.previous == 0) continue;
-    Range single_key = Range::key(record.item->key);
-    auto before = co_await state(std::move(single_key), record.item->modified - 1, 1);
+    auto before = co_await state(Range::key(record.item->key), record.item->modified - 1, 1);
     if (!before) co_return before.error();
     if (!before->empty()) out.push_back(std::move(before->front()));
   }

@@ -21,8 +21,7 @@ constexpr std::size_t kRecordsPerLogRead = 8192;
 Task<Result<ItemPtr>> MvccStore::get_at(std::string key, Revision at) {
   if (at == 0 || at >= window_) co_return get(key, at);
   if (at < compacted()) co_return too_old_error(at, compacted());
-  Range single_key = Range::key(key);
-  const auto records = co_await log_->state(std::move(single_key), at, 1);
+  const auto records = co_await log_->state(Range::key(key), at, 1);
   if (!records) co_return records.error();
   if (records->empty()) co_return Error{Code::not_found, "\"" + key + "\" not found"};
   co_return records->front().item;

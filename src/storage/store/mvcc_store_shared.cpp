@@ -150,8 +150,7 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
   const Slot* slot = index_.find(key);
   if (slot != nullptr && slot->item->modified == revision) co_return slot->item;
   // The version is not in the window: it arrived in a snapshot or was already trimmed.
-  Range single_key = Range::key(key);
-  const auto records = co_await log_->history(std::move(single_key), revision - 1, revision, 1);
+  const auto records = co_await log_->history(Range::key(key), revision - 1, revision, 1);
   if (records && !records->empty()) co_return records->front().item;
   co_return Error{
       Code::unavailable,

@@ -43,12 +43,9 @@ Access::~Access() = default;
 
 Task<Result<std::unique_ptr<Access>>> Access::make(Env env, AccessSettings settings) {
   auto state = std::make_unique<State>(env);
-  AuditSettings audit = settings.audit;
-  SKIFF_CO_TRY(state->audit, co_await make_audit(env, std::move(audit)));
-  AuthenticationSettings authentication = settings.authentication;
-  SKIFF_CO_CHECK(co_await read_authentication(state.get(), std::move(authentication)));
-  AuthorizationSettings authorization = settings.authorization;
-  SKIFF_CO_CHECK(co_await read_authorization(state.get(), std::move(authorization)));
+  SKIFF_CO_TRY(state->audit, co_await make_audit(env, settings.audit));
+  SKIFF_CO_CHECK(co_await read_authentication(state.get(), settings.authentication));
+  SKIFF_CO_CHECK(co_await read_authorization(state.get(), settings.authorization));
   co_return std::unique_ptr<Access>(new Access(std::move(state)));
 }
 

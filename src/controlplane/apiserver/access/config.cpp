@@ -148,8 +148,7 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
       options.version = settings.webhook_version;
       options.authorized_ttl = settings.webhook_authorized_ttl;
       options.unauthorized_ttl = settings.webhook_unauthorized_ttl;
-      std::string kubeconfig = settings.webhook_config;
-      const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(options));
+      const auto added = co_await add_webhook(state, settings.webhook_config, std::move(options));
       if (!added) co_return annotate(added.error(), "--authorization-webhook-config-file");
     }
   } else {
@@ -195,13 +194,11 @@ Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
   Result<registry::User> user = unauthorized_error;
   for (const auto& jwt_issuer : issuers) {
     if (!parsed || jwt_issuer->url() != issuer) continue;
-    std::string copy = token;
-    user = co_await jwt_issuer->authenticate(std::move(copy));
+    user = co_await jwt_issuer->authenticate(token);
     if (!user) log::info("apiserver", "token rejected", {{"error", user.error()}});
   }
   if (!user && token_webhook) {
-    std::string copy = token;
-    user = co_await token_webhook->authenticate(std::move(copy));
+    user = co_await token_webhook->authenticate(token);
   }
   if (!user || user->name.empty()) co_return unauthorized_error;
   user->groups.emplace_back("system:authenticated");

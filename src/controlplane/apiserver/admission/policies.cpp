@@ -229,9 +229,8 @@ Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
     if (item) out.push_back(registry::object_of(*item));
   } else if (ref.has_selector()) {
     SKIFF_TRY(const auto selector, api::LabelSelector::from(ref.selector().json()));
-    registry::ListOptions matching;
-    matching.label_selector = selector.to_string();
-    SKIFF_TRY(const auto found, registry_.list({resource, ns, "", ""}, matching));
+    SKIFF_TRY(const auto found,
+              registry_.list({resource, ns, "", ""}, {.label_selector = selector.to_string()}));
     for (const registry::ItemPtr& item : found.items) out.push_back(registry::object_of(item));
   }
   if (out.empty() && ref.parameter_not_found_action() !=

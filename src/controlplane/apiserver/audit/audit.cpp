@@ -251,9 +251,7 @@ Task<Result<void>> AuditedExchange::write(http::Buffers part) {
 void AuditedExchange::abort() noexcept { inner_.abort(); }
 
 Task<Result<http::ByteStream*>> AuditedExchange::upgrade(http::Headers headers) {
-  http::Response response;
-  response.status = 101;
-  entry_.responded(response, false);
+  entry_.responded(http::Response{.status = 101}, false);
   return inner_.upgrade(std::move(headers));
 }
 

@@ -188,8 +188,7 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
 }
 
 Task<Result<void>> JwtIssuer::fetch() {
-  std::string discovery = discovery_url_;
-  SKIFF_CO_TRY(const Value document, co_await get(std::move(discovery)));
+  SKIFF_CO_TRY(const Value document, co_await get(discovery_url_));
   if (document["issuer"].as_string() != url_) {
     co_return Error{Code::invalid, "the discovery document has a different issuer: \"" +
                                        document["issuer"].as_string() + "\""};

@@ -108,11 +108,10 @@ void NodeSamples::add(NodeSample sample) {
 Task<void> UsageCollector::read(std::string name) {
   const auto kubelet = kubelets_.for_node(name);
   if (!kubelet) co_return;  // the node is deleted or has no address yet
-  http::ClientRequest request;
-  request.url = kubelet->url + "/stats/summary?only_cpu_and_memory=true";
-  request.timeout = 5s;
-  request.max_body = kMaxSummary;
-  const auto response = co_await kubelet->client->request(std::move(request));
+  const auto response = co_await kubelet->client->request(
+      {.url = kubelet->url + "/stats/summary?only_cpu_and_memory=true",
+       .timeout = 5s,
+       .max_body = kMaxSummary});
   if (!response || response->status != 200) {
     const std::string reason =
         response ? fmt::to_string(response->status) : response.error().message;

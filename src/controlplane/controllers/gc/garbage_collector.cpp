@@ -253,9 +253,8 @@ Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation)
     while (s->generation == own) co_await self->sinks_changed_.wait();
   };
   Ref ref = resources_[sink->resource].ref;
-  client::ListOptions everything;
   co_await race(
-      client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink),
+      client::reflect(context_.env, context_.client, std::move(ref), client::ListOptions{}, sink),
       until_replaced(this, sink, generation));
 }
 

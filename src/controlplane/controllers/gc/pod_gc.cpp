@@ -104,9 +104,7 @@ Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, bool node_is_gon
     }
     SKIFF_CO_CHECK(co_await pods_.store_status(pod, std::move(status), &outcome));
   }
-  client::DeleteOptions options;
-  options.grace_period_seconds = 0;
-  SKIFF_CO_CHECK(co_await pods_.remove(pod, &outcome, options));
+  SKIFF_CO_CHECK(co_await pods_.remove(pod, &outcome, {.grace_period_seconds = 0}));
   co_return outcome;
 }
 

@@ -121,8 +121,7 @@ class SliceWriter : public LoopController {
     Applied applied;
     applied.complete = !changes.truncated && !owner.deleting();
     for (std::size_t i = 0; i < writes.size();) {
-      std::vector<Write> batch = next_batch(writes, i);
-      const auto results = co_await context_.client->batch(std::move(batch));
+      const auto results = co_await context_.client->batch(next_batch(writes, i));
       for (const Result<ObjectPtr>& result : results) {
         record(result, i < removals_from ? nullptr : changes.remove[i - removals_from], applied);
         ++i;

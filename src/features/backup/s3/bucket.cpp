@@ -123,8 +123,7 @@ Task<bool> Bucket::wait_before_retry(int attempt) {
 Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
   const ObjectUrl object_url{name_, call.key};
   for (int attempt = 0;; ++attempt) {
-    Call copy = call;
-    SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(copy)));
+    SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(call));
     Result<http::ClientResponse> response = co_await client_.request(std::move(request));
     if (response && response->status / 100 == 2) co_return response;
     if (is_transient(response)) {
@@ -218,8 +217,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   Call end;
   end.key = key;
   end.query.add("uploadId", *upload_id);
-  std::string id = *upload_id;
-  auto list = co_await send_parts(key, file, size, std::move(id));
+  auto list = co_await send_parts(key, file, size, *upload_id);
   Error error;
   if (list) {
     Call complete = end;
@@ -303,9 +301,7 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
   const int status = (*stream)->status();
   if (status != 200 && status != 206) {
     const auto body = co_await (*stream)->read_all(kMaxResponseBytes);
-    http::ClientResponse response;
-    response.status = status;
-    if (is_transient(response)) co_return false;
+    if (is_transient(http::ClientResponse{.status = status})) co_return false;
     co_return error_from_response(status, body ? *body : "", ObjectUrl{name_, key}.to_string());
   }
   const std::string desired_range = fmt::format("bytes {}-", *received);

@@ -73,9 +73,8 @@ Task<Result<FrameSocket::Frame>> FrameSocket::receive() {
   std::string text;
   const Result<void> body_read = co_await read(&text, size, &frame.fd);
   if (!body_read) co_return body_read.error();
-  api::ParseLimits limits;
-  limits.max_bytes = kMaxFrameBytes;
-  SKIFF_CO_TRY(frame.value, api::parse_record<ConfigFrame>(text, limits));
+  SKIFF_CO_TRY(frame.value,
+               api::parse_record<ConfigFrame>(text, api::ParseLimits{.max_bytes = kMaxFrameBytes}));
   co_return frame;
 }
 

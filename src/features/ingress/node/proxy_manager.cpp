@@ -155,8 +155,7 @@ struct ProxyManager final : controllers::Controller {
     for (const auto& [port, tls] : std::map(served)) {
       const auto desired = wanted.find(port);
       if (desired != wanted.end() && desired->second == tls) continue;
-      ConfigFrame frame{.close = port};
-      SKIFF_CO_CHECK(co_await process->send(std::move(frame)));
+      SKIFF_CO_CHECK(co_await process->send(ConfigFrame{.close = port}));
       listeners.close(port);
       served.erase(port);
     }
@@ -172,8 +171,7 @@ struct ProxyManager final : controllers::Controller {
         proxy_ports.back().error = problem->message;
         continue;
       }
-      ConfigFrame frame{.listen = port, .tls = tls};
-      SKIFF_CO_CHECK(co_await process->send(std::move(frame), *socket));
+      SKIFF_CO_CHECK(co_await process->send(ConfigFrame{.listen = port, .tls = tls}, *socket));
       served.emplace(port, tls);
       log::info("ingress", "serving", {{"port", port}, {"protocol", tls ? "HTTPS" : "HTTP"}});
     }
@@ -189,8 +187,7 @@ struct ProxyManager final : controllers::Controller {
       log::warn("ingress", "failed to open the ingress access log", {{"error", fd.error()}});
       co_return Result<void>{};
     }
-    ConfigFrame frame{.log = true};
-    co_return co_await process->send(std::move(frame), fd->get());
+    co_return co_await process->send(ConfigFrame{.log = true}, fd->get());
   }
 
   Task<void> watch_log() {

@@ -428,9 +428,7 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
     if (!chunk) state->exchange->abort();
     if (!chunk || chunk->empty()) co_return;
     state->log_entry.bytes += chunk->size();
-    http::Buffers out;
-    out.emplace_back(std::move(*chunk));
-    written = co_await state->exchange->write(std::move(out));
+    written = co_await state->exchange->write({std::move(*chunk)});
   }
 }
 

@@ -33,11 +33,8 @@ constexpr std::string_view kAllowed =
     "clock_nanosleep_time64 sigreturn _llseek getuid32 geteuid32 getgid32 getegid32";
 
 sys::SeccompRule allow(std::vector<std::string> names, std::vector<sys::SeccompArg> args = {}) {
-  sys::SeccompRule rule;
-  rule.names = std::move(names);
-  rule.action = "SCMP_ACT_ALLOW";
-  rule.args = std::move(args);
-  return rule;
+  return sys::SeccompRule{
+      .names = std::move(names), .action = "SCMP_ACT_ALLOW", .args = std::move(args)};
 }
 
 sys::SeccompArg equals(unsigned index, std::uint64_t value) {

@@ -128,9 +128,7 @@ class GatewayController final : public controllers::LoopController {
 };
 
 Task<bool> GatewayController::is_served(client::Ref ref) const {
-  client::ListOptions first_page;
-  first_page.limit = 1;
-  const auto listed = co_await context_.client->list(std::move(ref), std::move(first_page));
+  const auto listed = co_await context_.client->list(std::move(ref), {.limit = 1});
   co_return listed.has_value();
 }
 
@@ -187,9 +185,8 @@ Task<void> GatewayController::install_crds_and_run(TaskGroup* group) {
   co_await nodes_.wait_synced();
   co_await services_.wait_synced();
   group_ = group;
-  client::LoopOptions options;
-  options.workers = 1;
-  client::run_reconciler(context_.env, *group, *this, required_factory_, options);
+  client::run_reconciler(context_.env, *group, *this, required_factory_,
+                         client::LoopOptions{.workers = 1});
   required_factory_.start(*group);
   optional_factory_.start(*group);
 }

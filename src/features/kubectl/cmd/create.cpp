@@ -108,9 +108,7 @@ Task<Result<int>> attach_to_pod(Session* s, std::string name) {
   auto result = co_await run_attach(s);
   if (!result) result = co_await print_final_output(s, ref, result.error());
   if (s->request.options.rm) {
-    client::DeleteOptions options;
-    options.grace_period_seconds = 0;
-    SKIFF_CO_CHECK(co_await s->client.remove(ref, options));
+    SKIFF_CO_CHECK(co_await s->client.remove(ref, {.grace_period_seconds = 0}));
     print_out("pod \"{}\" deleted from {} namespace\n", name, s->ns);
   }
   co_return result;
@@ -301,8 +299,7 @@ Task<Result<int>> run_autoscale(Session* s) {
     if (o.min > 0) spec.set_min_replicas(o.min);
     const auto target = spec.scale_target_ref().set_api_version(t.object->api_version());
     target.set_kind(t.object->kind()).set_name(t.ref.name);
-    Value object = std::move(autoscaler).release();
-    SKIFF_CO_CHECK(co_await create_and_print(s, std::move(object), "autoscaled"));
+    SKIFF_CO_CHECK(co_await create_and_print(s, std::move(autoscaler).release(), "autoscaled"));
   }
   co_return 0;
 }

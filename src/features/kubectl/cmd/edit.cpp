@@ -139,16 +139,13 @@ Task<Result<int>> run_replace(Session* s) {
     if (s->request.force) {
       Duration timeout = s->request.timeout;
       if (timeout == Duration(0)) timeout = std::chrono::minutes(5);
-      client::DeleteOptions options;
-      options.grace_period_seconds = 0;
-      const auto deleted = co_await s->client.remove(ref, options);
+      const auto deleted = co_await s->client.remove(ref, {.grace_period_seconds = 0});
       if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
       if (deleted) {
         SKIFF_CO_CHECK(
             co_await wait_for_deletion(s, ref, (*deleted)->uid(), s->env.clock->now() + timeout));
       }
-      Value replacement = object;
-      SKIFF_CO_CHECK(co_await create_and_print(s, std::move(replacement), "replaced"));
+      SKIFF_CO_CHECK(co_await create_and_print(s, object, "replaced"));
       continue;
     }
     Value replacement = object;

@@ -82,8 +82,7 @@ Task<Result<Value>> fetch_metrics(Session* s, std::string path) {
 Task<Result<int>> top_nodes(Session* s, std::string name) {
   const std::string path = name.empty() ? "nodes" : "nodes/" + name;
   SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
-  const client::ListOptions all;
-  SKIFF_CO_TRY(const auto nodes, co_await s->client.list(client::resources::kNodes, all));
+  SKIFF_CO_TRY(const auto nodes, co_await s->client.list(client::resources::kNodes, {}));
   std::vector<ResourceUsage> usages;
   for (const Value& item : items_of(metrics)) {
     const metricsv1beta1::NodeMetrics node(item);

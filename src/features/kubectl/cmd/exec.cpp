@@ -52,8 +52,7 @@ Task<void> send_terminal_size(ChannelClient* channels, Executor executor) {
     winsize size{};
     if (::ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0) {
       const Value message = Value::object({{"Width", size.ws_col}, {"Height", size.ws_row}});
-      std::string text = api::to_json(message);
-      if (!co_await channels->write(kResize, std::move(text))) co_return;
+      if (!co_await channels->write(kResize, api::to_json(message))) co_return;
     }
     co_await resized.async_wait(asio::use_awaitable);
   }

@@ -60,10 +60,8 @@ Task<Result<std::string>> find_pod(Session* s, std::string argument) {
   SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
   SKIFF_CO_TRY(const api::LabelSelector parsed, selector_of_pods(object->root()));
   const std::string selector = parsed.to_string();
-  client::ListOptions options;
-  options.label_selector = selector;
-  SKIFF_CO_TRY(const auto pods,
-               co_await s->client.list(client::resources::kPods.in(s->ns), options));
+  SKIFF_CO_TRY(const auto pods, co_await s->client.list(client::resources::kPods.in(s->ns),
+                                                        {.label_selector = selector}));
   if (selector.empty() || pods.items.empty()) {
     co_return Error{Code::not_found, "no pods found for " + argument};
   }
@@ -138,10 +136,8 @@ Task<Result<std::vector<LogSource>>> find_sources(Session* s) {
   const bool all_containers = s->request.options.all_containers;
   std::vector<ObjectPtr> pods;
   if (!s->request.selector.empty()) {
-    client::ListOptions options;
-    options.label_selector = s->request.selector;
-    SKIFF_CO_TRY(const auto list,
-                 co_await s->client.list(client::resources::kPods.in(s->ns), options));
+    SKIFF_CO_TRY(const auto list, co_await s->client.list(client::resources::kPods.in(s->ns),
+                                                          {.label_selector = s->request.selector}));
     pods = list.items;
     if (s->request.tail < 0) s->request.tail = 10;  // kubectl's default
   } else {

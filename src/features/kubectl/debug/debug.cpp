@@ -236,9 +236,7 @@ Task<Result<int>> debug_target(Session* s, Target target) {
                                             std::move(plan.pod), options));
   }
   if (copies && o.replace) {
-    client::DeleteOptions immediately;
-    immediately.grace_period_seconds = 0;
-    SKIFF_CO_CHECK(co_await s->client.remove(target.ref, immediately));
+    SKIFF_CO_CHECK(co_await s->client.remove(target.ref, {.grace_period_seconds = 0}));
   }
   if (plan.container.empty() || (!o.interactive && !o.attach)) co_return 0;
   co_return co_await attach_to_debugger(s, ref, plan.container);

@@ -227,8 +227,7 @@ Task<Result<std::vector<ObjectPtr>>> find_by_name_or_prefix(Session* s, NamedRes
   if (exact) co_return std::vector<ObjectPtr>(1, *exact);
   if (exact.error().code != Code::not_found || !s->request.files.empty()) co_return exact.error();
   ref.name.clear();
-  const client::ListOptions all;
-  SKIFF_CO_TRY(auto list, co_await s->client.list(ref, all));
+  SKIFF_CO_TRY(auto list, co_await s->client.list(ref, {}));
   std::erase_if(list.items, [&](const ObjectPtr& o) { return !o->name().starts_with(named.name); });
   if (list.items.empty()) co_return exact.error();
   co_return std::move(list.items);
@@ -254,9 +253,8 @@ Task<Result<int>> run_describe(Session* s) {
     if (!n.name.empty()) {
       SKIFF_CO_TRY(objects, co_await find_by_name_or_prefix(s, n));
     } else {
-      client::ListOptions options;
-      options.label_selector = s->request.selector;
-      SKIFF_CO_TRY(auto list, co_await s->client.list(s->ref_of(*n.resource), options));
+      SKIFF_CO_TRY(auto list, co_await s->client.list(s->ref_of(*n.resource),
+                                                      {.label_selector = s->request.selector}));
       objects = std::move(list.items);
     }
     for (const ObjectPtr& object : objects) {

@@ -66,8 +66,7 @@ Task<Result<void>> wait_for_pods(Env env, cmdutil::LocalCluster cluster, PodName
                                  Duration timeout) {
   constexpr Duration kPollInterval = 50ms;
   const TimePoint start = env.clock->now();
-  const std::string data_dir = cluster.file("node-1");
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, cluster.file("node-1")));
   for (;; co_await env.clock->sleep_for(kPollInterval)) {
     const Result<PodProgress> progress = co_await read_progress(client.get(), &pods);
     const Duration waited = env.clock->now() - start;

@@ -11,9 +11,7 @@ Task<void> copy_until_eof(ByteStream* from, ByteStream* to, bool* one_ended, Clo
   for (;;) {
     auto bytes = co_await from->read();
     if (!bytes || bytes->empty()) break;
-    Buffers out;
-    out.emplace_back(std::move(*bytes));
-    const Result<void> written = co_await to->write(std::move(out));
+    const Result<void> written = co_await to->write({std::move(*bytes)});
     if (!written) break;
   }
   to->finish();

@@ -52,9 +52,7 @@ class SpdyChannels final : public SpdyClient {
   Task<Result<std::uint32_t>> open(Headers headers) override {
     const auto lock = co_await write_mutex_.lock();
     const std::uint32_t stream = std::exchange(next_stream_, next_stream_ + 2);
-    Buffers out;
-    out.emplace_back(encoder_.syn_stream(stream, headers, false));
-    SKIFF_CO_CHECK(co_await bytes_->write(std::move(out)));
+    SKIFF_CO_CHECK(co_await bytes_->write({encoder_.syn_stream(stream, headers, false)}));
     co_return stream;
   }
 
@@ -79,9 +77,7 @@ class SpdyChannels final : public SpdyClient {
   // The headers of replies are compressed in the order in which they are sent.
   Task<Result<void>> accept(std::uint32_t stream) {
     const auto lock = co_await write_mutex_.lock();
-    Buffers out;
-    out.emplace_back(encoder_.syn_reply(stream, Headers()));
-    const Result<void> sent = co_await bytes_->write(std::move(out));
+    const Result<void> sent = co_await bytes_->write({encoder_.syn_reply(stream, Headers())});
     co_return sent;
   }
 

@@ -21,9 +21,7 @@ Result<std::string> read_chunk(int fd, off_t from) {
 
 template <class T>
 http::Response image_response(std::vector<T> items) {
-  http::Buffers body;
-  body.emplace_back(api::record_json(api::ItemList<T>{std::move(items)}));
-  return http::Response::make(200, "application/json", std::move(body));
+  return http::Response::json(200, api::record_json(api::ItemList<T>{std::move(items)}));
 }
 
 http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
@@ -71,9 +69,7 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
     }
     if (chunk->empty()) co_return;
     from += static_cast<off_t>(chunk->size());
-    http::Buffers body;
-    body.emplace_back(std::move(*chunk));
-    const Result<void> sent = co_await exchange->write(std::move(body));
+    const Result<void> sent = co_await exchange->write({std::move(*chunk)});
     if (!sent) co_return;
   }
 }

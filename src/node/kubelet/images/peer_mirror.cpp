@@ -16,10 +16,7 @@ constexpr Duration kConnectTimeout = 1s;  // a slower peer is no better than the
 constexpr Duration kResponseTimeout = 3s;
 
 http::ClientOptions client_options(const http::TlsClientOptions& tls) {
-  http::ClientOptions out;
-  out.tls = tls;
-  out.connect_timeout = kConnectTimeout;
-  return out;
+  return http::ClientOptions{.tls = tls, .connect_timeout = kConnectTimeout};
 }
 
 bool has_image(corev1::Node node, const std::string& image) {
@@ -97,11 +94,10 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::request_lay
     std::uint64_t offset) {
   const std::vector<std::string> urls = self ? self->candidates(image) : std::vector<std::string>();
   for (const std::string& url : urls) {
-    http::ClientRequest request;
-    request.url = fmt::format("{}/images/layers/{}/{}?from={}&image={}", url, layer.diff_id,
-                              layer.digest, offset, http::percent_encode(image));
-    request.timeout = kResponseTimeout;
-    auto response = co_await self->http_.stream(std::move(request));
+    auto response = co_await self->http_.stream(
+        {.url = fmt::format("{}/images/layers/{}/{}?from={}&image={}", url, layer.diff_id,
+                            layer.digest, offset, http::percent_encode(image)),
+         .timeout = kResponseTimeout});
     if (!response) {
       self->unreachable_[url] = self->env_.clock->now() + kUnreachablePeriod;
     } else if ((*response)->status() == 200 || (*response)->status() == 206) {

@@ -501,9 +501,7 @@ Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
   // A restore or a reset makes the revisions jump (store/history_fork.hpp). Missing history would
   // prove nothing: it expires, and a server that has just joined has none.
   constexpr std::int64_t kMinJump = 1'000'000;
-  api::ListOptions own;
-  own.field_selector = "metadata.name=" + key_.name;
-  const auto list = co_await nodes_.list(key_.ns, own);
+  const auto list = co_await nodes_.list(key_.ns, {.field_selector = "metadata.name=" + key_.name});
   if (!list || !list->items.empty()) co_return false;
   const auto newest = parse_integer<std::int64_t>(list->resource_version);
   if (!newest) co_return false;

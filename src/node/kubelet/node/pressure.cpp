@@ -93,7 +93,7 @@ std::uint64_t Threshold::minimum(std::uint64_t capacity) const {
 }
 
 Task<Signals> measure_signals(Env env, const Options* options, runtime::Runtime* runtime) {
-  auto measure = [options, of_cri = runtime->info().image_directory] {
+  co_return co_await env.blocking->run([options, of_cri = runtime->info().image_directory] {
     const DiskUsage root = read_disk_usage(options->root_dir);
     const auto disk_of = [&root](const std::string& directory) {
       const DiskUsage disk = read_disk_usage(directory);
@@ -102,8 +102,7 @@ Task<Signals> measure_signals(Env env, const Options* options, runtime::Runtime*
     return Signals{read_node_usage(), root, disk_of(of_cri.empty() ? options->image_dir : of_cri),
                    disk_of(of_cri.empty() ? options->layer_dir : of_cri),
                    disk_of(options->log_dir)};
-  };
-  co_return co_await env.blocking->run(std::move(measure));
+  });
 }
 
 Result<std::vector<Threshold>> parse_thresholds(const EvictionThresholds& configured) {

@@ -83,8 +83,7 @@ Task<bool> PodSandbox::restore() {
 Task<Result<void>> PodSandbox::enforce_network_policies(network::PodAddress address) {
   if (ctx_.options.policies == nullptr) co_return Result<void>();
   const ObjectPtr pod = pod_.ptr().object();
-  std::vector<network::IpAddress> all = address.all();
-  co_return co_await ctx_.options.policies->protect(pod, std::move(all));
+  co_return co_await ctx_.options.policies->protect(pod, address.all());
 }
 
 void PodSandbox::set_address(const network::PodAddress& address) {

@@ -259,8 +259,7 @@ Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
     co_return Result<void>();
   }
   if (pod->deleting()) co_return Result<void>();
-  const client::Ref node_ref = kNodes.at("", options_.node_name);
-  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(node_ref));
+  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(kNodes.at("", options_.node_name)));
   api::Document<corev1::Pod> mirror(*pod);
   mirror.edit().clear_status();
   const auto metadata = mirror.edit().metadata();
@@ -274,8 +273,7 @@ Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
       .set_controller(true)
       .set_name(options_.node_name)
       .set_uid(node->uid());
-  const client::Ref ref = kPods.in(key.ns);
-  const auto created = co_await client_.create(ref, std::move(mirror).release());
+  const auto created = co_await client_.create(kPods.in(key.ns), std::move(mirror).release());
   if (created || created.error().code == Code::already_exists) co_return Result<void>();
   co_return annotate(created.error(), key.to_string());
 }

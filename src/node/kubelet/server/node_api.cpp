@@ -27,11 +27,7 @@ Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query, 
   return value;
 }
 
-http::Response json(Value v) {
-  http::Buffers body;
-  body.emplace_back(api::to_json(v));
-  return http::Response::make(200, "application/json", std::move(body));
-}
+http::Response json(Value v) { return http::Response::json(200, api::to_json(v)); }
 
 http::Response error_response(const Error& reason) {
   int status = 500;
@@ -280,9 +276,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   };
   http::Exchange* out = &exchange;
   auto write = [out](std::string text) -> Task<bool> {
-    http::Buffers body;
-    body.emplace_back(std::move(text));
-    const Result<void> sent = co_await out->write(std::move(body));
+    const Result<void> sent = co_await out->write({std::move(text)});
     co_return sent.has_value();
   };
   const Result<void> done =

@@ -197,13 +197,10 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
   }
   const std::shared_ptr<NodeLog>& log = *opened;
   if (!log->file) {
-    http::Buffers body;
-    body.emplace_back(std::move(log->text));
-    exchange->respond(http::Response::make(200, log->content_type, std::move(body)));
+    exchange->respond(http::Response::make(200, log->content_type, {std::move(log->text)}));
     co_return;
   }
-  http::Response head = http::Response::make(200, log->content_type, {});
-  if (!co_await exchange->start(std::move(head))) co_return;
+  if (!co_await exchange->start(http::Response::make(200, log->content_type, {}))) co_return;
   for (std::uint64_t offset = 0; offset < log->size;) {
     Result<std::string> chunk = co_await calls.run("read", kLogFileTimeout, [log, offset] {
       return read_log_chunk(*log, offset, std::min(clamp_size(log->size - offset), kLogChunkBytes));
@@ -211,9 +208,7 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     if (!chunk) exchange->abort();
     if (!chunk || chunk->empty()) break;
     offset += chunk->size();
-    http::Buffers body;
-    body.emplace_back(std::move(*chunk));
-    if (!co_await exchange->write(std::move(body))) break;
+    if (!co_await exchange->write({std::move(*chunk)})) break;
   }
 }
 

@@ -27,9 +27,8 @@ constexpr Duration kPurgeTimeout = 1min;
 constexpr Duration kCacheSyncTimeout = 3s;  // delays evictions
 
 client::ListOptions volumes_on_node(const std::string& node) {
-  client::ListOptions options;
-  options.label_selector = std::string(wellknown::local_path::kNode) + "=" + node;
-  return options;
+  return client::ListOptions{.label_selector =
+                                 std::string(wellknown::local_path::kNode) + "=" + node};
 }
 
 // A volume that is deleted while it is bound keeps its data until its claim is gone.

@@ -552,7 +552,7 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
 }
 
 Task<std::vector<std::string>> VolumeManager::pods_with_directories() {
-  auto list = [roots = std::array{root_, memory_root_}] {
+  co_return co_await env_.blocking->run([roots = std::array{root_, memory_root_}] {
     std::set<std::string> out;
     std::error_code ec;
     for (const std::string& root : roots) {
@@ -561,8 +561,7 @@ Task<std::vector<std::string>> VolumeManager::pods_with_directories() {
       }
     }
     return std::vector<std::string>(out.begin(), out.end());
-  };
-  co_return co_await env_.blocking->run(std::move(list));
+  });
 }
 
 }  // namespace skiff::kubelet

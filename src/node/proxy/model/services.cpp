@@ -218,11 +218,10 @@ Backends categorize_endpoints(const std::vector<Endpoint>& endpoints,
       if (e.local) local_terminating.push_back(&e);
     }
   }
-  Backends b;
-  b.has_endpoints = !ready.empty() || !terminating.empty();
-  b.cluster = targets(ready.empty() ? terminating : filter_by_hints(ready, topology));
-  b.local = targets(local_ready.empty() ? local_terminating : local_ready);
-  return b;
+  return Backends{
+      .cluster = targets(ready.empty() ? terminating : filter_by_hints(ready, topology)),
+      .local = targets(local_ready.empty() ? local_terminating : local_ready),
+      .has_endpoints = !ready.empty() || !terminating.empty()};
 }
 
 }  // namespace skiff::proxy

@@ -125,10 +125,8 @@ Result<void> ServiceNamespace::reconnect() {
     if (!(v6 ? v6_ : v4_)) continue;
     SKIFF_CHECK(outside.add_address(outer_, link_address(v6, 1)));
     SKIFF_CHECK(inside.add_address(inner_, link_address(v6, 2)));
-    RouteEntry default_route;
-    default_route.gateway = link_address(v6, 1).address;
-    default_route.interface = inner_;
-    SKIFF_CHECK(inside.add_route(default_route));
+    SKIFF_CHECK(
+        inside.add_route(RouteEntry{.gateway = link_address(v6, 1).address, .interface = inner_}));
   }
   return {};
 }

@@ -410,12 +410,11 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
 
 // Replaces the configuration in a record, so that a resize is known after a restart.
 Task<Result<void>> RuntimeImpl::save_config(std::string path, api::Value config) {
-  auto work = [path, config]() -> Result<void> {
+  co_return co_await env_.blocking->run([path, config]() -> Result<void> {
     SKIFF_TRY(api::Value record, api::read_json_file(path));
     record.set("config", config);
     return write_text(path, api::to_json(record));
-  };
-  co_return co_await env_.blocking->run(work);
+  });
 }
 
 }  // namespace skiff::runtime

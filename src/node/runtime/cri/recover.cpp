@@ -362,11 +362,10 @@ Task<Result<void>> RuntimeImpl::recover() {
       }
     }
     for (const auto& id : f.incomplete) {
-      auto work = [layout = layout_, config = sandbox->status.config, sid = f.id, id,
-                   cgroups = cgroups_.get()] {
+      auto removed = co_await env_.blocking->run([layout = layout_, config = sandbox->status.config,
+                                                  sid = f.id, id, cgroups = cgroups_.get()] {
         return remove_container_files(layout, config, sid, id, *cgroups);
-      };
-      auto removed = co_await env_.blocking->run(work);
+      });
       if (!removed) {
         log::warn("runtime", "failed to remove partially created container",
                   {{"container", id}, {"error", removed.error()}});

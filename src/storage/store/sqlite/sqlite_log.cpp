@@ -162,13 +162,12 @@ class SqliteLog final : public Log {
   }
 
   Task<Result<void>> compact(Revision revision) override {
-    auto begin = [this, revision, wall = env_.clock->wall()] {
+    co_await writer_thread_.run([this, revision, wall = env_.clock->wall()] {
       now_ = wall;
       file_->set_compaction_target(revision);
       compacted_ = file_->compacted();
       ++compact_calls_;
-    };
-    co_await writer_thread_.run(std::move(begin));
+    });
     // Background steps pause meanwhile, so that an append waits for at most one step.
     const ScopeExit resume_maintenance([this] {
       writer_thread_.post([this] {
