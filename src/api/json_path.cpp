@@ -73,8 +73,7 @@ class JsonPathParser {
   static constexpr int kMaxDepth = 8;
 
   Error syntax_error(std::string_view reason) const {
-    return Error{Code::bad_request,
-                 fmt::format("invalid JSONPath \"{}\": {} at {}", text_, reason, at_)};
+    return bad_request(fmt::format("invalid JSONPath \"{}\": {} at {}", text_, reason, at_));
   }
   char peek(std::size_t ahead = 0) const {
     return at_ + ahead < text_.size() ? text_[at_ + ahead] : '\0';

@@ -43,9 +43,8 @@ class Parser {
         return bad_request("found " + quoted(next_) +
                            ", expected: !, identifier, or 'end of string'");
       }
-      auto r = requirement();
-      if (!r) return annotate(r.error(), "unable to parse requirement");
-      out.push_back(std::move(*r));
+      SKIFF_TRY(auto r, annotate(requirement(), "unable to parse requirement"));
+      out.push_back(std::move(r));
       if (next_.empty()) break;
       if (next_ != ",") {
         return bad_request("found " + quoted(next_) + ", expected: ',' or 'end of string'");

@@ -95,8 +95,7 @@ Result<void> DeviceSelector::check(std::string_view expression) {
   }
   const TypeKind kind = checked->type->kind;
   if (kind != TypeKind::boolean && kind != TypeKind::dyn) {
-    return Error{Code::bad_request,
-                 "must evaluate to bool or the unknown type, not " + checked->type->text()};
+    return bad_request("must evaluate to bool or the unknown type, not " + checked->type->text());
   }
   if (checked->max_cost > kMaxCost)
     return Error{Code::forbidden, "too complex, exceeds cost limit"};

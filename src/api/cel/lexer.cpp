@@ -218,9 +218,8 @@ Error error_at(std::string_view text, std::size_t at, std::string_view message) 
       1 + std::count(text.begin(), text.begin() + static_cast<std::ptrdiff_t>(begin), '\n');
   const std::string_view source_line = text.substr(begin, text.find('\n', begin) - begin);
   const std::size_t column = at - begin;
-  return Error{Code::bad_request,
-               fmt::format("ERROR: <input>:{}:{}: {}\n | {}\n | {}^", line, column + 1, message,
-                           source_line, std::string(column, '.'))};
+  return bad_request(fmt::format("ERROR: <input>:{}:{}: {}\n | {}\n | {}^", line, column + 1,
+                                 message, source_line, std::string(column, '.')));
 }
 
 Result<std::vector<Token>> tokenize(std::string_view text) { return Lexer(text).run(); }

@@ -31,9 +31,8 @@ Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::p
                        ClusterAccess& out) {
   for (const char* field : {"exec", "auth-provider", "username", "as"}) {
     if (!user.json()[field].is_null()) {
-      return Error{Code::bad_request,
-                   "the kubeconfig's user relies on \"" + std::string(field) +
-                       "\", which skiff does not support; use a client certificate or a token"};
+      return bad_request("the kubeconfig's user relies on \"" + std::string(field) +
+                         "\", which skiff does not support; use a client certificate or a token");
     }
   }
   SKIFF_TRY(out.tls.identity.certificate_pem,
@@ -69,13 +68,12 @@ const std::string& KubeconfigFiles::file_to_change() const {
 
 Result<Value> read_kubeconfig_file(const std::string& path) {
   SKIFF_TRY(const std::string text, files::read(path));
-  auto documents = api::parse_yaml_stream(text);
-  if (!documents) return annotate(documents.error(), path);
-  if (documents->empty()) return Value::object();
-  if (documents->size() > 1 || !documents->front().is_object()) {
+  SKIFF_TRY(auto documents, annotate(api::parse_yaml_stream(text), path));
+  if (documents.empty()) return Value::object();
+  if (documents.size() > 1 || !documents.front().is_object()) {
     return bad_request(path + ": not a valid kubeconfig");
   }
-  return std::move(documents->front());
+  return std::move(documents.front());
 }
 
 Result<Kubeconfig> Kubeconfig::load(const KubeconfigFiles& files) {

@@ -122,8 +122,7 @@ Error Reader::parser_error() const {
 }
 
 Error Reader::error(const yaml_event_t& event, std::string_view what) const {
-  return Error{Code::bad_request,
-               fmt::format("yaml: line {}: {}", event.start_mark.line + 1, what)};
+  return bad_request(fmt::format("yaml: line {}: {}", event.start_mark.line + 1, what));
 }
 
 Result<bool> Reader::parse_event(yaml_event_t& event) {

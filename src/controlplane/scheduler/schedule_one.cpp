@@ -40,8 +40,7 @@ Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInf
       for (const NodeInfo* node : found.preemption_nodes) attempt->search(*pod, *node);
     }
     if (!attempt->has_postponed()) break;
-    const Result<void> searched = co_await attempt->run_postponed();
-    if (!searched) co_return annotate(searched.error(), "failed to search for devices");
+    SKIFF_CO_CHECK(annotate(co_await attempt->run_postponed(), "failed to search for devices"));
   }
   attempt->set_postponing(false);
   co_return Result<void>();

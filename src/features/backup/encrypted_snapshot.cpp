@@ -252,8 +252,7 @@ class Reader {
 
  private:
   Error malformed_error() const {
-    return {Code::invalid,
-            path_ + " was decrypted, but is not a snapshot that this version can read"};
+    return invalid(path_ + " was decrypted, but is not a snapshot that this version can read");
   }
   Error read_error() const { return source_.failure() ? *source_.failure() : malformed_error(); }
 

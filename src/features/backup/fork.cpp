@@ -119,8 +119,7 @@ Task<Result<void>> read_state(Env env, ForkArguments arguments, State* state) {
     }
   }
   if (state->complete) co_return Result<void>();
-  co_return Error{Code::unavailable,
-                  "failed to download cluster state: incomplete response; try again"};
+  co_return unavailable("failed to download cluster state: incomplete response; try again");
 }
 
 // Warns about what the copy does not call, and marks aggregated
@@ -216,15 +215,14 @@ Result<int> run_fork(const ForkArguments& arguments, State& state, const std::st
                                        "--node-ip=127.0.0.1",
                                        "--disable=kubelet,network,proxy",
                                        "--disable-admission-plugins=TaintNodesByCondition"};
-  auto options = server::parse_server_options(flags);
-  if (!options) return options.error();
-  options->node.features.push_back(std::make_shared<ForkFeature>(state.revision));
+  SKIFF_TRY(auto options, server::parse_server_options(flags));
+  options.node.features.push_back(std::make_shared<ForkFeature>(state.revision));
   netlink::Ranges service_cidr;
   SKIFF_CHECK(cmdutil::run_task([&](Env env) {
-    return build_fork_database(env, options->membership.encryption, &state, &service_cidr);
+    return build_fork_database(env, options.membership.encryption, &state, &service_cidr);
   }));
-  options->node.cluster.service_cidr = service_cidr;
-  return server::run_server(std::move(*options));
+  options.node.cluster.service_cidr = service_cidr;
+  return server::run_server(std::move(options));
 }
 
 }  // namespace

@@ -289,8 +289,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));
   store::SnapshotOptions load_options;
   load_options.encryptor = encryptors.for_snapshot;
-  Result<ClusterState> loaded = read_snapshot(verified.snapshot, load_options);
-  if (!loaded) co_return loaded.error();
+  SKIFF_CO_TRY(ClusterState loaded, read_snapshot(verified.snapshot, load_options));
   const std::string staged_database = stage.path() + "/state.db";
   store::SqliteOptions sqlite;
   sqlite.path = staged_database;
@@ -298,7 +297,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   // The cluster may have gone on without the existing database.
   const Revision min_revision =
       store::revision_after_fork(std::max(last, verified.info.revision), env.clock->wall());
-  std::vector<store::Record> records = std::move(loaded->records);
+  std::vector<store::Record> records = std::move(loaded.records);
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
   SKIFF_CO_TRY(const std::string backups,
                install_files(verified, r, staged_database, env.clock->wall()));

@@ -50,8 +50,7 @@ Result<void> check_snapshot_flags(const SnapshotSettings& settings) {
   }
   const SnapshotTargets& p = settings.targets;
   if (p.s3_url.empty()) return {};
-  const auto location = s3::ObjectUrl::parse(p.s3_url);
-  if (!location) return annotate(location.error(), "--snapshot-s3");
+  SKIFF_CHECK(annotate(s3::ObjectUrl::parse(p.s3_url), "--snapshot-s3"));
   if (p.passphrase_file.empty()) {
     return bad_request(
         "--snapshot-s3 requires --snapshot-passphrase-file: uploaded snapshots must be encrypted");
@@ -69,9 +68,8 @@ Result<void> check_snapshot_files(const SnapshotTargets& targets) {
 }
 
 Result<std::string> read_passphrase(const std::string& file, bool for_encryption) {
-  const auto text = files::read(file);
-  if (!text) return annotate(text.error(), "failed to read passphrase");
-  std::string out(trim(std::string_view(*text).substr(0, text->find('\n')), "\r"));
+  SKIFF_TRY(const auto text, annotate(files::read(file), "failed to read passphrase"));
+  std::string out(trim(std::string_view(text).substr(0, text.find('\n')), "\r"));
   if (out.empty())
     return bad_request("invalid passphrase: the first line of " + file + " is empty");
   if (for_encryption && out.size() < kMinPassphrase) {

@@ -173,8 +173,7 @@ Task<Result<std::vector<std::string>>> SnapshotScheduler::list_directory() {
 
 Task<Result<void>> SnapshotScheduler::catch_up() {
   if (!options_.barrier) co_return Result<void>();
-  const Result<store::Revision> current = co_await options_.barrier();
-  if (!current) co_return annotate(current.error(), "this server's copy may be out of date");
+  SKIFF_CO_CHECK(annotate(co_await options_.barrier(), "this server's copy may be out of date"));
   co_return Result<void>();
 }
 

@@ -56,9 +56,8 @@ Task<Result<void>> stream_state(registry::Registry* registry, apiserver::RouteCa
       co_return Error{Code::bad_request, "revision: expected a revision, not \"" + *text + "\""};
     }
     if (at > store.revision()) {
-      co_return Error{
-          Code::bad_request,
-          fmt::format("revision {} is in the future: the newest is {}", *text, store.revision())};
+      co_return bad_request(
+          fmt::format("revision {} is in the future: the newest is {}", *text, store.revision()));
     }
   }
   // Read the first page before sending headers, so that an expired revision gets an error status.

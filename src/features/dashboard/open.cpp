@@ -302,7 +302,7 @@ Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
   std::array<char, 256> line{};
   boost::system::error_code ec;
   for (;;) {
-    co_await in.async_read_some(asio::buffer(line), asio::redirect_error(asio::use_awaitable, ec));
+    co_await in.async_read_some(asio::buffer(line), error_into(ec));
     if (ec) co_return;
     print_out("{}\n", server->new_link());
     std::fflush(stdout);

@@ -68,8 +68,7 @@ api::Value PortForwards::list() const {
 Task<void> PortForwards::accept(Forward* forward, kubectl::ForwardTarget target) {
   while (forward->acceptor.is_open()) {
     boost::system::error_code ec;
-    asio::ip::tcp::socket socket =
-        co_await forward->acceptor.async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    asio::ip::tcp::socket socket = co_await forward->acceptor.async_accept(error_into(ec));
     if (!forward->acceptor.is_open()) co_return;
     if (ec) {  // too many open files: some will close
       co_await env_.clock->sleep_for(100ms);

@@ -65,8 +65,7 @@ class Bundle {
     ok_ = archive_write_close(archive_) == ARCHIVE_OK && ok_;
     if (ok_) return {};
     const char* reason = archive_error_string(archive_);
-    return Error{Code::unavailable,
-                 reason != nullptr ? reason : "failed to write the support bundle"};
+    return unavailable(reason != nullptr ? reason : "failed to write the support bundle");
   }
 
  private:

@@ -340,8 +340,7 @@ Value to_document(const scheduler::Explanation& e, const api::NamespacedName& po
 Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
                                       scheduler::Options options, api::NamespacedName pod) {
   // Report an unknown pod before loading the cluster state.
-  const auto known = co_await client->get(client::resources::kPods.at(pod));
-  if (!known) co_return known.error();
+  SKIFF_CO_CHECK(co_await client->get(client::resources::kPods.at(pod)));
   client::InformerFactory informers(env, *client);
   scheduler::Scheduler scheduler(env, *client, informers, std::move(options));
   SKIFF_CO_CHECK(co_await informers.list_once());

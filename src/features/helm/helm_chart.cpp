@@ -90,8 +90,7 @@ Task<Result<void>> HelmController::create_crds() {
   client::ListOptions first_page;
   first_page.limit = 1;
   for (const Ref* collection : {&kCharts, &kConfigs}) {
-    const auto served = co_await context_.client->list(*collection, first_page);
-    if (!served) co_return served.error();
+    SKIFF_CO_CHECK(co_await context_.client->list(*collection, first_page));
   }
   co_return Result<void>();
 }
@@ -218,9 +217,8 @@ Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmJobPlan plan,
       event(*chart, "Warning", kind + "Conflict", message);
       co_return invalid(message);
     }
-    const auto applied =
-        co_await context_.client->patch(at, api::PatchType::apply, std::move(object), options);
-    if (!applied) co_return applied.error();
+    SKIFF_CO_CHECK(
+        co_await context_.client->patch(at, api::PatchType::apply, std::move(object), options));
   }
   SKIFF_CO_CHECK(co_await jobs_.create(std::move(plan.job), outcome));
   co_return Result<void>();

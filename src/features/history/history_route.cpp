@@ -27,8 +27,7 @@ Result<std::int64_t> query_number(const http::Query& query, std::string_view nam
   if (!text || text->empty()) return fallback;
   const std::int64_t value = parse_integer<std::int64_t>(*text).value_or(-1);
   if (value < 0) {
-    return Error{Code::bad_request,
-                 std::string(name) + ": expected an integer, not \"" + *text + "\""};
+    return bad_request(std::string(name) + ": expected an integer, not \"" + *text + "\"");
   }
   return value;
 }

@@ -52,10 +52,9 @@ Task<Result<void>> plan_volumes(Session* s, UndoOptions options, std::span<Resto
               " cannot be restored: " + reason + "\n";
   }
   if (!losses.empty() && !options.allow_empty_volumes && !options.dry_run) {
-    co_return Error{Code::bad_request,
-                    losses +
-                        "Nothing was changed. To continue with empty volumes, run "
-                        "skiff undo with --allow-empty-volumes"};
+    co_return bad_request(losses +
+                          "Nothing was changed. To continue with empty volumes, run "
+                          "skiff undo with --allow-empty-volumes");
   }
   report_warning(losses, report);
   co_return Result<void>();
@@ -137,10 +136,9 @@ Task<Result<void>> check_plan(Session* s, UndoOptions options, std::span<Restore
     problems += result.error().message + "\n";
   }
   if (problems.empty()) co_return Result<void>();
-  co_return Error{
-      Code::bad_request,
+  co_return bad_request(
       problems +
-          "Nothing was changed. To restore the other objects, run skiff undo with --partial"};
+      "Nothing was changed. To restore the other objects, run skiff undo with --partial");
 }
 
 // Asks before claims are deleted. Their volumes go with them.
@@ -312,10 +310,9 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
     SKIFF_CO_TRY(revision, co_await revision_before_deletion(s));
   }
   if (revision <= 0) {
-    co_return Error{
-        Code::bad_request,
+    co_return bad_request(
         "undo of a namespace needs --to, --to-revision or --before-revision; skiff history -n " +
-            s->ns + " shows the times and revisions"};
+        s->ns + " shows the times and revisions");
   }
   SKIFF_CO_TRY(ObjectSet earlier, co_await read_objects(s, UndoScope::session_namespace, revision));
   if (earlier.error && earlier.error->code == Code::expired)
@@ -375,8 +372,7 @@ Task<Result<UndoOptions>> resolve_time(Session* s, UndoOptions options, NamedRes
 
 Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
   if (options.to_revision < 0) {
-    co_return Error{Code::bad_request,
-                    "--to-revision: expected a revision number from skiff history"};
+    co_return bad_request("--to-revision: expected a revision number from skiff history");
   }
   if (options.before_revision > 0) options.to_revision = options.before_revision - 1;
   UndoReport report;

@@ -254,9 +254,8 @@ Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
   std::error_code ec;
   if (fs::exists("/run/systemd/system", ec)) return std::make_unique<Systemd>();
   if (fs::exists("/run/openrc", ec)) return std::make_unique<OpenRc>();
-  return Error{
-      Code::unavailable,
-      "neither systemd nor OpenRC was found; configure your init system to run `skiff server`"};
+  return unavailable(
+      "neither systemd nor OpenRC was found; configure your init system to run `skiff server`");
 }
 
 }  // namespace skiff::install

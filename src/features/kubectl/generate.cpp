@@ -215,9 +215,8 @@ Result<Value> role(const char* kind, const std::string& name, const Request& r) 
   std::map<std::string, std::vector<std::string>> by_group;
   for (const std::string& given : r.options.resource) {
     const std::size_t slash = given.find('/');
-    const auto named = parse_names({given.substr(0, slash)});
-    if (!named) return named.error();
-    const api::Resource& resource = *named->front().resource;
+    SKIFF_TRY(const auto named, parse_names({given.substr(0, slash)}));
+    const api::Resource& resource = *named.front().resource;
     by_group[std::string(resource.group)].push_back(
         std::string(resource.plural) + (slash == std::string::npos ? "" : given.substr(slash)));
   }

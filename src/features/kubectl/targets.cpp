@@ -52,8 +52,7 @@ Task<Result<std::vector<Target>>> name_targets(Session* s, std::vector<std::stri
   }
   SKIFF_CO_TRY(const auto names, co_await find_names(s, std::move(arguments)));
   if (names.empty()) {
-    co_return Error{Code::bad_request,
-                    "You must provide one or more resources by argument or filename."};
+    co_return bad_request("You must provide one or more resources by argument or filename.");
   }
   for (const NamedResource& n : names) {
     if (!n.name.empty()) {

@@ -164,7 +164,7 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
       if (!ec) outside.bind({asio::ip::make_address(kRelayedFromNodes), 0}, ec);
       if (ec) break;
     }
-    co_await outside.async_connect(candidate, asio::redirect_error(asio::use_awaitable, ec));
+    co_await outside.async_connect(candidate, error_into(ec));
     if (stopping_) break;
     if (!ec) co_return std::move(outside);
   }
@@ -174,8 +174,7 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
 Task<void> EgressProxy::accept(tcp::acceptor* listener, bool is_dns) {
   for (;;) {
     boost::system::error_code ec;
-    TcpSocket socket =
-        co_await listener->async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    TcpSocket socket = co_await listener->async_accept(error_into(ec));
     if (ec == asio::error::operation_aborted || stopping_) co_return;
     if (ec) {  // too many open files: some will close
       co_await env_.clock->sleep_for(100ms);
@@ -210,7 +209,7 @@ Task<void> EgressProxy::forward_tcp_query(TcpSocket inside) {
   TcpSocket outside(env_.executor);
   boost::system::error_code ec;
   const tcp::endpoint to(servers[0], kDnsPort);
-  co_await outside.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
+  co_await outside.async_connect(to, error_into(ec));
   if (!ec && !stopping_) relay(tasks_, std::move(inside), std::move(outside));
 }
 
@@ -220,8 +219,8 @@ Task<void> EgressProxy::serve_dns() {
   for (;;) {
     udp::endpoint from;
     boost::system::error_code ec;
-    const std::size_t n = co_await dns_udp_socket_.async_receive_from(
-        asio::buffer(buffer), from, asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t n =
+        co_await dns_udp_socket_.async_receive_from(asio::buffer(buffer), from, error_into(ec));
     if (ec == asio::error::operation_aborted) co_return;
     if (ec) continue;
     if (const auto answer = names_.answer(std::string_view(buffer).substr(0, n))) {
@@ -247,8 +246,7 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Sha
     auto receive_response = [](udp::socket* s) -> Task<std::string> {
       std::string text(64 * 1024, '\0');
       boost::system::error_code failed;
-      const std::size_t n = co_await s->async_receive(
-          asio::buffer(text), asio::redirect_error(asio::use_awaitable, failed));
+      const std::size_t n = co_await s->async_receive(asio::buffer(text), error_into(failed));
       text.resize(failed ? 0 : n);
       co_return text;
     };

@@ -65,7 +65,7 @@ Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t p
   TcpSocket socket(env_.executor, asio::ip::tcp::v4(), *fd);
   const asio::ip::tcp::endpoint to(asio::ip::make_address(address), port);
   boost::system::error_code ec;
-  co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket.async_connect(to, error_into(ec));
   if (ec) co_return errno_error(ec.value(), "failed to connect to " + address);
   co_return std::move(socket);
 }

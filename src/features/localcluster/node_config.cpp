@@ -56,11 +56,9 @@ std::string absolute_path(const std::string& path) {
 Result<api::Value> kubelet_configuration(const std::string& path) {
   api::Value out;
   if (!path.empty()) {
-    auto given = cmdutil::read_yaml_file(path);
-    if (!given) return annotate(given.error(), "--kubelet-config");
-    if (!given->is_object())
-      return bad_request("--kubelet-config " + path + ": expected a mapping");
-    out = std::move(*given);
+    SKIFF_TRY(auto given, annotate(cmdutil::read_yaml_file(path), "--kubelet-config"));
+    if (!given.is_object()) return bad_request("--kubelet-config " + path + ": expected a mapping");
+    out = std::move(given);
   }
   const auto config = api::edit<api::kubeletconfigv1::KubeletConfiguration>(out);
   if (path.empty()) config.set_kind("KubeletConfiguration");

@@ -300,8 +300,7 @@ void PortForwarder::write_file() const {
 Task<void> PortForwarder::serve_tcp(ListenerPtr listener) {
   while (listener->acceptor.is_open()) {
     boost::system::error_code ec;
-    TcpSocket socket =
-        co_await listener->acceptor.async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    TcpSocket socket = co_await listener->acceptor.async_accept(error_into(ec));
     if (ec == asio::error::operation_aborted || stopping_) co_return;
     if (ec) {  // too many open files: some will close
       co_await env_.clock->sleep_for(100ms);
@@ -327,8 +326,8 @@ Task<void> PortForwarder::serve_udp(ListenerPtr listener) {
   while (listener->datagrams.is_open()) {
     udp::endpoint client;
     boost::system::error_code ec;
-    const std::size_t n = co_await listener->datagrams.async_receive_from(
-        asio::buffer(buffer), client, asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t n = co_await listener->datagrams.async_receive_from(asio::buffer(buffer),
+                                                                          client, error_into(ec));
     if (ec) continue;
     if (!flows.contains(client)) {
       const PortTarget target = listener->target;
@@ -356,7 +355,7 @@ Task<void> PortForwarder::return_datagrams(ListenerPtr listener, udp::endpoint c
     // Peeking waits for a datagram without holding a buffer for each idle client.
     char first = 0;
     co_await flow->inside.async_receive(asio::buffer(&first, 1), udp::socket::message_peek,
-                                        asio::redirect_error(asio::use_awaitable, ec));
+                                        error_into(ec));
     if (ec) continue;  // closed, or an ICMP error for an earlier datagram
     std::string datagram(flow->inside.available(ec), '\0');
     flow->inside.receive(asio::buffer(datagram), 0, ec);

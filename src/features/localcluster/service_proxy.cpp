@@ -88,9 +88,9 @@ struct ServiceProxy::Connection {
   Task<Result<std::string>> peek_until(const char* delimiter) {
     constexpr std::size_t kMaxHeadBytes = 64 * 1024;
     boost::system::error_code ec;
-    const std::size_t size = co_await asio::async_read_until(
-        outside, asio::dynamic_buffer(unsent, kMaxHeadBytes), std::string_view(delimiter),
-        asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t size =
+        co_await asio::async_read_until(outside, asio::dynamic_buffer(unsent, kMaxHeadBytes),
+                                        std::string_view(delimiter), error_into(ec));
     if (ec) co_return bad_request("expected an HTTP/1 request");
     co_return unsent.substr(0, size);
   }
@@ -100,8 +100,7 @@ struct ServiceProxy::Connection {
     if (!unsent.empty()) co_return true;
     unsent.resize(kRelayBytes);
     boost::system::error_code ec;
-    const std::size_t size = co_await outside.async_read_some(
-        asio::buffer(unsent), asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t size = co_await outside.async_read_some(asio::buffer(unsent), error_into(ec));
     unsent.resize(size);
     co_return size != 0;
   }
@@ -113,8 +112,7 @@ struct ServiceProxy::Connection {
       if (!more) break;
       const std::size_t size = std::min(clamp_size(bytes), unsent.size());
       boost::system::error_code ignored;  // the Service may respond without reading everything
-      co_await asio::async_write(inside, asio::buffer(unsent, size),
-                                 asio::redirect_error(asio::use_awaitable, ignored));
+      co_await asio::async_write(inside, asio::buffer(unsent, size), error_into(ignored));
       unsent.erase(0, size);
       bytes -= size;
     }
@@ -173,13 +171,12 @@ struct ServiceProxy::Connection {
   Task<void> return_responses() {
     std::string buffer(kRelayBytes, '\0');
     for (boost::system::error_code ec; !ec;) {
-      const std::size_t size = co_await inside.async_read_some(
-          asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
+      const std::size_t size =
+          co_await inside.async_read_some(asio::buffer(buffer), error_into(ec));
       if (ec) break;
       response_start.append(buffer, 0,
                             std::min(size, kSwitchingProtocols.size() - response_start.size()));
-      co_await asio::async_write(outside, asio::buffer(buffer, size),
-                                 asio::redirect_error(asio::use_awaitable, ec));
+      co_await asio::async_write(outside, asio::buffer(buffer, size), error_into(ec));
     }
   }
 
@@ -216,8 +213,7 @@ void ServiceProxy::close() {
 Task<void> ServiceProxy::accept(tcp::acceptor* acceptor) {
   for (;;) {
     boost::system::error_code ec;
-    TcpSocket socket =
-        co_await acceptor->async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    TcpSocket socket = co_await acceptor->async_accept(error_into(ec));
     if (!acceptor->is_open()) co_return;
     if (!ec) tasks_->spawn("Service connection", serve(std::move(socket)));
     if (ec) co_await env_.clock->sleep_for(100ms);  // too many open files: some will close
@@ -237,8 +233,7 @@ Task<void> ServiceProxy::serve(TcpSocket outside) {
   // Browsers open connections in advance.
   if (c.result || c.result.error().code == Code::timeout) co_return;
   const std::string response = error_response(c.result.error());
-  co_await asio::async_write(c.outside, asio::buffer(response),
-                             asio::redirect_error(asio::use_awaitable, ignored));
+  co_await asio::async_write(c.outside, asio::buffer(response), error_into(ignored));
 }
 
 Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {

@@ -71,8 +71,7 @@ Result<std::uint64_t> size_of_copy(const CopiedTree& tree, const std::string& di
     if (entry.size == 0 || !*reflinked) bytes += static_cast<std::uint64_t>(status.st_blocks) * 512;
     return {};
   };
-  const Result<void> walked = sys::walk_tree(tree.from, tree.filter, count);
-  if (!walked) return annotate(walked.error(), tree.from);
+  SKIFF_CHECK(annotate(sys::walk_tree(tree.from, tree.filter, count), tree.from));
   return bytes;
 }
 

@@ -60,9 +60,8 @@ class SimulatedFeature final : public Feature {
  private:
   Result<Options> load_options() const {
     if (rules_file_.empty()) return Options{nodes_, {}};
-    const auto document = cmdutil::read_yaml_file(rules_file_);
-    if (!document) return annotate(document.error(), "--sim-pods");
-    auto rules = parse_rules(*document);
+    SKIFF_TRY(const auto document, annotate(cmdutil::read_yaml_file(rules_file_), "--sim-pods"));
+    auto rules = parse_rules(document);
     if (!rules) return annotate(rules.error(), "--sim-pods " + rules_file_);
     return Options{nodes_, std::move(*rules)};
   }

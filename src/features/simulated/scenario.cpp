@@ -82,9 +82,7 @@ Result<SimScenario> read_scenario(const std::string& path) {
     if (!read) return annotate(read.error(), path + ": " + std::string(m.name));
   }
   if (document.has("pods")) {
-    auto rules = simulated::parse_rules(document);
-    if (!rules) return annotate(rules.error(), path);
-    out.pods = std::move(*rules);
+    SKIFF_TRY(out.pods, annotate(simulated::parse_rules(document), path));
   }
   std::ranges::stable_sort(out.events, {}, &SimEvent::at);
   return out;

@@ -121,8 +121,7 @@ Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
     api::Document<Node> patch;
     patch.edit().metadata().annotations().set(kSimulatedNode, value);
     const client::Resource<Node> nodes(cluster.client());
-    const auto done = cluster.run(nodes.patch({"", node}, api::PatchType::merge, std::move(patch)));
-    if (!done) return done.error();
+    SKIFF_CHECK(cluster.run(nodes.patch({"", node}, api::PatchType::merge, std::move(patch))));
   }
   return {};
 }

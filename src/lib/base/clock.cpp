@@ -71,7 +71,7 @@ Task<void> VirtualClock::sleep_until(TimePoint when) {
   sleepers_.emplace(key, &timer);
   const ScopeExit remove([&] { sleepers_.erase(key); });
   boost::system::error_code ignored;
-  co_await timer.async_wait(asio::redirect_error(asio::use_awaitable, ignored));
+  co_await timer.async_wait(error_into(ignored));
   const auto state = co_await asio::this_coro::cancellation_state;
   if (state.cancelled() != asio::cancellation_type::none) {
     throw boost::system::system_error(asio::error::operation_aborted);

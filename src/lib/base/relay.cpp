@@ -23,12 +23,10 @@ Task<void> copy_until_eof(std::shared_ptr<SocketPair> pair, TcpSocket* from, Tcp
   std::vector<char> buffer(kChunk);
   boost::system::error_code ec;
   while (!ec) {
-    const std::size_t n = co_await from->async_read_some(
-        asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t n = co_await from->async_read_some(asio::buffer(buffer), error_into(ec));
     if (ec) break;
     pair->lease.touch();
-    co_await asio::async_write(*to, asio::buffer(buffer, n),
-                               asio::redirect_error(asio::use_awaitable, ec));
+    co_await asio::async_write(*to, asio::buffer(buffer, n), error_into(ec));
   }
   boost::system::error_code ignored;
   if (ec == asio::error::eof) {

@@ -82,7 +82,7 @@ Task<void> Signal::wait() {
   // A wake-up and a cancellation both end the wait with operation_aborted; the task's own
   // cancellation state tells them apart.
   boost::system::error_code ignored;
-  co_await timer_.async_wait(asio::redirect_error(asio::use_awaitable, ignored));
+  co_await timer_.async_wait(error_into(ignored));
   const auto state = co_await asio::this_coro::cancellation_state;
   if (state.cancelled() != asio::cancellation_type::none) throw_canceled();
 }

@@ -111,7 +111,7 @@ Task<Result<asio::local::stream_protocol::socket>> connect_unix(Env env, std::st
   SKIFF_CO_TRY(const SocketAddress address, socket_address(path));
   asio::local::stream_protocol::socket socket(env.executor);
   boost::system::error_code ec;
-  co_await socket.async_connect(address.endpoint, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket.async_connect(address.endpoint, error_into(ec));
   if (ec) co_return error_of(kUnavailable, "connect to " + path + ": " + ec.message());
   co_return socket;
 }

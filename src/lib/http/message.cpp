@@ -109,8 +109,7 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
       const int high = i + 2 < text.size() ? hex_digit(text[i + 1]) : -1;
       const int low = i + 2 < text.size() ? hex_digit(text[i + 2]) : -1;
       if (high < 0 || low < 0) {
-        return Error{Code::bad_request,
-                     "invalid URL escape \"" + std::string(text.substr(i, 3)) + "\""};
+        return bad_request("invalid URL escape \"" + std::string(text.substr(i, 3)) + "\"");
       }
       out += static_cast<char>(high * 16 + low);
       i += 2;
@@ -183,8 +182,7 @@ std::string Query::to_string() const {
 
 Result<Url> Url::parse(std::string_view text) {
   const auto refuse = [&](std::string_view reason) {
-    return Error{Code::bad_request,
-                 "\"" + std::string(text) + "\" is not a valid URL: " + std::string(reason)};
+    return bad_request("\"" + std::string(text) + "\" is not a valid URL: " + std::string(reason));
   };
   Url url;
   std::string_view rest = text;

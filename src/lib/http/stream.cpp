@@ -140,7 +140,7 @@ std::size_t Stream::memory() const noexcept {
 Task<void> Stream::wait(asio::posix::descriptor_base::wait_type what) {
   if (before_wait_) before_wait_();
   boost::system::error_code ec;
-  co_await socket_.async_wait(what, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket_.async_wait(what, error_into(ec));
   if (!ec) co_return;
   // Ended by interrupt() or close(), or because the task is to stop: tell them apart.
   const auto state = co_await asio::this_coro::cancellation_state;

@@ -33,9 +33,8 @@ bool has_system_call(long number) {
 
 Result<void> check_kernel() {
   const auto refusal = [](const std::string& cause_and_remedy) {
-    return Error{Code::unavailable, "the built-in runtime requires Linux 5.10 or later, but " +
-                                        cause_and_remedy +
-                                        ", or use containerd with --container-runtime-endpoint"};
+    return unavailable("the built-in runtime requires Linux 5.10 or later, but " +
+                       cause_and_remedy + ", or use containerd with --container-runtime-endpoint");
   };
   if (!release_is_at_least(5, 10)) {
     return refusal("this is " + kernel_release() + "; upgrade the kernel");

@@ -125,9 +125,8 @@ Result<void> relabel(const std::string& path, const std::string& label) {
   if (error == 0 || error == EOPNOTSUPP || error == EROFS) return {};
   if (error != EINVAL)
     return errno_error(error, "failed to give " + path + " the SELinux label " + label);
-  return Error{Code::invalid,
-               "the node's SELinux policy does not know the label " + label +
-                   "; correct seLinuxOptions, or install the container SELinux policy"};
+  return invalid("the node's SELinux policy does not know the label " + label +
+                 "; correct seLinuxOptions, or install the container SELinux policy");
 }
 
 std::string with_context(std::string options, const std::string& label) {

@@ -186,8 +186,7 @@ Result<Header> parse_header(std::string_view text) {
   rest.remove_prefix(std::min(rest.size(), kAgeMagic.size()));
   std::string_view stanza = next_token(rest, '\n');
   if (!stanza.starts_with(kStanza)) {
-    return Error{Code::invalid,
-                 "the file is encrypted to a key instead of a passphrase; decrypt it with age"};
+    return invalid("the file is encrypted to a key instead of a passphrase; decrypt it with age");
   }
   stanza.remove_prefix(kStanza.size());
   SKIFF_TRY(h.salt, from_unpadded_base64(next_token(stanza, ' '), kSaltLength));

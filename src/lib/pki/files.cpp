@@ -84,11 +84,9 @@ Result<KeyPair> load_key_pair(const std::string& directory, const std::string& n
   }
   if (!certificate) return certificate.error();
   if (!key) return key.error();
-  const auto parsed = Certificate::from_pem(*certificate);
-  if (!parsed) return annotate(parsed.error(), certificate_path);
-  auto private_key = PrivateKey::from_pem(*key);
-  if (!private_key) return annotate(private_key.error(), key_path);
-  if (parsed->public_key().id() != private_key->public_key().id()) {
+  SKIFF_TRY(const auto parsed, annotate(Certificate::from_pem(*certificate), certificate_path));
+  SKIFF_TRY(auto private_key, annotate(PrivateKey::from_pem(*key), key_path));
+  if (parsed.public_key().id() != private_key.public_key().id()) {
     return Error{Code::conflict,
                  key_path + " does not match " + certificate_path +
                      "; restore the correct file, or remove both to regenerate them"};

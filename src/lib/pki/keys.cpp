@@ -26,8 +26,7 @@ Result<void> check_key_type(const EVP_PKEY* key) {
   const int bits = EVP_PKEY_get_bits(key);
   const bool rsa = EVP_PKEY_is_a(key, "RSA") == 1 && bits >= 2048 && bits <= 8192;
   if (rsa || coordinate_size(key) != 0) return {};
-  return Error{Code::invalid,
-               "unsupported key; use ECDSA P-256, P-384 or P-521, or RSA with 2048 to 8192 bits"};
+  return invalid("unsupported key; use ECDSA P-256, P-384 or P-521, or RSA with 2048 to 8192 bits");
 }
 
 std::string public_der(EVP_PKEY* key) {

@@ -56,9 +56,8 @@ Result<PublicKey> verify_stub_request(std::string_view der) {
   if (!key || in != octets(der) + der.size())
     return Error{Code::invalid, "must be a PKCS #10 request in DER form"};
   if (!supported) {
-    return Error{
-        Code::invalid,
-        "the key must be Ed25519, ECDSA P-256, P-384 or P-521, or RSA with 3072 or 4096 bits"};
+    return invalid(
+        "the key must be Ed25519, ECDSA P-256, P-384 or P-521, or RSA with 3072 or 4096 bits");
   }
   if (!verified) return Error{Code::invalid, "the request is not signed with its own key"};
   return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));

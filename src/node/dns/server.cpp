@@ -444,15 +444,13 @@ namespace {
 Task<std::string> read_framed(asio::ip::tcp::socket* socket) {
   std::string packet(2, '\0');
   error_code ec;
-  co_await asio::async_read(*socket, asio::buffer(packet),
-                            asio::redirect_error(asio::use_awaitable, ec));
+  co_await asio::async_read(*socket, asio::buffer(packet), error_into(ec));
   if (ec) co_return "";
   const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(packet[0])) << 8U |
                            static_cast<unsigned char>(packet[1]);
   if (size < kHeaderSize || size > kMaxQueryBytes) co_return "";
   packet.assign(size, '\0');
-  co_await asio::async_read(*socket, asio::buffer(packet),
-                            asio::redirect_error(asio::use_awaitable, ec));
+  co_await asio::async_read(*socket, asio::buffer(packet), error_into(ec));
   co_return ec ? "" : packet;
 }
 
@@ -461,8 +459,7 @@ Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
   append_u16(framed, static_cast<std::uint16_t>(packet.size()));
   framed += packet;
   error_code ec;
-  co_await asio::async_write(*socket, asio::buffer(framed),
-                             asio::redirect_error(asio::use_awaitable, ec));
+  co_await asio::async_write(*socket, asio::buffer(framed), error_into(ec));
   co_return !ec;
 }
 

@@ -46,8 +46,7 @@ Task<Result<Message>> query_udp(Executor executor, Nameserver server, std::strin
   if (!ec) socket.send(asio::buffer(packet), 0, ec);
   std::string received(4096, '\0');
   while (!ec) {
-    const std::size_t n = co_await socket.async_receive(
-        asio::buffer(received), asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t n = co_await socket.async_receive(asio::buffer(received), error_into(ec));
     if (ec) break;
     auto message = parse_message(std::string_view(received).substr(0, n));
     if (message && matches_query(*message, key, id)) co_return std::move(*message);
@@ -60,30 +59,26 @@ Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::strin
   asio::ip::tcp::socket socket(executor);
   error_code ec;
   const asio::ip::tcp::endpoint to(address_of(server), server.port);
-  co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket.async_connect(to, error_into(ec));
   if (ec) co_return socket_error(ec);
   std::string framed;
   append_u16(framed, static_cast<std::uint16_t>(packet.size()));
   framed += packet;
-  co_await asio::async_write(socket, asio::buffer(framed),
-                             asio::redirect_error(asio::use_awaitable, ec));
+  co_await asio::async_write(socket, asio::buffer(framed), error_into(ec));
   if (ec) co_return socket_error(ec);
   std::string received(2, '\0');
-  co_await asio::async_read(socket, asio::buffer(received),
-                            asio::redirect_error(asio::use_awaitable, ec));
+  co_await asio::async_read(socket, asio::buffer(received), error_into(ec));
   if (ec) co_return socket_error(ec);
   const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(received[0])) << 8U |
                            static_cast<unsigned char>(received[1]);
   received.assign(size, '\0');
-  co_await asio::async_read(socket, asio::buffer(received),
-                            asio::redirect_error(asio::use_awaitable, ec));
+  co_await asio::async_read(socket, asio::buffer(received), error_into(ec));
   if (ec) co_return socket_error(ec);
-  auto message = parse_message(received);
-  if (!message) co_return message.error();
-  if (!matches_query(*message, key, id)) {
+  SKIFF_CO_TRY(auto message, parse_message(received));
+  if (!matches_query(message, key, id)) {
     co_return Error{Code::unavailable, "DNS: the response does not match the query"};
   }
-  co_return std::move(*message);
+  co_return std::move(message);
 }
 
 }  // namespace

@@ -50,8 +50,7 @@ Result<void> set_thresholds(std::string_view field, const Value& value, Options&
   thresholds.clear();
   for (const auto& [signal, text] : value.members())
     thresholds[std::string(signal)] = text.as_string();
-  const auto parsed = parse_thresholds(thresholds);
-  if (!parsed) return annotate(parsed.error(), field);
+  SKIFF_CHECK(annotate(parse_thresholds(thresholds), field));
   return {};
 }
 

@@ -147,10 +147,9 @@ class PluginChain {
     program.timeout = 2min;
     auto result = sys::run_program(program);
     if (result && result->status == 0) return std::move(result->output);
-    return Error{Code::unavailable,
-                 fmt::format("plugin type=\"{}\" failed ({}): {}", plugin.type, lower(command),
-                             result ? cni::error_message(result->output, result->errors)
-                                    : result.error().message)};
+    return unavailable(fmt::format(
+        "plugin type=\"{}\" failed ({}): {}", plugin.type, lower(command),
+        result ? cni::error_message(result->output, result->errors) : result.error().message));
   }
 
   const CniOptions& options_;

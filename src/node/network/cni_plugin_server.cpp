@@ -140,7 +140,7 @@ Task<void> ExtensibleNetwork::State::run(TaskGroup* group) {
   for (;;) {
     boost::system::error_code ec;
     LocalProtocol::socket socket(env.executor);
-    co_await acceptor.async_accept(socket, asio::redirect_error(asio::use_awaitable, ec));
+    co_await acceptor.async_accept(socket, error_into(ec));
     if (ec) {
       co_await env.clock->sleep_for(kAcceptRetry);
     } else {
@@ -153,13 +153,12 @@ Task<void> ExtensibleNetwork::State::serve(LocalProtocol::socket socket) {
   std::string text;
   boost::system::error_code ec;
   co_await asio::async_read(socket, asio::dynamic_buffer(text, cni::kMaxMessageBytes),
-                            asio::redirect_error(asio::use_awaitable, ec));
+                            error_into(ec));
   auto request = api::parse_record<cni::PluginRequest>(text);
   if (ec != asio::error::eof || !request) co_return;
   const api::Value reply = co_await answer(std::move(*request));
   text = api::to_json(reply);
-  co_await asio::async_write(socket, asio::buffer(text),
-                             asio::redirect_error(asio::use_awaitable, ec));
+  co_await asio::async_write(socket, asio::buffer(text), error_into(ec));
 }
 
 Task<api::Value> ExtensibleNetwork::State::answer(cni::PluginRequest request) {
@@ -202,10 +201,9 @@ Task<Result<void>> ExtensibleNetwork::State::run_plugins(Sandbox sandbox) {
   SKIFF_CO_CHECK(co_await plugins->attach(std::move(sandbox)));
   // After a restart, the built-in network restores an interface that was deleted meanwhile.
   if (has_record || builtin.is_attached(id)) co_return Result<void>();
-  co_return Error{
-      Code::unavailable,
+  co_return unavailable(
       "the CNI configuration in " + options.cni.config_dir +
-          " does not delegate to the network \"skiff\"; change it, or set --pod-network cni"};
+      " does not delegate to the network \"skiff\"; change it, or set --pod-network cni");
 }
 
 ExtensibleNetwork::ExtensibleNetwork(Env env, client::InformerFactory& informers, Network& builtin,

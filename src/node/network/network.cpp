@@ -355,9 +355,8 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   const auto state = state_;
   std::vector<AddressPool> pools;
   for (const Prefix& range : pod_cidrs.list) {
-    auto pool = AddressPool::create(range);
-    if (!pool) co_return pool.error();
-    pools.push_back(std::move(*pool));
+    SKIFF_CO_TRY(auto pool, AddressPool::create(range));
+    pools.push_back(std::move(pool));
   }
   if (pools.empty()) co_return Error{Code::invalid, "the pod network needs a pod CIDR"};
   const auto options = state->options;
@@ -402,8 +401,7 @@ Task<Result<std::vector<Attachment>>> Network::recover(std::set<std::string> liv
     if (!live.contains(id)) stale.push_back(id);
   }
   for (const auto& id : stale) {
-    auto detached = co_await detach(id);
-    if (!detached) co_return detached.error();
+    SKIFF_CO_CHECK(co_await detach(id));
   }
   co_return attachments();
 }
@@ -415,8 +413,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     const Result<void> ready =
         co_await with_timeout(*state->env.clock, kTimeout, "pod network", wait_ready());
     if (!ready) {
-      co_return Error{Code::unavailable,
-                      "the pod network is not ready: this node has no pod CIDR yet"};
+      co_return unavailable("the pod network is not ready: this node has no pod CIDR yet");
     }
   }
   if (state->node_pods != nullptr && !state->node_pods->synced() && !is_attached(sandbox_id)) {
@@ -439,9 +436,8 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     auto removed = co_await state->env.blocking->run([veth] { return detach_veth(veth); });
     if (!removed) co_return removed.error();
   } else {
-    auto allocated = state->allocate(sandbox.pod);
-    if (!allocated) co_return allocated.error();
-    const VethOwner owner{std::move(*allocated), sandbox_id, 0};
+    SKIFF_CO_TRY(auto allocated, state->allocate(sandbox.pod));
+    const VethOwner owner{std::move(allocated), sandbox_id, 0};
     state->pods.emplace(sandbox_id, State::address_of(owner));
   }
 

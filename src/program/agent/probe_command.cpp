@@ -34,8 +34,6 @@ constexpr std::size_t kMaxEchoConnections = 128;
 constexpr std::size_t kSmallPayload = 16, kMaxPayload = 64 * 1024;
 constexpr Duration kProbeTick = 20ms, kDatagramInterval = 250ms;
 
-auto error_into(error_code& ec) { return asio::redirect_error(asio::use_awaitable, ec); }
-
 Task<void> echo_stream(tcp::socket socket) {
   std::string buffer(kMaxPayload, '\0');
   for (error_code ec; !ec;) {

@@ -69,17 +69,15 @@ Result<void> check_node_metadata(const std::string& name,
 }
 
 Result<void> apply_kubelet_config(const std::string& path, kubelet::Options& o) {
-  const auto text = files::read(path);
-  if (!text) return annotate(text.error(), "--kubelet-config");
+  SKIFF_TRY(const auto text, annotate(files::read(path), "--kubelet-config"));
   const bool seccomp_flag = o.seccomp_default;
   const std::vector<std::string> taint_flags = std::exchange(o.node_taints, {});
-  const auto ignored = kubelet::read_configuration(*text, o);
-  if (!ignored) return annotate(ignored.error(), path);
+  SKIFF_TRY(const auto ignored, annotate(kubelet::read_configuration(text, o), path));
   o.node_taints.insert(o.node_taints.end(), taint_flags.begin(), taint_flags.end());
   if (seccomp_flag) o.seccomp_default = true;
-  if (ignored->empty()) return {};
+  if (ignored.empty()) return {};
   log::warn("agent", "ignoring unsupported KubeletConfiguration fields",
-            {{"fields", join(*ignored, ", ")}});
+            {{"fields", join(ignored, ", ")}});
   return {};
 }
 
@@ -192,8 +190,7 @@ Result<void> WorkerOptions::load_files(const daemon::NodeOptions& node) {
   kubelet.cluster_dns = kubelet.cluster_domain = kFromCluster;
   if (cni.plugin_dirs.empty()) cni.plugin_dirs = WorkerOptions().cni.plugin_dirs;
   if (kubelet.resolv_conf != kubelet::Options().resolv_conf) {
-    const Result<std::string> text = files::read(kubelet.resolv_conf);
-    if (!text) return annotate(text.error(), "--resolv-conf");
+    SKIFF_CHECK(annotate(files::read(kubelet.resolv_conf), "--resolv-conf"));
   }
   kubelet.static_pods = node.data_dir + "/static-pods";
   if (kubelet.pod_security == api::pod_security::Level::privileged)

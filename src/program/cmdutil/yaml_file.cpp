@@ -5,9 +5,8 @@
 namespace skiff::cmdutil {
 
 Result<api::Value> read_yaml_file(const std::string& path) {
-  const auto text = files::read(path);
-  if (!text) return annotate(text.error(), path);
-  auto document = api::parse_yaml(*text);
+  SKIFF_TRY(const auto text, annotate(files::read(path), path));
+  auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), path);
   return document;
 }

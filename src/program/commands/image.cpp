@@ -235,11 +235,10 @@ Task<Result<ImageList>> call_own_node(Env env, Arguments args, NodeCall call) {
     if (locked) co_return co_await run_offline(env, args.data_dir, call);
     co_await env.clock->sleep_for(kNodeRetryDelay);
   }
-  co_return Error{
-      Code::unavailable,
+  co_return unavailable(
       fmt::format("another skiff process has locked the image store in {} and does not respond on "
                   "port {}; set --kubelet-port, or run this command in its network namespace",
-                  args.data_dir, args.kubelet_port)};
+                  args.data_dir, args.kubelet_port));
 }
 
 // Keeps what the nodes still have, which a pod may have to pull on another node.
@@ -297,10 +296,9 @@ Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool,
                                     const std::string& directory) {
   const std::string& source = args.positional[1];
   if (args.positional[0] == "load") {
-    const auto reference = runtime::ImageReference::parse(source);
-    if (!reference) return reference.error();
+    SKIFF_TRY(const auto reference, runtime::ImageReference::parse(source));
     // Podman would call the image localhost/NAME.
-    if (args.name.empty() && reference->digest.empty()) args.name = source;
+    if (args.name.empty() && reference.digest.empty()) args.name = source;
     return spool.save_from_engine(source, directory);
   }
   if (source == "-") return spool.copy(STDIN_FILENO, directory);

@@ -20,8 +20,7 @@ Result<void> append_variable(std::string& text, const std::string& name) {
     return bad_request(name + " contains a quote or a line break; percent-encode it");
   }
   if (name.starts_with("HTTP") && *value != '\0') {
-    const auto proxy = http::ProxyServer::parse(value);
-    if (!proxy) return annotate(proxy.error(), name);
+    SKIFF_CHECK(annotate(http::ProxyServer::parse(value), name));
   }
   text += name + "='" + value + "'\n";
   return {};

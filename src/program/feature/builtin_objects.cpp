@@ -43,9 +43,8 @@ Task<Result<void>> remove_builtin_object(client::Client* client, Ref ref,
   const Result<ObjectPtr> object = co_await client->get(ref);
   if (!object && object.error().code != Code::not_found) co_return object.error();
   if (!object || !is_builtin(**object)) co_return Result<void>();
-  const Result<ObjectPtr> removed = co_await client->remove(
-      ref, {.uid = (*object)->uid(), .resource_version = (*object)->resource_version()});
-  if (!removed) co_return removed.error();
+  SKIFF_CO_CHECK(co_await client->remove(
+      ref, {.uid = (*object)->uid(), .resource_version = (*object)->resource_version()}));
   log::info("feature", "deleted an object of a built-in add-on",
             {{"kind", (*object)->kind()}, {"name", (*object)->name()}});
   co_return Result<void>();
@@ -57,8 +56,7 @@ Task<Result<void>> clear_load_balancer_addresses(client::Client* client, Ref res
     Value next = without_builtin_balancer(*object);
     if (next == object->root()) continue;
     const Ref status = resource.at(object->key()).sub("status");
-    const Result<ObjectPtr> written = co_await client->update(status, std::move(next));
-    if (!written) co_return written.error();
+    SKIFF_CO_CHECK(co_await client->update(status, std::move(next)));
   }
   co_return Result<void>();
 }

@@ -13,20 +13,18 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken
                                         JoinRole role) {
   const std::string context = "cannot join at " + server;
   SKIFF_CO_TRY(const api::Value reply, co_await request_unverified(env, server, kTokenProofsPath));
-  Result<TokenProofs> proofs = api::decode_record<TokenProofs>(reply);
-  if (!proofs) co_return annotate(proofs.error(), context);
+  SKIFF_CO_TRY(TokenProofs proofs, annotate(api::decode_record<TokenProofs>(reply), context));
   if (!token.cluster_id.empty()) {
     // After a CA rotation, the proofs are for a newer CA than the token's.
     SKIFF_CO_TRY(const ServerInfo verified, co_await request_ca(env, server, token.cluster_id));
-    proofs->ca = verified.ca;
+    proofs.ca = verified.ca;
   }
-  const auto ca = pki::Certificate::from_pem(proofs->ca);
-  if (!ca) co_return annotate(ca.error(), context);
+  SKIFF_CO_TRY(const auto ca, annotate(pki::Certificate::from_pem(proofs.ca), context));
   for (const JoinRole offered : {role, other_role(role)}) {
-    const std::optional<TokenProof>& offer = proofs->of(offered);
+    const std::optional<TokenProof>& offer = proofs.of(offered);
     if (!offer) continue;
     const std::string key = co_await derive_cluster_key(env, token.secret, offer->salt);
-    const DerivedToken derived = derive_token(key, ca->fingerprint(), offered);
+    const DerivedToken derived = derive_token(key, ca.fingerprint(), offered);
     if (!pki::constant_time_equal(derived.proof, offer->proof)) continue;
     if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
     co_return Error{Code::unauthorized, context + ": this token admits only agents"};

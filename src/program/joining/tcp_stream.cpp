@@ -14,7 +14,7 @@ Error connection_error(const boost::system::error_code& reason) {
 Task<Result<std::unique_ptr<TcpStream>>> connect_to(Executor executor, tcp::endpoint endpoint) {
   tcp::socket socket(executor);
   boost::system::error_code ec;
-  co_await socket.async_connect(endpoint, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket.async_connect(endpoint, error_into(ec));
   if (ec) co_return connection_error(ec);
   socket.set_option(tcp::no_delay(true), ec);
   co_return std::make_unique<TcpStream>(std::move(socket));
@@ -34,8 +34,7 @@ Task<Result<std::unique_ptr<TcpStream>>> TcpStream::connect(Env env, std::string
 Task<Result<std::size_t>> TcpStream::read_some(std::span<char> into) {
   boost::system::error_code ec;
   const auto target = asio::buffer(into.data(), into.size());
-  const std::size_t bytes =
-      co_await socket_.async_read_some(target, asio::redirect_error(asio::use_awaitable, ec));
+  const std::size_t bytes = co_await socket_.async_read_some(target, error_into(ec));
   if (ec && ec != asio::error::eof) co_return connection_error(ec);
   co_return bytes;
 }
@@ -44,8 +43,7 @@ Task<Result<std::string>> TcpStream::read() {
   // Everything here belongs to one loop, and nothing waits between reading and copying.
   static char buffer[32 * 1024];
   boost::system::error_code ec;
-  co_await socket_.async_wait(tcp::socket::wait_read,
-                              asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket_.async_wait(tcp::socket::wait_read, error_into(ec));
   if (ec) co_return connection_error(ec);
   socket_.non_blocking(true, ec);
   const std::size_t bytes = socket_.read_some(asio::buffer(buffer), ec);
@@ -60,7 +58,7 @@ Task<Result<void>> TcpStream::write(http::Buffers data) {
     const std::string_view bytes = piece.bytes();
     const asio::const_buffer buffer(bytes.data(), bytes.size());
     boost::system::error_code ec;
-    co_await asio::async_write(socket_, buffer, asio::redirect_error(asio::use_awaitable, ec));
+    co_await asio::async_write(socket_, buffer, error_into(ec));
     if (ec) co_return connection_error(ec);
   }
   co_return Result<void>();

@@ -75,8 +75,7 @@ Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
 Task<Error> follow_cluster_version(Clock* clock, store::Store* store,
                                    ClusterMembership* membership) {
   for (store::KeyWatch watch(*clock, *store, std::string(store::kClusterVersionKey));;) {
-    const Result<void> used = use_stored_version(*store, *membership);
-    if (!used) co_return used.error();
+    SKIFF_CO_CHECK(use_stored_version(*store, *membership));
     co_await watch.changed();
   }
 }

@@ -126,9 +126,8 @@ Task<void> EtcdMembership::reconcile_endpoints() {
 
 Task<Result<void>> EtcdMembership::admit(ServerRecord record) {
   const std::string& name = record.name;
-  const auto all = co_await election_->candidates();
-  if (!all) co_return all.error();
-  for (const etcd::Candidate& c : *all) {
+  SKIFF_CO_TRY(const auto all, co_await election_->candidates());
+  for (const etcd::Candidate& c : all) {
     if (c.name != name) continue;
     co_return Error{Code::already_exists, "this cluster has a server named " + name +
                                               " already: start the new one with another "

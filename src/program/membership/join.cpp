@@ -38,8 +38,7 @@ Task<Result<std::string>> fetch_ca(Env env, std::string server, joining::JoinTok
   // Report clock skew explicitly instead of as a certificate validity error.
   const auto theirs = parse_clamped_time(response.time);
   if (theirs) {
-    const Result<void> synchronized = joining::check_clocks(env.clock->wall(), *theirs);
-    if (!synchronized) co_return annotate(synchronized.error(), "cannot join");
+    SKIFF_CO_CHECK(annotate(joining::check_clocks(env.clock->wall(), *theirs), "cannot join"));
   }
   co_return response.ca;
 }

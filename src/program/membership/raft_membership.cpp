@@ -156,9 +156,7 @@ Task<Result<void>> RaftMembership::prepare() {
   SKIFF_CO_TRY(options_.join.token, co_await resolve_server_token(env_, &node_, &options_));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(node_.data_dir));
-  const Result<void> joined =
-      co_await join_cluster(env_, &node_, &options_, fmt::to_string(me_.id));
-  if (!joined) co_return joined.error();
+  SKIFF_CO_CHECK(co_await join_cluster(env_, &node_, &options_, fmt::to_string(me_.id)));
   me_.joining = false;
   co_return me_.write(node_.data_dir);
 }

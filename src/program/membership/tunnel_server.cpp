@@ -229,7 +229,7 @@ Task<void> TunnelServer::accept_all(std::shared_ptr<Listener> listener) {
   while (!stopped_) {
     boost::system::error_code ec;
     tcp::socket socket(env_.executor);
-    co_await listener->acceptor.async_accept(socket, asio::redirect_error(asio::use_awaitable, ec));
+    co_await listener->acceptor.async_accept(socket, error_into(ec));
     if (ec || stopped_) {
       co_await env_.clock->sleep_for(100ms);
       continue;

@@ -130,16 +130,14 @@ Result<scheduler::Options> load_scheduler_options(const std::string& file,
   for (const auto& feature : features) feature->add_scheduler_plugins(out);
   if (file.empty()) return out;
   const std::string flag = "--scheduler-config " + file;
-  const auto document = cmdutil::read_yaml_file(file);
-  if (!document) return annotate(document.error(), "--scheduler-config");
+  SKIFF_TRY(const auto document, annotate(cmdutil::read_yaml_file(file), "--scheduler-config"));
   const auto read_pem = [](const std::string& base64, const std::string& path) {
     return path.empty() ? base64_decode(base64) : files::read(path);
   };
-  auto configuration = scheduler::Configuration::parse(*document, read_pem);
+  auto configuration = scheduler::Configuration::parse(document, read_pem);
   if (!configuration) return annotate(configuration.error(), flag);
   out.configuration = std::move(*configuration);
-  const Result<void> valid = scheduler::Scheduler::check(out);
-  if (!valid) return annotate(valid.error(), flag);
+  SKIFF_CHECK(annotate(scheduler::Scheduler::check(out), flag));
   return out;
 }
 

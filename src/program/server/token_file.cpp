@@ -61,12 +61,11 @@ Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view te
     const std::string where = fmt::format("line {}", number);
     // An empty UID at the end counts as a column: `token,name,`.
     const auto commas = static_cast<std::size_t>(std::count(line.begin(), line.end(), ','));
-    auto values = values_of(line);
-    if (!values) return annotate(values.error(), where);
-    if (commas + 1 < kColumns || values->size() + 1 < kColumns) {
+    SKIFF_TRY(auto values, annotate(values_of(line), where));
+    if (commas + 1 < kColumns || values.size() + 1 < kColumns) {
       return Error{Code::bad_request, where + ": expected TOKEN,NAME,UID and \"GROUP,...\""};
     }
-    apiserver::StaticToken token = token_of(std::move(*values));
+    apiserver::StaticToken token = token_of(std::move(values));
     if (!token.token.empty()) out.push_back(std::move(token));
   }
   return out;
@@ -75,12 +74,10 @@ Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view te
 Result<void> add_token_file(const std::string& path, std::vector<apiserver::StaticToken>& tokens) {
   if (path.empty()) return {};
   const std::string flag = "--token-auth-file " + path;
-  const auto text = files::read(path);
-  if (!text) return annotate(text.error(), flag);
-  auto read = parse_token_file(*text);
-  if (!read) return annotate(read.error(), flag);
-  tokens.insert(tokens.end(), std::make_move_iterator(read->begin()),
-                std::make_move_iterator(read->end()));
+  SKIFF_TRY(const auto text, annotate(files::read(path), flag));
+  SKIFF_TRY(auto read, annotate(parse_token_file(text), flag));
+  tokens.insert(tokens.end(), std::make_move_iterator(read.begin()),
+                std::make_move_iterator(read.end()));
   return {};
 }
 

@@ -88,8 +88,7 @@ Result<store::Record> Codec::make(std::string key, Envelope e, Revision created,
 
 Result<store::Record> Codec::record(const KeyValue& kv) {
   if (!keys.is_object(kv.key)) {
-    return Error{Code::invalid,
-                 "etcd's response is malformed: it contains a key that was not requested"};
+    return invalid("etcd's response is malformed: it contains a key that was not requested");
   }
   auto e = decode(kv.value);
   if (!e) return annotate(e.error(), "\"" + kv.key + "\" in etcd");

@@ -129,9 +129,7 @@ Task<Result<bool>> EtcdElection::try_acquire() {
     if (ttl <= Duration::zero()) candidate_lease_ = 0;
   }
   if (candidate_lease_ == 0) {
-    const auto granted = co_await grant_lease();
-    if (!granted) co_return granted.error();
-    ttl = *granted;
+    SKIFF_CO_TRY(ttl, co_await grant_lease());
   }
   TxnRequest txn(keys_.leader, 0);
   txn.put(keys_.leader, candidate_, candidate_lease_).else_range({keys_.leader});
@@ -165,17 +163,15 @@ Task<Result<bool>> EtcdElection::try_acquire() {
 // standby lease.
 Task<Result<void>> EtcdElection::wait_for_vacancy(Revision start) {
   const std::string body = watch_body(keys_.leader, keys_.leader + '\0', start);
-  auto lines = co_await gateway_.open("/v3/watch", body);
-  if (!lines) co_return lines.error();
+  SKIFF_CO_TRY(auto lines, co_await gateway_.open("/v3/watch", body));
   const TimePoint recheck_at = env_.clock->now() + options_.lease / 2;
   while (env_.clock->now() < recheck_at) {
-    const auto line = co_await (*lines)->next(recheck_at - env_.clock->now());
+    const auto line = co_await lines->next(recheck_at - env_.clock->now());
     if (!line && line.error().code == Code::timeout) break;
     if (!line) co_return line.error();
-    const auto response = parse_watch_response(*line);
-    if (!response) co_return response.error();
-    if (response->canceled) break;
-    for (const WatchEvent& event : response->events) {
+    SKIFF_CO_TRY(const auto response, parse_watch_response(*line));
+    if (response.canceled) break;
+    for (const WatchEvent& event : response.events) {
       if (event.erase) co_return Result<void>();
     }
   }
@@ -185,9 +181,8 @@ Task<Result<void>> EtcdElection::wait_for_vacancy(Revision start) {
 // Returns the lease's TTL, measured from before the request; zero if it has expired.
 Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
   const std::string body = fmt::format("{{\"ID\":\"{}\"}}", lease);
-  const auto response = co_await gateway_.call("/v3/lease/keepalive", body);
-  if (!response) co_return response.error();
-  const auto ttl = parse_int((*response)["result"], "TTL");
+  SKIFF_CO_TRY(const auto response, co_await gateway_.call("/v3/lease/keepalive", body));
+  const auto ttl = parse_int(response["result"], "TTL");
   if (!ttl || *ttl > 1'000'000)
     co_return Error{Code::invalid, "etcd's response is malformed: no TTL"};
   co_return Duration(std::chrono::seconds(std::max<std::int64_t>(*ttl, 0)));
@@ -216,15 +211,13 @@ Task<void> EtcdElection::hold_leadership() {
 
 Task<Result<std::vector<Candidate>>> EtcdElection::candidates() {
   RangeRequest request{keys_.leader};
-  const auto leader = co_await gateway_.probe(request);
-  if (!leader) co_return leader.error();
-  const std::string leader_name = leader->kvs.empty() ? "" : leader->kvs[0].value;
+  SKIFF_CO_TRY(const auto leader, co_await gateway_.probe(request));
+  const std::string leader_name = leader.kvs.empty() ? "" : leader.kvs[0].value;
   request.key = keys_.servers;
   request.end = store::Range::prefix(keys_.servers).end;
-  const auto all = co_await gateway_.probe(request);
-  if (!all) co_return all.error();
+  SKIFF_CO_TRY(const auto all, co_await gateway_.probe(request));
   std::vector<Candidate> out;
-  for (const KeyValue& kv : all->kvs) {
+  for (const KeyValue& kv : all.kvs) {
     if (!kv.key.starts_with(keys_.servers)) continue;
     Candidate candidate{kv.key.substr(keys_.servers.size()), kv.value, false};
     candidate.is_leader = candidate.name == leader_name;

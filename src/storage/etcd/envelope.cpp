@@ -68,10 +68,8 @@ Result<Envelope> decode(std::string_view bytes) {
   store::WireReader in(bytes.substr(1));
   const std::uint64_t format = in.number();
   if (in.ok() && format > kFormat) {
-    return Error{
-        Code::invalid,
-        fmt::format("it was written by a newer skiff (format {}; this version supports {})", format,
-                    kFormat)};
+    return invalid(fmt::format(
+        "it was written by a newer skiff (format {}; this version supports {})", format, kFormat));
   }
   const std::uint64_t flags = in.number();
   if (format == 0 || flags > kKnownFlags) in.fail();

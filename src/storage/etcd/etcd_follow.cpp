@@ -44,22 +44,20 @@ Task<Result<Revision>> EtcdLog::probe() {
   if (replaced_) co_return *replaced_;
   const RangeRequest request{codec_.keys.newest, "", 0, 1, true};
   const Revision known = next_revision_ - 1;  // the watch may overtake the answer
-  const auto response = co_await gateway_.probe(request);
-  if (!response) co_return response.error();
-  if (etcd_cluster_id_.empty()) etcd_cluster_id_ = response->cluster;
-  if (response->cluster != etcd_cluster_id_) co_return mark_replaced("the cluster ID changed");
-  if (response->revision < known) {
+  SKIFF_CO_TRY(const auto response, co_await gateway_.probe(request));
+  if (etcd_cluster_id_.empty()) etcd_cluster_id_ = response.cluster;
+  if (response.cluster != etcd_cluster_id_) co_return mark_replaced("the cluster ID changed");
+  if (response.revision < known) {
     co_return mark_replaced(
-        fmt::format("it is at revision {}, was at {}", response->revision, known));
+        fmt::format("it is at revision {}, was at {}", response.revision, known));
   }
-  co_return response->kvs.empty() ? Revision{1} : response->kvs[0].modified;
+  co_return response.kvs.empty() ? Revision{1} : response.kvs[0].modified;
 }
 
 // While disconnected, etcd may have been wiped and refilled past our revision.
 Task<Result<void>> EtcdLog::check_instance() {
-  const auto response = co_await gateway_.probe(RangeRequest{codec_.keys.instance});
-  if (!response) co_return response.error();
-  if (!response->kvs.empty() && response->kvs[0].value == instance_) co_return Result<void>();
+  SKIFF_CO_TRY(const auto response, co_await gateway_.probe(RangeRequest{codec_.keys.instance}));
+  if (!response.kvs.empty() && response.kvs[0].value == instance_) co_return Result<void>();
   co_return mark_replaced("its data was deleted");
 }
 
@@ -142,8 +140,7 @@ Task<Error> EtcdLog::watch_once() {
   const store::Range watched = codec_.keys.watched();
   const std::string body = watch_body(watched.begin, watched.end, next_revision_);
   watched_endpoint_ = gateway_.endpoint();
-  auto lines = co_await gateway_.open("/v3/watch", body);
-  if (!lines) co_return lines.error();
+  SKIFF_CO_TRY(auto lines, co_await gateway_.open("/v3/watch", body));
   RecordAssembler assembler(codec_);
   Revision due = 0;  // must be delivered before the next idle timeout
   bool awaiting_created = true;
@@ -152,8 +149,8 @@ Task<Error> EtcdLog::watch_once() {
                               ? std::min(options_.health_interval, options_.request_timeout)
                               : options_.health_interval;
     // After a failover, a watch on the previous member may never deliver again.
-    const auto read = co_await race_for((*lines)->next(idle),
-                                        gateway_.wait_for_endpoint_change(watched_endpoint_));
+    const auto read =
+        co_await race_for(lines->next(idle), gateway_.wait_for_endpoint_change(watched_endpoint_));
     if (!read) co_return unavailable("the watch moves to another member");
     const Result<std::string>& line = *read;
     if (!line && line.error().code == Code::timeout) {
@@ -166,23 +163,21 @@ Task<Error> EtcdLog::watch_once() {
       continue;
     }
     if (!line) co_return line.error();
-    const auto response = parse_watch_response(*line);
-    if (!response) co_return response.error();
-    if (response->canceled && response->compacted == 0) {
-      co_return Error{Code::unavailable, "etcd ended the watch: " + response->reason};
+    SKIFF_CO_TRY(const auto response, parse_watch_response(*line));
+    if (response.canceled && response.compacted == 0) {
+      co_return Error{Code::unavailable, "etcd ended the watch: " + response.reason};
     }
-    if (response->canceled) {
-      compacted_ = std::max(compacted_, response->compacted);
+    if (response.canceled) {
+      compacted_ = std::max(compacted_, response.compacted);
       co_return Error{Code::expired, "etcd compacted revisions that this server has not read"};
     }
-    if (response->created) {
+    if (response.created) {
       awaiting_created = false;
       watch_established_ = true;
       watches_.add();
       set_online(true, nullptr);
     }
-    const auto handled = handle_watch_response(*response, assembler);
-    if (!handled) co_return handled.error();
+    SKIFF_CO_CHECK(handle_watch_response(response, assembler));
   }
 }
 
@@ -213,17 +208,16 @@ Result<void> EtcdLog::handle_watch_response(const WatchResponse& response,
 
 Task<Result<void>> EtcdLog::resync() {
   const store::Range all;
-  auto listing = co_await list(all, 0, 0);
-  if (!listing) co_return listing.error();
-  SKIFF_CO_CHECK(co_await refresh_compacted(listing->revision));
-  SKIFF_CO_CHECK(codec_.use_data_keys(listing->records));
+  SKIFF_CO_TRY(auto listing, co_await list(all, 0, 0));
+  SKIFF_CO_CHECK(co_await refresh_compacted(listing.revision));
+  SKIFF_CO_CHECK(codec_.use_data_keys(listing.records));
   Recovered at;
-  at.revision = listing->revision;
+  at.revision = listing.revision;
   at.compacted = compacted_;
-  at.resumable = listing->revision;
-  next_revision_ = listing->revision + 1;
-  remember_newest(listing->records);
-  listener_->replace(at, std::move(listing->records));
+  at.resumable = listing.revision;
+  next_revision_ = listing.revision + 1;
+  remember_newest(listing.records);
+  listener_->replace(at, std::move(listing.records));
   relists_.add();
   co_return Result<void>();
 }
@@ -255,12 +249,11 @@ Task<void> EtcdLog::compaction_loop() {
 
 Task<Result<void>> EtcdLog::compact_once(Revision target) {
   const std::string& key = codec_.keys.compaction;
-  const auto marker = co_await gateway_.range(RangeRequest{key});
-  if (!marker) co_return marker.error();
+  SKIFF_CO_TRY(const auto marker, co_await gateway_.range(RangeRequest{key}));
   Revision expect = 0;
-  if (!marker->kvs.empty()) {
-    const Revision done = parse_integer(marker->kvs[0].value).value_or(0);
-    expect = marker->kvs[0].modified;
+  if (!marker.kvs.empty()) {
+    const Revision done = parse_integer(marker.kvs[0].value).value_or(0);
+    expect = marker.kvs[0].modified;
     compacted_ = std::max(compacted_, std::min(done, next_revision_ - 1));
     if (done >= target) co_return Result<void>();
   }
@@ -269,9 +262,8 @@ Task<Result<void>> EtcdLog::compact_once(Revision target) {
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
   // A full database rejects this write but needs compaction most, so compact anyway.
   if (!response) co_return co_await compact(target);
-  const auto read = parse_txn_response(*response);
-  if (!read) co_return read.error();
-  if (!read->succeeded) co_return Result<void>();  // another server does it
+  SKIFF_CO_TRY(const auto read, parse_txn_response(*response));
+  if (!read.succeeded) co_return Result<void>();  // another server does it
   co_return co_await compact(target);
 }
 

@@ -60,9 +60,8 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
       if (kv.key < span.begin || kv.key >= span.end) co_return malformed_page();
       span.begin = kv.key + '\0';
       bytes += kv.value.size();
-      auto record = codec_.record(kv);
-      if (!record) co_return record.error();
-      out.records.push_back(std::move(*record));
+      SKIFF_CO_TRY(auto record, codec_.record(kv));
+      out.records.push_back(std::move(record));
     }
     if (!page->more || (limit != 0 && out.records.size() >= limit)) break;
     if (page->kvs.empty()) co_return malformed_page();
@@ -76,13 +75,11 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
 Task<Result<std::string>> EtcdLog::put_if_absent(std::string key, std::string value) {
   TxnRequest txn(key, 0);
   txn.put(key, value).else_range({key});
-  auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
-  if (!response) co_return response.error();
-  const auto read = parse_txn_response(*response);
-  if (!read) co_return read.error();
-  if (read->succeeded) co_return value;
-  if (read->ranges.empty() || read->ranges[0].kvs.empty()) co_return std::string();
-  co_return read->ranges[0].kvs[0].value;
+  SKIFF_CO_TRY(auto response, co_await gateway_.call("/v3/kv/txn", std::move(txn).body()));
+  SKIFF_CO_TRY(const auto read, parse_txn_response(response));
+  if (read.succeeded) co_return value;
+  if (read.ranges.empty() || read.ranges[0].kvs.empty()) co_return std::string();
+  co_return read.ranges[0].kvs[0].value;
 }
 
 // The first server records the data format and cluster ID. Later servers write nothing unless both
@@ -115,9 +112,8 @@ Task<Result<std::string>> read_cluster_id(Env env, EtcdOptions options) {
   Gateway gateway(env, options);
   SKIFF_CO_CHECK(co_await check_prefix_is_own(&gateway, options.prefix));
   const Keys keys(options.prefix);
-  const auto response = co_await gateway.range(RangeRequest{keys.cluster});
-  if (!response) co_return response.error();
-  co_return response->kvs.empty() ? std::string() : response->kvs[0].value;
+  SKIFF_CO_TRY(const auto response, co_await gateway.range(RangeRequest{keys.cluster}));
+  co_return response.kvs.empty() ? std::string() : response.kvs[0].value;
 }
 
 Task<Result<bool>> EtcdLog::readable(Revision at) {
@@ -129,10 +125,9 @@ Task<Result<bool>> EtcdLog::readable(Revision at) {
 
 // etcd does not report its compacted revision, so probe which revisions are readable.
 Task<Result<void>> EtcdLog::refresh_compacted(Revision newest) {
-  const auto marker = co_await gateway_.range(RangeRequest{codec_.keys.compaction});
-  if (!marker) co_return marker.error();
+  SKIFF_CO_TRY(const auto marker, co_await gateway_.range(RangeRequest{codec_.keys.compaction}));
   Revision low = compacted_;
-  if (!marker->kvs.empty()) low = std::max(low, parse_integer(marker->kvs[0].value).value_or(0));
+  if (!marker.kvs.empty()) low = std::max(low, parse_integer(marker.kvs[0].value).value_or(0));
   low = std::clamp<Revision>(low, 1, newest);
   auto is_readable = co_await readable(low);
   if (!is_readable) co_return is_readable.error();
@@ -219,21 +214,18 @@ Task<Result<store::Record>> EtcdLog::tombstone_at(Revision at) {
 Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, Revision after,
                                                               Revision until) {
   const std::string name = codec_.keys.object(key);
-  const auto current = co_await gateway_.range(RangeRequest{name, "", until, 1, true});
-  if (!current) co_return current.error();
-  if (current->kvs.empty()) co_return Error{Code::not_found, ""};
+  SKIFF_CO_TRY(const auto current, co_await gateway_.range(RangeRequest{name, "", until, 1, true}));
+  if (current.kvs.empty()) co_return Error{Code::not_found, ""};
   std::vector<store::Record> out;
-  const Revision last = current->kvs[0].modified;
+  const Revision last = current.kvs[0].modified;
   if (last <= after) co_return out;
   auto lines = co_await gateway_.open("/v3/watch", watch_body(name, name + '\0', after + 1));
   if (!lines) co_return lines.error();
   for (;;) {
-    const auto line = co_await (*lines)->next(options_.request_timeout);
-    if (!line) co_return line.error();
-    const auto response = parse_watch_response(*line);
-    if (!response) co_return response.error();
-    if (response->canceled) co_return Error{Code::expired, response->reason};
-    for (const WatchEvent& event : response->events) {
+    SKIFF_CO_TRY(const auto line, co_await (*lines)->next(options_.request_timeout));
+    SKIFF_CO_TRY(const auto response, parse_watch_response(line));
+    if (response.canceled) co_return Error{Code::expired, response.reason};
+    for (const WatchEvent& event : response.events) {
       if (event.kv.modified > last) co_return out;
       if (event.kv.key != name) co_return malformed_page();
       if (event.erase) {
@@ -251,29 +243,25 @@ Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range ran
                                                                 Revision until, std::size_t limit) {
   const store::Range watched = codec_.keys.watched();
   const std::string body = watch_body(watched.begin, watched.end, after + 1);
-  auto lines = co_await gateway_.open("/v3/watch", body);
-  if (!lines) co_return lines.error();
+  SKIFF_CO_TRY(auto lines, co_await gateway_.open("/v3/watch", body));
   std::vector<store::Record> out;
   RecordAssembler assembler(codec_);
   for (;;) {
-    const auto line = co_await (*lines)->next(options_.request_timeout);
-    if (!line) co_return line.error();
-    const auto response = parse_watch_response(*line);
-    if (!response) co_return response.error();
-    if (response->canceled) co_return Error{Code::expired, response->reason};
-    auto assembled = assembler.feed(*response);
-    if (!assembled) co_return assembled.error();
-    const std::vector<store::Record>& records = assembled->records;
+    SKIFF_CO_TRY(const auto line, co_await lines->next(options_.request_timeout));
+    SKIFF_CO_TRY(const auto response, parse_watch_response(line));
+    if (response.canceled) co_return Error{Code::expired, response.reason};
+    SKIFF_CO_TRY(auto assembled, assembler.feed(response));
+    const std::vector<store::Record>& records = assembled.records;
     for (std::size_t i = 0; i < records.size(); ++i) {
       const Revision at = records[i].item->modified;
       if (at <= until && range.contains(records[i].item->key)) out.push_back(records[i]);
       if (i + 1 < records.size() && records[i + 1].item->modified == at) continue;
       if (at >= until || (limit != 0 && out.size() >= limit)) co_return out;
     }
-    if (assembled->foreign_revision != 0) {
+    if (assembled.foreign_revision != 0) {
       co_return Error{Code::unavailable, fmt::format("another client modified skiff's keys in etcd "
                                                      "at revision {}; that history is unavailable",
-                                                     assembled->foreign_revision)};
+                                                     assembled.foreign_revision)};
     }
   }
 }

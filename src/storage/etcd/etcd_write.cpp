@@ -278,16 +278,14 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known,
 Task<Result<Revision>> EtcdLog::find_own_write(std::string key, bool erase,
                                                std::uint64_t write_id) {
   const RangeRequest request{erase ? codec_.keys.newest : codec_.keys.object(key)};
-  const auto response = co_await gateway_.range(request);
-  if (!response) co_return response.error();
-  if (!response->kvs.empty()) {
-    const auto envelope = decode(response->kvs[0].value);
-    if (envelope && envelope->write_id == write_id) co_return response->kvs[0].modified;
+  SKIFF_CO_TRY(const auto response, co_await gateway_.range(request));
+  if (!response.kvs.empty()) {
+    const auto envelope = decode(response.kvs[0].value);
+    if (envelope && envelope->write_id == write_id) co_return response.kvs[0].modified;
   }
-  co_return Error{Code::unavailable,
-                  "\"" + key +
-                      "\": the connection to etcd was lost and the key has since changed; it is "
-                      "not known whether the write was applied"};
+  co_return unavailable("\"" + key +
+                        "\": the connection to etcd was lost and the key has since changed; it is "
+                        "not known whether the write was applied");
 }
 
 }  // namespace skiff::etcd

@@ -223,9 +223,8 @@ Task<Result<void>> Gateway::authenticate() {
     }
     co_return annotate(rejection.error, "user \"" + options_.user + "\"");
   }
-  const auto value = parse_response_json(response->body);
-  if (!value) co_return value.error();
-  token_ = (*value)["token"].as_string();
+  SKIFF_CO_TRY(const auto value, parse_response_json(response->body));
+  token_ = value["token"].as_string();
   const bool usable =
       !token_.empty() && token_.size() <= 16 * 1024 &&
       std::all_of(token_.begin(), token_.end(), [](char c) { return c > ' ' && c < '\x7f'; });
@@ -311,8 +310,7 @@ Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string 
 Task<Result<std::unique_ptr<LineReader>>> Gateway::open(std::string path, std::string body) {
   const std::string name = "etcd at " + endpoint();
   if (!options_.user.empty() && token_.empty() && !no_authentication_) {
-    const auto ready = co_await authenticate();
-    if (!ready) co_return annotate(ready.error(), name);
+    SKIFF_CO_CHECK(annotate(co_await authenticate(), name));
   }
   GatewayMetrics::RequestMetrics& kind = metrics_.of(path);
   const TimePoint begun = env_.clock->now();

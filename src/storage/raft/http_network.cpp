@@ -267,13 +267,11 @@ class Impl final : public HttpNetwork, public http::Handler {
     request.body = std::move(body);
     request.timeout = options_.timeout;
     request.max_body = 64U << 10U;
-    const auto response = co_await client_.request(std::move(request));
-    if (!response) co_return response.error();
-    if (response->status == 204) co_return Result<void>();
-    std::string response_text = response->body.substr(0, 200);
+    SKIFF_CO_TRY(const auto response, co_await client_.request(std::move(request)));
+    if (response.status == 204) co_return Result<void>();
+    std::string response_text = response.body.substr(0, 200);
     while (!response_text.empty() && response_text.back() == '\n') response_text.pop_back();
-    co_return Error{Code::unavailable,
-                    fmt::format("the peer returned {}: {}", response->status, response_text)};
+    co_return unavailable(fmt::format("the peer returned {}: {}", response.status, response_text));
   }
 
   Result<void> receive_post(const http::Request& request) {
@@ -281,16 +279,14 @@ class Impl final : public HttpNetwork, public http::Handler {
     SKIFF_CHECK(check_peer(request, options_.organization, env_.clock->wall()));
     if (request.method != http::Method::post)
       return Error{Code::method_not_allowed, "only POST is allowed"};
-    const auto decoded = decode_post(request.body);
-    if (!decoded) return decoded.error();
-    for (const std::string_view frame : decoded->frames) {
+    SKIFF_TRY(const auto decoded, decode_post(request.body));
+    for (const std::string_view frame : decoded.frames) {
       if (receiver_) receiver_(std::string(frame));
     }
-    if (decoded->fragment) {
-      auto whole = reassembler_.add(request.connection->client_certificate->common_name,
-                                    *decoded->fragment, options_.max_frame_bytes);
-      if (!whole) return whole.error();
-      if (*whole && receiver_) receiver_(std::move(**whole));
+    if (decoded.fragment) {
+      SKIFF_TRY(auto whole, reassembler_.add(request.connection->client_certificate->common_name,
+                                             *decoded.fragment, options_.max_frame_bytes));
+      if (whole && receiver_) receiver_(std::move(*whole));
     }
     return {};
   }

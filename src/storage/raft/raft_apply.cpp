@@ -100,13 +100,12 @@ void RaftLogImpl::apply_local_append(LocalAppends::Span span) {
 
 // Applies an entry that the local store does not have yet.
 Task<Result<void>> RaftLogImpl::apply_records(Index index) {
-  auto decoded = decode_records(*entries_.at(index).data, options_.encryptor.get());
-  if (!decoded) co_return decoded.error();
+  SKIFF_CO_TRY(auto decoded, decode_records(*entries_.at(index).data, options_.encryptor.get()));
   // The store publishes its own records when append() resumes: they come first.
   co_await appends_.wait_for_waiters();
   if (transfers_.installing() || damaged() || applied_ + 1 != index) co_return Result<void>();
   std::vector<Record> unapplied;
-  for (Record& record : *decoded) {
+  for (Record& record : decoded) {
     if (record.item->modified > applied_revision_) unapplied.push_back(std::move(record));
   }
   appends_.erase_abandoned(index);

@@ -128,9 +128,7 @@ Task<Result<Record>> RaftLogImpl::reset_cluster() {
 
 // Loads the on-disk state and prepares it for this start.
 Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
-  auto load_result = co_await options_.entries->load();
-  if (!load_result) co_return load_result.error();
-  Entries::Loaded loaded = std::move(*load_result);
+  SKIFF_CO_TRY(Entries::Loaded loaded, co_await options_.entries->load());
   if (loaded.state.self != 0 && loaded.state.self != options_.id) {
     co_return Error{Code::conflict,
                     fmt::format("these entries belong to server {}, this is server {}",
@@ -162,8 +160,7 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
   batch.restart = true;
   batch.committed = kFirstSnapshot;
   Entries::Batch copy = batch;
-  const auto written = co_await options_.entries->write(std::move(copy));
-  if (!written) co_return written.error();
+  SKIFF_CO_CHECK(co_await options_.entries->write(std::move(copy)));
   apply_batch(loaded, std::move(batch));
   co_return loaded;
 }
@@ -176,8 +173,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
   std::vector<Record> stored;
   std::function<void(Record)> keep = [&](Record record) { stored.push_back(std::move(record)); };
   const InnerLog::Handle inner = inner_.use();
-  const auto recovered = co_await inner->replay(std::move(keep));
-  if (!recovered) co_return recovered.error();
+  SKIFF_CO_TRY(const auto recovered, co_await inner->replay(std::move(keep)));
   std::map<std::string, Record> newer;
   std::vector<Record> tail;
   for (Index i = entries_.first(); i <= applied_; ++i) {
@@ -201,14 +197,14 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
     track_applied(record);
     each(std::move(record));
   }
-  SKIFF_CO_CHECK(check_database_age(recovered->revision, disk_.snapshot().revision, tail));
-  Recovered out = *recovered;
+  SKIFF_CO_CHECK(check_database_age(recovered.revision, disk_.snapshot().revision, tail));
+  Recovered out = recovered;
   for (auto& [key, record] : newer) {
-    if (record.item->modified <= recovered->revision || record.erase) continue;
+    if (record.item->modified <= recovered.revision || record.erase) continue;
     track_applied(record);
     each(record);
   }
-  std::erase_if(tail, [&](const Record& r) { return r.item->modified <= recovered->revision; });
+  std::erase_if(tail, [&](const Record& r) { return r.item->modified <= recovered.revision; });
   if (!tail.empty()) out.revision = std::max(out.revision, tail.back().item->modified);
   inner_.add(tail);
   applied_revision_ = out.revision;
@@ -248,9 +244,7 @@ Result<void> RaftLogImpl::start_core() {
 }
 
 Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Record)> each) {
-  auto prepared = co_await prepare();
-  if (!prepared) co_return prepared.error();
-  const Entries::Loaded loaded = std::move(*prepared);
+  SKIFF_CO_TRY(const Entries::Loaded loaded, co_await prepare());
   disk_.loaded(loaded.state, loaded.snapshot);
   entries_.reset(loaded.first, loaded.entries);
   applied_ = std::max(loaded.snapshot.index, std::min(loaded.committed, entries_.last()));
@@ -303,8 +297,7 @@ Error RaftLogImpl::write_rejection() const {
   if (leader_role() == LeaderRole::follower) {
     return {Code::unavailable, "another server is the leader; nothing was written"};
   }
-  return {Code::unavailable,
-          "no quorum: a majority of the servers cannot be reached; nothing was written"};
+  return unavailable("no quorum: a majority of the servers cannot be reached; nothing was written");
 }
 
 Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Records decoded) {
@@ -348,10 +341,9 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
       decoded = std::make_shared<const std::vector<Record>>(all.begin() + static_cast<long>(at),
                                                             all.begin() + static_cast<long>(end));
     }
-    const auto index = submit_records(all.subspan(at, end - at), std::move(decoded));
-    if (!index) co_return index.error();
-    if (span.first == 0) span.first = *index;
-    span.last = *index;
+    SKIFF_CO_TRY(const auto index, submit_records(all.subspan(at, end - at), std::move(decoded)));
+    if (span.first == 0) span.first = index;
+    span.last = index;
     total += bytes;
     at = end;
   }

@@ -200,8 +200,7 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
       const int state = log->core_.catch_up_state(server);
       if (state == 3) co_return Result<void>();
       if (state != 1) {
-        co_return Error{Code::unavailable,
-                        server_name(server) + " has not caught up with the leader"};
+        co_return unavailable(server_name(server) + " has not caught up with the leader");
       }
       co_await log->change_signal_.wait();
     }
@@ -215,8 +214,7 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   const Server* server = find_in(all, id);
   if (server == nullptr) co_return Result<void>();
   if (server->role == Role::voter && core_.voters() == 1) {
-    co_return Error{Code::invalid,
-                    "the last voter cannot be removed: promote another server first"};
+    co_return invalid("the last voter cannot be removed: promote another server first");
   }
   if (id == options_.id) co_return Error{Code::conflict, "the leader cannot remove itself"};
   if (server->role == Role::voter) SKIFF_CO_CHECK(co_await probe_majority_without(id));
@@ -270,10 +268,9 @@ Task<Result<void>> RaftLogImpl::probe_majority(Servers voters) {
   const Result<void> outcome =
       co_await with_timeout(*env_.clock, options_.request_timeout / 2, "membership change", wait());
   if (outcome || outcome.error().code != Code::timeout) co_return outcome;
-  co_return Error{Code::invalid,
-                  "the cluster would lose its quorum, because " + join(missing, " and ") +
-                      " cannot store writes; nothing was changed; first repair or remove the "
-                      "servers that have failed"};
+  co_return invalid("the cluster would lose its quorum, because " + join(missing, " and ") +
+                    " cannot store writes; nothing was changed; first repair or remove the "
+                    "servers that have failed");
 }
 
 Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
@@ -295,9 +292,8 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
   auto wait = [](RaftLogImpl* log, Index until, Term term) -> Task<Result<void>> {
     while (log->applied_ < until) {
       if (!log->leading() || log->core_.term() != term) {
-        co_return Error{
-            Code::unavailable,
-            "the leader changed; it is not known whether the membership change was applied"};
+        co_return unavailable(
+            "the leader changed; it is not known whether the membership change was applied");
       }
       co_await log->change_signal_.wait();
     }
@@ -306,8 +302,7 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
                                              "membership change", wait(this, index, entry.term));
   if (!outcome && outcome.error().code == Code::timeout) {
-    co_return Error{Code::unavailable,
-                    "no quorum; it is not known whether the membership change was applied"};
+    co_return unavailable("no quorum; it is not known whether the membership change was applied");
   }
   co_return outcome;
 }

@@ -13,8 +13,7 @@ namespace {
 constexpr std::size_t kForwardBytes = 4U << 20U;
 
 Error unknown_outcome(std::string_view reason) {
-  return {Code::unavailable,
-          std::string(reason) + "; it is not known whether the request was applied"};
+  return unavailable(std::string(reason) + "; it is not known whether the request was applied");
 }
 
 }  // namespace

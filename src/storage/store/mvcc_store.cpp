@@ -116,8 +116,7 @@ Error MvccStore::too_old_error(Revision at, Revision oldest) const {
 }
 
 Error MvccStore::future_revision_error(Revision at) const {
-  return {Code::bad_request,
-          fmt::format("revision {} is in the future: the newest is {}", at, revision_)};
+  return bad_request(fmt::format("revision {} is in the future: the newest is {}", at, revision_));
 }
 
 Result<void> MvccStore::check_readable(Revision at) const {
@@ -473,8 +472,7 @@ Task<Result<void>> MvccStore::close() {
 Task<Result<std::unique_ptr<Store>>> Store::open(Env env, std::unique_ptr<Log> log,
                                                  StoreOptions options) {
   auto store = std::make_unique<MvccStore>(env, std::move(log), options);
-  const auto replayed = co_await store->replay();
-  if (!replayed) co_return replayed.error();
+  SKIFF_CO_CHECK(co_await store->replay());
   co_return std::unique_ptr<Store>(std::move(store));
 }
 

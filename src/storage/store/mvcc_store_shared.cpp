@@ -152,11 +152,9 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
   // The version is not in the window: it arrived in a snapshot or was already trimmed.
   const auto records = co_await log_->history(Range::key(key), revision - 1, revision, 1);
   if (records && !records->empty()) co_return records->front().item;
-  co_return Error{
-      Code::unavailable,
-      fmt::format(
-          "written at revision {}, which this server has already compacted; read the object again",
-          revision)};
+  co_return unavailable(fmt::format(
+      "written at revision {}, which this server has already compacted; read the object again",
+      revision));
 }
 
 Task<Result<Revision>> MvccStore::barrier() {

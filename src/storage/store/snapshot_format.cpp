@@ -61,9 +61,8 @@ Result<Record> get_record(std::string_view& in, const Encryptor* encryptor) {
   if (flags == 0) {
     item->value = value;
   } else if (encryptor == nullptr) {
-    return Error{
-        Code::invalid,
-        "encrypted values and no key was given; provide the key that was in use when it was taken"};
+    return invalid(
+        "encrypted values and no key was given; provide the key that was in use when it was taken");
   } else {
     auto plaintext = encryptor->decrypt(item->key, value);
     if (!plaintext) return annotate(plaintext.error(), item->key);

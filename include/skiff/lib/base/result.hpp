@@ -235,6 +235,11 @@ Code code_of_reason(std::string_view reason, Code fallback) noexcept;
 
 // The error with `prefix: ` before its message; keeps everything else.
 Error annotate(Error error, std::string_view prefix);
+template <class T>
+Result<T> annotate(Result<T> result, std::string_view prefix) {
+  if (result) return result;
+  return annotate(result.error(), prefix);
+}
 
 // An Error from errno: "what: No such file or directory". ENOENT maps to not_found, EEXIST to
 // already_exists, EACCES/EPERM to forbidden, ENOSPC/EDQUOT to unavailable, ETIMEDOUT to timeout,

@@ -7,6 +7,7 @@
 #include <boost/asio/awaitable.hpp>
 #include <boost/asio/cancellation_signal.hpp>
 #include <boost/asio/co_spawn.hpp>
+#include <boost/asio/redirect_error.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/thread_pool.hpp>
 #include <boost/asio/use_awaitable.hpp>
@@ -34,6 +35,11 @@ using Executor = asio::any_io_executor;
 // A coroutine. Parameters are taken by value: a reference would dangle at the first suspension.
 template <class T = void>
 using Task = asio::awaitable<T>;
+
+// The completion token with which an awaited Asio operation stores its error instead of throwing.
+inline auto error_into(boost::system::error_code& error) {
+  return asio::redirect_error(asio::use_awaitable, error);
+}
 
 // A condition variable for coroutines: notify_all() wakes all current waiters. Waiting throws
 // operation_aborted when the waiting task is cancelled.

@@ -15,9 +15,8 @@ Result<AuditPolicy> read_policy(const std::string& path) {
     return AuditPolicy::parse(document);
   }
   SKIFF_TRY(const std::string text, files::read(path));
-  const auto document = api::parse_yaml(text);
-  if (!document) return annotate(document.error(), path);
-  auto policy = AuditPolicy::parse(*document);
+  SKIFF_TRY(const auto document, annotate(api::parse_yaml(text), path));
+  auto policy = AuditPolicy::parse(document);
   if (!policy) return annotate(policy.error(), path);
   return policy;
 }

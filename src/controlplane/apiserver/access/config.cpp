@@ -89,10 +89,8 @@ Result<Mode> builtin_mode(const std::string& type) {
 
 Task<Result<void>> add_webhook(Access::State* state, std::string kubeconfig,
                                AccessWebhookOptions options) {
-  auto access = co_await client::load_kubeconfig(state->env, kubeconfig);
-  if (!access) co_return access.error();
-  auto webhook =
-      std::make_shared<AccessWebhook>(state->env, std::move(*access), std::move(options));
+  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(state->env, kubeconfig));
+  auto webhook = std::make_shared<AccessWebhook>(state->env, std::move(access), std::move(options));
   state->authorizers.push_back({Mode::webhook, std::move(webhook)});
   co_return Result<void>();
 }
@@ -101,8 +99,7 @@ Task<Result<void>> add_webhook(Access::State* state, std::string kubeconfig,
 
 Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings) {
   if (!settings.jwt.is_null()) {
-    const auto added = add_issuer(*state, settings.jwt, settings.algorithms);
-    if (!added) co_return annotate(added.error(), "--oidc-...");
+    SKIFF_CO_CHECK(annotate(add_issuer(*state, settings.jwt, settings.algorithms), "--oidc-..."));
   }
   if (!settings.config_file.empty()) {
     if (!settings.jwt.is_null()) {
@@ -165,10 +162,9 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
         co_return bad_request(settings.config_file +
                               ": connectionInfo.type: only KubeConfigFile is supported");
       }
-      auto options = webhook_options(authorizer);
-      if (!options) co_return annotate(options.error(), settings.config_file);
+      SKIFF_CO_TRY(auto options, annotate(webhook_options(authorizer), settings.config_file));
       std::string kubeconfig = connection.kube_config_file();
-      const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(*options));
+      const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(options));
       if (!added) co_return annotate(added.error(), settings.config_file);
     }
     if (state->authorizers.empty())

@@ -194,8 +194,7 @@ Result<void> authorize_document(Authorizer& authorizer, const std::vector<Permis
                                        *request.object);
   }
   if (is_csr(request) && !request.old) {
-    const Result<pki::SigningRequest> parsed = parse_csr(request);
-    if (!parsed) return parsed.error();
+    SKIFF_CHECK(parse_csr(request));
   }
   if (resource.group == "resource.k8s.io") return admit_claim_status(checks, request);
   return {};

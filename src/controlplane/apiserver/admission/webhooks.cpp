@@ -155,8 +155,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
     if (!matches || !*matches) co_return Result<void>();
   }
   if (request.dry_run() && !hook.supports_dry_run) {
-    co_return Error{Code::bad_request,
-                    "admission webhook \"" + hook.name + "\" does not support dry run"};
+    co_return bad_request("admission webhook \"" + hook.name + "\" does not support dry run");
   }
   call->called = true;
   const std::string uid = env_.random->uuid();

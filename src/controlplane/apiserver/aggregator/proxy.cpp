@@ -87,8 +87,7 @@ Task<Result<void>> AggregatorProxy::delegate(std::unique_ptr<Context>* context,
   const std::shared_ptr<http::Client> client = service->client;
   auto response = co_await client->stream(std::move(request));
   if (!response) {
-    co_return Error{Code::unavailable,
-                    "error trying to reach service: " + response.error().message};
+    co_return unavailable("error trying to reach service: " + response.error().message);
   }
   if (http::is_upgrade_request(c.request))
     SKIFF_CO_CHECK(check_upgrade_status((*response)->status()));

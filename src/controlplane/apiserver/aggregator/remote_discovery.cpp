@@ -85,23 +85,21 @@ Value RemoteDiscovery::version(const ApiService& service) const {
 
 Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
   if (!service->available) co_return Error{Code::unavailable, "the APIService is not available"};
-  auto all_groups = co_await aggregator_.send_request(service, "/apis", kAccept);
-  if (!all_groups) co_return all_groups.error();
+  SKIFF_CO_TRY(auto all_groups, co_await aggregator_.send_request(service, "/apis", kAccept));
   const bool aggregated =
-      all_groups->headers.get("Content-Type").find("apidiscovery.k8s.io") != std::string_view::npos;
-  if (all_groups->status == 200 && aggregated) {
-    SKIFF_CO_TRY(const Value document, api::parse_json(all_groups->body));
+      all_groups.headers.get("Content-Type").find("apidiscovery.k8s.io") != std::string_view::npos;
+  if (all_groups.status == 200 && aggregated) {
+    SKIFF_CO_TRY(const Value document, api::parse_json(all_groups.body));
     const Value& found = version_in(document, *service);
     if (!found.is_null()) co_return Value(found);
   }
   // Fall back to legacy discovery.
   const std::string path = "/apis/" + service->group + "/" + service->version;
-  auto response = co_await aggregator_.send_request(service, path, "application/json");
-  if (!response) co_return response.error();
-  if (response->status != 200) {
-    co_return Error{Code::unavailable, fmt::format("status {}", response->status)};
+  SKIFF_CO_TRY(auto response, co_await aggregator_.send_request(service, path, "application/json"));
+  if (response.status != 200) {
+    co_return Error{Code::unavailable, fmt::format("status {}", response.status)};
   }
-  SKIFF_CO_TRY(const Value list, api::parse_json(response->body));
+  SKIFF_CO_TRY(const Value list, api::parse_json(response.body));
   const Value resources = to_aggregated(api::metav1::APIResourceList(list).resources().json(),
                                         service->group, service->version);
   Value out;

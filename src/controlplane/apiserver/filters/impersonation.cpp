@@ -116,8 +116,7 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
   SKIFF_CHECK(read_extra(headers, *user));
   if (user->name.empty()) {
     if (user->groups.empty() && user->uid.empty() && user->extra.empty()) return real;
-    return Error{Code::bad_request,
-                 "requested a group, uid or extra to impersonate without a user"};
+    return bad_request("requested a group, uid or extra to impersonate without a user");
   }
   const std::vector<Attributes> permissions = required_permissions(*user);
   if (api::feature_enabled("ConstrainedImpersonation") &&

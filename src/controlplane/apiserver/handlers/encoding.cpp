@@ -36,9 +36,8 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
   // A CRD may have any number of expensive columns.
   const bool has_custom_columns =
       form.shape == Shape::table && format.resource && format.resource->custom;
-  const Result<void> done = co_await run_step(c, has_custom_columns || bytes > kLargeResponseBytes,
-                                              StepOutput::response, std::move(step));
-  if (!done) co_return done.error();
+  SKIFF_CO_CHECK(co_await run_step(c, has_custom_columns || bytes > kLargeResponseBytes,
+                                   StepOutput::response, std::move(step)));
   co_return body;
 }
 
@@ -75,9 +74,8 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
   }
   if (parsed) return std::move(*parsed);
   if (parsed.error().code != Code::bad_request) return parsed.error();
-  return Error{Code::bad_request,
-               "the object provided is unrecognized (must be of type " + std::string(kind) +
-                   "): couldn't get version/kind; json parse error: " + parsed.error().message};
+  return bad_request("the object provided is unrecognized (must be of type " + std::string(kind) +
+                     "): couldn't get version/kind; json parse error: " + parsed.error().message);
 }
 
 Result<ResponseFormat> response_format(const Context& c, WallTime now) {

@@ -14,8 +14,7 @@ Result<void> check_timeout(const http::Request& request) {
   if (text == nullptr || text->empty()) return {};
   const auto parsed = api::parse_go_duration(*text);
   if (parsed) return {};
-  return Error{Code::bad_request,
-               "invalid timeout specified in the request URL - " + parsed.error().message};
+  return bad_request("invalid timeout specified in the request URL - " + parsed.error().message);
 }
 
 // Adds a warning if the API version is deprecated.

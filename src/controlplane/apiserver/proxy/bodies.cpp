@@ -71,10 +71,9 @@ Task<Result<void>> send_response(http::ResponseStream* response, http::Response 
   std::string buffered;
   bool complete = false;
   do {
-    auto part = co_await response->read();
-    if (!part) co_return part.error();
-    complete = part->empty();
-    buffered += *part;
+    SKIFF_CO_TRY(auto part, co_await response->read());
+    complete = part.empty();
+    buffered += part;
   } while (buffers && !complete && buffered.size() < kMaxBufferedBytes);
   if (complete && is_html) buffered = rewrite_html(buffered, location);
   head.body.emplace_back(std::move(buffered));

@@ -29,8 +29,7 @@ Result<std::string> choose_container(Pod pod, std::string_view requested) {
     return Error{Code::bad_request, "a container name must be specified for pod " + name +
                                         ", choose one of: [" + names + "]"};
   }
-  return Error{Code::bad_request,
-               "container " + std::string(requested) + " is not valid for pod " + name};
+  return bad_request("container " + std::string(requested) + " is not valid for pod " + name);
 }
 
 Result<std::string> node_address(Node node) {

@@ -21,8 +21,7 @@ Result<std::string> endpoint_of(registry::Registry& registry,
   }
   const auto wanted = client::port_name(*object, port);
   if (!wanted) {
-    return Error{Code::unavailable,
-                 fmt::format("no service port {} found for service \"{}\"", port, name)};
+    return unavailable(fmt::format("no service port {} found for service \"{}\"", port, name));
   }
   registry::ListOptions of_service;
   of_service.label_selector = "kubernetes.io/service-name=" + name;

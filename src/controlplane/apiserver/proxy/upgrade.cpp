@@ -29,12 +29,11 @@ Task<Result<void>> relay_upgrade(Clock* clock, std::unique_ptr<Context>* context
   // The connection to the backend, and one read in each direction.
   constexpr std::size_t kRelayBytes = 96 * 1024;
   exchange->set_read_ahead(kRelayBytes);
-  auto client = co_await exchange->upgrade(upgrade_headers(response->headers()));
-  if (!client) co_return client.error();
+  SKIFF_CO_TRY(auto client, co_await exchange->upgrade(upgrade_headers(response->headers())));
   const std::unique_ptr<http::ByteStream> backend = response->upgraded();
   response.reset();
   context->reset();  // this may last for days
-  co_await http::join(clock, *client, backend.get());
+  co_await http::join(clock, client, backend.get());
   co_return Result<void>();
 }
 

@@ -316,9 +316,8 @@ Result<Value> parse_body(std::string_view bytes) {
   SKIFF_CHECK(api::GroupVersion::parse(version.bytes));
   const Type* type = type_of(version.bytes, kind.bytes);
   if (!type) {
-    return Error{Code::bad_request, "no kind \"" + std::string(kind.bytes) +
-                                        "\" is registered for version \"" +
-                                        std::string(version.bytes) + "\""};
+    return bad_request("no kind \"" + std::string(kind.bytes) + "\" is registered for version \"" +
+                       std::string(version.bytes) + "\"");
   }
   SKIFF_TRY(Value doc, parse_message(*type, raw.bytes));
   api::edit<api::metav1::TypeMeta>(doc).set_kind(kind.bytes).set_api_version(version.bytes);

@@ -107,10 +107,9 @@ Task<Result<std::int64_t>> MetricsClient::of_object(std::string ns, std::string 
   const auto items = MetricValueList(values).items();
   const auto value = parse_milli(items[0].value());
   if (items.size() == 1 && value) co_return *value;
-  co_return Error{
-      Code::unavailable,
+  co_return unavailable(
       fmt::format("the custom metrics API server returned {} results when we asked for exactly one",
-                  items.size())};
+                  items.size()));
 }
 
 Task<Result<std::int64_t>> MetricsClient::external(std::string ns,

@@ -191,8 +191,7 @@ Result<Recommendation> replicas_for_pods(std::span<const PodPtr> pods, Samples s
   if (pods.empty()) return Error{Code::invalid, kNoSelectedPods};
   const PodGroups groups = group_pods(pods, samples, target.resource, now);
   if (samples.empty()) {
-    return Error{Code::invalid,
-                 "did not receive metrics for targeted pods (pods might be unready)"};
+    return invalid("did not receive metrics for targeted pods (pods might be unready)");
   }
   std::map<std::string, std::int64_t> requests;
   if (target.utilization) {
@@ -227,8 +226,7 @@ Result<Recommendation> replicas_for_value(std::int64_t value, std::int64_t targe
     out.replicas = pods_for(ratio, 1);
   } else if (!tolerance.allows(ratio)) {
     if (pods.empty())
-      return Error{Code::invalid,
-                   fmt::format("unable to calculate ready pods: {}", kNoSelectedPods)};
+      return invalid(fmt::format("unable to calculate ready pods: {}", kNoSelectedPods));
     const auto is_ready = [](const PodPtr& pod) {
       return pod->status().phase() == "Running" && api::is_ready(*pod);
     };

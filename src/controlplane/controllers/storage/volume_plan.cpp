@@ -108,8 +108,7 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
   SKIFF_CHECK(CString::from(directory, "the directory of node " + node.name()));
   const corev1::PersistentVolumeMode mode = claim.spec().volume_mode();
   if (!mode.empty() && mode != corev1::PersistentVolumeMode::kFilesystem) {
-    return Error{Code::invalid,
-                 "local-path volumes are directories: volumeMode must be Filesystem"};
+    return invalid("local-path volumes are directories: volumeMode must be Filesystem");
   }
   // An empty directory would pass for the copy.
   if ((claim.spec().has_data_source() || claim.spec().has_data_source_ref()) &&

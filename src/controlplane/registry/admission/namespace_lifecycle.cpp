@@ -38,8 +38,7 @@ Result<ItemPtr> find_namespace(Call& call) {
 }  // namespace
 
 Result<void> require_namespace(Call& call, std::string_view) {
-  const Result<ItemPtr> item = find_namespace(call);
-  if (!item) return item.error();
+  SKIFF_CHECK(find_namespace(call));
   return {};
 }
 

@@ -116,8 +116,7 @@ Result<void> read_pod_security(configv1::PodSecurityConfiguration c, AdmissionSe
 
 Result<void> read_node_selectors(configv1::PodNodeSelectorConfiguration c, AdmissionSettings& out) {
   for (const api::Member& m : c.pod_node_selector_plugin_config().members()) {
-    const auto selector = api::LabelSelector::parse(m.value.as_string());
-    if (!selector) return annotate(selector.error(), m.name);
+    SKIFF_CHECK(annotate(api::LabelSelector::parse(m.value.as_string()), m.name));
     out.node_selectors.insert_or_assign(std::string(m.name), m.value.as_string());
   }
   return {};

@@ -113,8 +113,7 @@ struct WriteProgress {
 // Makes the local copy current, and checks the client's access against it.
 Task<Result<void>> catch_up(Core* core, WriteContext* context, WriteProgress* progress) {
   if (!std::exchange(progress->current, true)) {
-    const Result<void> passed = co_await core->barrier.wait();
-    if (!passed) co_return annotate(passed.error(), "nothing was written");
+    SKIFF_CO_CHECK(annotate(co_await core->barrier.wait(), "nothing was written"));
   }
   const auto recheck = std::exchange(context->recheck_access, nullptr);
   if (recheck) SKIFF_CO_CHECK(co_await recheck());

@@ -372,8 +372,7 @@ Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
   if (search.error) return *search.error;
   for (const Pool& pool : search.pools) {
     if (!pool.unusable_reason.empty() && !pool.incomplete) {
-      return Error{Code::unavailable,
-                   "resource pool " + pool.name + " is invalid: " + pool.unusable_reason};
+      return unavailable("resource pool " + pool.name + " is invalid: " + pool.unusable_reason);
     }
   }
   return Error{Code::not_found, "cannot allocate all claims"};

@@ -51,9 +51,8 @@ Result<void> Settings::complete(const Environment& environment) {
   }
   if (endpoint.find("://") == std::string::npos) endpoint = "https://" + endpoint;
   while (endpoint.ends_with('/')) endpoint.pop_back();
-  const auto url = http::Url::parse(endpoint);
-  if (!url) return annotate(url.error(), "--s3-endpoint");
-  if (url->target != "/")
+  SKIFF_TRY(const auto url, annotate(http::Url::parse(endpoint), "--s3-endpoint"));
+  if (url.target != "/")
     return bad_request("--s3-endpoint " + endpoint + ": expected an address without path");
   if (!lookup.empty() && lookup != "auto" && lookup != "dns" && lookup != "path") {
     return bad_request("--s3-bucket-lookup " + lookup + ": expected auto, dns or path");

@@ -32,8 +32,7 @@ Task<Result<void>> FrameSocket::send(ConfigFrame value, int fd) {
       fd = -1;  // the descriptor is sent with the first byte
     } else if (errno == EAGAIN) {
       boost::system::error_code ec;
-      co_await socket_.async_wait(asio::posix::descriptor_base::wait_write,
-                                  asio::redirect_error(asio::use_awaitable, ec));
+      co_await socket_.async_wait(asio::posix::descriptor_base::wait_write, error_into(ec));
       if (ec) co_return peer_exited();
     } else if (errno != EINTR) {
       co_return peer_exited();
@@ -55,8 +54,7 @@ Task<Result<void>> FrameSocket::read(std::string* into, std::size_t size, int* f
       co_return peer_exited();
     if (error_number != EAGAIN) continue;
     boost::system::error_code ec;
-    co_await socket_.async_wait(asio::posix::descriptor_base::wait_read,
-                                asio::redirect_error(asio::use_awaitable, ec));
+    co_await socket_.async_wait(asio::posix::descriptor_base::wait_read, error_into(ec));
     if (ec) co_return peer_exited();
   }
   co_return Result<void>{};
@@ -65,14 +63,12 @@ Task<Result<void>> FrameSocket::read(std::string* into, std::size_t size, int* f
 Task<Result<FrameSocket::Frame>> FrameSocket::receive() {
   Frame frame;
   std::string head;
-  const Result<void> header_read = co_await read(&head, 4, &frame.fd);
-  if (!header_read) co_return header_read.error();
+  SKIFF_CO_CHECK(co_await read(&head, 4, &frame.fd));
   std::uint32_t size = 0;
   std::memcpy(&size, head.data(), sizeof size);
   if (size > kMaxFrameBytes) co_return Error{Code::too_large, "a frame is too long"};
   std::string text;
-  const Result<void> body_read = co_await read(&text, size, &frame.fd);
-  if (!body_read) co_return body_read.error();
+  SKIFF_CO_CHECK(co_await read(&text, size, &frame.fd));
   SKIFF_CO_TRY(frame.value,
                api::parse_record<ConfigFrame>(text, api::ParseLimits{.max_bytes = kMaxFrameBytes}));
   co_return frame;

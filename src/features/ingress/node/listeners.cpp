@@ -65,11 +65,8 @@ Result<int> Listeners::open(std::uint16_t port) {
   const int fd = listen_on(address_, port);
   if (fd >= 0) return sockets_.emplace(port, fd).first->second;
   if (fd == -EADDRINUSE) {
-    return Error{
-        Code::unavailable,
-        fmt::format(
-            "port {} is in use by another program; stop it, or set --ingress-ports HTTP,HTTPS",
-            port)};
+    return unavailable(fmt::format(
+        "port {} is in use by another program; stop it, or set --ingress-ports HTTP,HTTPS", port));
   }
   return errno_error(-fd, fmt::format("failed to listen on port {}", port));
 }

@@ -57,8 +57,7 @@ Process::~Process() { child_->on_exit = nullptr; }
 
 Task<void> Process::wait(std::shared_ptr<Child> child) {
   boost::system::error_code ec;
-  co_await child->pidfd.async_wait(asio::posix::descriptor_base::wait_read,
-                                   asio::redirect_error(asio::use_awaitable, ec));
+  co_await child->pidfd.async_wait(asio::posix::descriptor_base::wait_read, error_into(ec));
   if (ec) co_return;
   int status = 0;
   ::waitpid(child->pid, &status, WNOHANG);

@@ -19,7 +19,7 @@ Task<bool> accepts_connections(Executor executor, EndpointPtr endpoint) {
   const asio::ip::tcp::endpoint to(asio::ip::make_address(url->host, ec), url->port);
   if (ec) co_return false;
   asio::ip::tcp::socket socket(executor);
-  co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket.async_connect(to, error_into(ec));
   co_return !ec;
 }
 

@@ -149,8 +149,7 @@ Task<Result<void>> GatewayController::install(Document<Crd> crd) const {
   for (const auto& entry : crd->annotations()) {
     next.edit().metadata().annotations().set(entry.first, entry.second);
   }
-  const auto updated = co_await crds.update(std::move(next));
-  if (!updated) co_return updated.error();
+  SKIFF_CO_CHECK(co_await crds.update(std::move(next)));
   co_return Result<void>();
 }
 
@@ -358,8 +357,7 @@ Task<Result<void>> GatewayController::ensure_class(Outcome* outcome) {
   builtin.edit().metadata().set_name(kGatewayClass);
   builtin.edit().spec().set_controller_name(kGatewayController);
   const auto classes = writer(informers_.classes);
-  const auto created = co_await classes.create(std::move(builtin), outcome);
-  if (!created) co_return created.error();
+  SKIFF_CO_CHECK(co_await classes.create(std::move(builtin), outcome));
   co_return Result<void>();
 }
 

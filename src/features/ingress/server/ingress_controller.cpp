@@ -99,8 +99,7 @@ class IngressController final : public controllers::LoopController {
       builtin.edit().metadata().annotations().erase(kIsDefaultClass);
     }
     builtin.edit().spec().set_controller(kIngressController);
-    const auto created = co_await classes_.create(std::move(builtin), outcome);
-    if (!created) co_return created.error();
+    SKIFF_CO_CHECK(co_await classes_.create(std::move(builtin), outcome));
     co_return Result<void>();
   }
 

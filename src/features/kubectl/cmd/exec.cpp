@@ -178,8 +178,7 @@ Task<std::string> Input::read() {
   }
   if (!descriptor_.is_open()) co_return std::string();
   boost::system::error_code ec;
-  const std::size_t n = co_await descriptor_.async_read_some(
-      asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
+  const std::size_t n = co_await descriptor_.async_read_some(asio::buffer(buffer), error_into(ec));
   buffer.resize(ec ? 0 : n);
   co_return buffer;
 }

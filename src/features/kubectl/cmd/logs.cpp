@@ -171,8 +171,7 @@ Task<Result<std::vector<LogSource>>> find_sources(Session* s) {
 Task<Result<int>> run_logs(Session* s) {
   const auto& arguments = s->request.arguments;
   if (arguments.size() > 2 || (arguments.empty() && s->request.selector.empty())) {
-    co_return Error{Code::bad_request,
-                    "expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'."};
+    co_return bad_request("expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'.");
   }
   if (arguments.size() == 2) s->request.container = arguments[1];
   SKIFF_CO_TRY(const auto sources, co_await find_sources(s));

@@ -66,8 +66,7 @@ Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
   std::string buffer(32 * 1024, '\0');
   boost::system::error_code ec;
   for (;;) {
-    const std::size_t n = co_await socket->async_read_some(
-        asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t n = co_await socket->async_read_some(asio::buffer(buffer), error_into(ec));
     if (ec || !co_await channels->write(kData, buffer.substr(0, n))) co_return;
   }
 }
@@ -94,8 +93,7 @@ Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
       break;
     }
     boost::system::error_code ec;
-    co_await asio::async_write(*socket, asio::buffer(bytes),
-                               asio::redirect_error(asio::use_awaitable, ec));
+    co_await asio::async_write(*socket, asio::buffer(bytes), error_into(ec));
     if (ec) break;
   }
 }

@@ -273,8 +273,7 @@ Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url ur
 Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool,
                                                       Prepared* request) {
   if (request->url.tls && !pool->tls) {
-    const Result<void> ready = co_await pool->make_tls();
-    if (!ready) co_return ready.error();
+    SKIFF_CO_CHECK(co_await pool->make_tls());
   }
   std::unique_ptr<Stream> stream = request->body_follows ? nullptr : pool->take(request->origin);
   for (;;) {

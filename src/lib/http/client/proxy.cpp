@@ -94,9 +94,8 @@ Result<std::optional<ProxyServer>> proxy_for(const Url& url) {
       bypasses_proxy(url, thread_proxy_exceptions)) {
     return std::optional<ProxyServer>();
   }
-  Result<ProxyServer> proxy = ProxyServer::parse(value);
-  if (!proxy) return annotate(proxy.error(), name);
-  return std::optional<ProxyServer>(std::move(*proxy));
+  SKIFF_TRY(ProxyServer proxy, annotate(ProxyServer::parse(value), name));
+  return std::optional<ProxyServer>(std::move(proxy));
 }
 
 }  // namespace skiff::http

@@ -121,8 +121,7 @@ Result<void> ResponseReader::parse(IoResult read) {
   stream_->close();
   if (refused) return Error{Code::unauthorized, "the server requires a trusted client certificate"};
   const std::string& error_message = parser_->error_message();
-  return Error{Code::unavailable,
-               error_message.empty() ? "the connection was lost" : error_message};
+  return unavailable(error_message.empty() ? "the connection was lost" : error_message);
 }
 
 Task<Result<void>> ResponseReader::exchange(Outgoing out) {

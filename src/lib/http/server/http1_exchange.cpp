@@ -197,8 +197,7 @@ Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {
   framing.connection = "Upgrade";
   Outgoing out;
   out.head = response_head(101, headers, framing, core_.date_line());
-  const Result<void> sent = co_await send(std::move(out));
-  if (!sent) co_return sent.error();
+  SKIFF_CO_CHECK(co_await send(std::move(out)));
   upgraded_ = std::make_unique<UpgradedStream>(*this);
   co_return upgraded_.get();
 }

@@ -55,7 +55,7 @@ class RemoteHandler::ConnectionSide {
     co_await asio::this_coro::throw_if_cancelled(false);
     while (!ended()) {
       boost::system::error_code ignored;
-      co_await changed_.async_wait(asio::redirect_error(asio::use_awaitable, ignored));
+      co_await changed_.async_wait(error_into(ignored));
       const auto state = co_await asio::this_coro::cancellation_state;
       if (state.cancelled() != asio::cancellation_type::none && !std::exchange(canceled_, true)) {
         remote_.to_loop_.send([call = call_] {

@@ -107,8 +107,7 @@ Task<void> ServerLoop::accept_all() {
   while (!stopping) {
     while (load() >= options.limits.connections) co_await slot_free.wait();
     boost::system::error_code ec;
-    co_await acceptor_->async_wait(asio::posix::descriptor_base::wait_read,
-                                   asio::redirect_error(asio::use_awaitable, ec));
+    co_await acceptor_->async_wait(asio::posix::descriptor_base::wait_read, error_into(ec));
     if (ec || stopping) co_return;
     if (!accept_some()) co_await env.clock->sleep_for(kAcceptDelay);
     if (accepted_ < kAcceptsPerIteration) continue;

@@ -87,13 +87,11 @@ class SpdyChannels final : public SpdyClient {
     if (frame.type == FrameType::go_away) co_return disconnected_error();
     if (frame.type == FrameType::ping) {
       // This side starts no pings, so every ping is the peer's and is echoed.
-      const Result<void> sent = co_await send(Encoder::ping(frame.stream), std::string());
-      if (!sent) co_return sent.error();
+      SKIFF_CO_CHECK(co_await send(Encoder::ping(frame.stream), std::string()));
       co_return event;
     }
     if (frame.type == FrameType::syn_stream) {
-      const Result<void> accepted = co_await accept(frame.stream);
-      if (!accepted) co_return accepted.error();
+      SKIFF_CO_CHECK(co_await accept(frame.stream));
       last_stream_ = frame.stream;
       event.emplace();
       event->type = Event::Type::opened;

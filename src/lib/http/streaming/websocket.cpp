@@ -131,7 +131,7 @@ Task<Result<std::unique_ptr<WebSocket>>> WebSocket::accept(Env env, Request requ
   };
   impl->stream.set_option(ws::stream_base::decorator(std::move(compose)));
   beast::error_code error;
-  co_await impl->stream.async_accept(handshake, asio::redirect_error(asio::use_awaitable, error));
+  co_await impl->stream.async_accept(handshake, error_into(error));
   if (error && exchange->responded()) co_return closed_error();
   if (error) co_return Error{Code::bad_request, "invalid WebSocket handshake (RFC 6455)"};
   co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
@@ -152,8 +152,7 @@ Task<Result<std::unique_ptr<WebSocket>>> WebSocket::connect(Env env, Upgrade upg
   impl->stream.set_option(ws::stream_base::decorator(std::move(compose)));
   impl->stream.write_buffer_bytes(64 << 10);  // a client masks and writes this much at a time
   beast::error_code error;
-  co_await impl->stream.async_handshake("unused", "/",
-                                        asio::redirect_error(asio::use_awaitable, error));
+  co_await impl->stream.async_handshake("unused", "/", error_into(error));
   if (!client->sent) co_return client->sent.error();
   if (error) co_return Error{Code::bad_request, "failed to open a WebSocket: " + error.message()};
   co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
@@ -164,8 +163,8 @@ void WebSocket::abort() noexcept { beast_close_socket(impl_->stream.next_layer()
 Task<Result<WebSocket::Piece>> WebSocket::read_some(std::span<char> into) {
   beast::error_code error;
   Piece piece;
-  piece.size = co_await impl_->stream.async_read_some(
-      asio::buffer(into.data(), into.size()), asio::redirect_error(asio::use_awaitable, error));
+  piece.size = co_await impl_->stream.async_read_some(asio::buffer(into.data(), into.size()),
+                                                      error_into(error));
   if (impl_->stream.next_layer().client && error == ws::condition::protocol_violation) {
     co_return Error{Code::bad_request, "the server sent an invalid WebSocket frame"};
   }
@@ -179,7 +178,7 @@ Task<Result<void>> WebSocket::write(Buffers message, bool text) {
   for (const Buffer& b : message) pieces.emplace_back(b.bytes().data(), b.size());
   impl_->stream.text(text);
   beast::error_code error;
-  co_await impl_->stream.async_write(pieces, asio::redirect_error(asio::use_awaitable, error));
+  co_await impl_->stream.async_write(pieces, error_into(error));
   if (error) co_return closed_error();
   if (const auto& client = impl_->stream.next_layer().client) co_return client->sent;
   co_return Result<void>{};
@@ -188,8 +187,7 @@ Task<Result<void>> WebSocket::write(Buffers message, bool text) {
 Task<void> WebSocket::close() {
   auto send_close = [](ws::stream<WebSocketLower, false>* stream) -> Task<void> {
     beast::error_code ignored;
-    co_await stream->async_close(ws::close_code::normal,
-                                 asio::redirect_error(asio::use_awaitable, ignored));
+    co_await stream->async_close(ws::close_code::normal, error_into(ignored));
   };
   co_await race(send_close(&impl_->stream), impl_->env.clock->sleep_for(kCloseTimeout));
 }

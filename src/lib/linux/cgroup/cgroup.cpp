@@ -263,11 +263,9 @@ Result<void> CgroupsImpl::kill(const std::string& group) {
   }
   SKIFF_TRY(auto pids, processes(group));
   if (pids.empty()) return {};
-  return Error{
-      Code::unavailable,
-      fmt::format(
-          "process {} did not exit after SIGKILL: it is blocked in the kernel; see /proc/PID/stack",
-          pids.front())};
+  return unavailable(fmt::format(
+      "process {} did not exit after SIGKILL: it is blocked in the kernel; see /proc/PID/stack",
+      pids.front()));
 }
 
 Result<void> CgroupsImpl::remove_tree(const std::string& directory) {

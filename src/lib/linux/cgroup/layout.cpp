@@ -172,9 +172,8 @@ Result<CgroupLayout> detect_cgroup_layout(System& system) {
   auto layout = parse_cgroup_layout(mountinfo, self, controllers);
   std::erase_if(layout.hierarchies, is_optional_and_read_only);
   if (!layout.has("memory") && !layout.has("pids") && !layout.has("cpu")) {
-    return Error{
-        Code::unavailable,
-        "no cgroup hierarchy with cpu, memory or pids is mounted: mount cgroup2 at /sys/fs/cgroup"};
+    return unavailable(
+        "no cgroup hierarchy with cpu, memory or pids is mounted: mount cgroup2 at /sys/fs/cgroup");
   }
   return layout;
 }

@@ -173,8 +173,7 @@ Writer write_address(std::uint16_t type, std::uint16_t flags, int link, const Pr
 
 Result<void> check_name(std::string_view name) {
   if (!name.empty() && name.size() < IFNAMSIZ) return {};
-  return Error{Code::invalid,
-               fmt::format("link name \"{}\" must have 1 to {} bytes", name, IFNAMSIZ - 1)};
+  return invalid(fmt::format("link name \"{}\" must have 1 to {} bytes", name, IFNAMSIZ - 1));
 }
 
 constexpr std::uint16_t kCreate = NLM_F_CREATE | NLM_F_EXCL | NLM_F_ACK;

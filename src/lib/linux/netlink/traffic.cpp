@@ -39,8 +39,7 @@ Result<void> Route::limit_rate(int link, std::uint64_t bits_per_second) {
   w.end_nest(nest);
   Result<void> done = submit(std::move(w), "failed to limit the rate of a link");
   if (done || done.error().code != Code::not_found) return done;
-  return Error{Code::unavailable,
-               "this kernel cannot limit the rate of links: it lacks CONFIG_NET_SCH_TBF"};
+  return unavailable("this kernel cannot limit the rate of links: it lacks CONFIG_NET_SCH_TBF");
 }
 
 }  // namespace skiff::netlink

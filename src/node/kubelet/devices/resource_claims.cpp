@@ -116,10 +116,9 @@ Task<Result<void>> DraManager::add(Plugin driver) {
               {{"driver", driver.name}, {"socket", driver.endpoint}});
     co_return Result<void>();
   }
-  co_return Error{Code::invalid, "none of services supported by the plugin ([" +
-                                     join(driver.versions, " ") +
-                                     "]) are supported by the kubelet ([v1.DRAPlugin "
-                                     "v1beta1.DRAPlugin])"};
+  co_return invalid("none of services supported by the plugin ([" + join(driver.versions, " ") +
+                    "]) are supported by the kubelet ([v1.DRAPlugin "
+                    "v1beta1.DRAPlugin])");
 }
 
 void DraManager::remove(const Plugin& driver) {
@@ -142,8 +141,7 @@ Result<DraManager::Endpoint> DraManager::endpoint_of(const std::string& driver) 
 Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
                                                                     std::string name) const {
   if (name.empty()) {
-    co_return Error{Code::unavailable,
-                    "pod \"" + pod->key().to_string() + "\": ResourceClaim not created yet"};
+    co_return unavailable("pod \"" + pod->key().to_string() + "\": ResourceClaim not created yet");
   }
   const client::Resource<resourcev1::ResourceClaim> claims(client_);
   const auto claim = co_await claims.get(api::NamespacedName{pod->ns(), name});
@@ -171,8 +169,7 @@ Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
   }
   for (const std::string& driver : drivers_of(**claim)) {
     // Require the driver even for prepared claims, because its absence indicates a node problem.
-    const auto endpoint = endpoint_of(driver);
-    if (!endpoint) co_return endpoint.error();
+    SKIFF_CO_CHECK(endpoint_of(driver));
   }
   co_return *claim;
 }

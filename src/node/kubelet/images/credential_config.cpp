@@ -136,9 +136,8 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
   SKIFF_TRY(const std::vector<std::string> files, config_files(path));
   for (const std::string& file : files) {
     SKIFF_TRY(const std::string text, files::read(file));
-    const auto document = api::parse_yaml(text);
-    if (!document) return annotate(document.error(), file);
-    const api::kubeletconfigv1::CredentialProviderConfig config(*document);
+    SKIFF_TRY(const auto document, annotate(api::parse_yaml(text), file));
+    const api::kubeletconfigv1::CredentialProviderConfig config(document);
     const std::string& version = config.api_version();
     if (config.kind() != "CredentialProviderConfig" ||
         !version.starts_with("kubelet.config.k8s.io/v1")) {
@@ -147,13 +146,12 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
     std::size_t index = 0;
     for (const auto value : config.providers()) {
       const std::string field = fmt::format("providers[{}]", index++);
-      auto provider = read_provider(field, value, bin_dir);
-      if (!provider) return annotate(provider.error(), file);
-      const auto same = [&](const CredentialProvider& p) { return p.name == provider->name; };
+      SKIFF_TRY(auto provider, annotate(read_provider(field, value, bin_dir), file));
+      const auto same = [&](const CredentialProvider& p) { return p.name == provider.name; };
       if (std::any_of(out.begin(), out.end(), same)) {
-        return config_error(file, "duplicate provider name \"" + provider->name + "\"");
+        return config_error(file, "duplicate provider name \"" + provider.name + "\"");
       }
-      out.push_back(std::move(*provider));
+      out.push_back(std::move(provider));
     }
   }
   if (out.empty()) return config_error(path, "providers: at least one is required");

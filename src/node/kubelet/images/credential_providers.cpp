@@ -37,8 +37,7 @@ std::string scope_of(CredentialProviderResponse response, const std::string& ima
 
 Result<Value> read_response(const CredentialProvider& provider, const sys::ProgramResult& result) {
   if (result.status != 0) {
-    return Error{Code::unavailable,
-                 fmt::format("exited with status {}: {}", result.status, result.errors)};
+    return unavailable(fmt::format("exited with status {}: {}", result.status, result.errors));
   }
   // Unparsable output may contain credentials, so keep it out of the error.
   auto response = api::parse_json(result.output);
@@ -47,8 +46,7 @@ Result<Value> read_response(const CredentialProvider& provider, const sys::Progr
   }
   const std::string version = CredentialProviderResponse(*response).api_version();
   if (version != provider.api_version) {
-    return Error{Code::invalid,
-                 "returned apiVersion " + version + " instead of " + provider.api_version};
+    return invalid("returned apiVersion " + version + " instead of " + provider.api_version);
   }
   return response;
 }
@@ -151,15 +149,13 @@ Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialP
   const CredentialProviderResponse response(document);
   const std::string scope = scope_of(response, image);
   if (scope.empty()) {
-    co_return Error{Code::invalid,
-                    "returned an invalid cacheKeyType (expected Image, Registry or Global)"};
+    co_return invalid("returned an invalid cacheKeyType (expected Image, Registry or Global)");
   }
   for (const auto [pattern, auth] : response.auth()) {
     const bool is_token = !account.token.empty() && auth.password() == account.token;
     if (is_token && !provider->cached_by_token) {
-      co_return Error{
-          Code::invalid,
-          "returned the ServiceAccount token as a password, which requires cacheType Token"};
+      co_return invalid(
+          "returned the ServiceAccount token as a password, which requires cacheType Token");
     }
   }
   CacheEntry entry;

@@ -155,8 +155,7 @@ class DirectoryWatch {
  private:
   Task<void> next_event() {
     boost::system::error_code ec;
-    co_await descriptor_.async_wait(asio::posix::stream_descriptor::wait_read,
-                                    asio::redirect_error(asio::use_awaitable, ec));
+    co_await descriptor_.async_wait(asio::posix::stream_descriptor::wait_read, error_into(ec));
     char buffer[4096];
     while (::read(descriptor_.native_handle(), buffer, sizeof buffer) > 0) {
     }

@@ -216,9 +216,8 @@ Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names
 Task<Result<void>> PodResize::update_cgroups(runtime::Resources pod_limits,
                                              std::vector<std::string> names) {
   const std::string sandbox = sandbox_.id();
-  const auto sandbox_status = ctx_.runtime.sandbox_status(sandbox);
-  if (!sandbox_status) co_return sandbox_status.error();
-  const runtime::Resources interim = max_limits(sandbox_status->config.resources, pod_limits);
+  SKIFF_CO_TRY(const auto sandbox_status, ctx_.runtime.sandbox_status(sandbox));
+  const runtime::Resources interim = max_limits(sandbox_status.config.resources, pod_limits);
   SKIFF_CO_CHECK(co_await ctx_.runtime.update_sandbox_resources(sandbox, interim));
   for (const std::string& name : names) {
     const PodPtr pod = pod_.ptr();

@@ -31,7 +31,7 @@ Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port)
   const auto address = asio::ip::make_address(ip.c_str(), ec);
   if (ec) co_return unavailable("invalid IP address: " + host);
   const asio::ip::tcp::endpoint target(address, port);
-  co_await socket->async_connect(target, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket->async_connect(target, error_into(ec));
   if (!ec) co_return Result<void>();
   co_return unavailable("dial tcp " + join_host_port(host, port) +
                         ": connect: " + lower_first(ec.message()));

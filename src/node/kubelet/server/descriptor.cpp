@@ -26,8 +26,7 @@ std::optional<std::string> Descriptor::read_now() {
 
 Task<void> Descriptor::readable() {
   boost::system::error_code ignored;
-  co_await fd_.async_wait(asio::posix::descriptor_base::wait_read,
-                          asio::redirect_error(asio::use_awaitable, ignored));
+  co_await fd_.async_wait(asio::posix::descriptor_base::wait_read, error_into(ignored));
 }
 
 Task<std::string> Descriptor::read() {
@@ -47,8 +46,7 @@ Task<bool> Descriptor::write(std::string bytes) {
       written += static_cast<std::size_t>(n);
     } else if (errno == EAGAIN) {
       boost::system::error_code ignored;
-      co_await fd_.async_wait(asio::posix::descriptor_base::wait_write,
-                              asio::redirect_error(asio::use_awaitable, ignored));
+      co_await fd_.async_wait(asio::posix::descriptor_base::wait_write, error_into(ignored));
     } else if (errno != EINTR) {
       co_return false;
     }

@@ -83,11 +83,10 @@ Task<Result<RemoteChannels>> accept_websocket_channels(Env env, http::Request re
                                                        http::Exchange* exchange,
                                                        StreamOptions options) {
   SKIFF_CO_TRY(const Subprotocol subprotocol, http::choose_subprotocol(request, kCommandProtocols));
-  auto socket = co_await http::WebSocket::accept(env, std::move(request), exchange,
-                                                 std::string(subprotocol.protocol));
-  if (!socket) co_return socket.error();
+  SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, std::move(request), exchange,
+                                                             std::string(subprotocol.protocol)));
   RemoteChannels channels;
-  channels.link = http::message_channels(env, std::move(*socket), subprotocol);
+  channels.link = http::message_channels(env, std::move(socket), subprotocol);
   channels.json_status = subprotocol.protocol.starts_with('v');
   const bool enabled[kRoles] = {options.in, options.out, options.err, true, true};
   for (std::uint32_t i = 0; i < kRoles; ++i) {
@@ -95,8 +94,7 @@ Task<Result<RemoteChannels>> accept_websocket_channels(Env env, http::Request re
   }
   // Clients treat the first message on any channel as the sign that the stream is established.
   const Role first = options.out ? Role::out : options.err ? Role::err : Role::status;
-  const Result<void> sent = co_await channels.link->write(*channels.of(first), std::string());
-  if (!sent) co_return sent.error();
+  SKIFF_CO_CHECK(co_await channels.link->write(*channels.of(first), std::string()));
   co_return channels;
 }
 
@@ -104,16 +102,15 @@ Task<Result<RemoteChannels>> accept_websocket_channels(Env env, http::Request re
 Task<Result<void>> await_streams(RemoteChannels* channels, std::size_t count) {
   constexpr std::string_view kTypes[kRoles] = {"stdin", "stdout", "stderr", "error", "resize"};
   while (count > 0) {
-    const auto event = co_await channels->link->next();
-    if (!event) co_return event.error();
+    SKIFF_CO_TRY(const auto event, co_await channels->link->next());
     const auto type =
-        std::find(std::begin(kTypes), std::end(kTypes), event->headers.get("streamType"));
-    if (event->type != Channels::Event::Type::opened || type == std::end(kTypes)) {
+        std::find(std::begin(kTypes), std::end(kTypes), event.headers.get("streamType"));
+    if (event.type != Channels::Event::Type::opened || type == std::end(kTypes)) {
       co_return Error{Code::bad_request, "the client sent data before opening its streams"};
     }
     auto& number = channels->numbers[static_cast<std::size_t>(type - std::begin(kTypes))];
     if (!number) --count;
-    number = event->channel;
+    number = event.channel;
   }
   co_return Result<void>{};
 }
@@ -128,10 +125,8 @@ Task<Result<RemoteChannels>> accept_spdy_channels(Env env, http::Request request
   channels.json_status = version.starts_with("v4");
   const bool resizes = options.tty && (version.starts_with("v4") || version.starts_with("v3"));
   const int count = 1 + int{options.in} + int{options.out} + int{options.err} + int{resizes};
-  const Result<void> opened =
-      co_await with_timeout(*env.clock, kStreamCreationTimeout, "the client's streams",
-                            await_streams(&channels, static_cast<std::size_t>(count)));
-  if (!opened) co_return opened.error();
+  SKIFF_CO_CHECK(co_await with_timeout(*env.clock, kStreamCreationTimeout, "the client's streams",
+                                       await_streams(&channels, static_cast<std::size_t>(count))));
   co_return channels;
 }
 
@@ -238,15 +233,14 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
     if (!tunnelled && ports.empty()) {
       co_return Error{Code::bad_request, "query parameter \"port\" is required"};
     }
-    auto socket = co_await http::WebSocket::accept(env_, std::move(request), exchange,
-                                                   std::string(subprotocol.protocol));
-    if (!socket) co_return socket.error();
+    SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env_, std::move(request), exchange,
+                                                               std::string(subprotocol.protocol)));
     if (tunnelled) {
       ports.clear();
-      tunnel = http::bytes_of(std::move(*socket));
+      tunnel = http::bytes_of(std::move(socket));
       link = http::spdy_channels(env_, tunnel.get());
     } else {
-      link = http::message_channels(env_, std::move(*socket), subprotocol);
+      link = http::message_channels(env_, std::move(socket), subprotocol);
     }
   } else {
     std::string version;

@@ -17,8 +17,7 @@ std::string_view skip_blank(std::string_view line) {
 
 Result<std::optional<std::string>> env_file_value(std::string_view text, std::string_view name) {
   const auto parse_error = [](int line, const char* reason) {
-    return Error{Code::invalid,
-                 fmt::format("invalid environment variable format at line {}: {}", line, reason)};
+    return invalid(fmt::format("invalid environment variable format at line {}: {}", line, reason));
   };
   int number = 0;
   while (!text.empty()) {

@@ -72,8 +72,7 @@ Task<void> CsiDrivers::run(TaskGroup* group) {
 Result<std::shared_ptr<CsiDriver>> CsiDrivers::find(const std::string& name) const {
   const auto it = drivers_.find(name);
   if (it != drivers_.end()) return it->second;
-  return Error{Code::unavailable,
-               "driver name " + name + " not found in the list of registered CSI drivers"};
+  return unavailable("driver name " + name + " not found in the list of registered CSI drivers");
 }
 
 Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {

@@ -81,10 +81,9 @@ Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point) {
     return mount_by_kernel(share, source, mount_point);
   if (!result) return result.error();
   if (result->status == 0) return {};
-  return Error{Code::unavailable,
-               "mount " + source + ": " +
-                   (result->errors.empty() ? fmt::format("exit status {}", result->status)
-                                           : result->errors)};
+  return unavailable(
+      "mount " + source + ": " +
+      (result->errors.empty() ? fmt::format("exit status {}", result->status) : result->errors));
 }
 
 }  // namespace skiff::kubelet

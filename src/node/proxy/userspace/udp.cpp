@@ -147,8 +147,7 @@ std::shared_ptr<UdpProxy::Flow> UdpProxy::flow_for(const std::shared_ptr<Descrip
 Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) {
   boost::system::error_code ec;
   while (frontend->is_open()) {
-    co_await frontend->async_wait(Descriptor::wait_read,
-                                  asio::redirect_error(asio::use_awaitable, ec));
+    co_await frontend->async_wait(Descriptor::wait_read, error_into(ec));
     if (ec) break;
     for (int i = 0; i < kDatagramsPerWakeup; ++i) {
       SocketAddress client;
@@ -169,8 +168,7 @@ Task<void> UdpProxy::relay_replies(Key key, std::shared_ptr<Flow> flow) {
   const auto& [frontend, client, destination] = key;
   boost::system::error_code ec;
   for (;;) {
-    co_await flow->socket.async_wait(Descriptor::wait_read,
-                                     asio::redirect_error(asio::use_awaitable, ec));
+    co_await flow->socket.async_wait(Descriptor::wait_read, error_into(ec));
     if (ec || !flow->frontend->is_open()) break;
     const ssize_t n =
         ::recv(flow->socket.native_handle(), packet_.data(), packet_.size(), MSG_DONTWAIT);

@@ -186,8 +186,7 @@ Task<void> UserspaceProxy::State::accept(ListenerPtr listener) {
   const std::shared_ptr<Descriptor> frontend = listener->socket;
   boost::system::error_code ec;
   while (frontend->is_open()) {
-    co_await frontend->async_wait(Descriptor::wait_read,
-                                  asio::redirect_error(asio::use_awaitable, ec));
+    co_await frontend->async_wait(Descriptor::wait_read, error_into(ec));
     if (ec) co_return;
     const int fd =
         ::accept4(frontend->native_handle(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
@@ -203,7 +202,7 @@ Task<bool> UserspaceProxy::State::connect(TcpSocket* socket, Target target) {
   const SocketAddress to = socket_address(target);
   const asio::ip::tcp::endpoint destination(to.address(), to.port());
   boost::system::error_code ec;
-  co_await socket->async_connect(destination, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket->async_connect(destination, error_into(ec));
   co_return !ec;
 }
 

@@ -34,9 +34,8 @@ Result<std::optional<sys::SeccompProfile>> seccomp_section(const ContainerContex
   }
   std::string path = security.seccomp.localhost_path;
   if (!path.starts_with('/')) path = s.seccomp_root + "/" + path;
-  const auto json = api::read_json_file(path);
-  if (!json) return annotate(json.error(), "cannot load seccomp profile");
-  return seccomp_from_json(*json, capabilities);
+  SKIFF_TRY(const auto json, annotate(api::read_json_file(path), "cannot load seccomp profile"));
+  return seccomp_from_json(json, capabilities);
 }
 
 // A link would move the kernel file system away from its masks (CVE-2023-27561).
@@ -57,9 +56,8 @@ Result<std::vector<Mount>> make_anonymous_volumes(const ContainerContext& s,
                                                   const std::vector<Mount>& mounts) {
   constexpr std::size_t max_volumes = 256;
   if (s.config.image_config.volumes.size() > max_volumes) {
-    return Error{
-        Code::invalid,
-        fmt::format("failed to use the image: it has more than {} VOLUME paths", max_volumes)};
+    return invalid(
+        fmt::format("failed to use the image: it has more than {} VOLUME paths", max_volumes));
   }
   std::map<std::string, std::vector<std::string>> volumes;  // sorted, so parents come first
   for (const auto& path : s.config.image_config.volumes) {

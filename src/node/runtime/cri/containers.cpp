@@ -143,9 +143,7 @@ Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
 Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_id,
                                                            ContainerConfig config,
                                                            HostPaths paths) {
-  auto found = find_sandbox(sandbox_id);
-  if (!found) co_return found.error();
-  SandboxPtr sandbox = *found;
+  SKIFF_CO_TRY(SandboxPtr sandbox, find_sandbox(sandbox_id));
   // Serialize with sandbox shutdown, which would otherwise leak this container.
   const auto lock = co_await sandbox->mutex.lock();
   if (sandbox->status.state != SandboxState::ready) {
@@ -187,16 +185,12 @@ Task<Result<void>> RuntimeImpl::start_container(std::string id) {
 }
 
 Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
-  auto found = find_container(id);
-  if (!found) co_return found.error();
-  ContainerPtr c = *found;
+  SKIFF_CO_TRY(ContainerPtr c, find_container(id));
   const auto lock = co_await c->mutex.lock();
   if (c->status.state != ContainerState::created) {
     co_return Error{Code::conflict, "container \"" + id + "\" was already started"};
   }
-  auto found_sandbox = find_sandbox(c->status.sandbox_id);
-  if (!found_sandbox) co_return found_sandbox.error();
-  SandboxPtr sandbox = *found_sandbox;
+  SKIFF_CO_TRY(SandboxPtr sandbox, find_sandbox(c->status.sandbox_id));
   auto shim = sandbox->shim;
   if (!shim) co_return Error{Code::unavailable, "the pod's sandbox is not ready"};
   ContainerContext context = container_context(*sandbox, *c);
@@ -334,8 +328,7 @@ Task<Result<void>> RuntimeImpl::send_stop_signal(ContainerPtr c, Duration grace)
   frame.put(Tag::container, c->status.id);
   frame.put(Tag::signal, static_cast<std::uint64_t>(stop_signal(c->status.config)));
   frame.put(Tag::grace_ms, static_cast<std::uint64_t>(ms.count()));
-  auto response = co_await shim->call(request, frame.finish());
-  if (!response) co_return response.error();
+  SKIFF_CO_CHECK(co_await shim->call(request, frame.finish()));
   co_return Result<void>();
 }
 
@@ -369,9 +362,7 @@ Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
   ContainerPtr c = *found;
   const auto lock = co_await c->mutex.lock();
   if (containers_.count(id) == 0) co_return Result<void>();
-  auto found_sandbox = find_sandbox(c->status.sandbox_id);
-  if (!found_sandbox) co_return found_sandbox.error();
-  SandboxPtr sandbox = *found_sandbox;
+  SKIFF_CO_TRY(SandboxPtr sandbox, find_sandbox(c->status.sandbox_id));
   if (sandbox->shim) {
     auto request = sandbox->shim->next_request();
     sandbox->shim->post(Frame(Type::remove, request).put(Tag::container, id).finish());
@@ -389,16 +380,13 @@ Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
 }
 
 Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resources resources) {
-  auto found = find_container(id);
-  if (!found) co_return found.error();
-  ContainerPtr c = *found;
-  auto found_sandbox = find_sandbox(c->status.sandbox_id);
-  if (!found_sandbox) co_return found_sandbox.error();
+  SKIFF_CO_TRY(ContainerPtr c, find_container(id));
+  SKIFF_CO_TRY(auto found_sandbox, find_sandbox(c->status.sandbox_id));
   const auto lock = co_await c->mutex.lock();
   if (c->status.state == ContainerState::exited) {
     co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
   }
-  auto work = [group = container_cgroup((*found_sandbox)->status.config, id), resources,
+  auto work = [group = container_cgroup(found_sandbox->status.config, id), resources,
                cgroups = cgroups_.get()] {
     return cgroups->set_limits(group, container_limits(resources));
   };

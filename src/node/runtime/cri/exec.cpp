@@ -64,8 +64,7 @@ struct CapturedOutput {
 Task<void> capture_output(std::shared_ptr<CapturedOutput> output) {
   while (!output->ended) {
     boost::system::error_code ec;
-    co_await output->descriptor.async_wait(stream_descriptor::wait_read,
-                                           asio::redirect_error(asio::use_awaitable, ec));
+    co_await output->descriptor.async_wait(stream_descriptor::wait_read, error_into(ec));
     if (ec) break;
     while (output->read_some()) {
     }
@@ -143,9 +142,7 @@ Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
                                                                std::uint64_t flags,
                                                                std::vector<UniqueFd> stdio) {
   if (command.empty()) co_return Error{Code::invalid, "exec: no command"};
-  auto found_sandbox = find_sandbox(c->status.sandbox_id);
-  if (!found_sandbox) co_return found_sandbox.error();
-  SandboxPtr sandbox = *found_sandbox;
+  SKIFF_CO_TRY(SandboxPtr sandbox, find_sandbox(c->status.sandbox_id));
   if (c->status.state != ContainerState::running || !sandbox->shim) {
     co_return Error{Code::conflict, "container \"" + c->status.id + "\" is not running"};
   }
@@ -184,8 +181,7 @@ Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
 
 Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std::string> command,
                                                 Duration timeout) {
-  auto found = find_container(id);
-  if (!found) co_return found.error();
+  SKIFF_CO_TRY(auto found, find_container(id));
   SKIFF_CO_TRY(Pipe out, make_pipe());
   SKIFF_CO_TRY(Pipe err, make_pipe());
   UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
@@ -194,7 +190,7 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   stdio.push_back(std::move(out.write));
   stdio.push_back(std::move(err.write));
   std::string program = command.front();
-  auto started = co_await start_exec(*found, std::move(command), protocol::flag_kill_descendants,
+  auto started = co_await start_exec(found, std::move(command), protocol::flag_kill_descendants,
                                      std::move(stdio));
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   const ScopeExit kill_if_running(
@@ -232,8 +228,7 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
 }
 
 Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequest request) {
-  auto found = find_container(id);
-  if (!found) co_return found.error();
+  SKIFF_CO_TRY(auto found, find_container(id));
   Pipe in;
   Pipe out;
   Pipe err;
@@ -251,7 +246,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
     stdio.push_back(std::move(err.write));
   }
   const std::uint64_t flags = request.tty ? std::uint64_t{protocol::flag_tty} : 0;
-  auto started = co_await start_exec(*found, std::move(request.command), flags, std::move(stdio));
+  auto started = co_await start_exec(found, std::move(request.command), flags, std::move(stdio));
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   auto stream = std::make_unique<ExecStream>(started->shim, started->exec_id, started->exit_status);
   if (request.tty) {
@@ -273,9 +268,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
 }
 
 Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id, bool with_stdin) {
-  auto found = find_container(id);
-  if (!found) co_return found.error();
-  ContainerPtr c = *found;
+  SKIFF_CO_TRY(ContainerPtr c, find_container(id));
   auto found_sandbox = find_sandbox(c->status.sandbox_id);
   auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
   if (!shim || c->status.state != ContainerState::running) {
@@ -291,8 +284,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id, bool w
   Frame frame(Type::attach, request, static_cast<std::uint16_t>(sinks.size()));
   frame.put(Tag::container, id);
   if (!with_stdin) frame.put(Tag::flags, std::uint64_t{protocol::flag_keep_stdin});
-  auto response = co_await shim->call(request, frame.finish(), std::move(sinks));
-  if (!response) co_return response.error();
+  SKIFF_CO_TRY(auto response, co_await shim->call(request, frame.finish(), std::move(sinks)));
   auto stream = std::make_unique<AttachStream>(c);
   stream->out = std::move(out.read);
   set_nonblocking(stream->out);
@@ -300,7 +292,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id, bool w
     stream->err = std::move(err.read);
     set_nonblocking(stream->err);
   }
-  auto& received = (*response)->descriptors;
+  auto& received = response->descriptors;
   if (!received.empty()) {
     if (tty) stream->terminal = UniqueFd(::fcntl(received.front().get(), F_DUPFD_CLOEXEC, 3));
     if (with_stdin && c->status.config.stdin_open) stream->in = std::move(received.front());
@@ -310,9 +302,8 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id, bool w
 }
 
 Task<Result<int>> RuntimeImpl::dial(std::string sandbox_id, std::uint16_t port) {
-  auto found = find_sandbox(sandbox_id);
-  if (!found) co_return found.error();
-  auto shim = (*found)->shim;
+  SKIFF_CO_TRY(auto found, find_sandbox(sandbox_id));
+  auto shim = found->shim;
   if (!shim) co_return Error{Code::unavailable, "the pod is not running"};
   Error last_error{Code::unavailable, ""};
   for (std::uint64_t family : {4U, 6U}) {
@@ -326,8 +317,7 @@ Task<Result<int>> RuntimeImpl::dial(std::string sandbox_id, std::uint16_t port) 
     }
     stream_descriptor socket(env_.executor, (*response)->descriptors.front().release());
     boost::system::error_code ec;
-    co_await socket.async_wait(stream_descriptor::wait_write,
-                               asio::redirect_error(asio::use_awaitable, ec));
+    co_await socket.async_wait(stream_descriptor::wait_write, error_into(ec));
     int error = 0;
     socklen_t size = sizeof error;
     ::getsockopt(socket.native_handle(), SOL_SOCKET, SO_ERROR, &error, &size);

@@ -76,10 +76,9 @@ Result<void> check_shared(const std::string& path) {
     if (contains_path && point.size() >= best.mount_point.size()) best = std::move(entry);
   }
   if (best.shared) return {};
-  return Error{Code::invalid,
-               "path \"" + path + "\" is mounted on \"" + best.mount_point +
-                   "\" but it is not a shared mount; on the node, run: mount --make-rshared " +
-                   best.mount_point};
+  return invalid("path \"" + path + "\" is mounted on \"" + best.mount_point +
+                 "\" but it is not a shared mount; on the node, run: mount --make-rshared " +
+                 best.mount_point);
 }
 
 }  // namespace

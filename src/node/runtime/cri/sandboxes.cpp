@@ -47,9 +47,8 @@ Result<void> validate_sandbox_config(const SandboxConfig& config) {
     bool ipc = name.starts_with("kernel.shm") || name.starts_with("kernel.msg") ||
                name == "kernel.sem" || name.starts_with("fs.mqueue.");
     if ((network && config.host_network) || (ipc && config.host_ipc) || (!network && !ipc)) {
-      return Error{
-          Code::invalid,
-          "sysctl \"" + name + "\" is not namespaced, or the pod shares the host's namespace"};
+      return invalid("sysctl \"" + name +
+                     "\" is not namespaced, or the pod shares the host's namespace");
     }
   }
   return {};
@@ -383,9 +382,7 @@ Task<Result<void>> RuntimeImpl::do_remove_sandbox(std::string id) {
 }
 
 Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resources resources) {
-  auto found = find_sandbox(id);
-  if (!found) co_return found.error();
-  SandboxPtr sandbox = *found;
+  SKIFF_CO_TRY(SandboxPtr sandbox, find_sandbox(id));
   const auto lock = co_await sandbox->mutex.lock();
   std::vector<std::string> exited = containers_of(id);
   std::erase_if(exited, [this](const std::string& c) {

@@ -65,8 +65,7 @@ void ShimClient::post(std::string frame, std::vector<UniqueFd> descriptors) {
 Task<void> ShimClient::write_pending(std::shared_ptr<ShimClient> self) {
   while (self->connected_ && !self->flush() && self->connected_) {
     boost::system::error_code ec;
-    co_await self->socket_.async_wait(asio::socket_base::wait_write,
-                                      asio::redirect_error(asio::use_awaitable, ec));
+    co_await self->socket_.async_wait(asio::socket_base::wait_write, error_into(ec));
   }
 }
 
@@ -124,8 +123,7 @@ Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
   std::exception_ptr failure;
   while (self->connected_ && !failure) {
     boost::system::error_code ec;
-    co_await self->socket_.async_wait(asio::socket_base::wait_read,
-                                      asio::redirect_error(asio::use_awaitable, ec));
+    co_await self->socket_.async_wait(asio::socket_base::wait_read, error_into(ec));
     if (ec || !self->connected_) break;
     try {
       if (!self->receive(on_exit)) break;

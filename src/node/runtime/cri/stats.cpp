@@ -44,9 +44,8 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
 }
 
 Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
-  auto sandbox = find_sandbox(id);
-  if (!sandbox) co_return sandbox.error();
-  co_return co_await env_.blocking->run([group = pod_cgroup((*sandbox)->status.config),
+  SKIFF_CO_TRY(auto sandbox, find_sandbox(id));
+  co_return co_await env_.blocking->run([group = pod_cgroup(sandbox->status.config),
                                          at = env_.clock->wall(),
                                          cgroups = cgroups_.get()]() -> Result<Usage> {
     SKIFF_TRY(auto stats, cgroups->stats(group));

@@ -167,9 +167,8 @@ Result<std::string> ImageArchive::document(const std::string& name) const {
   const auto clean = clean_path(name);
   const auto it = clean ? documents_.find(follow_links(*clean)) : documents_.end();
   if (it == documents_.end()) {
-    return Error{
-        Code::invalid,
-        fmt::format("the archive is incomplete: it has no {} (or that is not JSON)", name)};
+    return invalid(
+        fmt::format("the archive is incomplete: it has no {} (or that is not JSON)", name));
   }
   return it->second;
 }
@@ -271,8 +270,7 @@ Result<ArchivedImage> ImageArchive::read_image(const Descriptor& descriptor,
   if (manifest.index) {
     const auto* chosen = choose_platform(manifest.manifests, architecture);
     if (chosen == nullptr) {
-      return Error{Code::invalid,
-                   fmt::format("the archive has no image for linux/{}", architecture)};
+      return invalid(fmt::format("the archive has no image for linux/{}", architecture));
     }
     SKIFF_TRY(text, read_manifest(chosen->digest));
     SKIFF_TRY(manifest, parse_manifest(text));
@@ -308,8 +306,7 @@ Result<void> ImageArchive::read_layers(
     SKIFF_CHECK(layer(*name, source));
   }
   if (wanted.empty()) return {};
-  return Error{Code::invalid,
-               fmt::format("the archive is incomplete: it has no {}", *wanted.begin())};
+  return invalid(fmt::format("the archive is incomplete: it has no {}", *wanted.begin()));
 }
 
 }  // namespace skiff::runtime

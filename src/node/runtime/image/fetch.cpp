@@ -60,8 +60,7 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
     }
     downloaded_bytes += data.size();
     if (layer.size != 0 && downloaded_bytes > layer.size) {
-      co_return Error{Code::invalid,
-                      fmt::format("received more than the expected {} bytes", layer.size)};
+      co_return invalid(fmt::format("received more than the expected {} bytes", layer.size));
     }
     const bool overwrite = std::exchange(truncate, false);
     auto written = co_await fetch->state->env.blocking->run(
@@ -118,10 +117,9 @@ Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor 
       co_await state.env.blocking->run([path] { return size_of(path); });
   if (layer.size == 0 || downloaded_bytes >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto stream =
-      co_await state.peers(fetch->origin.repository, std::move(digests), downloaded_bytes);
-  if (!stream) co_return stream.error();
-  auto done = co_await receive(fetch, std::move(*stream), layer, path, downloaded_bytes);
+  SKIFF_CO_TRY(auto stream, co_await state.peers(fetch->origin.repository, std::move(digests),
+                                                 downloaded_bytes));
+  auto done = co_await receive(fetch, std::move(stream), layer, path, downloaded_bytes);
   co_return done;
 }
 

@@ -59,9 +59,8 @@ Result<std::vector<NewLayer>> unpack_missing(ImageArchive& archive, const ImageD
   std::vector<NewLayer> layers;
   auto done = archive.read_layers(
       names, [&](const std::string& name, const ByteSource& source) -> Result<void> {
-        auto layer = disk.unpack(source, wanted.at(name), "", limits);
-        if (!layer) return annotate(layer.error(), name);
-        layers.push_back(std::move(*layer));
+        SKIFF_TRY(auto layer, annotate(disk.unpack(source, wanted.at(name), "", limits), name));
+        layers.push_back(std::move(layer));
         return {};
       });
   if (!done) return done.error();
@@ -102,32 +101,27 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   // The archive may be on a mount that hangs. The steps use `fd` and the lease, so this task has to
   // wait for them, but the shared threads do not.
   BlockingPool reader(imports.is_inline() ? 0 : 1);
-  auto open = co_await reader.run(std::move(read));
-  if (!open) co_return open.error();
-  const auto& found = (*open)->archive->images();
+  SKIFF_CO_TRY(auto open, co_await reader.run(std::move(read)));
+  const auto& found = open->archive->images();
   if (!name.empty() && found.size() != 1) {
-    co_return Error{
-        Code::invalid,
-        fmt::format("the archive contains {} images; a name can only be set for a single image",
-                    found.size())};
+    co_return invalid(fmt::format(
+        "the archive contains {} images; a name can only be set for a single image", found.size()));
   }
   std::vector<PendingImage> pending_images;
   std::vector<std::string> all_layers;
   std::vector<std::string> entry_names;  // of `all_layers`
   for (const auto& image : found) {
-    auto tags = tags_of(image, name);
-    if (!tags) co_return tags.error();
+    SKIFF_CO_TRY(auto tags, tags_of(image, name));
     const auto& ids = image.parsed.diff_ids;
     if (ids.size() != image.layers.size()) {
-      co_return Error{
-          Code::invalid,
+      co_return invalid(
           fmt::format("corrupt image: the archive lists {} layers, its configuration {}",
-                      image.layers.size(), ids.size())};
+                      image.layers.size(), ids.size()));
     }
     all_layers.insert(all_layers.end(), ids.begin(), ids.end());
     entry_names.insert(entry_names.end(), image.layers.begin(), image.layers.end());
     pending_images.push_back(
-        {image.config, image.manifest, image.parsed, *tags, {}, digest_names(image, *tags)});
+        {image.config, image.manifest, image.parsed, tags, {}, digest_names(image, tags)});
   }
   const auto lease = co_await lease_layers(all_layers);
   co_await verify_layers(all_layers, LayerCheck::content);
@@ -136,7 +130,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     if (!missing_layers({all_layers[i]}).empty()) wanted.emplace(entry_names[i], all_layers[i]);
   }
   auto layers =
-      co_await reader.run([archive = *open, target = disk, wanted, limits = options.limits] {
+      co_await reader.run([archive = open, target = disk, wanted, limits = options.limits] {
         return unpack_missing(*archive->archive, target, wanted, limits);
       });
   if (!layers) co_return layers.error();
@@ -144,12 +138,11 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   std::vector<Image> images;
   for (auto& pending : pending_images) {
     const std::vector<std::string> imported_tags = pending.tags;
-    auto image = co_await add_image(std::move(pending));
-    if (!image) co_return image.error();
-    image->tags = imported_tags;  // excludes previously existing tags
+    SKIFF_CO_TRY(auto image, co_await add_image(std::move(pending)));
+    image.tags = imported_tags;  // excludes previously existing tags
     log::info("runtime", "imported image",
-              {{"id", image->id}, {"tags", image->tags.empty() ? "" : image->tags.front()}});
-    images.push_back(std::move(*image));
+              {{"id", image.id}, {"tags", image.tags.empty() ? "" : image.tags.front()}});
+    images.push_back(std::move(image));
   }
   co_return images;
 }

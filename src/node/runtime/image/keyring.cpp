@@ -35,12 +35,11 @@ Result<RegistryAuth> auth_of(const api::Value& entry) {
   std::erase_if(encoded, [](char c) { return c == '\n' || c == '\r'; });
   if (encoded.empty()) return auth;
   while (encoded.size() % 4 != 0) encoded += '=';  // some tools leave the padding out
-  auto text = base64_decode(encoded);
-  if (!text) return text.error();
-  const auto colon = text->find(':');
+  SKIFF_TRY(auto text, base64_decode(encoded));
+  const auto colon = text.find(':');
   if (colon == std::string::npos) return Error{Code::invalid, "has no colon"};
-  auth.username = text->substr(0, colon);
-  auth.password = text->substr(colon + 1);
+  auth.username = text.substr(0, colon);
+  auth.password = text.substr(colon + 1);
   return auth;
 }
 

@@ -24,8 +24,7 @@ Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
     if (path->empty()) continue;
     if (Result<std::string> content = files::read(*path)) *text = std::move(*content);
     if (text->empty()) {
-      return Error{Code::invalid,
-                   fmt::format("failed to read registry configuration file {}", *path)};
+      return invalid(fmt::format("failed to read registry configuration file {}", *path));
     }
   }
   return std::make_unique<http::Client>(env, std::move(http));
@@ -67,15 +66,13 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   PendingImage pending;
   auto config = co_await repository->document(parsed->config.digest);
   if (!config) co_return annotate(config.error(), "failed to fetch the image configuration");
-  auto config_document = parse_config(*config);
-  if (!config_document) co_return config_document.error();
-  if (config_document->diff_ids.size() != parsed->layers.size()) {
-    co_return Error{Code::invalid,
-                    fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
-                                parsed->layers.size(), config_document->diff_ids.size())};
+  SKIFF_CO_TRY(auto config_document, parse_config(*config));
+  if (config_document.diff_ids.size() != parsed->layers.size()) {
+    co_return invalid(fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
+                                  parsed->layers.size(), config_document.diff_ids.size()));
   }
-  const auto lease = co_await lease_layers(config_document->diff_ids);
-  co_await verify_layers(config_document->diff_ids, pull->check);
+  const auto lease = co_await lease_layers(config_document.diff_ids);
+  co_await verify_layers(config_document.diff_ids, pull->check);
   const auto work = std::make_shared<Fetch>(env.executor);
   work->state = self;
   work->pull = pull;
@@ -84,7 +81,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   pull->progress = {pull->progress.ref};
   std::set<std::string> seen;
   for (std::size_t i = 0; i < parsed->layers.size(); ++i) {
-    const auto& id = config_document->diff_ids[i];
+    const auto& id = config_document.diff_ids[i];
     if (!seen.insert(id).second || !must_fetch(id, work->origin)) continue;
     work->pending_layers.emplace_back(parsed->layers[i], id);
     pull->progress.total += parsed->layers[i].size;
@@ -99,7 +96,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   pending.access = repository->access();
   pending.config = std::move(*config);
   pending.manifest = std::move(manifest->document);
-  pending.parsed = std::move(*config_document);
+  pending.parsed = std::move(config_document);
   // With a digest the tag was not resolved, so it may name another image.
   if (ref.digest.empty() && !ref.tag.empty()) pending.tags.push_back(ref.name() + ":" + ref.tag);
   pending.digests.push_back(ref.name() + "@" + outer_digest);
@@ -163,9 +160,8 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
                                                  Keyring keyring, std::optional<Mirror> mirror) {
   ImageReference source_ref = ref;
   if (mirror) {
-    const auto url = http::Url::parse(mirror->url);
-    if (!url) co_return url.error();
-    source_ref.registry = url->authority();
+    SKIFF_CO_TRY(const auto url, http::Url::parse(mirror->url));
+    source_ref.registry = url.authority();
     source_ref.repository = mirror->repository(ref.repository);
   }
   auto configured = options.registries.find(source_ref.registry);
@@ -184,9 +180,7 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   }
   auto& http = clients[source_ref.registry];
   if (!http) {
-    auto created = make_http(settings);
-    if (!created) co_return created.error();
-    http = std::move(*created);
+    SKIFF_CO_TRY(http, make_http(settings));
   }
   const Result<Keyring> logins = co_await host_logins(source_ref);
   if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});

@@ -197,18 +197,16 @@ Task<Result<void>> Repository::choose_scheme() {
     co_return Result<void>{};
   }
   http::Headers none;
-  auto response = co_await send(plain + "/v2/", std::move(none));
-  if (!response) co_return response.error();
+  SKIFF_CO_TRY(auto response, co_await send(plain + "/v2/", std::move(none)));
   // A TLS server answers a plain request with 400, if at all.
-  base_ = response->stream->status() == 400 ? secure : plain;
+  base_ = response.stream->status() == 400 ? secure : plain;
   co_return Result<void>{};
 }
 
 Task<Result<Repository::Response>> Repository::get(std::string path, std::string accept,
                                                    std::uint64_t offset) {
   if (base_.empty()) {
-    auto chosen = co_await choose_scheme();
-    if (!chosen) co_return chosen.error();
+    SKIFF_CO_CHECK(co_await choose_scheme());
   }
   // An endpoint such as https://HOST/v2/PROJECT is the root of the API already.
   const bool is_root = base_.find("/v2/", base_.find("//") + 2) != std::string::npos;
@@ -256,9 +254,8 @@ Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
   const auto challenge = best_challenge(response->stream->headers());
   if (!challenge || challenge->scheme != "bearer") co_return std::move(response);
   const std::optional<RegistryAuth> anonymous;
-  auto token = co_await fetch_token(*challenge, anonymous);
-  if (!token) co_return token.error();
-  headers.add("Authorization", "Bearer " + *token);
+  SKIFF_CO_TRY(auto token, co_await fetch_token(*challenge, anonymous));
+  headers.add("Authorization", "Bearer " + token);
   auto retried = co_await send(url, std::move(headers));
   co_return std::move(retried);
 }
@@ -288,9 +285,8 @@ Task<Result<void>> Repository::authorize(Challenge challenge) {
         Code::unauthorized,
         fmt::format("the registry requires unsupported {} authentication", challenge.scheme)};
   }
-  auto token = co_await fetch_token(std::move(challenge), std::move(auth));
-  if (!token) co_return token.error();
-  authorization_ = "Bearer " + *token;
+  SKIFF_CO_TRY(auto token, co_await fetch_token(std::move(challenge), std::move(auth)));
+  authorization_ = "Bearer " + token;
   co_return Result<void>{};
 }
 
@@ -384,12 +380,11 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
 }
 
 Task<Result<std::string>> Repository::document(std::string digest) {
-  auto response = co_await get("blobs/" + digest, "", 0);
-  if (!response) co_return response.error();
-  if (response->stream->status() != 200) {
-    co_return co_await response_error(std::move(*response), "blobs " + digest);
+  SKIFF_CO_TRY(auto response, co_await get("blobs/" + digest, "", 0));
+  if (response.stream->status() != 200) {
+    co_return co_await response_error(std::move(response), "blobs " + digest);
   }
-  auto body = co_await response->stream->read_all(document_bytes_);
+  auto body = co_await response.stream->read_all(document_bytes_);
   if (!body) co_return annotate(body.error(), "failed to read " + digest);
   if ("sha256:" + sha256_hex(*body) != digest) {
     co_return Error{Code::invalid,
@@ -400,14 +395,13 @@ Task<Result<std::string>> Repository::document(std::string digest) {
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string digest,
                                                                      std::uint64_t offset) {
-  auto response = co_await get("blobs/" + digest, "", offset);
-  if (!response) co_return response.error();
-  const int status = response->stream->status();
+  SKIFF_CO_TRY(auto response, co_await get("blobs/" + digest, "", offset));
+  const int status = response.stream->status();
   // 416: the download may already be complete, which the digest check verifies.
   if (status != 200 && status != 206 && status != 416) {
-    co_return co_await response_error(std::move(*response), "blobs " + digest);
+    co_return co_await response_error(std::move(response), "blobs " + digest);
   }
-  co_return std::move(response->stream);
+  co_return std::move(response.stream);
 }
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob_at(http::Client* http,
@@ -416,10 +410,9 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob_at(http::Cl
   Repository anonymous(*http, ImageReference(), {}, RegistrySettings(), 0);
   http::Headers headers;
   if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
-  auto response = co_await anonymous.follow(std::move(url), std::move(headers));
-  if (!response) co_return response.error();
-  const int status = response->stream->status();
-  if (status == 200 || status == 206 || status == 416) co_return std::move(response->stream);
+  SKIFF_CO_TRY(auto response, co_await anonymous.follow(std::move(url), std::move(headers)));
+  const int status = response.stream->status();
+  if (status == 200 || status == 206 || status == 416) co_return std::move(response.stream);
   // Without the body, which could show a pod's author a response from the node's network.
   co_return Error{status >= 500 ? Code::unavailable : Code::not_found,
                   fmt::format("unexpected status code {} {}", status, http::reason_of(status))};

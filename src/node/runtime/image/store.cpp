@@ -109,8 +109,7 @@ Task<Result<void>> ImageStore::State::update_index(Edit edit) {
   if (!opened) co_return Error{Code::unavailable, "the image store is not open yet"};
   const Mutex::Lock lock = co_await index_mutex.lock();
   ImageIndex edited = index;
-  auto allowed = edit(edited);
-  if (!allowed) co_return allowed.error();
+  SKIFF_CO_CHECK(edit(edited));
   auto written = co_await env.blocking->run(
       [target = disk, json = edited.encode()] { return target.write_index(json); });
   if (!written) co_return written.error();
@@ -145,8 +144,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
     // Sync the layers before the index references them, in case of power loss.
     return target.sync();
   };
-  auto written = co_await env.blocking->run(std::move(write));
-  if (!written) co_return written.error();
+  SKIFF_CO_CHECK(co_await env.blocking->run(std::move(write)));
   const std::string id = record.id;
   Edit edit = [self, record = std::move(record)](ImageIndex& i) -> Result<void> {
     for (const auto& l : record.layers) {
@@ -161,8 +159,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
     i.add(record);
     return {};
   };
-  auto updated = co_await update_index(std::move(edit));
-  if (!updated) co_return updated.error();
+  SKIFF_CO_CHECK(co_await update_index(std::move(edit)));
   for (const auto& l : index.images.at(id).layers) {
     unpacked.erase(l);
     origins.erase(l);
@@ -295,15 +292,14 @@ Task<Result<void>> ImageStore::open() {
     for (std::string& path : found.orphans) path = disk.discard(path);
     return found;
   };
-  auto found = co_await state->env.blocking->run(std::move(read));
-  if (!found) co_return found.error();
+  SKIFF_CO_TRY(auto found, co_await state->env.blocking->run(std::move(read)));
   SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run([root = state->options.root] {
     return LocalNodeSettings::read(root);
   }));
-  state->index = std::move(found->index);
+  state->index = std::move(found.index);
   state->opened = true;
-  if (!found->orphans.empty()) {
-    state->group.spawn("image sweep", state->remove_trees(std::move(found->orphans)));
+  if (!found.orphans.empty()) {
+    state->group.spawn("image sweep", state->remove_trees(std::move(found.orphans)));
   }
   co_return Result<void>{};
 }
@@ -335,8 +331,7 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
   if (shared != nullptr) co_return state->to_image(*shared, true);
   const auto* record = state->index.find(ref, state->options.default_registry);
   if (record != nullptr) co_return state->to_image(*record);
-  const auto parsed = ImageReference::parse(ref);
-  if (!parsed) co_return parsed.error();
+  SKIFF_CO_CHECK(ImageReference::parse(ref));
   co_return Error{Code::not_found, fmt::format("image \"{}\" is not present on this node", ref)};
 }
 
@@ -346,12 +341,11 @@ Task<Result<std::vector<Image>>> ImageStore::list() {
   std::vector<std::string> tags;
   for (const auto& [tag, builtin] : state->builtins) tags.push_back(tag);
   for (const auto& tag : tags) {
-    auto image = co_await state->builtin_image(tag);
-    if (!image) co_return image.error();
+    SKIFF_CO_TRY(auto image, co_await state->builtin_image(tag));
     for (const auto& [name, target] : state->index.builtin_names) {
-      if (target == tag) image->tags.push_back(name);
+      if (target == tag) image.tags.push_back(name);
     }
-    images.push_back(std::move(*image));
+    images.push_back(std::move(image));
   }
   co_await state->refresh_shared();
   for (const auto& [id, record] : state->index.images) images.push_back(state->to_image(record));
@@ -363,12 +357,11 @@ Task<Result<std::vector<Image>>> ImageStore::list() {
 
 Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
   const auto state = state_;
-  const auto name = ImageReference::parse(new_name);
-  if (!name) co_return name.error();
-  if (!name->digest.empty()) {
+  SKIFF_CO_TRY(const auto name, ImageReference::parse(new_name));
+  if (!name.digest.empty()) {
     co_return Error{Code::invalid, "an image tag cannot contain a digest"};
   }
-  const std::string tag = name->to_string(), registry = state->options.default_registry;
+  const std::string tag = name.to_string(), registry = state->options.default_registry;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
     State::Edit add_name = [tag, target = *builtin](ImageIndex& i) -> Result<void> {
       i.tag("", tag);  // remove the tag from its current image
@@ -431,8 +424,7 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
     i.images.erase(id);
     return {};
   };
-  auto done = co_await state->update_index(std::move(edit));
-  if (!done) co_return done.error();
+  SKIFF_CO_CHECK(co_await state->update_index(std::move(edit)));
   co_await state->remove_unused_layers();
   co_return Result<void>{};
 }

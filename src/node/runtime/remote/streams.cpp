@@ -119,8 +119,7 @@ Task<void> Session::receive() {
     if (event->type == Event::Type::ended) ::shutdown(socket->second.native_handle(), SHUT_WR);
     if (event->bytes.empty()) continue;
     boost::system::error_code ec;
-    co_await asio::async_write(socket->second, asio::buffer(event->bytes),
-                               asio::redirect_error(asio::use_awaitable, ec));
+    co_await asio::async_write(socket->second, asio::buffer(event->bytes), error_into(ec));
     if (ec) co_return;  // the client is gone
   }
 }
@@ -129,8 +128,8 @@ Task<void> Session::send(std::uint32_t channel) {
   for (;;) {
     std::string piece(16U << 10U, '\0');
     boost::system::error_code ec;
-    const std::size_t size = co_await sockets.at(channel).async_read_some(
-        asio::buffer(piece), asio::redirect_error(asio::use_awaitable, ec));
+    const std::size_t size =
+        co_await sockets.at(channel).async_read_some(asio::buffer(piece), error_into(ec));
     if (ec) break;
     piece.resize(size);
     const Result<void> written = co_await link->write(channel, std::move(piece));

@@ -187,8 +187,7 @@ Result<std::vector<std::string>> effective_command(const ContainerConfig& c) {
   const auto& args = !c.args.empty() || !c.command.empty() ? c.args : c.image_config.cmd;
   out.insert(out.end(), args.begin(), args.end());
   if (out.empty()) {
-    return Error{Code::invalid,
-                 "no command specified: neither the container nor its image names one"};
+    return invalid("no command specified: neither the container nor its image names one");
   }
   return out;
 }

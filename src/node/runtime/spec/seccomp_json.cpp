@@ -82,14 +82,13 @@ struct SeccompOperand {
 
 Result<sys::SeccompProfile> seccomp_from_json(const api::Value& json,
                                               sys::CapabilitySet capabilities) {
-  auto file = api::decode_record<ProfileFile>(json);
-  if (!file) return annotate(file.error(), "seccomp profile");
-  sys::SeccompProfile& profile = file->profile;
-  for (const ArchitectureFamily& family : file->arch_map) {
+  SKIFF_TRY(auto file, annotate(api::decode_record<ProfileFile>(json), "seccomp profile"));
+  sys::SeccompProfile& profile = file.profile;
+  for (const ArchitectureFamily& family : file.arch_map) {
     if (family.architecture != native_scmp) continue;
     for (const std::string& a : family.sub_architectures) profile.architectures.push_back(a);
   }
-  auto condition = file->conditions.begin();
+  auto condition = file.conditions.begin();
   for (sys::SeccompRule& rule : std::exchange(profile.rules, {})) {
     const auto& [name, includes, excludes] = *condition++;
     if (includes.has_term(false, capabilities) || excludes.has_term(true, capabilities)) continue;

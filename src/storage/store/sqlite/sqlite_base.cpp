@@ -76,9 +76,8 @@ Error Connection::error(int code, std::string_view operation) const {
             "failed to " + what + ": the disk is full; writes resume when space is available"};
   }
   if (code == SQLITE_IOERR_LOCK || code == SQLITE_IOERR_RDLOCK || code == SQLITE_NOLFS) {
-    return {Code::invalid, "failed to lock " + path() +
-                               ": its filesystem does not support locking (" + cause +
-                               "); choose a data directory on a local disk"};
+    return invalid("failed to lock " + path() + ": its filesystem does not support locking (" +
+                   cause + "); choose a data directory on a local disk");
   }
   switch (code & 0xff) {
     case SQLITE_CORRUPT:
@@ -144,10 +143,9 @@ Result<Record> Connection::decode(const RawRecord& raw) {
   record.author = author_of(raw.author);
   if ((raw.flags & kEncrypted) != 0) {
     if (options_->encryptor == nullptr) {
-      return Error{
-          Code::invalid,
+      return invalid(
           "values in " + path() +
-              " are encrypted and no key was given; provide the key that was used to write them"};
+          " are encrypted and no key was given; provide the key that was used to write them");
     }
     auto plaintext = options_->encryptor->decrypt(item->key, item->value);
     if (!plaintext) {

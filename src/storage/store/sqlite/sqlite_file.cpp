@@ -239,8 +239,7 @@ Result<void> SqliteFile::recover_from_failed_sync() {
   if (!vfs_->disk().sync_failed) return {};
   SKIFF_TRY(const CheckpointResult m, checkpoint());
   if (m.checkpointed_pages < m.wal_pages) {
-    return Error{Code::unavailable,
-                 "failed to write " + path() + ": recovering from a disk error; try again"};
+    return unavailable("failed to write " + path() + ": recovering from a disk error; try again");
   }
   vfs_->disk().sync_failed = false;
   return {};

@@ -231,18 +231,17 @@ Result<void> SqliteReader::find_archived(std::int64_t position,
       missing[request.location.revision] = &request.location;
   }
   while (!missing.empty()) {
-    const auto block = next_block(position);
-    if (!block) return block.error();
-    if (block->position == 0) break;
-    BlockDirectory directory(block->directory);
+    SKIFF_TRY(const auto block, next_block(position));
+    if (block.position == 0) break;
+    BlockDirectory directory(block.directory);
     while (directory.next()) {
       const BlockEntry& entry = directory.entry();
       const auto it = missing.find(entry.revision);
       if (it == missing.end()) continue;
-      *it->second = {entry.revision, block->position, entry.offset, entry.size};
+      *it->second = {entry.revision, block.position, entry.offset, entry.size};
       missing.erase(it);
     }
-    position = block->position;
+    position = block.position;
   }
   blocks_.reset();
   return {};
