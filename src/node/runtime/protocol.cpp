@@ -47,7 +47,6 @@ constexpr StepDescription step_descriptions[] = {
     {Step::join_container, "failed to join the container's namespaces"},
     {Step::session, "failed to create a session"},
     {Step::make_directory, "failed to create the directory"},
-    {Step::tmpfs_root, "failed to create an empty root file system"},
     {Step::create_userns, "failed to create the pod's user namespace"},
     {Step::open_userns, "failed to use the pod's user namespace"},
     {Step::map_layer, "failed to map the owners of"},

@@ -53,7 +53,6 @@ enum class Step : std::uint16_t {
   join_container = 32,  // namespaces of the container's first process: flags
   session = 33,         // a session of its own
   make_directory = 34,  // path, mode
-  tmpfs_root = 35,      // path: an empty, read-only root mounted there
   // User namespace steps (user_namespaces(7)).
   create_userns = 36,  // first host ID, count, CLONE_NEW* of namespaces to create and join, pin
   open_userns = 37,    // pin, first host ID: new files belong to the namespace's root

@@ -1,5 +1,4 @@
 // A container's root without overlayfs: every layer copied, bottom up.
-#include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
@@ -38,18 +37,11 @@ Result<void> copy_file(const std::string& from, const std::string& to, const str
 Result<void> copy_entry(const std::string& from, const std::string& to);
 
 Result<void> copy_directory(const std::string& from, const std::string& to) {
-  DIR* dir = ::opendir(from.c_str());
-  if (!dir) return copy_error(from);
-  Result<void> result;
-  while (dirent* entry = ::readdir(dir)) {
-    std::string_view name = entry->d_name;
-    if (name == "." || name == "..") continue;
-    std::string tail = "/" + std::string(name);
-    result = copy_entry(from + tail, to + tail);
-    if (!result) break;
-  }
-  ::closedir(dir);
-  return result;
+  std::vector<std::string> names;
+  if (const int r = sys::real_system().list_directory(from.c_str(), names); r < 0)
+    return errno_error(-r, "failed to copy " + from);
+  for (const std::string& name : names) SKIFF_CHECK(copy_entry(from + "/" + name, to + "/" + name));
+  return {};
 }
 
 Result<void> copy_entry(const std::string& from, const std::string& to) {

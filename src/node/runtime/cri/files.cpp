@@ -11,6 +11,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/fnv.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/node/runtime/state_space.hpp"
 
@@ -139,27 +140,18 @@ sys::CgroupLimits container_limits(const Resources& r) {
 ExitRecord parse_exit_record(std::string_view text) {
   ExitRecord record;
   while (!text.empty()) {
-    auto end = text.find('\n');
-    auto line = text.substr(0, end);
-    auto equals = line.find('=');
-    if (equals == std::string_view::npos) break;
-    auto key = line.substr(0, equals);
-    auto value = line.substr(equals + 1);
+    const std::string_view key = next_token(text, '=');
     if (key == "message") {
-      record.message = text.substr(equals + 1);
-      while (record.message.ends_with('\n')) record.message.pop_back();
+      record.message = trim(text, "\n");
       break;
     }
-    std::int64_t n = 0;
-    std::from_chars(value.data(), value.data() + value.size(), n);
+    const std::int64_t n = parse_integer(next_token(text, '\n')).value_or(0);
     if (key == "pid") record.pid = static_cast<int>(n);
     if (key == "started_at") record.started_at = n;
     if (key == "finished_at") record.finished_at = n;
     if (key == "exit_code") record.exit_code = static_cast<int>(n);
     if (key == "signal") record.signal = static_cast<int>(n);
     if (key == "oom") record.oom = n != 0;
-    if (end == std::string_view::npos) break;
-    text.remove_prefix(end + 1);
   }
   return record;
 }

@@ -13,6 +13,7 @@
 #include "cri/spawn_shim.hpp"
 #include "protocol.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/node/runtime/shim.hpp"
@@ -27,15 +28,9 @@ constexpr mode_t private_mode = 0700;
 
 std::string resolv_conf(const DnsConfig& dns) {
   std::string text;
-  auto line = [&text](const char* keyword, const std::vector<std::string>& values) {
-    if (values.empty()) return;
-    text += keyword;
-    for (const auto& w : values) text += " " + w;
-    text += "\n";
-  };
-  line("search", dns.searches);
+  if (!dns.searches.empty()) text += "search " + join(dns.searches, " ") + "\n";
   for (const auto& server : dns.servers) text += "nameserver " + server + "\n";
-  line("options", dns.options);
+  if (!dns.options.empty()) text += "options " + join(dns.options, " ") + "\n";
   return text;
 }
 

@@ -258,11 +258,7 @@ void Shim::launched(Container* c, Exec* e) {
   c->state = State::running;
   c->started_at = wall_nanoseconds();
   write_record(*c, "start", false);
-  if (!c->start_client) return;
-  Frame frame(Type::ok, c->start_request);
-  frame.put(Tag::pid, static_cast<std::uint64_t>(c->pid));
-  frame.put(Tag::started_at, static_cast<std::uint64_t>(c->started_at));
-  c->start_client->send(frame.finish());
+  if (c->start_client) c->start_client->send(status_frame(*c, Type::ok, c->start_request));
   c->start_client = nullptr;
 }
 
@@ -322,7 +318,7 @@ void Shim::finish(Container& c) {
   // Write the exit record for crash recovery, notify clients, then sync it to disk.
   std::string file = c.directory + "/exit";
   bool written = write_record(c, "exit", true);
-  broadcast_exit(c);
+  for (auto& client : clients_) client.send(status_frame(c, Type::exited, 0));
   c.pid = 0;
   c.out.reset();
   c.err.reset();
@@ -332,9 +328,10 @@ void Shim::finish(Container& c) {
   if (fd) ::fdatasync(fd.get());
 }
 
-void Shim::broadcast_exit(const Container& c) {
-  Frame frame(Type::exited, 0);
+std::string Shim::status_frame(const Container& c, Type type, std::uint64_t request) {
+  Frame frame(type, request);
   frame.put(Tag::container, c.id);
+  frame.put(Tag::state, static_cast<std::uint64_t>(c.state));
   frame.put(Tag::pid, static_cast<std::uint64_t>(c.pid));
   frame.put(Tag::started_at, static_cast<std::uint64_t>(c.started_at));
   frame.put(Tag::finished_at, static_cast<std::uint64_t>(c.finished_at));
@@ -342,8 +339,7 @@ void Shim::broadcast_exit(const Container& c) {
   frame.put(Tag::signal, static_cast<std::uint64_t>(c.signal));
   frame.put(Tag::oom, static_cast<std::uint64_t>(c.oom ? 1 : 0));
   frame.put(Tag::message, c.message);
-  std::string bytes = frame.finish();
-  for (auto& client : clients_) client.send(bytes);
+  return frame.finish();
 }
 
 // key=value lines; the message comes last and may have several.

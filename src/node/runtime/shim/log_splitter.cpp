@@ -38,7 +38,8 @@ void LogSplitter::emit(std::string_view content, char tag, std::int64_t now, std
   out.push_back(' ');
   out.push_back(tag);
   out.push_back(' ');
-  out.append(content);
+  out.append(pending_).append(content);
+  pending_.clear();
   out.push_back('\n');
 }
 
@@ -49,13 +50,7 @@ void LogSplitter::feed(std::string_view data, std::int64_t now, std::string& out
     // A line of exactly max_line bytes, without its newline, is not split.
     if (pending_.size() + head.size() > max_line) {
       std::size_t take = max_line - pending_.size();
-      if (pending_.empty()) {
-        emit(data.substr(0, take), 'P', now, out);
-      } else {
-        pending_.append(data.substr(0, take));
-        emit(pending_, 'P', now, out);
-        pending_.clear();
-      }
+      emit(data.substr(0, take), 'P', now, out);
       data.remove_prefix(take);
       continue;
     }
@@ -63,20 +58,14 @@ void LogSplitter::feed(std::string_view data, std::int64_t now, std::string& out
       pending_.append(head);
       return;
     }
-    if (pending_.empty()) {
-      emit(head, 'F', now, out);
-    } else {
-      pending_.append(head);
-      emit(pending_, 'F', now, out);
-      pending_.clear();
-    }
+    emit(head, 'F', now, out);
     data.remove_prefix(newline + 1);
   }
 }
 
 void LogSplitter::finish(std::int64_t now, std::string& out) {
   if (pending_.empty()) return;
-  emit(pending_, 'P', now, out);
+  emit("", 'P', now, out);
   std::string().swap(pending_);
 }
 

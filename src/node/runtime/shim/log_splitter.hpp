@@ -25,6 +25,7 @@ class LogSplitter {
   void finish(std::int64_t now, std::string& out);
 
  private:
+  // Appends one record of `pending_`, which it clears, and `content`.
   void emit(std::string_view content, char tag, std::int64_t now, std::string& out);
 
   std::string_view stream_;

@@ -40,12 +40,11 @@ int enter_empty_root(sys::System& system, const std::string& mount_point, bool i
     if (r >= 0) r = system.mount("proc", "proc", "proc", restricted, nullptr);
   }
   if (r >= 0) r = system.make_directory("empty", 0555);
-  if (r < 0) return r;
-  StepWriter steps;
-  steps.begin(Step::pivot).text(".").begin(Step::tmpfs_root).text("/empty");
-  const Result<std::string> plan = steps.finish();
-  if (!plan || !StepRunner(system).run(*plan)) return -EIO;
-  r = system.change_directory("/empty");
+  if (r >= 0) r = system.pivot_root(".", ".");
+  if (r >= 0) r = system.unmount(".", detach);  // the old root
+  if (r >= 0)
+    r = system.mount("tmpfs", "/empty", "tmpfs", restricted | MS_RDONLY, "size=4k,mode=555");
+  if (r >= 0) r = system.change_directory("/empty");
   if (r >= 0) r = system.unmount("/empty", detach);
   if (r >= 0 && ::chroot(".") < 0) r = -errno;
   return r;

@@ -202,19 +202,7 @@ void Shim::stop(Client& client, const Message& m) {
 }
 
 void Shim::list(Client& client, const Message& m) {
-  for (const auto& c : containers_) {
-    Frame frame(Type::entry, m.request);
-    frame.put(Tag::container, c.id);
-    frame.put(Tag::state, static_cast<std::uint64_t>(c.state));
-    frame.put(Tag::pid, static_cast<std::uint64_t>(c.pid));
-    frame.put(Tag::started_at, static_cast<std::uint64_t>(c.started_at));
-    frame.put(Tag::finished_at, static_cast<std::uint64_t>(c.finished_at));
-    frame.put(Tag::exit_code, static_cast<std::uint64_t>(c.exit_code));
-    frame.put(Tag::signal, static_cast<std::uint64_t>(c.signal));
-    frame.put(Tag::oom, static_cast<std::uint64_t>(c.oom ? 1 : 0));
-    frame.put(Tag::message, c.message);
-    client.send(frame.finish());
-  }
+  for (const auto& c : containers_) client.send(status_frame(c, Type::entry, m.request));
   client.ok(m.request);
 }
 

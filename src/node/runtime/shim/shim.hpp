@@ -213,7 +213,7 @@ class Shim {
   void handle_exit(Container& c, int status);
   void handle_exit(Exec& e, int status);
   void finish(Container& c);
-  void broadcast_exit(const Container& c);
+  static std::string status_frame(const Container& c, protocol::Type type, std::uint64_t request);
   bool write_record(const Container& c, const char* name, bool ended) const;
   void drop_dead_clients();
   void check_deadlines();

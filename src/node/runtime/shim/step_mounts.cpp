@@ -25,9 +25,8 @@ namespace skiff::runtime::shim {
 namespace {
 
 // From <sys/mount.h>, which clashes with <linux/mount.h>.
-constexpr unsigned long ms_rdonly = 1, ms_nosuid = 2, ms_nodev = 4, ms_noexec = 8;
+constexpr unsigned long ms_rdonly = 1;
 constexpr int mnt_detach = 2;
-constexpr unsigned onto_descriptor = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH;
 constexpr int max_links = 40;
 
 sys::MountAttributes attributes(std::uint64_t flags) {
@@ -101,11 +100,6 @@ int StepRunner::apply_mount(Step step, StepFields& f) {
       const char* path = f.text();
       int r = system_.make_directory(path, static_cast<mode_t>(f.number()));
       return r == -EEXIST ? 0 : r;
-    }
-    case Step::tmpfs_root: {
-      const char* path = f.text();
-      return system_.mount("tmpfs", path, "tmpfs", ms_rdonly | ms_nosuid | ms_nodev | ms_noexec,
-                           "size=4k,mode=555");
     }
     default:
       return -ENOSYS;
@@ -214,17 +208,12 @@ int StepRunner::mount_at(StepFields& f) {
   auto flags = f.number();
   const char* data = f.text();
   if (!f.ok()) return -EBADMSG;
-  int fd = open_or_create(target, true, Links::reject);
-  if (fd < 0) return fd;
+  const UniqueFd fd(open_or_create(target, true, Links::reject));
+  if (!fd) return fd.get();
   // A new procfs would show the PID namespace of this process.
-  if (procfs_ >= 0 && std::string_view(type) == "proc") {
-    const int r = system_.move_mount(procfs_, "", fd, "", onto_descriptor);
-    system_.close(fd);
-    return r;
-  }
+  if (procfs_ >= 0 && std::string_view(type) == "proc") return attach(procfs_, fd.get());
   // On ".", so that the target is the directory just resolved and no other.
-  int r = system_.change_directory(fd);
-  system_.close(fd);
+  int r = system_.change_directory(fd.get());
   if (r >= 0) r = system_.mount(source, ".", type, flags, *data ? data : nullptr);
   int chdir_result = system_.change_directory("/");
   return r < 0 ? r : chdir_result;
@@ -259,7 +248,7 @@ int StepRunner::attach_bind(StepFields& f, Links links) {
   int fd = open_or_create(target, directory == 1, links);
   if (fd < 0) return fd;
   int r = links == Links::follow ? check_bind(slots_[slot], fd, target) : 0;
-  if (r >= 0) r = system_.move_mount(slots_[slot], "", fd, "", onto_descriptor);
+  if (r >= 0) r = attach(slots_[slot], fd);
   if (r == -ENOTDIR) {
     error_ = "failed to mount at " + target +
              ": not a directory: are you trying to mount a directory onto a file (or vice-versa)? "
@@ -359,67 +348,54 @@ int StepRunner::open_protected(const char* path) {
   constexpr std::string_view prefix = "/proc/";
   if (!std::string_view(path).starts_with(prefix)) return resolve(path, Links::reject);
   // Callers skip a missing entry, which is safe only if it is missing from the real procfs.
-  const int proc = resolve("/proc", Links::reject);
-  int fd = -EPERM;
-  if (proc >= 0 && is_procfs(proc)) {
-    fd = system_.open_at(proc, path + prefix.size(), O_PATH, 0,
-                         RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
-  } else {
+  const UniqueFd proc(resolve("/proc", Links::reject));
+  if (!is_procfs(proc.get())) {
     error_ = std::string("failed to protect ") + path + ": /proc is not a procfs mount";
+    return -EPERM;
   }
-  if (proc >= 0) system_.close(proc);
-  return fd;
+  return system_.open_at(proc.get(), path + prefix.size(), O_PATH, 0,
+                         RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
 }
 
 int StepRunner::clone_null_device() {
-  const int fd = resolve("/dev/null", Links::reject);
-  int tree = -ENODEV;
-  if (fd >= 0 && is_null_device(fd)) {
-    tree = system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH);
-  } else {
-    error_ =
-        "failed to mask kernel files: /dev/null is not the null device; remove the volume that "
-        "replaces it";
-  }
-  if (fd >= 0) system_.close(fd);
-  return tree;
+  const UniqueFd fd(resolve("/dev/null", Links::reject));
+  if (is_null_device(fd.get()))
+    return system_.open_tree(fd.get(), "", OPEN_TREE_CLONE | AT_EMPTY_PATH);
+  error_ =
+      "failed to mask kernel files: /dev/null is not the null device; remove the volume that "
+      "replaces it";
+  return -ENODEV;
 }
 
 int StepRunner::mask(const char* path) {
-  int fd = open_protected(path);
-  if (fd == -ENOENT || fd == -ENOTDIR) return 0;
-  if (fd < 0) return fd;
-  int directory = system_.is_directory(fd);
-  int r = directory;
-  if (directory == 1) {
-    r = system_.change_directory(fd);
-    if (r >= 0) r = system_.mount("tmpfs", ".", "tmpfs", ms_rdonly, nullptr);
-    system_.change_directory("/");
-  } else if (directory == 0) {
-    int tree = clone_null_device();
-    r = tree < 0 ? tree : system_.move_mount(tree, "", fd, "", onto_descriptor);
-    if (tree >= 0) system_.close(tree);
-  }
-  system_.close(fd);
+  const UniqueFd fd(open_protected(path));
+  if (!fd) return fd.get() == -ENOENT || fd.get() == -ENOTDIR ? 0 : fd.get();
+  int r = system_.is_directory(fd.get());
+  if (r == 0) return attach(UniqueFd(clone_null_device()).get(), fd.get());
+  if (r >= 0) r = system_.change_directory(fd.get());
+  if (r >= 0) r = system_.mount("tmpfs", ".", "tmpfs", ms_rdonly, nullptr);
+  system_.change_directory("/");
   return r;
 }
 
 int StepRunner::read_only_path(const char* path) {
-  int fd = open_protected(path);
-  if (fd == -ENOENT || fd == -ENOTDIR) return 0;
-  if (fd < 0) return fd;
-  int tree = system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH | AT_RECURSIVE);
-  mount_attr read_only{};
-  read_only.attr_set = MOUNT_ATTR_RDONLY;
-  int r = tree;
-  if (r >= 0) r = system_.mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, read_only);
+  const UniqueFd fd(open_protected(path));
+  if (!fd) return fd.get() == -ENOENT || fd.get() == -ENOTDIR ? 0 : fd.get();
+  const UniqueFd tree(
+      system_.open_tree(fd.get(), "", OPEN_TREE_CLONE | AT_EMPTY_PATH | AT_RECURSIVE));
+  if (!tree) return tree.get();
+  int r = system_.mount_setattr(tree.get(), "", AT_EMPTY_PATH | AT_RECURSIVE,
+                                {.attr_set = MOUNT_ATTR_RDONLY});
   const bool remount = r == -ENOSYS;
-  if (r >= 0 || remount) r = system_.move_mount(tree, "", fd, "", onto_descriptor);
+  if (r >= 0 || remount) r = attach(tree.get(), fd.get());
   // The path has no links, and leads through kernel file systems that nobody else can change.
-  if (r >= 0 && remount) r = sys::remount_read_only(system_, path);
-  if (tree >= 0) system_.close(tree);
-  system_.close(fd);
-  return r;
+  return r >= 0 && remount ? sys::remount_read_only(system_, path) : r;
+}
+
+int StepRunner::attach(int tree, int target) {
+  if (tree < 0 || target < 0) return tree < 0 ? tree : target;
+  return system_.move_mount(tree, "", target, "",
+                            MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH);
 }
 
 }  // namespace skiff::runtime::shim

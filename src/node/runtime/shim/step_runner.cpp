@@ -71,7 +71,7 @@ bool StepRunner::use_pid_namespace(const std::string& path, bool copy_procfs, La
 int StepRunner::apply(Step step, StepFields& f) {
   switch (step) {
     case Step::join_cgroup:
-      return join_cgroup(f);
+      return system_.write_file(f.text(), "0");
     case Step::unshare:
       return system_.unshare(static_cast<int>(f.number()));
     case Step::join_namespace: {
@@ -97,24 +97,8 @@ int StepRunner::apply(Step step, StepFields& f) {
       return 0;
     case Step::exec:
       return execute(f);
-    case Step::create_userns:
-    case Step::open_userns:
-    case Step::map_layer:
-    case Step::map_bind:
-    case Step::join_userns:
-      return apply_userns(step, f);
-    case Step::oom_score_adj:
-    case Step::terminal:
-    case Step::umask:
-    case Step::directory:
-    case Step::credentials:
-    case Step::capabilities:
-    case Step::no_new_privileges:
-    case Step::seccomp:
-    case Step::stdio_owner:
-      return apply_process_setting(step, f);
     default:
-      return apply_mount(step, f);
+      return apply_process_setting(step, f);
   }
 }
 
@@ -154,13 +138,8 @@ int StepRunner::apply_process_setting(Step step, StepFields& f) {
       return 0;
     }
     default:
-      return -ENOSYS;
+      return apply_userns(step, f);
   }
-}
-
-int StepRunner::join_cgroup(StepFields& f) {
-  const char* path = f.text();
-  return system_.write_file(path, "0");
 }
 
 int StepRunner::join_namespace(const char* path, int type) {
@@ -206,14 +185,9 @@ int StepRunner::terminal(uid_t uid, bool console) {
   if (::fchown(slave, uid, static_cast<gid_t>(-1)) < 0) return -errno;
   if (console) {
     // By descriptor, because a volume can replace /dev/pts/N (CVE-2025-52565).
-    int tree = system_.open_tree(slave, "", 1U /* OPEN_TREE_CLONE */ | AT_EMPTY_PATH);
-    int target = open_or_create("/dev/console", false, Links::reject);
-    if (tree < 0 || target < 0) return tree < 0 ? tree : target;
-    // MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
-    int r = system_.move_mount(tree, "", target, "", 0x44U);
-    system_.close(tree);
-    system_.close(target);
-    if (r < 0) return r;
+    const UniqueFd tree(system_.open_tree(slave, "", 1U /* OPEN_TREE_CLONE */ | AT_EMPTY_PATH));
+    const UniqueFd target(open_or_create("/dev/console", false, Links::reject));
+    if (const int r = attach(tree.get(), target.get()); r < 0) return r;
   }
   has_terminal_ = true;
   if (!late_fork_) {

@@ -57,11 +57,11 @@ class StepRunner {
   enum class Links : std::uint8_t { follow, reject };
 
   // 0 or a negative errno. They set error_ themselves where the errno alone is unclear.
+  // Each apply function passes the steps that it does not know to another.
   int apply(Step step, StepFields& f);
   int apply_mount(Step step, StepFields& f);
   int apply_process_setting(Step step, StepFields& f);
   int apply_userns(Step step, StepFields& f);
-  int join_cgroup(StepFields& f);
   int join_namespace(const char* path, int type);
   int join_container(std::uint64_t flags);
   int open_bind(StepFields& f);
@@ -109,6 +109,8 @@ class StepRunner {
   int resolve(const char* path, Links links);
   // An O_PATH descriptor of a path that is to be masked or made read-only.
   int open_protected(const char* path);
+  // Mounts a detached tree. Either descriptor may be a negative errno, which is then returned.
+  int attach(int tree, int target);
   // A detached mount of /dev/null, which is verified to be that device.
   int clone_null_device();
 

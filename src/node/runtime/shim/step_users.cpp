@@ -194,7 +194,7 @@ int StepRunner::apply_userns(Step step, StepFields& f) {
     case Step::map_bind:
       return map_bind(f);
     default:
-      return -ENOSYS;
+      return apply_mount(step, f);
   }
 }
 

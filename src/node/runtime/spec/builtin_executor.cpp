@@ -61,11 +61,7 @@ class PlanCompiler {
   }
 
   Result<LaunchPlan> container() {
-    enter_cgroup();
-    steps_.begin(Step::oom_score_adj)
-        .number(static_cast<std::uint64_t>(config_.process.oom_score_adj));
-    steps_.begin(Step::session);
-    set_security_labels(config_.process);
+    begin(config_.process);
     SKIFF_CHECK(namespaces());
     if (!userns_path_.empty())
       steps_.begin(Step::open_userns).text(userns_path_).number(host_id_base_);
@@ -100,12 +96,8 @@ class PlanCompiler {
   }
 
   Result<LaunchPlan> exec_process(const oci::Process& process_object) {
-    enter_cgroup();
-    steps_.begin(Step::oom_score_adj)
-        .number(static_cast<std::uint64_t>(process_object.oom_score_adj));
-    steps_.begin(Step::session);
+    begin(process_object);
     if (!process_object.terminal) chown_stdio(process_object);
-    set_security_labels(process_object);
     steps_.begin(Step::join_container)
         .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
                 (has_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U) |
@@ -116,20 +108,18 @@ class PlanCompiler {
   }
 
  private:
-  // Takes effect at the next exec. Set it through the host's /proc, because an image could fake
-  // one.
-  void set_security_labels(const oci::Process& process) {
+  void begin(const oci::Process& process) {
+    for (const auto& file : context_.cgroup.task_files) steps_.begin(Step::join_cgroup).text(file);
+    plan_.cgroup_directory = context_.cgroup.unified_directory;
+    steps_.begin(Step::oom_score_adj).number(static_cast<std::uint64_t>(process.oom_score_adj));
+    steps_.begin(Step::session);
+    // Labels apply at the next exec. They go through the host's /proc, as an image could fake one.
     const std::string& profile = process.apparmor_profile;
     if (!profile.empty()) {
       steps_.begin(Step::write).text("/proc/self/attr/exec").text("exec " + profile);
     }
     const std::string& label = process.selinux_label;
     if (!label.empty()) steps_.begin(Step::write).text("/proc/self/attr/exec").text(label);
-  }
-
-  void enter_cgroup() {
-    for (const auto& file : context_.cgroup.task_files) steps_.begin(Step::join_cgroup).text(file);
-    plan_.cgroup_directory = context_.cgroup.unified_directory;
   }
 
   Result<void> namespaces() {
