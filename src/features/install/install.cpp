@@ -40,10 +40,6 @@ using api::Value;
 
 constexpr const char* kOwnProgram = "/proc/self/exe";
 
-Error filesystem_error(const std::string& what, const std::error_code& reason) {
-  return {Code::unavailable, "failed to " + what + ": " + reason.message()};
-}
-
 // Converts flags such as "--https-port 7443 --cluster-init" to the configuration file's mapping.
 Value as_settings(const std::vector<std::string>& flags) {
   Value out = Value::object();
@@ -145,7 +141,9 @@ Result<void> stage_binary(files::AtomicFile& program) {
   fs::create_directories(fs::path(program.temporary_path()).parent_path(), ec);
   SKIFF_CHECK(program.open(0755));
   fs::copy_file(kOwnProgram, program.temporary_path(), fs::copy_options::overwrite_existing, ec);
-  if (ec) return filesystem_error("copy the skiff binary to " + program.temporary_path(), ec);
+  if (ec)
+    return errno_error(ec.value(),
+                       "failed to copy the skiff binary to " + program.temporary_path());
   ::fchmod(program.fd(), 0755);  // the copy has the mode of a download
   return program.sync();
 }

@@ -86,13 +86,6 @@ Result<void> set_up(const MachineStart& start) {
   return configure_network(start);
 }
 
-pid_t start_command(std::vector<std::string> command) {
-  const auto pid =
-      sys::spawn_program(std::move(command), {.group = sys::SpawnOptions::Group::new_session});
-  if (!pid) print_err("skiff: {}\n", pid.error().message);
-  return pid ? *pid : -1;
-}
-
 // The node's process, and whether the machine is shutting down. Shared with the signal handler.
 volatile std::sig_atomic_t node_process = 0;
 volatile std::sig_atomic_t machine_stopping = 0;
@@ -129,10 +122,14 @@ int run_machine(const MachineStart& start) {
   constexpr int kMaxEarlyCrashes = 20;  // it takes two to quarantine an object
   for (int early_crashes = 0;;) {
     const TimePoint start_time = clock.now();
-    const pid_t pid = start_command(start.command);
-    if (pid < 0) return 1;
-    node_process = pid;
-    const int status = wait_for_command(pid);
+    const auto pid =
+        sys::spawn_program(start.command, {.group = sys::SpawnOptions::Group::new_session});
+    if (!pid) {
+      print_err("skiff: {}\n", pid.error().message);
+      return 1;
+    }
+    node_process = *pid;
+    const int status = wait_for_command(*pid);
     node_process = 0;
     if (machine_stopping != 0 || (WIFEXITED(status) && WEXITSTATUS(status) == 0)) return 0;
     early_crashes = clock.now() - start_time < kMinUptime ? early_crashes + 1 : 0;

@@ -41,8 +41,6 @@ constexpr const char* kBridge = "machines";
 constexpr std::size_t kMessageBytes = 64 * 1024;
 constexpr std::size_t kMaxDescriptors = 4;
 
-// --- users
-
 bool have_program(const char* path) { return ::access(path, X_OK) == 0; }
 
 struct IdRange {
@@ -90,8 +88,6 @@ Result<void> write_id_mappings(pid_t pid, const IdMappings& mappings) {
   if (r >= 0) return {};
   return errno_error(-r, "failed to set up an unprivileged user namespace");
 }
-
-// --- the namespace init process
 
 int open_listener(const char* address, std::uint16_t port, int type) {
   const int fd = ::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -291,35 +287,24 @@ class NamespaceInit {
   // Creates a veth pair between the bridge and the node's eth0.
   static Result<void> attach_to_bridge(pid_t pid, int number) {
     const std::string path = fmt::format("/proc/{}/ns/net", pid);
-    const int netns = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-    if (netns < 0) return errno_error(errno, "failed to open " + path);
+    const UniqueFd netns(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    if (!netns) return errno_error(errno, "failed to open " + path);
     netlink::VethPair veth;
     veth.name = fmt::format("machine{}", number);
     veth.peer_name = "eth0";
-    veth.peer_netns = netns;
-    const auto attach = [&]() -> Result<void> {
-      SKIFF_TRY(auto route, netlink::Route::open());
-      // The kernel removes the link of an earlier machine with this number only after a delay.
-      if (const auto old = route.link(veth.name)) SKIFF_CHECK(route.delete_link(old->index));
-      SKIFF_CHECK(route.add_veth(veth));
-      SKIFF_TRY(const auto port, route.link(veth.name));
-      SKIFF_TRY(const auto bridge, route.link(kBridge));
-      return route.change_link(port.index, netlink::LinkChange{.up = true, .master = bridge.index});
-    };
-    const Result<void> done = attach();
-    ::close(netns);
-    return done;
+    veth.peer_netns = netns.get();
+    SKIFF_TRY(auto route, netlink::Route::open());
+    // The kernel removes the link of an earlier machine with this number only after a delay.
+    if (const auto old = route.link(veth.name)) SKIFF_CHECK(route.delete_link(old->index));
+    SKIFF_CHECK(route.add_veth(veth));
+    SKIFF_TRY(const auto port, route.link(veth.name));
+    SKIFF_TRY(const auto bridge, route.link(kBridge));
+    return route.change_link(port.index, netlink::LinkChange{.up = true, .master = bridge.index});
   }
 
   int control_;
   std::map<pid_t, std::string> machines_;
 };
-
-// Waits for the ID mappings, so that the following steps run as root.
-bool wait_for_start(int start_pipe) {
-  char byte = 0;
-  return ::read(start_pipe, &byte, 1) == 1;
-}
 
 }  // namespace
 
@@ -381,7 +366,8 @@ Result<pid_t> fork_into_namespaces(const IdMappings& mappings, std::uint64_t fla
   const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
   if (pid == 0) {
     ::close(start_pipe[1]);
-    ::_exit(wait_for_start(start_pipe[0]) ? function() : 1);
+    char byte = 0;
+    ::_exit(::read(start_pipe[0], &byte, 1) == 1 ? function() : 1);
   }
   ::close(start_pipe[0]);
   Result<void> mapped;

@@ -2,7 +2,6 @@
 #include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <csignal>
@@ -15,6 +14,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -128,11 +128,7 @@ Result<int> run_node_shell(const cmdutil::LocalCluster& cluster, const std::stri
     ::_exit(127);
   }
   for (const int number : {SIGINT, SIGQUIT}) std::signal(number, SIG_IGN);  // the child gets them
-  int status = 0;
-  while (::waitpid(child, &status, 0) < 0) {
-    if (errno != EINTR) return errno_error(errno, "failed to wait for the command");
-  }
-  return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+  return sys::wait_for_child(child);
 }
 
 // Bind-mounts a file with `text` over `path`, in this process's mount namespace.

@@ -137,7 +137,7 @@ class Supervisor {
     SKIFF_CO_CHECK(start_forwarding());
     SKIFF_CO_CHECK(update_node_resolv_conf(cluster_));
     tasks_.spawn("search domains", follow_search_domains());
-    SKIFF_CO_CHECK(start_server());
+    SKIFF_CO_CHECK(start_machine(1, {"--https-port", fmt::to_string(settings_.port)}));
     tasks_.spawn("nodes", manage_nodes());
     tasks_.spawn("signals", wait_for_signals());
     tasks_.spawn("memory trimming", daemon::trim_memory(&clock_));
@@ -209,10 +209,6 @@ class Supervisor {
     SKIFF_CHECK(init_client_.start_machine(fields));
     running_.insert(name);
     return {};
-  }
-
-  Result<void> start_server() {
-    return start_machine(1, {"--https-port", fmt::to_string(settings_.port)});
   }
 
   // Starts the configured agents that are not running.
@@ -384,13 +380,6 @@ Result<int> run_supervisor(const cmdutil::LocalCluster& cluster, const std::stri
 }
 
 }  // namespace
-
-std::vector<std::string> PortChoice::to_flags() const {
-  std::vector<std::string> out;
-  if (fixed_port) out.emplace_back("--fixed-port");
-  if (fixed_registry_port) out.emplace_back("--fixed-registry-port");
-  return out;
-}
 
 void release_inherited_lock() {
   const UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));

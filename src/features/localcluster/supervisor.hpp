@@ -7,8 +7,6 @@
 // handles signals, so that no other command interferes if the first one is killed.
 #pragma once
 
-#include <string>
-#include <vector>
 #include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::localcluster {
@@ -18,8 +16,6 @@ namespace skiff::localcluster {
 struct PortChoice {
   bool fixed_port = false;  // fail instead of trying the next one
   bool fixed_registry_port = false;
-
-  std::vector<std::string> to_flags() const;
 };
 
 // Replaces standard input by /dev/null.

@@ -48,11 +48,6 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-std::string self_executable() {
-  std::error_code ec;
-  return fs::read_symlink("/proc/self/exe", ec);
-}
-
 struct SupervisorStart {
   PortChoice ports;
   const ClusterLock* lock = nullptr;
@@ -60,8 +55,8 @@ struct SupervisorStart {
 
 // Starts the supervisor as a daemon in its own session, detached from the terminal.
 Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const SupervisorStart& start) {
-  const std::string program = self_executable();
   std::error_code ec;  // nodes cannot follow symbolic links on the host
+  const std::string program = fs::read_symlink("/proc/self/exe", ec);
   const DelegatedScope scope = find_delegated_scope();
   std::vector<std::string> command = scope.command;
   command.insert(command.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
@@ -71,7 +66,8 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   }
   directories.insert(fs::path(cluster.directory()).parent_path());
   command.insert(command.end(), directories.begin(), directories.end());
-  for (const std::string& flag : start.ports.to_flags()) command.push_back(flag);
+  if (start.ports.fixed_port) command.emplace_back("--fixed-port");
+  if (start.ports.fixed_registry_port) command.emplace_back("--fixed-registry-port");
   // The cluster inherits only the proxy settings and login_variables() from this shell.
   if (const auto saved = daemon::save_proxy_environment(cluster.file("proxy.env")); !saved) {
     print_err("warning: ignoring the proxy: {}\n", saved.error().message);
