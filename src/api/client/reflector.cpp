@@ -64,8 +64,7 @@ Task<void> watch_until_expired(Reflector* r) {
     const TimePoint started = r->env.clock->now();
     auto stream = co_await r->client->watch(r->ref, options);
     if (stream) {
-      const bool expired = co_await consume_watch(r, std::move(*stream));
-      if (expired) co_return;
+      if (co_await consume_watch(r, std::move(*stream))) co_return;
       if (r->env.clock->now() - started >= kHealthyWatch) r->backoff.reset();
     } else {
       if (stream.error().code == Code::expired) co_return;

@@ -342,8 +342,7 @@ Task<Result<void>> serve(Env env, OpenArguments arguments) {
   if (terminal) tasks.spawn("more links", print_links_on_enter(env, first->server.get()));
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   co_await signals.async_wait(asio::use_awaitable);
-  tasks.cancel();
-  co_await tasks.join();
+  co_await tasks.cancel_and_join();
   co_await dashboards.stop();
   co_return Result<void>();
 }

@@ -98,8 +98,7 @@ Task<Result<void>> HelmController::create_crds() {
 Task<void> HelmController::start_when_served(TaskGroup* group) {
   co_await context_.informers->wait_synced();
   for (Backoff backoff(kInitialRetryDelay, kMaxRetryDelay);;) {
-    const Result<void> defined = co_await create_crds();
-    if (defined) break;
+    if (co_await create_crds()) break;
     co_await context_.env.clock->sleep_for(backoff.next());
   }
   if (co_await stop_requested()) co_return;
@@ -302,8 +301,7 @@ Task<Result<Outcome>> HelmController::clean_up(ObjectPtr chart) {
     if (!present && present.error().code != Code::not_found) co_return present.error();
     if (!present || !belongs_to(**present, *chart)) continue;
     options.uid = (*present)->uid();
-    const auto removed = co_await context_.client->remove(at, options);
-    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await context_.client->remove(at, options)));
   }
   Outcome outcome;
   SKIFF_CO_CHECK(co_await charts_.remove_finalizer(Ptr<HelmChart>(chart), kFinalizer, &outcome));

@@ -80,8 +80,7 @@ void EgressProxy::start() {
 
 Task<void> EgressProxy::stop() {
   stopping_ = true;
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
 }
 
 void EgressProxy::allow_host_ports(const std::vector<cmdutil::AllowedPort>& ports) {

@@ -66,8 +66,7 @@ PortForwarder::~PortForwarder() = default;
 Task<void> PortForwarder::stop() {
   stopping_ = true;
   for (auto& [port, listener] : listeners_) listener->close();
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
 }
 
 Result<void> PortForwarder::open_api_port(std::uint16_t port) {

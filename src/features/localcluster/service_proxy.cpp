@@ -108,8 +108,7 @@ struct ServiceProxy::Connection {
   // Stops early at the end of the client's data.
   Task<void> send(std::uint64_t bytes) {
     while (bytes != 0) {
-      const bool more = co_await has_more();
-      if (!more) break;
+      if (!co_await has_more()) break;
       const std::size_t size = std::min(clamp_size(bytes), unsent.size());
       boost::system::error_code ignored;  // the Service may respond without reading everything
       co_await asio::async_write(inside, asio::buffer(unsent, size), error_into(ignored));
@@ -150,8 +149,7 @@ struct ServiceProxy::Connection {
   // Returns only after it has set `result` to an error. Otherwise the Service ends the connection.
   Task<void> send_requests(Executor executor) {
     for (;;) {
-      const bool more = co_await has_more();
-      if (!more) break;
+      if (!co_await has_more()) break;
       if (asks_for_upgrade && response_start == kSwitchingProtocols) {
         co_await send(unsent.size());
         continue;

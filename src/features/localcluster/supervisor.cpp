@@ -115,8 +115,7 @@ class Supervisor {
     }
     while (started && !exiting_) co_await changed_.wait();
     service_proxy_.close();
-    tasks_.cancel();
-    co_await tasks_.join();
+    co_await tasks_.cancel_and_join();
     if (ports_) co_await ports_->stop();
     if (shutting_down_) ::unlink(cluster_.file("ports").c_str());
     if (registry_) co_await registry_->stop();

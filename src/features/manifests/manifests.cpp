@@ -124,8 +124,7 @@ Task<void> ManifestController::run() {
     if (!addons_.empty()) limit = kResyncPeriod;
     if (!in_sync) limit = backoff.next();
     if (in_sync) backoff.reset();
-    const bool changed = co_await watcher.changed(limit);
-    if (changed) co_await env_.clock->sleep_for(kDebounceDelay);
+    if (co_await watcher.changed(limit)) co_await env_.clock->sleep_for(kDebounceDelay);
   }
 }
 
@@ -427,8 +426,7 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
                        object.ns,
                        object.name,
                        ""};
-  const auto removed = co_await client_.remove(at, options);
-  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await client_.remove(at, options)));
   log::info("manifests", "deleted object that was removed from its manifest",
             {{"object", object.to_string()}});
   co_return true;

@@ -117,10 +117,7 @@ struct Cluster::State {
     nodes->start(node_tasks);
   }
 
-  static Task<void> stop(TaskGroup* group) {
-    group->cancel();
-    co_await group->join();
-  }
+  static Task<void> stop(TaskGroup* group) { co_await group->cancel_and_join(); }
 
   Task<Result<void>> apply_one(api::Value document) {
     const api::metav1::PartialObjectMetadata object(document);

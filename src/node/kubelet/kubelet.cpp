@@ -161,8 +161,7 @@ class Kubelet::Impl {
     co_await pod_resources_.stop();
     co_await devices_.stop();
     co_await dra_.stop();
-    worker_tasks_.cancel();
-    co_await worker_tasks_.join();
+    co_await worker_tasks_.cancel_and_join();
     co_await objects_.stop();
   }
 

@@ -271,8 +271,7 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
   }
   for (const VethOwner& pod : pods) {
     // The kernel removes the veth pair of a deleted namespace at any time.
-    const Result<void> connected = connect_port(route, pod.link, link.index, pod);
-    if (!connected && connected.error().code != Code::not_found) return connected.error();
+    SKIFF_CHECK(ignore_error(Code::not_found, connect_port(route, pod.link, link.index, pod)));
   }
   return Bridge{link.index, mtu, std::move(pods), anti_spoofing, std::move(routed)};
 }

@@ -146,8 +146,7 @@ struct RouteController::State {
     co_await nodes.wait_synced();
     for (;;) {
       dirty = false;
-      const bool done = co_await reconcile_once();
-      if (!done) {
+      if (!co_await reconcile_once()) {
         co_await env.clock->sleep_for(kRouteRetryDelay);
         continue;
       }

@@ -359,8 +359,7 @@ Task<bool> Proxy::State::write_without_largest(Table* table) {
     const std::optional<NamespacedName> key = table->remove_largest();
     if (!key) break;
     removed.insert(*key);
-    const bool written = co_await write(table, true);
-    if (written) co_return true;
+    if (co_await write(table, true)) co_return true;
   }
   dirty_services.merge(removed);  // they were not the cause
   co_return false;

@@ -88,8 +88,7 @@ Task<Result<void>> serve_echo(Env env) {
   tasks.spawn("TCP echo", echo_streams(&acceptor, &tasks));
   tasks.spawn("UDP echo", echo_datagrams(&datagrams));
   co_await env.clock->sleep_for(kEchoLifetime);
-  tasks.cancel();
-  co_await tasks.join();
+  co_await tasks.cancel_and_join();
   co_return Result<void>();
 }
 

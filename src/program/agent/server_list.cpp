@@ -147,8 +147,7 @@ Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::s
 Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
   for (const std::string& url : std::vector<std::string>(all_)) {
     if (url == current_) continue;
-    const Result<void> checked = co_await check(http, url, cluster_id);
-    if (!checked) continue;
+    if (!co_await check(http, url, cluster_id)) continue;
     switch_to(url);
     co_return true;
   }

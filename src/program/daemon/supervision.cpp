@@ -107,8 +107,7 @@ Task<void> Supervision::watch_quarantine(bool annotate_node) {
   for (;;) {
     const std::vector<Subject> subjects = supervisor_.quarantined();
     if (annotate_node && published != subjects.size()) {
-      const bool done = co_await publish_quarantine();
-      if (done) published = subjects.size();
+      if (co_await publish_quarantine()) published = subjects.size();
     }
     if (subjects.empty() && (!annotate_node || published == 0U)) co_return;
     for (const Subject& subject : subjects) co_await release_if_deleted(subject);

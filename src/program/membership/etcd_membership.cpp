@@ -94,8 +94,7 @@ void EtcdMembership::start(TaskGroup& /*group*/, std::function<void()> /*removed
 }
 
 Task<void> EtcdMembership::leave_election() {
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
   if (election_) co_await election_->close();
 }
 

@@ -165,7 +165,7 @@ Task<Result<void>> KeyRotation::rotate_root_key() {
 Task<Result<void>> KeyRotation::reload() {
   const auto lock = co_await root_keys_mutex_.lock();
   SKIFF_CO_TRY(const pki::EncryptionKeys keys, co_await read_root_keys());
-  auto updating = update([&](KeyRecord& record) -> Result<void> {
+  SKIFF_CO_CHECK(co_await update([&](KeyRecord& record) -> Result<void> {
     if (!keys.contains(record.root_key)) {
       return Error{Code::conflict,
                    fmt::format("the root key {} is missing in {}; keep it below the new key until "
@@ -177,8 +177,7 @@ Task<Result<void>> KeyRotation::reload() {
       record.wrapped.erase(std::exchange(record.next_root_key, ""));
     }
     return propose(record, keys);
-  });
-  SKIFF_CO_CHECK(co_await std::move(updating));
+  }));
   encryption_.set_root_keys(keys);
   log::info("membership", "root keys reloaded");
   co_return Result<void>();
@@ -273,11 +272,10 @@ Task<Result<KeyRotation::Progress>> KeyRotation::follow() {
     SKIFF_CO_CHECK(co_await fetch_root_key(next));
     co_return Progress::waiting;
   }
-  auto reporting = update([&](KeyRecord& record) {
+  SKIFF_CO_CHECK(co_await update([&](KeyRecord& record) {
     report(record, keys);
     return Result<void>();
-  });
-  SKIFF_CO_CHECK(co_await std::move(reporting));
+  }));
   co_return Progress::done;
 }
 
@@ -383,11 +381,10 @@ Task<Result<void>> KeyRotation::rewrite(const KeyRecord* record) {
       co_await env_.clock->sleep_for(kPageDelay);
     }
   }
-  auto finishing = update([record](KeyRecord& newest) {
+  SKIFF_CO_CHECK(co_await update([record](KeyRecord& newest) {
     if (newest.data_key == record->data_key) newest.rewriting.clear();
     return Result<void>();
-  });
-  SKIFF_CO_CHECK(co_await std::move(finishing));
+  }));
   log::info("membership", "re-encryption completed", {{"key", record->data_key}});
   co_return Result<void>();
 }

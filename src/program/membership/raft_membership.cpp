@@ -226,8 +226,7 @@ Task<Result<void>> RaftMembership::wait_for_state(store::Store* store) {
   log::info("membership", "waiting for the cluster's state");
   while (!record_removal()) {
     if (has_caught_up()) {
-      const auto current = co_await store->barrier();
-      if (current) co_return Result<void>();
+      if (co_await store->barrier()) co_return Result<void>();
     }
     co_await env_.clock->sleep_for(100ms);
   }

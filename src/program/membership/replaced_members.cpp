@@ -37,8 +37,7 @@ Task<void> find_replaced_members(Env env, raft::RaftLog* log, std::string cluste
     for (const raft::PeerStatus& member : status.servers) {
       if (follows || member.self || member.last_contact.value_or(kPeriod) < kPeriod) continue;
       const std::string& address = member.server.address;
-      const bool replaced = co_await serves_another_cluster(env, address, cluster);
-      if (!replaced) continue;
+      if (!co_await serves_another_cluster(env, address, cluster)) continue;
       found.push_back(address);
       if (std::ranges::count(*addresses, address) > 0) continue;
       log::error("membership", "another cluster answers at a member's address",

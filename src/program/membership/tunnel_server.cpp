@@ -278,8 +278,7 @@ Task<void> TunnelServer::assign_idle_connection(std::unique_ptr<Connection> conn
 
 Task<void> TunnelServer::stop() {
   stopped_ = true;
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
   listeners_.clear();
 }
 

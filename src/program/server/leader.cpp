@@ -201,15 +201,13 @@ Task<void> Leader::run_terms() {
 
 Task<void> Leader::stop_components() {
   if (components_) components_->term->end();
-  leader_tasks_.cancel();
-  co_await leader_tasks_.join();
+  co_await leader_tasks_.cancel_and_join();
   components_.reset();
 }
 
 Task<void> Leader::stop() {
   stopping_ = true;
-  election_tasks_.cancel();
-  co_await election_tasks_.join();
+  co_await election_tasks_.cancel_and_join();
   co_await stop_components();
 }
 

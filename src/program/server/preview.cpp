@@ -47,8 +47,7 @@ Task<Result<void>> run_control_plane(Env env, store::Store* store, const Preview
     co_await env.clock->sleep_for(kPreviewDuration);
     co_await leader.stop();
   }
-  tasks.cancel();
-  co_await tasks.join();
+  co_await tasks.cancel_and_join();
   co_return started;
 }
 

@@ -232,14 +232,12 @@ Task<void> EtcdElection::lost() {
 
 Task<Result<void>> EtcdElection::revoke(std::int64_t lease) {
   const std::string body = fmt::format("{{\"ID\":\"{}\"}}", lease);
-  const auto response = co_await gateway_.call("/v3/lease/revoke", body);
-  if (!response && response.error().code != Code::not_found) co_return response.error();
+  SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await gateway_.call("/v3/lease/revoke", body)));
   co_return Result<void>();
 }
 
 Task<void> EtcdElection::close() {
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
   const std::array leases = {std::exchange(lease_, 0), std::exchange(candidate_lease_, 0),
                              std::exchange(abandoned_lease_, 0)};
   changed_.notify_all();

@@ -79,8 +79,7 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
 
 Task<Result<void>> EtcdLog::compact(Revision revision) {
   const std::string body = fmt::format("{{\"revision\":\"{}\"}}", revision);
-  const auto response = co_await gateway_.call("/v3/kv/compaction", body);
-  if (!response && response.error().code != Code::expired) co_return response.error();
+  SKIFF_CO_CHECK(ignore_error(Code::expired, co_await gateway_.call("/v3/kv/compaction", body)));
   compacted_ = std::max(compacted_, revision);
   co_return Result<void>();
 }
@@ -111,8 +110,7 @@ Task<void> EtcdLog::read_rounds() {
 
 Task<Result<void>> EtcdLog::close() {
   closed_ = true;
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
   const Error error{Code::unavailable,
                     "the store was closed; it is not known whether the write was applied"};
   fail_waiting(error);

@@ -159,8 +159,7 @@ Task<void> Gateway::fail_over_if_unhealthy(std::size_t endpoint) {
   const bool healthy = co_await serves_reads(endpoint);
   for (std::size_t i = 1; !healthy && i < failovers_.size(); ++i) {
     const std::size_t other = (endpoint + i) % failovers_.size();
-    const bool other_healthy = co_await serves_reads(other);
-    if (!other_healthy) continue;
+    if (!co_await serves_reads(other)) continue;
     ++failovers_[endpoint];
     use(other);
     co_return;

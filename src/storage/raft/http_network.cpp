@@ -182,8 +182,7 @@ class Impl final : public HttpNetwork, public http::Handler {
   Task<void> stop() override {
     stopped_ = true;
     receiver_ = {};
-    tasks_.cancel();
-    co_await tasks_.join();
+    co_await tasks_.cancel_and_join();
   }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {

@@ -19,8 +19,7 @@ Task<void> RaftLogImpl::apply_loop() {
   YieldCounter entries(kEntriesPerIteration);
   co_await yield();  // do not notify the store before replay() returns
   for (;;) {
-    const bool applied = co_await apply_one();
-    if (applied) {
+    if (co_await apply_one()) {
       send_due_reports();
       start_flush();
       if (entries.add()) co_await yield();

@@ -432,8 +432,7 @@ Task<Result<void>> RaftLogImpl::close() {
   }
   closed_ = true;
   if (transfers_.installing() || damaged()) inner_.discard();
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
   Result<void> outcome = co_await inner_.close(started_ && !transfers_.installing());
   const auto entries = co_await options_.entries->close();
   if (outcome) outcome = entries;

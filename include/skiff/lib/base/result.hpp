@@ -241,6 +241,11 @@ Result<T> annotate(Result<T> result, std::string_view prefix) {
   return annotate(result.error(), prefix);
 }
 
+// Success if `result` has a value or failed with `code`, as when deleting what is already gone.
+inline Result<void> ignore_error(Code code, const ResultBase& result) {
+  return result || result.error().code == code ? Result<void>() : Result<void>(result.error());
+}
+
 // An Error from errno: "what: No such file or directory". ENOENT maps to not_found, EEXIST to
 // already_exists, EACCES/EPERM to forbidden, ENOSPC/EDQUOT to unavailable, ETIMEDOUT to timeout,
 // the rest to internal.

@@ -72,6 +72,10 @@ class TaskGroup {
   // Returns when no task is left. Not affected by cancel(); the calling coroutine ignores
   // cancellation from then on.
   Task<void> join();
+  Task<void> cancel_and_join() {
+    cancel();
+    return join();
+  }
 
   std::size_t size() const noexcept { return entries_.size(); }
   std::vector<std::string> names() const;  // running tasks, oldest first

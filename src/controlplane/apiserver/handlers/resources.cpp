@@ -239,13 +239,12 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
     const bool is_apply = type == api::PatchType::apply;
     SKIFF_CO_TRY(context.force, read_force(c->request.query, is_apply));
   }
-  Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
+  SKIFF_CO_CHECK(co_await process_body(c, [&]() -> Result<void> {
     SKIFF_TRY(document, patch
                             ? parse_patch(c->request, type, context.duplicate_fields)
                             : parse_body(c->request, c->resource->kind, &context.duplicate_fields));
     return {};
-  });
-  SKIFF_CO_CHECK(co_await std::move(parsing));
+  }));
   Target target = target_of(*c);
   Result<registry::Written> written = Error{};
   if (create) {
@@ -267,14 +266,13 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   SKIFF_CO_TRY(registry::WriteContext context, write_context(*c, "DeleteOptions"));
   registry::DeleteOptions options;
   bool may_answer_accepted = false;  // as upstream, only for `orphanDependents: false`
-  Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
+  SKIFF_CO_CHECK(co_await process_body(c, [&]() -> Result<void> {
     SKIFF_TRY(const Value document, delete_options(c->request));
     SKIFF_TRY(options, registry::parse_delete_options(document));
     const api::metav1::DeleteOptions given(document);
     may_answer_accepted = given.has_orphan_dependents() && !given.orphan_dependents();
     return {};
-  });
-  SKIFF_CO_CHECK(co_await std::move(parsing));
+  }));
   Target target = target_of(*c);
   if (!c->info.name.empty()) {
     auto written =

@@ -196,11 +196,10 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   SKIFF_CO_TRY(const Form form, negotiate(c.request, false, true));
   Value doc;
   SKIFF_CO_TRY(registry::WriteContext options, write_context(c, "CreateOptions"));
-  Task<Result<void>> decoding = process_body(context, [&]() -> Result<void> {
+  SKIFF_CO_CHECK(co_await process_body(context, [&]() -> Result<void> {
     SKIFF_TRY(doc, parse_body(c.request, c.resource->kind, &options.duplicate_fields));
     return registry::decode_request(target_of(c), doc, options);
-  });
-  SKIFF_CO_CHECK(co_await std::move(decoding));
+  }));
   const std::string_view kind = c.resource->kind;
   Result<Value> with_status = Error{};
   if (kind == "TokenReview") {

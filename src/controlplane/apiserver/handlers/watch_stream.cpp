@@ -174,8 +174,7 @@ class WatchSession {
         const bool last = &e == &events->back();
         if (!last && !socket_ && bytes < kMaxPartBytes) continue;
         unsent_ = !last;
-        const bool sent = co_await write(std::exchange(part, {}));
-        if (!sent) co_return;
+        if (!co_await write(std::exchange(part, {}))) co_return;
         bytes = 0;
         if (!last) co_await yield();
       }
@@ -213,8 +212,7 @@ class WatchSession {
         if (const registry::ItemPtr bookmark_item = watcher_->bookmark()) {
           http::Buffers part;
           append(part, {WatchEvent::Type::bookmark, bookmark_item});
-          const bool sent = co_await write(std::move(part));
-          if (!sent) co_return;
+          if (!co_await write(std::move(part))) co_return;
         }
       }
       if (!expired) continue;

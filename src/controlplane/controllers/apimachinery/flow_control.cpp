@@ -66,8 +66,7 @@ class FlowControlController final : public LoopController {
     if (!next) co_return Result<void>();
     auto write = present ? objects.update(std::move(*next), outcome)
                          : objects.create(std::move(*next), outcome);
-    SKIFF_CO_CHECK(co_await std::move(write));
-    co_return Result<void>();
+    co_return co_await std::move(write);
   }
 
   const FlowDefaults<FlowSchema> default_schemas_ = default_flow_schemas();

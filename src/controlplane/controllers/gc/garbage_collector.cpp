@@ -406,8 +406,7 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
       graph_.mark_unverified(uid);
       owners.dangling.push_back(uid);
       if (owners.dangling.size() > kMaxOwnerSearches) continue;
-      const bool elsewhere = co_await exists_anywhere(*resource, reference.name(), uid);
-      if (elsewhere) report_invalid_namespace();
+      if (co_await exists_anywhere(*resource, reference.name(), uid)) report_invalid_namespace();
       continue;
     }
     graph_.mark_verified(uid, *resource, owner_location(object->ns(), reference));
@@ -457,12 +456,11 @@ Task<Result<void>> GarbageCollector::drop_references(std::uint16_t resource, Any
 
 Task<Result<void>> GarbageCollector::unblock_and_delete(std::uint16_t resource, AnyObject object) {
   const auto objects = objects_of(resource);
-  auto request = objects.edit(object, [](auto edit) {
+  SKIFF_CO_TRY(const AnyObject latest, co_await objects.edit(object, [](auto edit) {
     for (const auto reference : edit.metadata().owner_references().items()) {
       if (reference.view().block_owner_deletion()) reference.set_block_owner_deletion(false);
     }
-  });
-  SKIFF_CO_TRY(const AnyObject latest, co_await std::move(request));
+  }));
   co_return co_await delete_object(resource, latest, "Foreground");
 }
 

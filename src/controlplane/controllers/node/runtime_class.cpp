@@ -24,8 +24,7 @@ class RuntimeClassController final : public LoopController {
     const client::Resource<api::nodev1::RuntimeClass> classes(*context_.client);
     Document<api::nodev1::RuntimeClass> desired;
     desired.edit().set_handler(key.name).metadata().set_name(key.name);
-    const auto created = co_await classes.create(std::move(desired));
-    if (!created && created.error().code != Code::already_exists) co_return created.error();
+    SKIFF_CO_CHECK(ignore_error(Code::already_exists, co_await classes.create(std::move(desired))));
     co_return Outcome();
   }
 };

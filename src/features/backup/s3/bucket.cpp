@@ -127,8 +127,7 @@ Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
     Result<http::ClientResponse> response = co_await client_.request(std::move(request));
     if (response && response->status / 100 == 2) co_return response;
     if (is_transient(response)) {
-      const bool again = co_await wait_before_retry(attempt);
-      if (again) continue;
+      if (co_await wait_before_retry(attempt)) continue;
     }
     if (response)
       co_return error_from_response(response->status, response->body, object_url.to_string());

@@ -48,8 +48,7 @@ class Proxy {
     }
     while (!listeners_.empty()) close_port(listeners_.begin()->first);
     co_await draining_.join();
-    tasks_.cancel();
-    co_await tasks_.join();
+    co_await tasks_.cancel_and_join();
     forwarder_.log().flush();
   }
 

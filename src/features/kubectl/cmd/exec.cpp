@@ -129,8 +129,7 @@ Task<Result<int>> run_streams(Session* s, std::string pod, std::vector<std::stri
     code = co_await copy_output(channels.get(), output);
   }
   channels->close();
-  group.cancel();
-  co_await group.join();
+  co_await group.cancel_and_join();
   co_return code;
 }
 

@@ -111,8 +111,7 @@ Task<void> forward(Session* s, std::string path, tcp::socket socket) {
   boost::system::error_code ignored;
   socket.close(ignored);
   channels.close();
-  group.cancel();
-  co_await group.join();
+  co_await group.cancel_and_join();
 }
 
 Task<void> accept(Session* s, tcp::acceptor* acceptor, PortMapping mapping, std::string path,
@@ -225,8 +224,7 @@ Task<Result<int>> run_port_forward(Session* s) {
   }
   if (!result) tasks.cancel();
   co_await tasks.join();
-  connections.cancel();
-  co_await connections.join();
+  co_await connections.cancel_and_join();
   if (!result) co_return result.error();
   co_return 0;
 }

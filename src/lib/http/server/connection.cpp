@@ -130,8 +130,7 @@ Task<void> Connection::run(Version plaintext_version) {
   });
   Version version = plaintext_version;
   try {
-    const bool opened = co_await open(&version);
-    if (!opened) co_return;
+    if (!co_await open(&version)) co_return;
     if (version == Version::http2) {
       protocol_ = std::make_unique<Http2>(*this);
     } else {
@@ -208,8 +207,7 @@ Task<bool> Connection::open_tls(std::shared_ptr<const TlsContext> tls,
 Task<bool> Connection::open(Version* version) {
   auto connection_info = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
   if (const auto tls = core.tls.load()) {
-    const bool speaks_http = co_await open_tls(tls, connection_info.get());
-    if (!speaks_http) co_return false;
+    if (!co_await open_tls(tls, connection_info.get())) co_return false;
     if (connection_info->client_certificate) {
       memory.mark_authenticated();
       memory.set_tenant(connection_info->client_certificate->common_name);

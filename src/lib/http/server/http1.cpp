@@ -221,8 +221,7 @@ Task<bool> Http1::finish_stream() {
   Outgoing out;
   if (chunked_) out.head = kLastChunk;
   if (stream_.write_now(out) != IoStatus::ok) {
-    const Result<void> sent = co_await send(std::move(out));
-    if (!sent) co_return false;
+    if (!co_await send(std::move(out))) co_return false;
   }
   co_return keep_alive_ && !body_follows_ && (chunked_ || remaining_);
 }
@@ -234,8 +233,7 @@ Task<bool> Http1::finish_buffered() {
   Outgoing out = buffered_response(std::move(response_));
   response_ = Response();
   if (stream_.write_now(out) != IoStatus::ok) {
-    const Result<void> sent = co_await send(std::move(out));
-    if (!sent) co_return false;
+    if (!co_await send(std::move(out))) co_return false;
   }
   co_return keep_alive_ && !body_follows_ && !core_.stopping;
 }
@@ -268,8 +266,7 @@ Task<void> Http1::reject() {
   method_ = Method::get;
   expired_ = false;
   Outgoing out = buffered_response(core_.rejection(rejection_));
-  const Result<void> sent = co_await send(std::move(out));
-  if (sent) co_await connection_.linger();
+  if (co_await send(std::move(out))) co_await connection_.linger();
 }
 
 Task<void> Http1::monitor(std::uint64_t exchange) {

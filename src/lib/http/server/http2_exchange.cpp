@@ -262,8 +262,7 @@ Task<Result<void>> Http2Exchange::start(Response response) {
   send_head(response, response.length, !head_only_);
   if (!head_only_) body_.body = std::move(response.body);
   response = Response();
-  const Result<void> sent = co_await send_part();
-  co_return sent;
+  co_return co_await send_part();
 }
 
 Task<Result<void>> Http2Exchange::write(Buffers part) {
@@ -273,8 +272,7 @@ Task<Result<void>> Http2Exchange::write(Buffers part) {
   body_ = Outgoing();
   body_.body = std::move(part);
   nghttp2_session_resume_data(http2_.session(), stream_);
-  const Result<void> sent = co_await send_part();
-  co_return sent;
+  co_return co_await send_part();
 }
 
 // Returns when the connection has taken what body_ holds.

@@ -206,8 +206,7 @@ Task<void> ServerLoop::stop(Duration grace) {
   }
   for (const auto& [connection, owner] : connections) connection->cancel();
   co_await wait_until_empty();
-  tasks.cancel();
-  co_await tasks.join();
+  co_await tasks.cancel_and_join();
 }
 
 struct Server::Impl : ServerLoop {

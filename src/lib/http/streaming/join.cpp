@@ -11,8 +11,7 @@ Task<void> copy_until_eof(ByteStream* from, ByteStream* to, bool* one_ended, Clo
   for (;;) {
     auto bytes = co_await from->read();
     if (!bytes || bytes->empty()) break;
-    const Result<void> written = co_await to->write({std::move(*bytes)});
-    if (!written) break;
+    if (!co_await to->write({std::move(*bytes)})) break;
   }
   to->finish();
   if (std::exchange(*one_ended, true)) co_return;

@@ -36,8 +36,7 @@ class MessageChannels final : public Channels {
       message.emplace_back(std::string(1, static_cast<char>(channel)));
       message.emplace_back(std::move(bytes));
     }
-    const Result<void> written = co_await socket_->write(std::move(message), subprotocol_.base64);
-    co_return written;
+    co_return co_await socket_->write(std::move(message), subprotocol_.base64);
   }
 
   // Only clients can end a channel, and only since v5.

@@ -70,15 +70,13 @@ class SpdyChannels final : public SpdyClient {
     Buffers out;
     out.emplace_back(std::move(head));
     if (!bytes.empty()) out.emplace_back(std::move(bytes));
-    const Result<void> sent = co_await bytes_->write(std::move(out));
-    co_return sent;
+    co_return co_await bytes_->write(std::move(out));
   }
 
   // The headers of replies are compressed in the order in which they are sent.
   Task<Result<void>> accept(std::uint32_t stream) {
     const auto lock = co_await write_mutex_.lock();
-    const Result<void> sent = co_await bytes_->write({encoder_.syn_reply(stream, Headers())});
-    co_return sent;
+    co_return co_await bytes_->write({encoder_.syn_reply(stream, Headers())});
   }
 
   // Handles a frame and returns the event for next(), if any.

@@ -62,8 +62,7 @@ Task<WebSocketLower::Transferred> WebSocketLower::write(Buffers bytes) {
     if (client->sent) client->sent = co_await bytes_->write(std::move(bytes));
     co_return result;
   } else if (bytes_ != nullptr) {
-    const Result<void> written = co_await bytes_->write(std::move(bytes));
-    if (written) co_return result;
+    if (co_await bytes_->write(std::move(bytes))) co_return result;
   } else if (!response_.empty()) {
     auto upgraded = co_await exchange_->upgrade(std::move(response_));
     if (upgraded) {

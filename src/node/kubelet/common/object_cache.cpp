@@ -103,8 +103,7 @@ Task<Result<std::vector<api::ObjectPtr>>> ObjectCache::list(client::Ref ref) {
 
 Task<void> ObjectCache::stop() {
   watched_.clear();
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
 }
 
 }  // namespace skiff::kubelet

@@ -140,8 +140,7 @@ Result<void> DeviceManager::start() {
 
 Task<void> DeviceManager::stop() {
   co_await server_.stop();
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
 }
 
 std::map<std::string, DeviceManager::Count> DeviceManager::counts() const {

@@ -396,8 +396,7 @@ Task<std::optional<DraManager::Endpoint>> DraManager::listening_endpoint(std::st
   std::vector<Endpoint> endpoints = drivers_.at(driver);
   std::ranges::reverse(endpoints);  // newest first
   for (const Endpoint& endpoint : endpoints) {
-    const bool listening = co_await grpc::is_listening(env_, endpoint.socket);
-    if (listening) co_return endpoint;
+    if (co_await grpc::is_listening(env_, endpoint.socket)) co_return endpoint;
   }
   co_return std::nullopt;
 }
@@ -445,8 +444,7 @@ Task<Result<void>> DraManager::delete_slices(std::string driver) {
   const client::Resource<resourcev1::ResourceSlice> resource(client_);
   SKIFF_CO_TRY(const auto slices, co_await resource.list("", options));
   for (const auto& slice : slices.items) {
-    const auto removed = co_await resource.remove(slice);
-    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await resource.remove(slice)));
   }
   if (!slices.items.empty()) {
     log::info("kubelet", "deleted ResourceSlices of unregistered DRA drivers",

@@ -51,8 +51,7 @@ Result<void> EvictionManager::load_thresholds() {
 
 Task<void> EvictionManager::run() {
   for (;;) {
-    const bool again = co_await synchronize();
-    if (!again) co_await env_.clock->sleep_for(kInterval);
+    if (!co_await synchronize()) co_await env_.clock->sleep_for(kInterval);
   }
 }
 
@@ -89,8 +88,7 @@ Task<Result<DiskUsage>> EvictionManager::free_volume_disk(std::string directory)
     SKIFF_CO_TRY(const DiskUsage disk,
                  co_await volume_disks_.run(directory, kScanTimeout, measure));
     if (!needs_collection(disk) && !is_nearly_full(disk)) co_return disk;
-    const bool purged = co_await local_volumes_.purge_oldest(directory);
-    if (!purged) co_return disk;
+    if (!co_await local_volumes_.purge_oldest(directory)) co_return disk;
   }
 }
 
@@ -328,8 +326,7 @@ Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted) {
   for (const auto& [when, image] : unused) {
     if (freed >= wanted) break;
     const std::string id = image.id;
-    const Result<void> removed = co_await images_.remove(id);
-    if (!removed) continue;  // the image is in use again
+    if (!co_await images_.remove(id)) continue;  // the image is in use again
     image_records_.erase(id);
     freed += image.size;
     log::info("kubelet", "removed image to free disk space",

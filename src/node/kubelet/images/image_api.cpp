@@ -69,8 +69,7 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
     }
     if (chunk->empty()) co_return;
     from += static_cast<off_t>(chunk->size());
-    const Result<void> sent = co_await exchange->write({std::move(*chunk)});
-    if (!sent) co_return;
+    if (!co_await exchange->write({std::move(*chunk)})) co_return;
   }
 }
 

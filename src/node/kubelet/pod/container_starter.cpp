@@ -88,8 +88,7 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
     co_return problem->retry_at;
   }
   const auto before = containers_.newest(name);
-  const Result<void> started = co_await create_and_start(name, std::move(*pulled->image));
-  if (started) co_return std::nullopt;
+  if (co_await create_and_start(name, std::move(*pulled->image))) co_return std::nullopt;
   // A container that exits immediately is handled like any other exited container.
   const auto after = containers_.newest(name);
   const bool created = after && (!before || before->id != after->id);
@@ -136,8 +135,7 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
 }
 
 Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
-  const bool needs_pull = co_await ctx_.puller.would_pull(pod_.ptr(), name);
-  if (needs_pull) pod_.publish_status();
+  if (co_await ctx_.puller.would_pull(pod_.ptr(), name)) pod_.publish_status();
   co_return co_await race_for(ctx_.puller.ensure(pod_.ptr(), name), pod_.wait_ending());
 }
 

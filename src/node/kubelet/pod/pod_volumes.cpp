@@ -54,8 +54,7 @@ Task<Result<void>> PodVolumes::mount(bool report_unavailable) {
 }
 
 Task<void> PodVolumes::restore() {
-  const Result<void> restored = co_await set_up_unless_ending();
-  if (!restored) pod_.refresh_trigger().request();
+  if (!co_await set_up_unless_ending()) pod_.refresh_trigger().request();
   start_refresh();
 }
 

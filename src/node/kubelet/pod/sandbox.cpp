@@ -183,8 +183,7 @@ Task<Result<void>> PodSandbox::retire(const ContainerRecords* containers) {
       std::ranges::find_if(retired_, [&](const std::string& id) { return !in_use.contains(id); });
   if (retired_.size() > 2 && unused != retired_.end()) {
     const std::string oldest = *unused;
-    const Result<void> removed = co_await ctx_.runtime.remove_sandbox(oldest);
-    if (removed) std::erase(retired_, oldest);
+    if (co_await ctx_.runtime.remove_sandbox(oldest)) std::erase(retired_, oldest);
   }
   ++attempt_;
   ip_.clear();

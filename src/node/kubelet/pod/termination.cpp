@@ -50,8 +50,7 @@ Task<TimePoint> PodWorker::sync_terminating() {
     co_await save_terminal_state();
   }
   // Its devices and its capacity can be reallocated as soon as the pod is terminal in the API.
-  const bool unprepared = co_await unprepare_claims();
-  if (!unprepared) co_return ctx_.env.clock->now() + 2s;
+  if (!co_await unprepare_claims()) co_return ctx_.env.clock->now() + 2s;
   ctx_.allocations.release(pod_->uid());
   if (!pod_.removed()) ctx_.statuses.set(pod_.ptr(), *lifecycle.final_status());
   co_return co_await sync_clean_up();

@@ -209,8 +209,7 @@ Task<TimePoint> PodWorker::sync() {
     lifecycle.fail(deadline_exceeded());
     pod_.event("Normal", lifecycle.failure()->reason, lifecycle.failure()->message);
   }
-  const bool adopted = co_await sandbox_.restore();
-  if (adopted) co_await volumes_.restore();
+  if (co_await sandbox_.restore()) co_await volumes_.restore();
   co_await containers_.read_termination_messages();
   // A pod that has ended saves its final status next, which includes that of its containers.
   if (!lifecycle.terminal() && (has_running_containers() || !plan(*pod_, observe()).finished)) {

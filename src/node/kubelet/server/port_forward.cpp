@@ -22,8 +22,7 @@ Result<std::uint16_t> parse_port(std::string_view text) {
 // Copies client input to the pod until EOF.
 Task<void> forward_input(Channel<std::string>* from, Descriptor* to) {
   while (auto bytes = co_await from->pop()) {
-    const bool written = co_await to->write(std::move(*bytes));
-    if (!written) break;
+    if (!co_await to->write(std::move(*bytes))) break;
   }
   from->close();  // discard further input
   to->shutdown_write();
@@ -63,8 +62,7 @@ Result<PortForward::ConnectionPtr> PortForward::new_connection() {
 
 Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
   co_await race(serve(std::move(ports)), quota_.revoked());
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
 }
 
 Task<void> PortForward::serve(std::vector<std::uint16_t> ports) {
@@ -154,8 +152,7 @@ Task<void> PortForward::forward_output(Descriptor* from, ConnectionPtr connectio
     if (bytes.empty()) co_return;
     if (connection->ended_at && env_.clock->now() - *connection->ended_at > 1s)
       late += bytes.size();
-    const Result<void> sent = co_await link_->write(*connection->data, std::move(bytes));
-    if (!sent) co_return;
+    if (!co_await link_->write(*connection->data, std::move(bytes))) co_return;
   }
 }
 

@@ -89,8 +89,7 @@ Task<void> RemoteCommand::run(Start start, Task<void> stop) {
         send_status(failure_status("error " + verb + " container: " + started.error().message)));
   }
   co_await race(read_client(), std::move(stop));
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
 }
 
 // Reads until the client closes the connection or disconnects.
@@ -106,8 +105,7 @@ Task<void> RemoteCommand::read_client() {
       }
       // Waiting for the write applies backpressure to the client.
       if (event->type == Channels::Event::Type::data && input_->is_open()) {
-        const bool written = co_await input_->write(std::move(event->bytes));
-        if (!written) input_->close();
+        if (!co_await input_->write(std::move(event->bytes))) input_->close();
       }
     } else if (event->channel == channels_.of(Role::resize)) {
       const auto size = sizes_.feed(event->bytes);
@@ -124,8 +122,7 @@ Task<void> RemoteCommand::copy_output(Output* output) {
     if (bytes) {
       drained = false;
       if (!output->channel) continue;
-      const Result<void> sent = co_await channels_.link->write(*output->channel, std::move(*bytes));
-      if (!sent) break;
+      if (!co_await channels_.link->write(*output->channel, std::move(*bytes))) break;
     } else if (drained) {
       break;
     } else if (finishing_) {

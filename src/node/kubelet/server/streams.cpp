@@ -61,8 +61,7 @@ Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchang
   http::Headers headers;
   headers.add("Upgrade", std::string(kSpdy));
   headers.add(std::string(kVersionHeader), *chosen);
-  auto bytes = co_await exchange->upgrade(std::move(headers));
-  co_return bytes;
+  co_return co_await exchange->upgrade(std::move(headers));
 }
 
 // The streams that the client requested.

@@ -60,8 +60,7 @@ Result<std::size_t> reset_stale_connections(const ApiServerPort& port) {
   }));
   if (found.empty()) return found.size();
   for (const netlink::Flow& flow : found) {
-    const Result<void> removed = conntrack.remove(flow);
-    if (!removed && removed.error().code != Code::not_found) return removed.error();
+    SKIFF_CHECK(ignore_error(Code::not_found, conntrack.remove(flow)));
   }
   const UniqueFd raw(::socket(v6 ? AF_INET6 : AF_INET, SOCK_RAW | SOCK_CLOEXEC, IPPROTO_RAW));
   if (!raw) return errno_error(errno, "failed to open a raw socket");

@@ -27,8 +27,7 @@ Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                      found.push_back(flow);
                                  }));
   for (const auto& flow : found) {
-    auto removed = conntrack.remove(flow);
-    if (!removed && removed.error().code != Code::not_found) return removed.error();
+    SKIFF_CHECK(ignore_error(Code::not_found, conntrack.remove(flow)));
   }
   return found.size();
 }

@@ -302,11 +302,9 @@ Task<void> UserspaceProxy::sync(Frontends wanted, std::set<IpAddress> other_node
 Task<void> UserspaceProxy::stop() {
   State& s = *state_;
   while (!s.listeners.empty()) s.close(FrontendKey(s.listeners.begin()->first));
-  s.tasks.cancel();
-  co_await s.tasks.join();
+  co_await s.tasks.cancel_and_join();
   for (auto& entry : s.relays_by_endpoint) {
-    entry.second.cancel();
-    co_await entry.second.join();
+    co_await entry.second.cancel_and_join();
   }
   co_await s.env.blocking->run([kernel_state = s.kernel_state] { kernel_state->netns.reset(); });
 }

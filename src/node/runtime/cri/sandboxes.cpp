@@ -281,8 +281,7 @@ Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
   // A shim outlives a broken connection. One that cannot be reached again is taken to have exited.
   const bool disconnected = sandbox->shim && !sandbox->shim->connected();
   if (disconnected && sandbox->status.state == SandboxState::ready && !events_.closed()) {
-    const Result<void> connected = co_await connect(sandbox, layout_.sandbox(sandbox->status.id));
-    if (!connected) co_return Result<void>();
+    if (!co_await connect(sandbox, layout_.sandbox(sandbox->status.id))) co_return Result<void>();
   }
   auto shim = sandbox->shim;
   if (!shim || !shim->connected()) co_return Result<void>();

@@ -119,8 +119,7 @@ Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor 
     co_return Error{Code::not_found, "no layer data to request from peers"};
   SKIFF_CO_TRY(auto stream, co_await state.peers(fetch->origin.repository, std::move(digests),
                                                  downloaded_bytes));
-  auto done = co_await receive(fetch, std::move(stream), layer, path, downloaded_bytes);
-  co_return done;
+  co_return co_await receive(fetch, std::move(stream), layer, path, downloaded_bytes);
 }
 
 // Verifies and unpacks the downloaded layer.
@@ -137,8 +136,7 @@ Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigest
     }
     return unpacked;
   };
-  auto unpacked = co_await state.layer_threads().run(std::move(unpack));
-  co_return unpacked;
+  co_return co_await state.layer_threads().run(std::move(unpack));
 }
 
 // Tries the URLs in the layer's descriptor after the registry has failed with `error`. containerd
@@ -180,8 +178,7 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   if (!downloaded) {
     co_return co_await fetch_from_urls(fetch, layer, digests, path, downloaded.error());
   }
-  auto unpacked_layer = co_await unpack_download(fetch, digests, path);
-  co_return unpacked_layer;
+  co_return co_await unpack_download(fetch, digests, path);
 }
 
 }  // namespace

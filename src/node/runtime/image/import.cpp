@@ -150,8 +150,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
 Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, std::string name) {
   const auto state = state_;
   if (path == "-") {
-    auto images = co_await state->import_fd(STDIN_FILENO, std::move(name));
-    co_return std::move(images);
+    co_return co_await state->import_fd(STDIN_FILENO, std::move(name));
   }
   auto open = [path]() -> Result<std::shared_ptr<UniqueFd>> {
     const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);

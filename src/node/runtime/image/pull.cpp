@@ -100,8 +100,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   // With a digest the tag was not resolved, so it may name another image.
   if (ref.digest.empty() && !ref.tag.empty()) pending.tags.push_back(ref.name() + ":" + ref.tag);
   pending.digests.push_back(ref.name() + "@" + outer_digest);
-  auto added = co_await add_image(std::move(pending));
-  co_return std::move(added);
+  co_return co_await add_image(std::move(pending));
 }
 
 Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> pull,
@@ -223,8 +222,7 @@ Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerChec
   const auto state = state_;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
     const std::string tag = *builtin;
-    auto image = co_await state->builtin_image(tag);
-    co_return std::move(image);
+    co_return co_await state->builtin_image(tag);
   }
   const std::string key =
       fmt::format("{} {} {}", ref, keyring.fingerprint(), static_cast<int>(check));

@@ -256,8 +256,7 @@ Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
   const std::optional<RegistryAuth> anonymous;
   SKIFF_CO_TRY(auto token, co_await fetch_token(*challenge, anonymous));
   headers.add("Authorization", "Bearer " + token);
-  auto retried = co_await send(url, std::move(headers));
-  co_return std::move(retried);
+  co_return co_await send(url, std::move(headers));
 }
 
 Task<Result<Repository::Response>> Repository::follow(std::string url, http::Headers headers) {

@@ -177,8 +177,7 @@ Task<void> ImageStore::State::remove_unused_layers() {
     dropped = i.drop_unused_layers(leased);
     return {};
   };
-  auto done = co_await update_index(std::move(edit));
-  if (!done) co_return;
+  if (!co_await update_index(std::move(edit))) co_return;
   for (const auto& id : dropped) damaged.erase(id);
   for (auto it = unpacked.begin(); it != unpacked.end();) {
     const bool kept = leases.contains(it->first);
@@ -306,8 +305,7 @@ Task<Result<void>> ImageStore::open() {
 
 Task<void> ImageStore::stop() {
   const auto state = state_;
-  state->group.cancel();
-  co_await state->group.join();
+  co_await state->group.cancel_and_join();
   state->clients.clear();
 }
 
@@ -321,8 +319,7 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
   const auto state = state_;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
     const std::string tag = *builtin;
-    auto image = co_await state->builtin_image(tag);
-    co_return std::move(image);
+    co_return co_await state->builtin_image(tag);
   }
   co_await state->refresh_shared();
   // A removal that has found the image unused may still be writing the index.
@@ -368,8 +365,7 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
       i.builtin_names[tag] = target;
       return {};
     };
-    auto named = co_await state->update_index(std::move(add_name));
-    co_return named;
+    co_return co_await state->update_index(std::move(add_name));
   }
   State::Edit edit = [ref, tag, registry](ImageIndex& i) -> Result<void> {
     const auto* record = i.find(ref, registry);
@@ -382,8 +378,7 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
     i.tag(id, tag);
     return {};
   };
-  auto done = co_await state->update_index(std::move(edit));
-  co_return done;
+  co_return co_await state->update_index(std::move(edit));
 }
 
 Task<Result<void>> ImageStore::remove(std::string ref) {
@@ -394,8 +389,7 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
       i.builtin_names.erase(tag);
       return {};
     };
-    auto forgotten = co_await state->update_index(std::move(forget));
-    co_return forgotten;
+    co_return co_await state->update_index(std::move(forget));
   }
   if (state->builtin_tag(ref) != nullptr) {
     co_return Error{Code::conflict,

@@ -92,8 +92,7 @@ Task<Result<void>> RemoteRuntime::recover() {
 
 Task<void> RemoteRuntime::close() {
   events_.close();
-  tasks_.cancel();
-  co_await tasks_.join();
+  co_await tasks_.cancel_and_join();
   if (!removed_slice_ || !sandboxes_.empty()) co_return;
   // The node's last pod is gone, as after an uninstall.
   const Result<void> removed = co_await cgroup_thread_.run([this] { return slices_->remove(""); });

@@ -52,8 +52,7 @@ StringMap unified_settings(const sys::Cgroups& cgroups, const SandboxConfig& pod
 }  // namespace
 
 Task<Result<void>> RemoteRuntime::call_ignoring_not_found(const char* method, std::string id) {
-  const auto reply = co_await client_.call_on(method, id);
-  if (!reply && reply.error().code != Code::not_found) co_return reply.error();
+  SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await client_.call_on(method, id)));
   co_return Result<void>();
 }
 
@@ -106,8 +105,7 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
   if (!reply) {
     // The caller can only remove a sandbox that this call has left if it is in the cache.
     for (;;) {
-      const Result<void> listed = co_await relist();
-      if (listed) break;
+      if (co_await relist()) break;
       co_await env_.clock->sleep_for(1s);
     }
     // This fails if another sandbox uses it.

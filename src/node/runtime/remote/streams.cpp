@@ -132,8 +132,7 @@ Task<void> Session::send(std::uint32_t channel) {
         co_await sockets.at(channel).async_read_some(asio::buffer(piece), error_into(ec));
     if (ec) break;
     piece.resize(size);
-    const Result<void> written = co_await link->write(channel, std::move(piece));
-    if (!written) co_return;
+    if (!co_await link->write(channel, std::move(piece))) co_return;
   }
   (void)co_await link->finish(channel);  // the reader notices a broken link
 }
@@ -147,8 +146,7 @@ Task<void> relay(SessionPtr session) {
   }
   co_await asio::this_coro::throw_if_cancelled(false);
   session->bytes->close();
-  session->tasks.cancel();
-  co_await session->tasks.join();
+  co_await session->tasks.cancel_and_join();
   session->sockets.clear();
   session->ended = true;
   session->ended_signal.notify_all();
