@@ -257,7 +257,6 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
                                     const std::string& sandbox_id, const std::string& id,
                                     sys::Cgroups& cgroups) {
   std::string dir = layout.container(sandbox_id, id);
-  run_poststop_hooks(dir, id);
   // Delete the record first, so that recover() finishes an interrupted removal.
   if (::unlink((dir + "/container.json").c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
     return errno_error(errno, "failed to remove " + dir + "/container.json");
@@ -265,6 +264,7 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
   std::string group = container_cgroup(sandbox, id);
   SKIFF_CHECK(cgroups.kill(group));
   SKIFF_CHECK(cgroups.remove(group));
+  run_poststop_hooks(dir, id);
   SKIFF_CHECK(remove_all(layout.layer(id)));
   return remove_all(dir);
 }

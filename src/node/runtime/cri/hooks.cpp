@@ -1,5 +1,6 @@
 #include "cri/hooks.hpp"
 
+#include <fcntl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -14,14 +15,16 @@ constexpr const char* poststop_marker = "/poststop-due";
 
 // A hook has root's privileges, so it stays out of the PID namespace, where a container with
 // CAP_SYS_PTRACE could take it over.
-void join_container_for_hook(StepWriter& steps, const ContainerContext& s, int pid) {
+void join_container_for_hook(StepWriter& steps, const ContainerContext& s,
+                             const UniqueFd& process) {
   const sys::CgroupEntry cgroup = s.cgroups->entry(container_cgroup(s.sandbox, s.id));
   for (const auto& file : cgroup.task_files) steps.begin(Step::join_cgroup).text(file);
   if (!cgroup.unified_directory.empty()) {
     steps.begin(Step::join_cgroup).text(cgroup.unified_directory + "/cgroup.procs");
   }
   for (const char* name : {"net", "ipc", "uts", "mnt"}) {
-    steps.begin(Step::join_namespace).text(fmt::format("/proc/{}/ns/{}", pid, name)).number(0);
+    const std::string path = fmt::format("/proc/{}/fd/{}/ns/{}", ::getpid(), process.get(), name);
+    steps.begin(Step::join_namespace).text(path).number(0);
   }
   if (!s.sandbox.user_namespace) return;
   // Only the pod's IDs can own files in its root, and only the host's capabilities can mount there.
@@ -33,13 +36,15 @@ void join_container_for_hook(StepWriter& steps, const ContainerContext& s, int p
 
 Result<void> run_hooks(const ContainerContext& s, std::initializer_list<Hook::Stage> stages,
                        int pid) {
+  // If the container is killed during a slow hook, another process can get its PID.
+  const UniqueFd process(::open(fmt::format("/proc/{}", pid).c_str(), O_PATH | O_CLOEXEC));
   const std::string bundle = s.layout.container(s.sandbox_id, s.id);
   SKIFF_TRY(const auto config, api::read_record<oci::Spec>(bundle + "/config.json"));
   for (const Hook::Stage stage : stages) {
     for (shim::HookCall& call : oci::hook_calls(config, stage, bundle, s.id)) {
       StepWriter steps;
       steps.begin(Step::umask).number(0022).begin(Step::oom_score_adj).number(0);
-      if (stage == Hook::Stage::create_container) join_container_for_hook(steps, s, pid);
+      if (stage == Hook::Stage::create_container) join_container_for_hook(steps, s, process);
       SKIFF_TRY(call.steps, steps.finish());
       SKIFF_CHECK(shim::run_hook(call, pid));
     }
