@@ -42,10 +42,6 @@ struct VerifiedSnapshot {
   api::Value settings;
 };
 
-membership::EncryptionOptions keys_of(const RestoreRequest& r) {
-  return {r.data_dir, r.encryption_keys, r.encryption_keys_command};
-}
-
 // Returns the existing database's last revision, or kUnknownRevision if that is unknown. Fails if a
 // server is using the database.
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
@@ -55,7 +51,7 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   if (fs::file_size(path, ec) == 0 || ec) co_return kUnknownRevision;
   store::SqliteOptions sqlite;
   sqlite.path = path;
-  const auto encryption = membership::Encryption::open(env, keys_of(r));
+  const auto encryption = membership::Encryption::open(env, r.encryption());
   if (encryption) sqlite.encryptor = (*encryption)->encryptor();
   auto log = store::open_sqlite_log(env, std::move(sqlite));
   if (!log) {
@@ -83,7 +79,7 @@ Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& 
   const auto own = membership::read_permanent_id(r.data_dir + "/pki");
   const bool other = own && !info.cluster.empty() && *own != info.cluster;
   if (other && !r.force) {
-    return bad_request(r.from + " belongs to a different cluster than " + r.data_dir +
+    return bad_request(r.path + " belongs to a different cluster than " + r.data_dir +
                        "; use --force to restore it anyway");
   }
   return {};
@@ -109,12 +105,12 @@ Result<std::string> newest(std::vector<std::string> names, const std::string& wh
 // Returns the path of the snapshot, after downloading it into `stage` if it is in S3.
 Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   std::error_code ec;
-  if (!s3::ObjectUrl::has_scheme(r.from)) {
-    if (!fs::is_directory(r.from, ec)) co_return r.from;
-    SKIFF_CO_TRY(const std::string name, newest(list_snapshots(r.from), r.from));
-    co_return r.from + "/" + name;
+  if (!s3::ObjectUrl::has_scheme(r.path)) {
+    if (!fs::is_directory(r.path, ec)) co_return r.path;
+    SKIFF_CO_TRY(const std::string name, newest(list_snapshots(r.path), r.path));
+    co_return r.path + "/" + name;
   }
-  SKIFF_CO_TRY(s3::ObjectUrl location, s3::ObjectUrl::parse(r.from));
+  SKIFF_CO_TRY(s3::ObjectUrl location, s3::ObjectUrl::parse(r.path));
   SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, location.bucket, r.s3);
   if (!names_file(location)) {
@@ -122,7 +118,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
     SKIFF_CO_TRY(const auto objects, co_await bucket.list(prefix));
     std::vector<std::string> names;
     for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
-    SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
+    SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.path));
     location.key = prefix + name;
   }
   print_out("fetching {}\n", location.to_string());
@@ -185,7 +181,7 @@ struct Encryptors {
 Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
                                    const VerifiedSnapshot& verified, const std::string& stage) {
   using membership::Encryption;
-  const auto local = Encryption::open(env, keys_of(r));
+  const auto local = Encryption::open(env, r.encryption());
   const bool own_keys = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
   // A damaged file of generated keys is replaced by the one in the snapshot.
   if (!local && (own_keys || verified.pki.empty())) return local.error();
@@ -270,7 +266,7 @@ Result<std::string> move_to_backup(const std::string& database, WallTime now) {
 bool names_file(const s3::ObjectUrl& location) { return location.key.ends_with(".age"); }
 
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
-  if (r.from.empty())
+  if (r.path.empty())
     co_return bad_request("no snapshot specified; usage: skiff snapshot restore FILE");
   std::error_code ec;
   const bool is_new = fs::create_directories(r.data_dir, ec);
@@ -301,7 +297,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
   SKIFF_CO_TRY(const std::string backups,
                install_files(verified, r, staged_database, env.clock->wall()));
-  print_out("restored {}: revision {}, {} keys{}\n", r.from, verified.info.revision,
+  print_out("restored {}: revision {}, {} keys{}\n", r.path, verified.info.revision,
             verified.info.keys, verified.pki.empty() ? "" : ", and the cluster's keys");
   if (!backups.empty()) print_out("the previous data is kept as {}\n", backups);
   print_out("start the server to use it{}{}\n",

@@ -5,17 +5,22 @@
 
 #include "s3/bucket.hpp"
 #include "skiff/lib/base/env.hpp"
+#include "skiff/program/membership/encryption.hpp"
 
 namespace skiff::backup {
 
 struct RestoreRequest {
-  std::string from;  // a file; a directory or s3://BUCKET/FOLDER: the newest in it
+  std::string path;  // a file; a directory or s3://BUCKET/FOLDER: the newest in it
   std::string data_dir;
   bool force = false;           // allow a snapshot of a different cluster
   std::string passphrase_file;  // "": prompt on the terminal
   std::string encryption_keys;  // this and the next: as in the server's flags
   std::string encryption_keys_command;
   s3::Settings s3;
+
+  membership::EncryptionOptions encryption() const {
+    return {data_dir, encryption_keys, encryption_keys_command};
+  }
 };
 
 // Stages the restore in DATA_DIR/restoring and renames it into place, so an unusable snapshot

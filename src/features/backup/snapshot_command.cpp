@@ -45,17 +45,11 @@ constexpr const char* kSnapshotUsage =
     "it\n"
     "can be restored on a new machine. FILE and DIR may be s3://BUCKET/FOLDER.\n";
 
-struct SnapshotArguments {
+// `data_dir` is that of the selected cluster, or empty if it is remote.
+struct SnapshotArguments : RestoreRequest {
   std::string verb;
-  std::string path;
   cmdutil::ClusterSelector cluster;
-  std::string data_dir;  // of the selected cluster; "" if it is remote
-  std::string passphrase_file;
-  std::string encryption_keys;
-  std::string encryption_keys_command;
-  s3::Settings s3;
   cmdutil::OutputFlag output;
-  bool force = false;
   bool local = false;  // a cluster of skiff up
 };
 
@@ -91,14 +85,6 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
   co_return info;
 }
 
-Result<std::string> cluster_of(const std::string& data_dir) {
-  return membership::read_permanent_id(data_dir + "/pki");
-}
-
-membership::EncryptionOptions keys_of(const SnapshotArguments& arguments) {
-  return {arguments.data_dir, arguments.encryption_keys, arguments.encryption_keys_command};
-}
-
 // After a crash, a Raft member's latest writes are only in its log.
 Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
                             const store::Encryptor* encryptor) {
@@ -121,7 +107,7 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
 // Saves a snapshot from the database of a stopped server.
 Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const UniqueFd lock, co_await daemon::lock_data_dir(env.clock, arguments.data_dir));
-  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, keys_of(arguments)));
+  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, arguments.encryption()));
   const store::EncryptorPtr encryptor = encryption->encryptor();
   const std::string entries = arguments.data_dir + "/raft";
   std::error_code ec;
@@ -135,7 +121,8 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   if (uses_raft) SKIFF_CO_CHECK(apply_raft_log(state, arguments.data_dir, encryptor.get()));
   store::SnapshotOptions save_options;
   save_options.encryptor = encryptor;
-  if (const auto cluster = cluster_of(arguments.data_dir)) save_options.cluster = *cluster;
+  if (const auto cluster = membership::read_permanent_id(arguments.data_dir + "/pki"))
+    save_options.cluster = *cluster;
   co_return write_snapshot(state, arguments.path, save_options, env.clock->wall());
 }
 
@@ -162,7 +149,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
     encryption = co_await cmdutil::get_record<cmdutil::EncryptionStatus>(
         client->get(), "/skiff/v1/encryption?local=true");
   if (!encryption && encryption.error().code == Code::unavailable) {
-    SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, keys_of(arguments)));
+    SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, arguments.encryption()));
     out.encryption = opened->keys_for_snapshot();
     co_return out;
   }
@@ -308,7 +295,7 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments arguments) {
 Result<store::EncryptorPtr> find_decryptor(Env env, SnapshotArguments arguments) {
   const auto target = arguments.cluster.select_data_dir();
   arguments.data_dir = target ? target->data_dir : ".";
-  const auto encryption = membership::Encryption::open(env, keys_of(arguments));
+  const auto encryption = membership::Encryption::open(env, arguments.encryption());
   const bool own_keys =
       !arguments.encryption_keys.empty() || !arguments.encryption_keys_command.empty();
   if (own_keys && !encryption) return encryption.error();
@@ -355,18 +342,6 @@ Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
   co_return Result<void>();
 }
 
-Task<Result<void>> restore(Env env, SnapshotArguments arguments) {
-  RestoreRequest r;
-  r.from = arguments.path;
-  r.data_dir = arguments.data_dir;
-  r.force = arguments.force;
-  r.passphrase_file = arguments.passphrase_file;
-  r.encryption_keys = arguments.encryption_keys;
-  r.encryption_keys_command = arguments.encryption_keys_command;
-  r.s3 = arguments.s3;
-  return restore_snapshot(env, std::move(r));
-}
-
 Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
   if (arguments.verb == "ls") return {};
   const bool restores = arguments.verb == "restore";
@@ -394,7 +369,7 @@ Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
 Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments arguments) {
   SKIFF_CO_CHECK(prepare_data_dir_access(arguments));
   if (arguments.verb == "save") co_return co_await save(env, arguments);
-  if (arguments.verb == "restore") co_return co_await restore(env, arguments);
+  if (arguments.verb == "restore") co_return co_await restore_snapshot(env, arguments);
   co_return co_await ls(env, arguments);
 }
 

@@ -29,9 +29,9 @@ Result<void> run(const std::string& command) {
   return Error{Code::unavailable, "command failed: " + command};
 }
 
-Result<void> write(const fs::path& path, const std::string& text, fs::perms mode) {
+Result<void> write(const fs::path& path, const std::string& text, mode_t mode) {
   files::AtomicFile file(path.string());
-  SKIFF_CHECK(file.open(static_cast<mode_t>(mode)));
+  SKIFF_CHECK(file.open(mode));
   SKIFF_CHECK(file.write(text));
   SKIFF_CHECK(file.sync());
   return file.commit();
@@ -61,11 +61,6 @@ std::string mount_requirement(const std::string& directory) {
   }
   return ec ? "" : line + "\"\n";
 }
-
-constexpr fs::perms kFileMode =
-    fs::perms::owner_read | fs::perms::owner_write | fs::perms::group_read | fs::perms::others_read;
-constexpr fs::perms kExecutableMode =
-    kFileMode | fs::perms::owner_exec | fs::perms::group_exec | fs::perms::others_exec;
 
 // DynamicUser also makes the file system read-only, except for StateDirectory and a private /tmp.
 // The agent starts later, so that it never sees an upgrade that is being rolled back.
@@ -160,8 +155,8 @@ TasksMax=infinity
 [Install]
 WantedBy=multi-user.target
 )";
-    if (spec.hardened) SKIFF_CHECK(write(kControlPlaneUnit, control_plane_unit(spec), kFileMode));
-    SKIFF_CHECK(write(kServiceUnit, unit, kFileMode));
+    if (spec.hardened) SKIFF_CHECK(write(kControlPlaneUnit, control_plane_unit(spec), 0644));
+    SKIFF_CHECK(write(kServiceUnit, unit, 0644));
     SKIFF_CHECK(run("systemctl daemon-reload"));
     if (spec.hardened) SKIFF_CHECK(run("systemctl enable skiff-control-plane"));
     SKIFF_CHECK(run("systemctl enable skiff"));
@@ -228,7 +223,7 @@ depend() {
   after firewall
 }
 )" + before;
-    SKIFF_CHECK(write(kScript, script, kExecutableMode));
+    SKIFF_CHECK(write(kScript, script, 0755));
     SKIFF_CHECK(run("rc-update add skiff default"));
     return flush_file_system(kScript);
   }

@@ -1,16 +1,21 @@
 // The S3 client.
 #include "s3/bucket.hpp"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <filesystem>
 
 #include "s3/error_response.hpp"
-#include "s3/file.hpp"
 #include "s3/sign.hpp"
 #include "s3/xml.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
@@ -175,13 +180,24 @@ struct Part {
   std::string hash;
 };
 
+// Opens a private file for writing after its first `from` bytes. Blocks.
+Result<void> resume_download(UniqueFd& fd, const std::string& path, std::uint64_t from) {
+  if (from == 0) ::unlink(path.c_str());  // it may have a different mode
+  const int create_flags = from == 0 ? O_CREAT | O_EXCL : 0;
+  fd.reset(::open(path.c_str(), O_WRONLY | O_APPEND | O_CLOEXEC | create_flags, 0600));
+  if (fd && ::ftruncate(fd.get(), static_cast<off_t>(from)) == 0) return {};
+  return errno_error(errno, "failed to write " + path);
+}
+
 // Runs off the event loop, because reading and hashing take tens of milliseconds.
 Task<Result<Part>> read_part(Env env, std::string file, std::uint64_t from, std::uint64_t size) {
   const std::function<Result<Part>()> read = [file, from, size]() -> Result<Part> {
-    File in;
-    SKIFF_CHECK(in.open(file));
+    const UniqueFd in(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
+    if (!in) return errno_error(errno, "failed to read " + file);
     Part out;
-    SKIFF_TRY(out.bytes, in.read(from, size));
+    SKIFF_TRY(out.bytes, files::read_at(in.get(), from, static_cast<std::size_t>(size), file));
+    if (out.bytes.size() < size)
+      return Error{Code::conflict, file + " was truncated while being read"};
     out.hash = pki::sha256_hex(out.bytes);
     return out;
   };
@@ -313,11 +329,13 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
 
 Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
                                  std::uint64_t* received) {
-  File out;
+  UniqueFd out;
   const std::uint64_t from = *received;
-  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.resume(file, from); }));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return resume_download(out, file, from); }));
   std::string buffer;
-  const std::function<Result<void>()> write = [&] { return out.append(buffer); };
+  const std::function<Result<void>()> write = [&] {
+    return files::write_all(out.get(), buffer, file);
+  };
   bool ended = false;
   while (!ended) {
     buffer.clear();
@@ -334,7 +352,9 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
     SKIFF_CO_CHECK(co_await env_.blocking->run(write));
     *received += buffer.size();
   }
-  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.sync(); }));
+  const int error =
+      co_await env_.blocking->run([&] { return ::fsync(out.get()) == 0 ? 0 : errno; });
+  if (error != 0) co_return errno_error(error, "failed to write " + file);
   co_return true;
 }
 

@@ -256,10 +256,10 @@ TEST_CASE("each restore of a snapshot skips the revisions of the earlier ones") 
   REQUIRE(b.run(build_database(b.env, sqlite, {}, 10)).has_value());
   RestoreRequest request;
   request.data_dir = b.directory.string();
-  request.from = request.data_dir + "/newer.snapshot";
+  request.path = request.data_dir + "/newer.snapshot";
   ClusterState state;
   state.revision = 5'000'000;
-  REQUIRE(write_snapshot(state, request.from, {}, b.clock.wall()).has_value());
+  REQUIRE(write_snapshot(state, request.path, {}, b.clock.wall()).has_value());
   REQUIRE(b.run(restore_snapshot(b.env, request)).has_value());
   const auto restored = b.run(read_database(b.env, sqlite));
   REQUIRE(restored.has_value());
