@@ -2,7 +2,6 @@
 // search to hashing as the object grows, so that a hostile document cannot make merging quadratic.
 #pragma once
 
-#include <string>
 #include <string_view>
 #include <unordered_map>
 #include <vector>

@@ -3,11 +3,9 @@
 
 #include <cstdint>
 #include <optional>
-#include <string>
 #include <string_view>
 #include <vector>
 
-#include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/result.hpp"
 
 namespace skiff::api {

@@ -3,7 +3,6 @@
 
 #include <algorithm>
 #include <array>
-#include <optional>
 
 #include "apply/managers.hpp"
 #include "apply/typed.hpp"

@@ -1,8 +1,6 @@
 #include "cel/data.hpp"
 
-#include <charconv>
 #include <cmath>
-#include <optional>
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/schedule.hpp"

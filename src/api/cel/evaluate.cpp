@@ -2,7 +2,6 @@
 #include <unordered_map>
 
 #include "cel/functions.hpp"
-#include "cel/lexer.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/text.hpp"

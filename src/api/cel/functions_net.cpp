@@ -1,9 +1,6 @@
 // Kubernetes' CEL libraries for quantities, URLs, IP addresses and versions.
 
-#include <charconv>
-
 #include "cel/functions.hpp"
-#include "formats/formats.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -1,5 +1,4 @@
 // Records Kubernetes Events (upstream: EventRecorder).
-#include <boost/asio/this_coro.hpp>
 
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/editors/core.hpp"

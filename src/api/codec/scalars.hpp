@@ -1,9 +1,7 @@
 // Parses and canonicalizes API scalar types that have their own format, as Go's decoders do.
 #pragma once
 
-#include <optional>
 #include <string>
-#include <string_view>
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"

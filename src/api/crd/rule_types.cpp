@@ -1,7 +1,5 @@
 #include "crd/rule_types.hpp"
 
-#include <array>
-
 #include "crd/custom.hpp"
 #include "field_path.hpp"
 #include "skiff/api/cel.hpp"

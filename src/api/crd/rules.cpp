@@ -3,7 +3,6 @@
 #include <unordered_map>
 
 #include "crd/custom.hpp"
-#include "skiff/api/cel.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"

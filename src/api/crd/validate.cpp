@@ -1,6 +1,5 @@
 // Validates custom resources against their CRD's OpenAPI schema, with kube-openapi's messages.
 #include <cmath>
-#include <set>
 
 #include "crd/custom.hpp"
 #include "formats/openapi.hpp"

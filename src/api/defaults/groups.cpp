@@ -1,5 +1,4 @@
 // Defaults of the named groups that depend on other fields.
-#include <algorithm>
 #include <climits>
 
 #include "defaults/defaults.hpp"

@@ -5,7 +5,6 @@
 #include "formats/openapi.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/pod_resources.hpp"
-#include "skiff/api/quantity.hpp"
 #include "skiff/api/sharing.hpp"
 
 namespace skiff::api {

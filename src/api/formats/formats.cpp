@@ -1,8 +1,6 @@
 #include "formats/formats.hpp"
 
 #include <algorithm>
-#include <array>
-#include <optional>
 
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/lib/base/ip_address.hpp"

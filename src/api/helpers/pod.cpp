@@ -2,7 +2,6 @@
 #include "skiff/api/helpers/pod.hpp"
 
 #include "skiff/api/pod_resources.hpp"
-#include "skiff/api/views/core.hpp"
 
 namespace skiff::api {
 

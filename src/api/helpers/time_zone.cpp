@@ -2,7 +2,6 @@
 #include "skiff/api/time_zone.hpp"
 
 #include <algorithm>
-#include <optional>
 
 #include "helpers/time_zone_table.hpp"
 

@@ -1,5 +1,4 @@
 // Applying a strategic merge patch.
-#include <algorithm>
 #include <set>
 
 #include "member_index.hpp"

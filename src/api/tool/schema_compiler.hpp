@@ -1,7 +1,6 @@
 // The schema compiler's representation of schema files (src/api/schema/README.md).
 #pragma once
 
-#include <cstdint>
 #include <limits>
 #include <map>
 #include <optional>

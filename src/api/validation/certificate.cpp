@@ -5,7 +5,6 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {

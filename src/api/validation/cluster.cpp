@@ -1,11 +1,9 @@
 // Validates Node, Namespace, Lease, PriorityClass, RBAC kinds, PodDisruptionBudget and
 // RuntimeClass.
-#include <algorithm>
 #include <set>
 
 #include "formats/openapi.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/quantity.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/coordination.hpp"
 #include "skiff/api/views/node.hpp"

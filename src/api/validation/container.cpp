@@ -1,5 +1,4 @@
 // Validates regular, init, sidecar and ephemeral containers.
-#include <algorithm>
 #include <set>
 
 #include "skiff/api/feature_gates.hpp"

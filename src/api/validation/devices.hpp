@@ -1,7 +1,6 @@
 // Validation helpers shared by ResourceClaims and ResourceSlices.
 #pragma once
 
-#include <cstdint>
 #include <functional>
 #include <set>
 #include <string>

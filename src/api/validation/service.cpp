@@ -1,5 +1,4 @@
 // Validates Services and their endpoints.
-#include <algorithm>
 #include <set>
 
 #include "skiff/api/editors/core.hpp"

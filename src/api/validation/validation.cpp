@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <unordered_map>
 
-#include <set>
 #include "crd/custom.hpp"
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"

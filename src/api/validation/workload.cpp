@@ -1,5 +1,4 @@
 // Validates ReplicationController and the apps group. For the batch group, see job.cpp.
-#include <algorithm>
 #include <optional>
 
 #include "skiff/api/editors/apps.hpp"

@@ -1,7 +1,6 @@
 // Short names for the typed views and editors that controllers use.
 #pragma once
 
-#include <optional>
 #include <vector>
 
 #include "skiff/api/editors/core.hpp"

@@ -5,7 +5,6 @@
 
 #include "skiff/api/client/cached_resource.hpp"
 #include "skiff/api/controller/controller.hpp"
-#include "skiff/api/controller/helpers.hpp"
 #include "skiff/controlplane/controllers/controllers.hpp"
 
 namespace skiff::controllers {

@@ -2,7 +2,6 @@
 // ControllerRefManager).
 #pragma once
 
-#include <functional>
 #include <vector>
 
 #include "controller.hpp"

@@ -1,7 +1,6 @@
 // Accessors for API objects, shared by several controllers. Pure functions.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <string>

@@ -2,7 +2,6 @@
 // with the remaining feasible nodes.
 #pragma once
 
-#include <memory>
 #include <string>
 #include <vector>
 

@@ -4,7 +4,6 @@
 
 #include <array>
 #include <functional>
-#include <map>
 #include <set>
 #include <string>
 #include <unordered_map>

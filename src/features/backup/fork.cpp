@@ -13,7 +13,6 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
-#include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"

@@ -14,7 +14,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/cluster_settings.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"

@@ -1,6 +1,5 @@
 #include "state_export.hpp"
 
-#include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/read_limit.hpp"

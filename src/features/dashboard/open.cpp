@@ -23,7 +23,6 @@
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/server/options.hpp"
 
 namespace skiff::dashboard {

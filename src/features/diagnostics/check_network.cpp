@@ -12,7 +12,6 @@
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/features/diagnostics/measurement.hpp"
-#include "skiff/features/diagnostics/workloads.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 #include "skiff/features/ingress/support.hpp"
 #include "skiff/lib/base/print.hpp"

@@ -4,7 +4,6 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/node_metadata.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"

@@ -4,9 +4,7 @@
 
 #include <map>
 
-#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/features/ingress/views/gateway.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 

@@ -12,7 +12,6 @@
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/fan_out.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/node/network/routes.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 

@@ -1,7 +1,5 @@
 #include "related_workloads.hpp"
 
-#include <set>
-
 #include "ingress_backends.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/conditions.hpp"

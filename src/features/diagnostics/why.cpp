@@ -3,13 +3,10 @@
 // With nodes/proxy, it also tests connections.
 #include <fmt/format.h>
 
-#include <cstdio>
 #include <map>
 
 #include "commands.hpp"
 #include "explanation.hpp"
-#include "skiff/api/client/http_client.hpp"
-#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/features/diagnostics/traffic.hpp"

@@ -1,10 +1,8 @@
 #include "envtest.hpp"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <boost/asio/signal_set.hpp>
-#include <cerrno>
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
@@ -15,7 +13,6 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
-#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/server/server.hpp"
 

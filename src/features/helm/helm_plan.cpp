@@ -7,7 +7,6 @@
 #include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
 

@@ -5,7 +5,6 @@
 
 #include "change_log.hpp"
 #include "history_reads.hpp"
-#include "skiff/api/codec.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/mutex.hpp"

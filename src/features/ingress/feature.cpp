@@ -2,9 +2,6 @@
 // its proxy on every node, and its cleanup.
 #include "skiff/features/ingress/feature.hpp"
 
-#include <charconv>
-#include <tuple>
-
 #include "config/gateway_informers.hpp"
 #include "node/port_publisher.hpp"
 #include "node/proxy_manager.hpp"

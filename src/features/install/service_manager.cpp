@@ -6,7 +6,6 @@
 
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
 
 #include "hardened.hpp"
 #include "skiff/lib/base/atomic_file.hpp"

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "skiff/api/json_path.hpp"
-#include "skiff/api/view.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/features/kubectl/flag_values.hpp"
 #include "skiff/features/kubectl/session.hpp"

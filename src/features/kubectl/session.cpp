@@ -10,7 +10,6 @@
 #include <sstream>
 
 #include "errors.hpp"
-#include "skiff/api/schedule.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"

@@ -5,7 +5,6 @@
 #include <sys/socket.h>
 
 #include "owner_ports.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/resolv_conf.hpp"
 #include "skiff/lib/linux/system.hpp"
 

@@ -1,7 +1,6 @@
 // skiff ls, pause, resume, stop, start, down: commands for existing local clusters.
 #include <fmt/format.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include <csignal>
 #include <cstdio>

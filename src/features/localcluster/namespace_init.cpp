@@ -15,7 +15,6 @@
 
 #include <cerrno>
 #include <csignal>
-#include <filesystem>
 
 #include "machine.hpp"
 #include "skiff/lib/base/files.hpp"

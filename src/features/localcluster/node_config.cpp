@@ -3,10 +3,8 @@
 #include <unistd.h>
 
 #include <filesystem>
-#include <set>
 
 #include "host_names.hpp"
-#include "node_root.hpp"
 #include "node_size.hpp"
 #include "registry_logins.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"

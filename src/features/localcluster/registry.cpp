@@ -6,8 +6,6 @@
 #include <sys/mman.h>
 
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
 #include "host_ports.hpp"
 #include "owner_ports.hpp"

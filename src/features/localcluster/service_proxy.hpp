@@ -8,8 +8,6 @@
 // only root and the cluster's owner, and no requests of other sites' web pages.
 #pragma once
 
-#include <string>
-
 #include "host_ports.hpp"
 #include "init_client.hpp"
 #include "skiff/api/client/http_client.hpp"

@@ -29,7 +29,6 @@
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/daemon/process.hpp"

@@ -1,12 +1,10 @@
 // `skiff tour`: a guided demonstration on a cluster, using commands that the user can repeat.
 #include <unistd.h>
 
-#include <cerrno>
 #include <cstdio>
 #include <filesystem>
 #include <sstream>
 
-#include <fmt/format.h>
 #include "commands.hpp"
 #include "operations.hpp"
 #include "skiff/api/views/core.hpp"

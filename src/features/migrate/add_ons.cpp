@@ -1,13 +1,11 @@
 #include "add_ons.hpp"
 
 #include <algorithm>
-#include <set>
 
 #include "releases.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/lib/base/text.hpp"
 
 namespace skiff::migrate {
 namespace {

@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <memory>
 
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -2,7 +2,6 @@
 #include "skiff/features/migrate/feature.hpp"
 
 #include <fcntl.h>
-#include <fmt/format.h>
 #include <sys/file.h>
 
 #include <cstdio>

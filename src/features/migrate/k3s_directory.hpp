@@ -4,7 +4,6 @@
 #include <map>
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/result.hpp"

@@ -2,7 +2,6 @@
 // real pod, service or machine has one of them.
 #pragma once
 
-#include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>

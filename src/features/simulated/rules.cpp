@@ -1,5 +1,4 @@
 // Parses the rules for simulated pods.
-#include <charconv>
 
 #include "skiff/api/schedule.hpp"
 #include "skiff/features/simulated/nodes.hpp"

@@ -7,7 +7,6 @@
 #include <string>
 #include <vector>
 
-#include "skiff/lib/base/env.hpp"
 #include "skiff/lib/http/message.hpp"
 
 namespace skiff::http {

@@ -9,7 +9,6 @@
 #include <string>
 #include <vector>
 
-#include "skiff/lib/base/env.hpp"
 #include "skiff/lib/http/message.hpp"
 #include "tls_context.hpp"
 

@@ -6,8 +6,6 @@
 #include <openssl/x509v3.h>
 #include <unistd.h>
 
-#include <filesystem>
-
 #include "pem.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -4,7 +4,6 @@
 #include <openssl/ssl.h>
 
 #include <algorithm>
-#include <cctype>
 
 #include "pem.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -1,5 +1,4 @@
 // AppArmor profiles for containers.
-#include <algorithm>
 #include <sstream>
 
 #include "skiff/lib/base/files.hpp"

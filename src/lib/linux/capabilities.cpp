@@ -1,8 +1,6 @@
 // Linux capability names and sets.
 #include <sys/prctl.h>
 
-#include <cerrno>
-
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/security.hpp"
 #include "skiff/lib/linux/system.hpp"

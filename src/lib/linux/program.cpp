@@ -10,7 +10,6 @@
 
 #include <algorithm>
 #include <csignal>
-#include <utility>
 
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/c_string.hpp"

@@ -14,7 +14,6 @@
 #include <memory>
 
 #include "skiff/lib/base/architecture.hpp"
-#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 

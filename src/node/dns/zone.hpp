@@ -8,8 +8,6 @@
 //   4.3.43.10.in-addr.arpa                   PTR: reverse lookup; below ip6.arpa too
 #pragma once
 
-#include <span>
-
 #include "message.hpp"
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/api/views/discovery.hpp"

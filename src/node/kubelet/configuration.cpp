@@ -11,8 +11,6 @@
 namespace skiff::kubelet {
 namespace {
 
-using api::Value;
-
 Error field_error(std::string_view field, const std::string& reason) {
   return {Code::bad_request, std::string(field) + ": " + reason};
 }

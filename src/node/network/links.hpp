@@ -1,7 +1,6 @@
 // The system calls of the pod network, each a synchronous step for env.blocking.
 #pragma once
 
-#include <optional>
 #include <string>
 #include <vector>
 

@@ -1,8 +1,6 @@
 // The built-in pod network: a bridge and one veth pair per pod.
 #include "skiff/node/network/network.hpp"
 
-#include <fmt/format.h>
-
 #include <optional>
 
 #include "addresses.hpp"

@@ -17,7 +17,6 @@
 #include <map>
 #include <set>
 #include <string>
-#include <variant>
 #include <vector>
 
 #include "policy_model.hpp"

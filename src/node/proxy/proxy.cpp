@@ -1,7 +1,6 @@
 // The service proxy's sync loop (upstream: kube-proxy).
 #include "skiff/node/proxy/proxy.hpp"
 
-#include <fmt/format.h>
 #include <unistd.h>
 
 #include <algorithm>

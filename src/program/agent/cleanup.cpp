@@ -4,10 +4,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <filesystem>
 
-#include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/linux/firewall.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/netlink.hpp"

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "skiff/api/codec.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/views/diagnostics.hpp"
 #include "skiff/lib/base/backoff.hpp"

@@ -14,7 +14,6 @@
 #include "skiff/program/daemon/imported_node.hpp"
 #include "skiff/program/daemon/tokens.hpp"
 #include "skiff/program/joining/shared_token.hpp"
-#include "skiff/program/joining/token.hpp"
 
 namespace skiff::agent {
 namespace {

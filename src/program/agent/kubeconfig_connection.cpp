@@ -17,7 +17,6 @@
 #include "skiff/program/agent/server_list.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
-#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 namespace {

@@ -1,6 +1,5 @@
 #include "skiff/program/agent/pod_cidr.hpp"
 
-#include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -1,7 +1,5 @@
 #include "skiff/program/agent/probes.hpp"
 
-#include <algorithm>
-
 #include "skiff/api/codec.hpp"
 
 namespace skiff::agent {

@@ -8,7 +8,6 @@
 #include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/joining/shared_token.hpp"
 #include "skiff/program/joining/token.hpp"
-#include "skiff/program/joining/tunnel_client.hpp"
 
 namespace skiff::agent {
 

@@ -10,9 +10,7 @@
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/agent/identity.hpp"
-#include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/joining/readiness.hpp"
-#include "skiff/program/joining/token.hpp"
 
 namespace skiff::agent {
 namespace {

@@ -17,7 +17,6 @@
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/users.hpp"
-#include "skiff/lib/pki/keys.hpp"
 #include "skiff/node/network/policy_metrics.hpp"
 #include "skiff/node/runtime/pause_image.hpp"
 #include "skiff/program/agent/cleanup.hpp"
@@ -27,7 +26,6 @@
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/version.hpp"
-#include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::agent {
 namespace {

@@ -8,7 +8,6 @@
 #include "skiff/api/wellknown/network_policy_support.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
 #include "skiff/lib/base/supervisor.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 

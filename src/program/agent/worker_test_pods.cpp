@@ -7,7 +7,6 @@
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/route_source.hpp"
 #include "skiff/program/agent/worker.hpp"

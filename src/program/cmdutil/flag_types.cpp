@@ -1,7 +1,5 @@
 #include "skiff/program/cmdutil/flag_types.hpp"
 
-#include <fmt/format.h>
-
 #include "skiff/api/schedule.hpp"
 
 namespace skiff::cmdutil {

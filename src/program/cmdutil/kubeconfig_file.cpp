@@ -15,7 +15,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
-#include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/lock_file.hpp"
 
 namespace skiff::cmdutil {

@@ -8,7 +8,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/program.hpp"
-#include "skiff/lib/linux/system.hpp"
 
 namespace skiff::cmdutil {
 

@@ -2,8 +2,6 @@
 // running server.
 #include <fmt/format.h>
 
-#include <functional>
-
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/cmdutil/cluster_status.hpp"

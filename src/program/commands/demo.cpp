@@ -12,7 +12,6 @@
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
-#include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::commands {
 namespace {

@@ -2,7 +2,6 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/daemon/version.hpp"
 

@@ -2,7 +2,6 @@
 
 #include <fnmatch.h>
 
-#include "skiff/api/codec.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/crash_report.hpp"
 #include "skiff/lib/base/files.hpp"

@@ -1,7 +1,6 @@
 #include "skiff/program/daemon/proxy_environment.hpp"
 
 #include <cstdlib>
-#include <map>
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"

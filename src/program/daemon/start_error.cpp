@@ -12,7 +12,6 @@
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "skiff/api/codec.hpp"
 #include "skiff/api/editors/diagnostics.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/text.hpp"

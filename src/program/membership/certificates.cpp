@@ -2,14 +2,12 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <set>
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/lib/pki/key_pairs.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/membership/trust.hpp"
 
 namespace skiff::membership {

@@ -1,13 +1,11 @@
 #include "etcd_membership.hpp"
 
 #include <algorithm>
-#include <filesystem>
 
 #include "raft_membership.hpp"
 #include "skiff/controlplane/apiserver/node_bindings.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/supervisor.hpp"
-#include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/shared_token.hpp"
 #include "skiff/program/joining/token.hpp"

@@ -4,7 +4,6 @@
 
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "skiff/api/value.hpp"
 #include "skiff/controlplane/registry/registry.hpp"

@@ -3,7 +3,6 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/seconds.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/version.hpp"

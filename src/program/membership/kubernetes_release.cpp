@@ -1,8 +1,6 @@
 #include "skiff/program/membership/kubernetes_release.hpp"
 
 #include "raft_membership.hpp"
-#include "skiff/api/codec.hpp"
-#include "skiff/api/emulation.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/log.hpp"

@@ -1,13 +1,11 @@
 #include "raft_membership.hpp"
 
 #include <algorithm>
-#include <filesystem>
 
 #include "replaced_members.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/shared_token.hpp"
 #include "skiff/program/joining/token.hpp"

@@ -10,7 +10,6 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/tokens.hpp"
 #include "skiff/program/joining/shared_token.hpp"
-#include "skiff/program/joining/token.hpp"
 
 namespace skiff::membership {
 namespace {

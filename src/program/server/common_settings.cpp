@@ -5,7 +5,6 @@
 
 #include <set>
 
-#include "skiff/program/membership/join.hpp"
 #include "skiff/program/membership/membership.hpp"
 
 namespace skiff::server {

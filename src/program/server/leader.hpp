@@ -5,7 +5,6 @@
 #pragma once
 
 #include <memory>
-#include <string>
 
 #include "loopback_client.hpp"
 #include "skiff/controlplane/controllers/controllers.hpp"

@@ -1,6 +1,5 @@
 // Maintains the etcd watch that delivers all records, including this server's own writes.
 #include <algorithm>
-#include <charconv>
 
 #include "etcd_log.hpp"
 #include "skiff/lib/base/log.hpp"

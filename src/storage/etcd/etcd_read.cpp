@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 
 #include "etcd_log.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "skiff/lib/base/result.hpp"
-#include "skiff/storage/store/wire.hpp"
 
 namespace skiff::raft {
 

@@ -1,6 +1,5 @@
 // Forwards writes to the Raft leader and serves linearizable reads.
 #include "raft_log.hpp"
-#include "skiff/lib/base/log.hpp"
 
 namespace skiff::raft {
 

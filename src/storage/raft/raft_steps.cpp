@@ -5,8 +5,6 @@
 
 namespace skiff::raft {
 
-using store::LeaderRole;
-
 namespace {
 
 // Total entry bytes per message. A larger entry is sent alone.

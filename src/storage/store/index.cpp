@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "skiff/lib/base/result.hpp"
-
 namespace skiff::store {
 namespace {
 

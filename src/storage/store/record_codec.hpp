@@ -1,7 +1,6 @@
 // The on-disk encoding of record fields, shared by the database and snapshots.
 #pragma once
 
-#include <cstdint>
 #include <string>
 #include <string_view>
 

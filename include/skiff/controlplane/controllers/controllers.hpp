@@ -14,7 +14,6 @@
 #include <utility>
 #include <vector>
 
-#include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/controller/controller.hpp"
 #include "skiff/lib/http/tls.hpp"
 #include "skiff/lib/pki/certificate.hpp"

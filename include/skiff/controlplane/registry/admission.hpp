@@ -6,8 +6,6 @@
 // because a concurrent writer may have changed the object.
 #pragma once
 
-#include <span>
-
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/controlplane/registry/admission_settings.hpp"
 #include "skiff/controlplane/registry/registry.hpp"

@@ -3,7 +3,6 @@
 // but is never read out of bounds.
 #pragma once
 
-#include <optional>
 #include <span>
 #include <string>
 #include <string_view>

@@ -16,7 +16,6 @@
 #include <sys/types.h>
 
 #include <functional>
-#include <span>
 #include <string>
 #include <vector>
 

@@ -3,7 +3,6 @@
 // them.
 #pragma once
 
-#include <optional>
 #include <string>
 #include <string_view>
 

@@ -2,7 +2,6 @@
 // All sizes are in bytes. See docs/decisions/0026-memory-and-offloading.md.
 #pragma once
 
-#include <algorithm>
 #include <cstddef>
 #include <functional>
 

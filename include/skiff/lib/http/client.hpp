@@ -2,7 +2,6 @@
 // redirects, and uses a proxy only after allow_proxy() (proxy.hpp).
 #pragma once
 
-#include <cstdint>
 #include <memory>
 #include <string>
 

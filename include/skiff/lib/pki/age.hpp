@@ -6,7 +6,6 @@
 // (docs/decisions/0020-age-for-backups.md).
 #pragma once
 
-#include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>

@@ -14,7 +14,6 @@
 // per key: rotate before that (four billion writes of Secrets).
 #pragma once
 
-#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>

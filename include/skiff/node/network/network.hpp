@@ -14,10 +14,8 @@
 // Operates in skiff's network namespace. Use only on the event loop; netlink runs in env.blocking.
 #pragma once
 
-#include <cstdint>
 #include <map>
 #include <memory>
-#include <optional>
 #include <set>
 #include <string>
 #include <vector>

@@ -4,7 +4,6 @@
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
-#include "skiff/lib/linux/ranges.hpp"
 #include "skiff/program/daemon/node_options.hpp"
 
 namespace skiff::agent {

@@ -6,7 +6,6 @@
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
-#include "skiff/lib/http/tls.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/joining/credentials.hpp"

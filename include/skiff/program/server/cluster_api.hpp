@@ -18,7 +18,6 @@
 // All but the first three and the last are authorized by the API server, as non-resource URLs.
 #pragma once
 
-#include "skiff/lib/http/client.hpp"
 #include "skiff/program/membership/key_rotation.hpp"
 #include "skiff/program/membership/membership.hpp"
 

@@ -1,5 +1,4 @@
 // Loads AuthenticationConfiguration, AuthorizationConfiguration and the equivalent flags.
-#include <charconv>
 
 #include "access/state.hpp"
 #include "skiff/api/schedule.hpp"

@@ -24,7 +24,6 @@ namespace resourcev1 = api::resourcev1;
 
 using api::Value;
 using registry::AdmissionRequest;
-using registry::Operation;
 
 Error forbidden(const AdmissionRequest& r, const std::string& reason) {
   return rejection(r, Code::forbidden, reason);

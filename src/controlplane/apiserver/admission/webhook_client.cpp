@@ -5,7 +5,6 @@
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
-#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -2,7 +2,6 @@
 
 #include "admission/admission_review.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/views/admissionregistration.hpp"
 
 namespace skiff::apiserver {
 namespace {

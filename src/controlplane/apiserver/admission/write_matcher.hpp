@@ -8,7 +8,6 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
-#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 

@@ -1,7 +1,6 @@
 // Authentication by client certificate, static token, ServiceAccount token or bootstrap token.
 #pragma once
 
-#include <memory>
 #include <string>
 #include <unordered_map>
 #include <vector>

@@ -7,7 +7,6 @@
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
-#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::apiserver {
 namespace {

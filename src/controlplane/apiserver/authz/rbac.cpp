@@ -1,9 +1,7 @@
 #include "authz/rbac.hpp"
-#include <set>
 #include <unordered_set>
 
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/views/rbac.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {

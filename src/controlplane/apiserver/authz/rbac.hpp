@@ -2,8 +2,6 @@
 // updated from the changes in the store before each check.
 #pragma once
 
-#include <map>
-#include <memory>
 #include <set>
 #include <string>
 #include <unordered_map>

@@ -1,7 +1,5 @@
 #include "filters/impersonation.hpp"
 
-#include "filters/authorization.hpp"
-
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/feature_gates.hpp"

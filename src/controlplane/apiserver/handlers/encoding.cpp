@@ -2,7 +2,6 @@
 
 #include "printers/printers.hpp"
 #include "serializer/protobuf.hpp"
-#include "skiff/api/codec.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
 

@@ -2,7 +2,6 @@
 #pragma once
 
 #include "request/context.hpp"
-#include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 
 namespace skiff::apiserver {

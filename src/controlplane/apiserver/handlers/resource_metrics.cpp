@@ -2,7 +2,6 @@
 
 #include <set>
 
-#include "skiff/api/codec.hpp"
 #include "skiff/api/editors/metrics.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/views/core.hpp"

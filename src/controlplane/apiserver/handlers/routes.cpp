@@ -1,6 +1,5 @@
 #include "handlers/routes.hpp"
 
-#include "skiff/api/codec.hpp"
 #include "skiff/controlplane/apiserver/store_status.hpp"
 
 namespace skiff::apiserver {

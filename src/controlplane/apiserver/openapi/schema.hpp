@@ -1,9 +1,7 @@
 // Schema types as OpenAPI definitions.
 #pragma once
 
-#include <set>
 #include <span>
-#include <string>
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"

@@ -2,7 +2,6 @@
 
 #include <set>
 
-#include "skiff/api/codec.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/log.hpp"
 

@@ -1,7 +1,6 @@
 // Content negotiation: the response's media type (Accept) and the request body's.
 #pragma once
 
-#include <string>
 #include <string_view>
 
 #include "skiff/lib/base/result.hpp"

@@ -7,7 +7,6 @@
 
 #include "api_types.hpp"
 #include "controller.hpp"
-#include "objects.hpp"
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/editors/admissionregistration.hpp"
 

@@ -8,7 +8,6 @@
 #include <optional>
 #include <string>
 
-#include "api_types.hpp"
 #include "objects.hpp"
 #include "skiff/api/editors/certificates.hpp"
 #include "skiff/lib/pki/certificate.hpp"

@@ -1,7 +1,6 @@
 #include "gc/owner_graph.hpp"
 
 #include <algorithm>
-#include <map>
 
 #include "skiff/lib/base/fnv.hpp"
 

@@ -3,14 +3,12 @@
 #pragma once
 
 #include <functional>
-#include <map>
 #include <set>
 #include <span>
 #include <string>
 #include <vector>
 
 #include "api_types.hpp"
-#include "objects.hpp"
 #include "pod_tally.hpp"
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/selector.hpp"

@@ -11,7 +11,6 @@
 #include "objects.hpp"
 #include "pod_index.hpp"
 #include "skiff/api/helpers/claims.hpp"
-#include "skiff/api/helpers/pod.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "storage/attachment_plan.hpp"
 #include "storage/ephemeral_volume.hpp"

@@ -4,7 +4,6 @@
 
 #include "api_types.hpp"
 #include "controller.hpp"
-#include "objects.hpp"
 
 namespace skiff::controllers {
 

@@ -5,7 +5,6 @@
 #include "skiff/api/client/reflector.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/claims.hpp"
-#include "skiff/api/helpers/pod.hpp"
 #include "storage/ephemeral_volume.hpp"
 #include "storage/volume_plan.hpp"
 

@@ -4,7 +4,6 @@
 #include <filesystem>
 
 #include "skiff/api/wellknown/forwarded_ports.hpp"
-#include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -2,7 +2,6 @@
 // the Kubernetes documentation). Pure functions.
 #pragma once
 
-#include <optional>
 #include <span>
 #include <string>
 

@@ -1,6 +1,5 @@
 // Small validating admission plugins: DenyServiceExternalIPs, PersistentVolumeClaimResize,
 // PodResizeValidator, and LimitRanger's check of a resized pod or claim.
-#include <algorithm>
 
 #include "admission/steps.hpp"
 #include "core/errors.hpp"

@@ -1,7 +1,6 @@
 // State shared by all parts of the registry.
 #pragma once
 
-#include <functional>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -13,7 +12,6 @@
 #include "core/quota_usage.hpp"
 #include "core/read_barrier.hpp"
 #include "core/service_allocator.hpp"
-#include "skiff/api/codec.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
 #include "skiff/controlplane/registry/admission_settings.hpp"
 #include "skiff/controlplane/registry/registry.hpp"

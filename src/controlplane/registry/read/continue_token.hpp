@@ -2,7 +2,6 @@
 // first page, which is the compaction interval that clients expect.
 #pragma once
 
-#include <optional>
 #include <string>
 #include <string_view>
 

@@ -2,7 +2,6 @@
 #pragma once
 
 #include "core/core.hpp"
-#include "skiff/controlplane/registry/stored_items.hpp"
 
 namespace skiff::registry {
 

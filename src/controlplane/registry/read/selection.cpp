@@ -1,7 +1,5 @@
 #include "read/selection.hpp"
 
-#include "core/errors.hpp"
-#include "read/continue_token.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/controlplane/registry/scan.hpp"

@@ -6,7 +6,6 @@
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
-#include "skiff/storage/store/store.hpp"
 
 namespace skiff::registry {
 

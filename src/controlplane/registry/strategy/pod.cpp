@@ -1,10 +1,8 @@
 // The Pod strategy: server-managed fields and admission additions.
 #include "skiff/api/helpers/pod.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/pod_resources.hpp"
-#include "skiff/api/quantity.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::pods {

@@ -6,7 +6,6 @@
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
-#include "storage/conversion.hpp"
 #include "storage/keys.hpp"
 #include "write/write.hpp"
 

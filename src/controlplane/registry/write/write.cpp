@@ -2,7 +2,6 @@
 #include "write/write.hpp"
 
 #include "core/errors.hpp"
-#include "read/read.hpp"
 #include "skiff/controlplane/registry/deletion.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "storage/conversion.hpp"

@@ -2,7 +2,6 @@
 
 #include <sys/socket.h>
 
-#include <boost/asio/redirect_error.hpp>
 #include <cerrno>
 #include <cstring>
 

@@ -1,8 +1,6 @@
 // Informers for Gateway API objects.
 #include "config/gateway_informers.hpp"
 
-#include <algorithm>
-
 #include "skiff/lib/base/backoff.hpp"
 
 namespace skiff::ingress {

@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/text.hpp"
 

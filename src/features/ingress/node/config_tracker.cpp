@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "config/namespace_budget.hpp"
-#include "skiff/features/ingress/support.hpp"
 #include "skiff/lib/base/activity.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/pacer.hpp"

@@ -4,7 +4,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <boost/asio/redirect_error.hpp>
 #include <cerrno>
 
 #include "skiff/lib/linux/netlink.hpp"

@@ -6,7 +6,6 @@
 
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 

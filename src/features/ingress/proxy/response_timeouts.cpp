@@ -2,7 +2,6 @@
 
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/redirect_error.hpp>
 
 #include "policy/transports.hpp"
 #include "skiff/lib/base/scope_exit.hpp"

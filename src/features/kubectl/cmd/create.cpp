@@ -7,7 +7,6 @@
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

@@ -4,9 +4,7 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/signal_set.hpp>
-#include <cerrno>
 #include <csignal>
 
 #include "channel_client.hpp"

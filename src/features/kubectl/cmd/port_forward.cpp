@@ -1,5 +1,4 @@
 // kubectl port-forward: forwards local ports to a pod, with one WebSocket per connection.
-#include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/write.hpp>
 #include <cstdio>
 

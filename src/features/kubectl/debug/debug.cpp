@@ -1,11 +1,9 @@
 // kubectl debug: runs a container in a pod, in a copy of a pod, or on a node.
 #include <cstdio>
 
-#include "generate.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {

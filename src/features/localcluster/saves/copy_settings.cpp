@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "skiff/lib/base/text.hpp"
-
 namespace skiff::localcluster {
 namespace {
 

@@ -1,7 +1,6 @@
 #include "server/remote_handler.hpp"
 
 #include <boost/asio/bind_cancellation_slot.hpp>
-#include <boost/asio/redirect_error.hpp>
 #include <boost/asio/this_coro.hpp>
 
 #include "server/connection.hpp"

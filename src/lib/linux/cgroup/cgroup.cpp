@@ -1,7 +1,6 @@
 // Manages cgroups on v1 and v2 hierarchies.
 #include <linux/bpf.h>
 #include <signal.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <cerrno>

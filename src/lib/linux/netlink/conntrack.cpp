@@ -4,8 +4,6 @@
 #include <linux/netlink.h>
 #include <sys/socket.h>
 
-#include <cstring>
-
 #include "firewall/query.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 

@@ -4,8 +4,6 @@
 #include <linux/netfilter/nf_tables.h>
 #include <net/if.h>
 
-#include <cstring>
-
 #include "firewall/query.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 

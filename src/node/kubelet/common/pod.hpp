@@ -1,12 +1,9 @@
 // Lookups in a pod. The functions are pure, and the views that they return point into the pod.
 #pragma once
 
-#include <algorithm>
 #include <array>
-#include <chrono>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "common/api_types.hpp"
 #include "skiff/api/helpers/pod.hpp"

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <set>
 
 #include "common/pod.hpp"
 #include "devices/checkpoint.hpp"

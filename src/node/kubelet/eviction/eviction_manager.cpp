@@ -4,7 +4,6 @@
 
 #include "common/operation_metrics.hpp"
 #include "common/pod.hpp"
-#include "eviction/storage_limits.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"

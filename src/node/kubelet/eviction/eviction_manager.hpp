@@ -5,14 +5,12 @@
 
 #include <functional>
 #include <map>
-#include <set>
 #include <string>
 
 #include "eviction/storage_limits.hpp"
 #include "node/node.hpp"
 #include "node/pressure.hpp"
 #include "pod/worker.hpp"
-#include "skiff/lib/linux/file_tree.hpp"
 #include "volumes/local_volumes.hpp"
 
 namespace skiff::kubelet {

@@ -2,8 +2,6 @@
 
 #include <unistd.h>
 
-#include <cerrno>
-
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/unique_fd.hpp"

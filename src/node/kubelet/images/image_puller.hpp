@@ -7,7 +7,6 @@
 
 #include "common/api_types.hpp"
 #include "common/object_cache.hpp"
-#include "common/pod.hpp"
 #include "images/credential_providers.hpp"
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/lib/base/backoff.hpp"

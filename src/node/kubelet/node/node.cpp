@@ -5,7 +5,6 @@
 
 #include "node/pressure.hpp"
 #include "pod/status_writer.hpp"
-#include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/editors/coordination.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
@@ -19,7 +18,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
-#include "skiff/lib/linux/kernel.hpp"
 #include "spec/resources.hpp"
 
 namespace skiff::kubelet {

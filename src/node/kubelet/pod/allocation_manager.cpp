@@ -1,7 +1,6 @@
 #include "pod/allocation_manager.hpp"
 
 #include <algorithm>
-#include <vector>
 
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"

@@ -6,10 +6,8 @@
 #include <map>
 #include <string>
 
-#include "common/pod.hpp"
 #include "pod/status_writer.hpp"
 #include "pod/sync_trigger.hpp"
-#include "skiff/api/client/informer.hpp"
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 

@@ -2,7 +2,6 @@
 
 #include "skiff/api/client/conflict.hpp"
 #include "skiff/api/client/reconcile.hpp"
-#include "skiff/api/client/reflector.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/lib/base/scope_exit.hpp"

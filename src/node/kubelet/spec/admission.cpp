@@ -1,7 +1,5 @@
 #include "spec/admission.hpp"
 
-#include <algorithm>
-
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/pod_security.hpp"
 #include "skiff/lib/linux/security.hpp"

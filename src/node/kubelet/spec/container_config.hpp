@@ -2,9 +2,7 @@
 #pragma once
 
 #include <string>
-#include <vector>
 
-#include "common/pod.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 #include "spec/environment.hpp"

@@ -9,7 +9,6 @@
 
 #include "common/api_types.hpp"
 #include "common/node_usage.hpp"
-#include "common/pod.hpp"
 #include "node/pressure.hpp"
 #include "skiff/api/editors/kubeletstats.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"

@@ -4,15 +4,12 @@
 #include "common/token.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/quantity.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/status.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "volumes/csi_checkpoint.hpp"
 #include "volumes/layout.hpp"
-#include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -7,7 +7,6 @@
 
 #include <filesystem>
 
-#include "common/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/c_string.hpp"

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <set>
 
 #include "common/provisioned_volume.hpp"
 #include "skiff/api/editors/core.hpp"
@@ -14,7 +13,6 @@
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "volumes/layout.hpp"
-#include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {

@@ -6,9 +6,7 @@
 
 #include <array>
 #include <filesystem>
-#include <set>
 
-#include "common/pod.hpp"
 #include "common/pod_files.hpp"
 #include "common/token.hpp"
 #include "skiff/api/feature_gates.hpp"
@@ -19,11 +17,8 @@
 #include "skiff/lib/linux/mount_attributes.hpp"
 #include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/system.hpp"
-#include "skiff/node/runtime/state_space.hpp"
 #include "volumes/csi_volumes.hpp"
-#include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
-#include "volumes/nfs_volume.hpp"
 
 namespace skiff::kubelet {
 namespace {

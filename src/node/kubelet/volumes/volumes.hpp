@@ -12,7 +12,6 @@
 #pragma once
 
 #include <map>
-#include <memory>
 #include <set>
 #include <string>
 #include <vector>
@@ -21,7 +20,6 @@
 #include "common/node_policy.hpp"
 #include "common/node_usage.hpp"
 #include "common/object_cache.hpp"
-#include "common/pod.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/c_string.hpp"

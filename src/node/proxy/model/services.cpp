@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <map>
 
 #include "skiff/api/wellknown/component_labels.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -1,7 +1,5 @@
 #include "userspace/frontend_filter.hpp"
 
-#include <cstring>
-
 namespace skiff::proxy {
 namespace {
 

@@ -10,7 +10,6 @@
 
 #include <memory>
 #include <set>
-#include <string>
 
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/linux/ranges.hpp"

@@ -13,7 +13,6 @@
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
-#include "skiff/node/runtime/state_space.hpp"
 
 namespace skiff::runtime {
 

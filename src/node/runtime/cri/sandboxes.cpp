@@ -1,7 +1,6 @@
 // Pod sandbox lifecycle operations.
 #include <unistd.h>
 
-#include <cerrno>
 #include <csignal>
 
 #include "cri/codec.hpp"

@@ -1,7 +1,6 @@
 // Reads image archives, with libarchive helpers that layer unpacking shares. All functions block.
 #pragma once
 
-#include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>

@@ -1,7 +1,6 @@
 // SHA-256 image digests.
 #pragma once
 
-#include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>

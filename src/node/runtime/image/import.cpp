@@ -7,7 +7,6 @@
 
 #include "image/archive.hpp"
 #include "image/state.hpp"
-#include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 

@@ -1,10 +1,7 @@
 #include "image/index.hpp"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 
-#include "image/digest.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/node/runtime/image_names.hpp"
 

@@ -6,8 +6,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <limits>
-#include <memory>
 
 #include "image/archive.hpp"
 #include "image/digest.hpp"

@@ -1,5 +1,4 @@
 // The ImageService over the CRI.
-#include <set>
 
 #include "cri/files.hpp"
 #include "remote/client.hpp"

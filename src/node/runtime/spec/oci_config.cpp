@@ -4,7 +4,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/security.hpp"
 #include "spec/mount_order.hpp"
 
