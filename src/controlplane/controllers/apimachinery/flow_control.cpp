@@ -66,7 +66,8 @@ class FlowControlController final : public LoopController {
     if (!next) co_return Result<void>();
     auto write = present ? objects.update(std::move(*next), outcome)
                          : objects.create(std::move(*next), outcome);
-    co_return co_await std::move(write);
+    SKIFF_CO_CHECK(co_await std::move(write));
+    co_return Result<void>();
   }
 
   const FlowDefaults<FlowSchema> default_schemas_ = default_flow_schemas();
