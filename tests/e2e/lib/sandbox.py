@@ -184,9 +184,13 @@ def _clean_host(scratch):
     shutil.rmtree(scratch, ignore_errors=True)
     _cgroups.seek(0)
     root = pathlib.Path("/sys/fs/cgroup")
+    hierarchies = [root] if (root / "cgroup.procs").exists() else root.iterdir()
+    # skiff may create its cgroups below the one in which it was started.
+    own = {line.split(":/", 1)[1] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines()}
+    parents = [hierarchy / group for hierarchy in hierarchies for group in {"", *own}]
     for path in set(_cgroups.read().decode().split()):
-        for hierarchy in [root] if (root / "cgroup.procs").exists() else root.iterdir():
-            for group, _, _ in os.walk(hierarchy / path, topdown=False):
+        for parent in parents:
+            for group, _, _ in os.walk(parent / path, topdown=False):
                 with contextlib.suppress(OSError):  # another sandbox uses the same data directory
                     os.rmdir(group)
 
