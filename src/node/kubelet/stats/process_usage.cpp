@@ -48,7 +48,7 @@ void add_process_memory(const std::string& directory, ProcessUsage& usage) {
 }  // namespace
 
 sys::CgroupStats read_own_usage() {
-  const std::string status = process_file("/proc/self", "status");
+  const std::string status = files::read_or_empty("/proc/self/status");
   sys::CgroupStats out;
   out.cpu_nanoseconds = cpu_nanoseconds_of("/proc/self", false);
   out.memory_usage = out.memory_working_set = memory_field(status, "VmRSS:");
@@ -58,7 +58,7 @@ sys::CgroupStats read_own_usage() {
 }
 
 sys::CgroupStats read_host_counters() {
-  const std::string vmstat = process_file("/proc", "vmstat");
+  const std::string vmstat = files::read_or_empty("/proc/vmstat");
   sys::CgroupStats out;
   for (std::string_view line : split_nonempty(vmstat, "\n")) {
     const std::string_view name = next_token(line, ' ');
@@ -66,9 +66,9 @@ sys::CgroupStats read_host_counters() {
     if (name == "pgmajfault")
       out.major_page_faults = parse_integer<std::uint64_t>(line).value_or(0);
   }
-  out.cpu_stall = sys::parse_pressure_stall(process_file("/proc/pressure", "cpu"));
-  out.memory_stall = sys::parse_pressure_stall(process_file("/proc/pressure", "memory"));
-  out.io_stall = sys::parse_pressure_stall(process_file("/proc/pressure", "io"));
+  out.cpu_stall = sys::parse_pressure_stall(files::read_or_empty("/proc/pressure/cpu"));
+  out.memory_stall = sys::parse_pressure_stall(files::read_or_empty("/proc/pressure/memory"));
+  out.io_stall = sys::parse_pressure_stall(files::read_or_empty("/proc/pressure/io"));
   return out;
 }
 
