@@ -366,7 +366,7 @@ static bool skip_compacted_entries(const skiff_engine* e, struct skiff_message* 
   const uint64_t known = trail->snapshot.index - m->index;
   if (m->n_entries >= known && m->entries[known - 1].term != trail->snapshot.term) return false;
   const uint32_t left = m->n_entries > known ? m->n_entries - (uint32_t)known : 0;
-  m->entries += m->n_entries - left;
+  if (left > 0) m->entries += known; /* a heartbeat has a null pointer */
   m->n_entries = left;
   m->index = trail->snapshot.index;
   m->log_term = trail->snapshot.term;
