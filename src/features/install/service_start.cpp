@@ -46,6 +46,7 @@ Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
   SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{
                                     "", daemon::NodeRecord::read(data_dir).node_name}));
   const auto ready = api::find_condition(node->status(), "Ready");
+  if (!ready.is_set()) co_return unavailable("it is waiting for its pod network");
   if (ready.status() != "True") co_return unavailable(ready.message());
   co_return Result<void>();
 }

@@ -78,6 +78,7 @@ Task<Result<void>> NodeWaiter::check(std::string node, NodeStage stage) {
   if (stage == NodeStage::registered) co_return Result<void>();
   const auto ready =
       api::find_condition(api::corev1::Node(object.value()->root()).status(), "Ready");
+  if (!ready.is_set()) co_return unavailable("it is waiting for its pod network");
   if (ready.status() != "True") co_return unavailable(ready.message());
   // After a restart, a Node's stored status is Ready before its kubelet runs.
   const auto response =

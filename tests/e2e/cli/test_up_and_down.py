@@ -137,7 +137,7 @@ def test_a_cluster_that_waits_for_a_cni_plugin_is_kept(user):
     user.write("cni.yaml", "{name: cni, server-flags: [--pod-network=cni]}")
     assert "once a CNI plugin is installed" in user.skiff("up -f cni.yaml").stdout
     error = user.refused("up cni --wait 1s")
-    assert "node-1 is not ready after 1s" in error and "cni" in error.splitlines()[0].lower()
+    assert "node-1 is not ready after 1s" in error and "network" in error.splitlines()[0]
     assert user.listed()["cni"]["log"] in error
     user.skiff("stop cni")
     assert "is running" in user.skiff("start cni --wait 0").stdout
