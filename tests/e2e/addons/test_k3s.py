@@ -15,14 +15,14 @@ from networks import CLUSTER_DNS, EXTERNAL, NODE, Network, add_uplink, dns_query
 from nodes import Server
 
 pytestmark = pytest.mark.full
-VPN, FLOATING = "198.51.100.1", "198.51.100.2"
+VPN, FLOATING = "198.18.7.1", "198.18.7.2"
 
 
 @pytest.fixture(scope="module")
 def external():
     external = add_uplink()
     sh(f"ip address add {VPN}/32 dev uplink")
-    external.sh(f"ip route add 198.51.100.0/24 via {NODE}")
+    external.sh(f"ip route add 198.18.7.0/24 via {NODE}")
     return external
 
 
