@@ -216,7 +216,8 @@ def test_error_of_the_driver_is_reported_and_nothing_is_unstaged(api, driver):
 
 def test_volume_that_the_driver_has_refused_is_not_unpublished(api, driver):
     csi = {"driver": DRIVER, "volumeAttributes": {"refuse": "yes"}, "nodePublishSecretRef": {"name": "temporary"}}
-    api.create(manifest("Secret", "temporary"), csi_driver(), pod_with("pod", {"csi": csi}, **GRACE))
+    api.create(manifest("Secret", "temporary"), csi_driver(volumeLifecycleModes=["Ephemeral"]))
+    api.create(pod_with("pod", {"csi": csi}, **GRACE))
     api.wait_event("pod", text="unknown attribute")
     api.delete("secret", "temporary")  # so that the deletion interrupts no call
     api.wait_event("pod", text='"temporary" not found')
