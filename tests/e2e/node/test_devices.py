@@ -183,9 +183,9 @@ def test_nvidias_hook_program_sets_up_libraries(api, spec):
     library = sandbox.directory() / "libcuda.so.570.1"
     run("gcc", "-shared", "-Wl,-soname,libcuda.so.1", "-xc", "/dev/null", "-o", library)
     commands = [
-        "create-symlinks --link libcuda.so.1::/usr/lib64/libcuda.so",
+        "create-symlinks --link libcuda.so.1::/usr/lib/libcuda.so",
         "enable-cuda-compat --host-driver-version=570.1",
-        "update-ldcache --folder /usr/lib64",
+        "update-ldcache --folder /usr/lib",
         "disable-device-node-modification",
         "chmod --mode 604 --path /dev/nvidia0",
     ]
@@ -193,14 +193,14 @@ def test_nvidias_hook_program_sets_up_libraries(api, spec):
     options = ["ro", "nosuid", "nodev", "rbind", "rprivate"]
     edits = {
         "hooks": [{**hook, "args": ["nvidia-cdi-hook", *command.split()]} for command in commands],
-        "mounts": [{"hostPath": str(library), "containerPath": f"/usr/lib64/{library.name}", "options": options}],
+        "mounts": [{"hostPath": str(library), "containerPath": f"/usr/lib/{library.name}", "options": options}],
     }
-    script = """busybox realpath /usr/lib64/libcuda.so; busybox strings /etc/ld.so.cache | busybox grep '^/.*so.1$'
+    script = """busybox realpath /usr/lib/libcuda.so; busybox strings /etc/ld.so.cache | busybox grep '^/.*so.1$'
         busybox stat -c %a /dev/nvidia0; busybox head -c 3 /dev/nvidia0 | wc -c; ! busybox touch /x 2>/dev/null"""
     security = {"readOnlyRootFilesystem": True, "seccompProfile": {"type": "RuntimeDefault"}}
     state = run_hooked(api, edits, script, {"securityContext": security}, **spec)
     assert state["reason"] == "Completed", state
-    assert api.logs("hooked").split() == [f"/usr/lib64/{library.name}", "/usr/lib64/libcuda.so.1", "604", "3"]
+    assert api.logs("hooked").split() == [f"/usr/lib/{library.name}", "/usr/lib/libcuda.so.1", "604", "3"]
 
 
 def test_terminated_pod_releases_its_device(api, driver):
