@@ -176,8 +176,15 @@ void ImageDisk::adopt_unlisted(ImageIndex& index) const {
 }
 
 Result<void> ImageDisk::write_index(const std::string& json) const {
-  SKIFF_CHECK(files::write_private(root_ + "/index.json", json));
-  if (const auto copied = files::write_private(root_ + "/index.json.copy", json); !copied) {
+  const std::string path = root_ + "/index.json", copy = path + ".copy";
+  if (const Result<void> written = files::write_private(path, json); !written) {
+    // Removing an image must work on a full disk, so the copy makes room for a smaller index.
+    std::error_code ec;
+    const bool full = written.error().code == Code::unavailable;
+    if (!full || fs::file_size(copy, ec) < json.size() || !fs::remove(copy, ec)) return written;
+    SKIFF_CHECK(files::write_private(path, json));
+  }
+  if (const auto copied = files::write_private(copy, json); !copied) {
     log::warn("runtime", "failed to copy the image index", {{"error", copied.error()}});
   }
   return {};
