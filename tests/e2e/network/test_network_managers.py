@@ -31,7 +31,7 @@ MANAGERS = {
     "networkd": (
         "/usr/lib/systemd/systemd-networkd",
         "/etc/systemd/network/wired.network",
-        "[Match]\nType=ether\nName=!veth* uplink\n[Network]\nLinkLocalAddressing=yes",
+        "[Match]\nType=ether\nKind=!bridge\nName=!veth* uplink\n[Network]\nLinkLocalAddressing=yes",
     ),
 }
 WIRED_PROFILE = "[connection]\nid=wired\ntype=ethernet\nmulti-connect=3\n[ipv4]\nmethod=link-local\n"
