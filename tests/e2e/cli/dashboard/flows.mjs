@@ -237,7 +237,6 @@ const flows = {
     await open("traffic");
     await page.locator(".traffic .box", { hasText: "NodePort" }).waitFor();
     await page.waitForFunction(() => document.querySelectorAll(".traffic path").length >= 2);
-    await page.locator(".traffic .box:has(.bad)", { hasText: "the Service absent, which does not exist" }).waitFor();
     await see("Not tested: ");
     await shot("traffic");
     await open("metrics");
@@ -397,7 +396,7 @@ const flows = {
     await page.getByLabel("Namespace", { exact: true }).selectOption("");
     for (const [address, ready] of [
       ["overview", ".problem:has-text('leads to the Service absent')"],
-      ["traffic", ".traffic .box"],
+      ["traffic", ".traffic .box:has(.bad):has-text('details'):has-text('the Service absent')"],
       ["metrics", ".u-legend"],
       ["events", ".reports .line"],
       ["helm", ".rows .row"],
