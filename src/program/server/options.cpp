@@ -65,6 +65,9 @@ void ServerOptions::add_flags(cmdutil::Flags& f) {
   f.add("horizontal-pod-autoscaler-sync-period", &controllers.autoscaler_period, "DURATION",
         "interval between HorizontalPodAutoscaler (HPA) evaluations (default {})",
         cmdutil::AtLeast<Duration>{1s});
+  f.add("node-monitor-grace-period", &controllers.node_grace, "DURATION",
+        "time without a heartbeat after which a node is unreachable (default {})",
+        cmdutil::AtLeast<Duration>{20s});
   access.add_flags(f);
   node.add_feature_flags(f);
 }
