@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import random
 import shutil
 import sqlite3
@@ -28,7 +29,8 @@ from postgres_image import make_image
 
 ADD_ONS = ("coredns", "kube-dns", "local-path-provisioner", "svclb-web-1234", "helm-traefik", "v1beta1.metrics.k8s.io")
 GENERATED = ("apiserver-", "kube-controller-manager", f"{SERVER}.node-password.k3s")
-PASSIVE = "--disable", "controllers,scheduler,kubelet,network,proxy"  # so that nothing changes the imported objects
+# So that nothing changes the imported objects.
+PASSIVE = "--disable", "controllers,scheduler,kubelet,network,proxy,servicelb"
 IN_DEFAULT = {"namespace": "default"}
 
 
@@ -235,7 +237,7 @@ def test_what_other_nodes_and_volumes_would_lose_is_reported(k3s, state):
     lines = report.partition("Before you uninstall k3s")[2].split("\n\n")[0].splitlines()[1:]
     assert {line.split()[0] for line in lines} == {"/etc/rancher/k3s/r.yaml", own, "/srv/k3s"}
     assert "far, with --node-label=site=far " in report
-    assert "--flannel-iface wg0 (Node far)" in report and "https://box" not in report
+    assert re.search(r"--flannel-iface wg0: .+ \(Node far\)", report) and "https://box" not in report
 
 
 def test_later_version_is_refused(k3s, state):

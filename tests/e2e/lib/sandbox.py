@@ -25,6 +25,7 @@ logs = []  # paths, or functions that return text; a failed test shows the end o
 name = None  # unique on this machine, unlike a PID in the sandbox
 host_cgroups = None  # a path to the host's /sys/fs/cgroup; the sandbox's own is empty
 _host_network = _cgroups = None
+_resolver = _host_resolver = None  # the path of our resolv.conf, and the content of the host's
 _proxies = {key: value for key, value in os.environ.items() if key.lower().endswith("_proxy")}
 
 
@@ -60,10 +61,15 @@ def online():
     """Uses the host's network, to download tools. Never start skiff in it."""
     missing = _proxies.keys() - os.environ.keys()
     os.environ.update({key: _proxies[key] for key in missing})
+    if _resolver:
+        offline = _resolver.read_text()
+        _resolver.write_text(_host_resolver)
     try:
         with in_network(_host_network) if _host_network else contextlib.nullcontext():
             yield
     finally:
+        if _resolver:
+            _resolver.write_text(offline)
         for key in missing:
             del os.environ[key]
 
@@ -118,6 +124,7 @@ def _mount_disk(place):
 
 
 def _set_up(scratch, host_disk):
+    global _resolver, _host_resolver
     call("mount", None, "/", None, MS_REC | MS_SLAVE, None)
     call("mount", "proc", "/proc", "proc", 0, None)
     libc.umount2(b"/sys", MNT_DETACH)  # a user namespace can only cover it
@@ -125,11 +132,13 @@ def _set_up(scratch, host_disk):
     if IN_VM:  # for AppArmor
         call("mount", "securityfs", "/sys/kernel/security", "securityfs", 0, None)
     resolver = pathlib.Path("/etc/resolv.conf").resolve()
+    _host_resolver = resolver.read_text() if resolver.exists() else ""
     call("mount", "tmpfs", "/run", "tmpfs", 0, "mode=755")
     # The host's nameservers are out of reach, which `skiff status` would wait for and report.
     empty = resolver if resolver.is_relative_to("/run") else pathlib.Path("/run/resolv.conf")
     empty.parent.mkdir(parents=True, exist_ok=True)
     empty.touch()
+    _resolver = empty
     if empty != resolver and resolver.exists():
         call("mount", empty, resolver, None, MS_BIND, None)
     if not host_disk:
