@@ -69,7 +69,7 @@ TEST_CASE("samples: the steps of a launch plan") {
                           join_container,
                           session,
                           make_directory,
-                          tmpfs_root,
+                          Step{35},  // reserved
                           create_userns,
                           open_userns,
                           map_layer,
