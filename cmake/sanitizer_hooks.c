@@ -34,10 +34,13 @@ void __sanitizer_on_print(const char* text) {
 // LeakSanitizer needs ptrace and /proc, which confined helper processes do not have.
 int __lsan_is_turned_off(void) { return is_helper; }
 
+/* By default the sanitizers lower RLIMIT_CORE, which containers would inherit. */
 const char* __asan_default_options(void) {
-  return "handle_abort=1:quarantine_size_mb=64:malloc_context_size=16";
+  return "handle_abort=1:quarantine_size_mb=64:malloc_context_size=16:disable_coredump=0";
 }
 
 const char* __ubsan_default_options(void) { return "halt_on_error=1:print_stacktrace=1"; }
 
-const char* __tsan_default_options(void) { return "halt_on_error=1:atexit_sleep_ms=0"; }
+const char* __tsan_default_options(void) {
+  return "halt_on_error=1:atexit_sleep_ms=0:disable_coredump=0";
+}
