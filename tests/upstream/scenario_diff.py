@@ -60,8 +60,8 @@ class UpstreamControlPlane(ControlPlane):
         connection = {"kubeconfig": "kubeconfig", "qps": 1000, "burst": 1000}
         pathlib.Path("scheduler.json").write_text(json.dumps({**self.SCHEDULER, "clientConnection": connection}))
         commands = (
-            f"""kube-controller-manager --kubeconfig=kubeconfig --kube-api-qps=1000 --kube-api-burst=1000 {self.HPA_PERIOD}
-            --flex-volume-plugin-dir=flex --node-monitor-grace-period=24h --controllers=*,-ttl,-root-ca-cert-publisher
+            f"""kube-controller-manager --kubeconfig=kubeconfig --kube-api-qps=1000 --kube-api-burst=1000
+            --flex-volume-plugin-dir=flex {" ".join(self.PERIODS)} --controllers=*,-ttl,-root-ca-cert-publisher
             --horizontal-pod-autoscaler-downscale-stabilization=1h""",
             "kube-scheduler --config=scheduler.json --vmodule=schedule_one=10",  # logs the scores
         )

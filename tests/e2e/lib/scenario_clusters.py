@@ -1,12 +1,8 @@
 """skiff as a cluster for scenarios: a control plane whose kubelets the scenarios play, or a node with real containers."""
-import contextlib
-import time
-
-from api import CONNECTION_ERRORS, ApiError
 from manifests import BUSYBOX, manifest
 from nodes import Server
-from scenario_views import PodView, View, timestamp
-from scenarios import Cluster, background, nest
+from scenario_views import PodView, View
+from scenarios import Cluster, nest
 
 RECORDED_VERSION = "--emulated-version=1.34"
 
@@ -16,7 +12,7 @@ class ControlPlane(Cluster):
         PersistentVolumeClaim VolumeAttachment ReplicationController Deployment ReplicaSet StatefulSet DaemonSet
         ControllerRevision Job CronJob PodDisruptionBudget HorizontalPodAutoscaler""".split()
     ADMISSION = "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition"
-    HPA_PERIOD = "--horizontal-pod-autoscaler-sync-period=3s"
+    PERIODS = "--horizontal-pod-autoscaler-sync-period=3s", "--node-monitor-grace-period=24h"
     SCHEDULER = {
         "apiVersion": "kubescheduler.config.k8s.io/v1",
         "kind": "KubeSchedulerConfiguration",
@@ -31,20 +27,9 @@ class ControlPlane(Cluster):
 
     def start(self):
         disabled = "--disable=kubelet,network,proxy,dns,ingress,servicelb,local-storage,metrics-server"
-        self.server = Server(RECORDED_VERSION, self.ADMISSION, self.HPA_PERIOD, disabled, "--durability=relaxed")
+        self.server = Server(RECORDED_VERSION, self.ADMISSION, *self.PERIODS, disabled, "--durability=relaxed")
         self.server.flags += ["--scheduler-config", self.server.write("scheduler.json", self.SCHEDULER)]
-        self.server.start()
-        background(self._renew_leases)
-        return self.server.api
-
-    def _renew_leases(self):
-        while True:
-            time.sleep(10)
-            with contextlib.suppress(*CONNECTION_ERRORS, ApiError):  # the server restarts
-                for name in self.server.api.names("node"):
-                    spec = {"holderIdentity": name, "renewTime": timestamp(time.time(), ".000000")}
-                    lease = manifest("Lease", name, "coordination.k8s.io/v1", spec=spec)
-                    self.server.api.apply(lease, namespace="kube-node-lease")
+        return self.server.start().api
 
     def restart(self):
         self.server.restart()

@@ -20,8 +20,8 @@ UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 GENERATED_SUFFIX = re.compile(r"-[b-df-hj-np-tv-xz24-9]{5}\b")
 
 
-def timestamp(seconds, fraction=""):
-    return time.strftime(f"%Y-%m-%dT%H:%M:%S{fraction}Z", time.gmtime(seconds))
+def timestamp(seconds):
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
 def flatten(value, path="", key=""):
