@@ -7,6 +7,7 @@
 #include "related_workloads.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/features/ingress/support.hpp"
 #include "skiff/lib/base/fan_out.hpp"
@@ -189,6 +190,8 @@ class TrafficCheck {
       const std::string reason =
           network::proxy_denial_reason(connection, node, policies_, labels_of);
       if (reason.empty()) return;
+      if (node.labels()[wellknown::kRootless] == "true")
+        skip("whether the policy is enforced, which without root needs subordinate IDs");
       return blame_service(
           service, "NetworkPolicy", "is closed to the Ingress proxy: " + reason,
           "add a rule for the pods with app=skiff-ingress in the namespace kube-system");

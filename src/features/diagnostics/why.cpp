@@ -243,6 +243,8 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
       co_await check_traffic(session->env, client, ns, &related, &node_list, connect_to);
   for (const WorkloadProblem& p : traffic.problems) report.warnings.push_back({p.what, p.advice});
   report.untested = traffic.untested;
+  if (!api::corev1::PersistentVolumeClaimList(related.claims).items().empty())
+    report.untested.insert("whether the disks of volumes have space and work (skiff status)");
   co_await check_tls_secrets(client, subject, &report);
   const bool lacks_cause = report.warnings.size() <= 1;  // the first is usually only the symptom
   if (lacks_cause) {

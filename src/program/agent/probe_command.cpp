@@ -184,6 +184,8 @@ class Prober {
     error_code ec;
     std::string reply(512, '\0');  // the limit of DNS without EDNS
     const std::size_t size = co_await socket->async_receive(asio::buffer(reply), error_into(ec));
+    // Throws, so that the caller keeps its socket for a late answer.
+    if (ec == asio::error::operation_aborted) co_await yield();
     if (ec) co_return unavailable(lower(ec.message()));
     co_return reply.substr(0, size);
   }

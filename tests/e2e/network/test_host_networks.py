@@ -157,6 +157,9 @@ def test_status_follows_a_pods_way_out(server, host, external, resolv_conf):
     with dnsmasq(external, EXTERNAL):
         breaks(external, "input", "udp dport 53 drop", "cannot reach the upstream nameserver")
         breaks(host, "forward", "oifname uplink ip protocol udp drop", "cannot reach hosts outside")
+        external.nft("table ip fault { chain fault { type filter hook input priority 0; udp dport 53 drop; }; }")
+        # Cluster DNS answers only after its own timeout, when the query has been repeated.
+        wait_for("a late answer", lambda: "the nameserver fails or" in server.skiff("status").stdout)
 
 
 def test_load_balancers_can_use_port_53(server, pod, external):
