@@ -402,9 +402,11 @@ def a_hardened_installation_runs_pods():
     )
     machine.run("export KUBECONFIG=; skiff kubectl get nodes -l from=flags -o wide | grep 'box  *Ready.*192.0.2.2'")
     machine.run(f"KUBECONFIG= skiff image import {machine.home}/box.tar")
+    machine.run("mv /etc/resolv.conf /etc/resolv.off")  # no nameserver answers behind the dummy uplink
     machine.run(
         "KUBECONFIG= skiff encryption status | grep secrets; KUBECONFIG= skiff status | tee /dev/stderr | grep 'Nothing needs attention'"
     )
+    machine.run("mv /etc/resolv.off /etc/resolv.conf")
     machine.environment = "export KUBECONFIG=/etc/skiff.kubeconfig\n"
     create(json.dumps(busybox_pod("plain", "exec sleep 9999", container={"image": "local/box:1"})))
     create(POD)
