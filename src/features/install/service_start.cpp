@@ -102,7 +102,9 @@ Task<Result<void>> restart_node(Env env, ServiceManager* service, daemon::NodeOp
     ready = co_await check_service(env, service, &options, must_join);
     if (ready) co_return ready;
     failed = attempts == Attempts::one && daemon::has_failed_start(data_dir);
-    if (std::string now = daemon::last_start_error(data_dir); !now.empty()) cause = std::move(now);
+    const std::string now = daemon::last_start_error(data_dir);
+    if (now.empty() || now == std::exchange(cause, now) || failed) continue;
+    print_err("skiff install: {}; still waiting\n", now);
   }
   const Code code = failed ? Code::unavailable : Code::timeout;
   if (cause.empty()) co_return failure_with_log(*service, code, ready.error());
