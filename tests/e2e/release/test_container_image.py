@@ -43,7 +43,8 @@ def start_docker(home):
 @pytest.fixture(scope="module")
 def engine():
     """Runs a command of the engine, which has IMAGE and BUSYBOX."""
-    sh(enter_cgroup_namespace())
+    if not sandbox.IN_VM:  # there, no init system has enabled the controllers below the root
+        sh(enter_cgroup_namespace())
     complete_cgroup_mounts()
     home = sandbox.directory()
     podman = ["podman", *(f"--{name}={home / name}" for name in ("root", "runroot", "tmpdir"))]
