@@ -166,7 +166,7 @@ def container_image(version, architecture, binary, when):
                 "config": {
                     "Entrypoint": ["/bin/skiff-entrypoint"],
                     "Cmd": ["up"],
-                    "Env": ["PATH=/bin", "KUBECONFIG=/var/lib/skiff/kubeconfig"],
+                    "Env": ["PATH=/bin", "KUBECONFIG=/var/lib/skiff/kubeconfig", "SKIFF_FULL_GRACE_PERIODS=1"],
                     "ExposedPorts": {"6443/tcp": {}},
                     "Volumes": {"/var/lib/skiff": {}, "/var/log": {}},
                     "Labels": {"org.opencontainers.image.version": version},

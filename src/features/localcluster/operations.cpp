@@ -58,10 +58,10 @@ Result<void> stop_supervisor(const cmdutil::LocalCluster& cluster, int signal) {
     set_marker(cluster, kStoppingMarker);
     ::kill(supervisor, signal);
   }
-  constexpr int kTries = 12'000;
+  const auto tries = (shutdown_timeout() + 15s) / 5ms;
   constexpr useconds_t kPollInterval = 5'000;
   for (int i = 0; cluster.supervisor() != 0; ++i) {
-    if (i == kTries)
+    if (i == tries)
       return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
     ::usleep(kPollInterval);
   }

@@ -3,6 +3,7 @@
 
 #include <string>
 
+#include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
@@ -38,6 +39,9 @@ class ClusterLock {
 
 // Sends a signal to every process of the cluster except its supervisor.
 Result<void> signal_cluster(const cmdutil::LocalCluster& cluster, int number);
+
+// How long nodes get to shut down. In the container image, pods have their whole grace periods.
+inline Duration shutdown_timeout() { return cmdutil::in_container_image() ? 7200s : 45s; }
 
 // Sends `signal` to the supervisor, if it runs, and waits until it has exited. SIGTERM shuts the
 // nodes down, and SIGINT kills them.

@@ -16,6 +16,7 @@
 #include "node_config.hpp"
 #include "node_labels.hpp"
 #include "node_size.hpp"
+#include "operations.hpp"
 #include "owner_ports.hpp"
 #include "port_forwarding.hpp"
 #include "registry.hpp"
@@ -300,8 +301,7 @@ class Supervisor {
 
   // Pods get the grace period of a node shutdown. The supervisor ends with the last node.
   Task<void> shut_down() {
-    constexpr Duration kShutdownTimeout = 45s;
-    if (init_client_.shut_down_machines()) co_await clock_.sleep_for(kShutdownTimeout);
+    if (init_client_.shut_down_machines()) co_await clock_.sleep_for(shutdown_timeout());
     request_exit();
   }
 

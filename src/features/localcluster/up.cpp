@@ -73,6 +73,7 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
                                                    kBridgeNetwork + std::string(",") + kHostName,
                                                    kHostLoopbackName, cmdutil::kHostRoot);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
+  if (cmdutil::in_container_image()) variables.emplace_back("SKIFF_FULL_GRACE_PERIODS=1");
   std::ranges::move(login_variables(), std::back_inserter(variables));
   variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
   const std::string path = cluster.file("log");
@@ -285,6 +286,13 @@ bool has_kubectl() {
 // Prints how to access the cluster and suggests next steps.
 void print_next_steps(const cmdutil::LocalCluster& cluster,
                       const cmdutil::LocalClusterSettings& settings) {
+  if (cmdutil::in_container_image()) {  // the host's ports and the container's name are unknown
+    print_out(
+        "Kubeconfig: docker cp CONTAINER:{} kubeconfig\n"
+        "Ports in the container: API {}, registry {}; skiff ls shows the others.\n",
+        settings.contexts.back().kubeconfig, settings.port, settings.registry_port);
+    return;
+  }
   print_out("{} now uses this cluster (context {} in {}).\n",
             has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
             settings.contexts.back().name, settings.contexts.back().kubeconfig);

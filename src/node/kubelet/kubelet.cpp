@@ -1,6 +1,8 @@
 // The kubelet: wires up its components and runs the pod workers.
 #include "skiff/node/kubelet/kubelet.hpp"
 
+#include <cstdlib>
+
 #include "common/node_policy.hpp"
 #include "common/plugin_watcher.hpp"
 #include "common/pod.hpp"
@@ -177,10 +179,13 @@ class Kubelet::Impl {
 
   // KEP-2000. Critical pods are stopped after the grace period of the other pods.
   Task<void> kill_pods() {
-    constexpr Duration kDefaultGrace = 10s, kDefaultCriticalGrace = 5s;
+    // The container image sets this, because there the engine's stop timeout is the limit.
+    const bool full_grace = std::getenv("SKIFF_FULL_GRACE_PERIODS") != nullptr;
+    const Duration default_grace = full_grace ? 3600s : 10s;
+    const Duration default_critical = full_grace ? 3600s : 5s;
     const bool configured = options_.shutdown_grace > Duration::zero();
-    const Duration critical = configured ? options_.shutdown_grace_critical : kDefaultCriticalGrace;
-    const Duration others = configured ? options_.shutdown_grace - critical : kDefaultGrace;
+    const Duration critical = configured ? options_.shutdown_grace_critical : default_critical;
+    const Duration others = configured ? options_.shutdown_grace - critical : default_grace;
     // A terminated pod needs a control plane to replace it, and a bare pod would be lost.
     context_.rejects_for_shutdown = configured && !options_.autonomous;
     log::info("kubelet", "node is shutting down; stopping pods");

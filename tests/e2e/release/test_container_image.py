@@ -187,7 +187,8 @@ def test_nodes_provide_what_charts_expect_of_kind(api):
 def check_stop_is_graceful(engine, api, name):
     """Also checks that a mounted Secret is not in the writable layer."""
     box = {"lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", "echo preStop >> /v/trace"]}}}}
-    script = "trap 'echo term >> /v/trace; exit' TERM; echo start >> /v/trace; sleep 1000 & wait"
+    # It takes longer than the ten seconds that pods get at a host's shutdown.
+    script = "trap 'sleep 12; echo term >> /v/trace; exit' TERM; echo start >> /v/trace; sleep 1000 & wait"
     source = host_path("/mnt/trace", type="DirectoryOrCreate")
     api.create(manifest("Secret", "canary", stringData={"key": CANARY}))
     flusher = pod_with("flusher", source, script, box, terminationGracePeriodSeconds=30)
