@@ -240,7 +240,7 @@ void validate_against_schema(const Subject& s) {
   for (const Field& f : s.resource.type->fields) {
     bool is_status = f.name == "status";
     if (status_only ? !is_status : is_status && has_status_subresource) continue;
-    if (f.kind == Kind::object && f.type->name == kObjectMeta) continue;
+    if (f.unchecked || (f.kind == Kind::object && f.type->name == kObjectMeta)) continue;
     validator.field(f, s.doc.find(f.name), s.before().find(f.name), s.old != nullptr, nullptr);
   }
 }
