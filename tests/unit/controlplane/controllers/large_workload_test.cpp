@@ -38,7 +38,8 @@ struct Cluster {
   }
   void create_volume(int i, const std::string& spec) {
     create(resources::kPersistentVolumes,
-           fmt::format("{{metadata: {{name: v{}}}, spec: {{{}}}}}", i, spec));
+           fmt::format("{{metadata: {{name: v{}}}, status: {{phase: Available}}, spec: {{{}}}}}", i,
+                       spec));
   }
 
   test::Loop loop;
@@ -124,10 +125,11 @@ TEST_CASE("PVCs that are bound at the same time choose different volumes") {
   }
   int attempts = 0;
   c.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
-    if (at.resource == "persistentvolumes") ++attempts;
+    if (at.resource == "persistentvolumes" && at.subresource.empty()) ++attempts;
     return std::nullopt;
   };
-  const test::Manager manager(c.loop, c.api, {"persistentvolume-binder"});
+  const test::Manager manager(c.loop, c.api,
+                              {"persistentvolume-binder", "persistentvolume-lifecycle"});
   c.loop.run(1h);
   for (const ObjectPtr& claim : c.api.all(kClaims)) {
     REQUIRE((*claim)["status"]["phase"].as_string() == "Bound");
