@@ -29,11 +29,12 @@ struct VersionRank {
 };
 
 VersionRank rank_of(std::string_view version) {
+  constexpr std::string_view kBeta = "beta";
   if (!version.starts_with('v')) return {};
   version.remove_prefix(1);
   if (const auto stable = parse_integer<int>(version)) return {3, *stable};
-  const bool beta = version.find("beta") != version.npos;
-  const std::string_view stage = beta ? "beta" : "alpha";
+  const bool beta = version.find(kBeta) != version.npos;
+  const std::string_view stage = beta ? kBeta : "alpha";
   const std::size_t at = version.find(stage);
   if (at == version.npos) return {};
   const auto first = parse_integer<int>(version.substr(0, at));
