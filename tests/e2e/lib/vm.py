@@ -63,7 +63,8 @@ mount -t mqueue mqueue /dev/mqueue
 mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /scratch
 mount --bind {modules} /lib/modules
-cp -r {apparmor}/etc/apparmor {apparmor}/etc/apparmor.d /etc
+install -D /dev/null /etc/apparmor/parser.conf
+cp -r {apparmor}/etc/apparmor.d /etc
 find {apparmor} -name apparmor_parser -exec cp -t /usr/sbin {{}} +
 hostname vm
 echo 8 > /proc/sys/vm/nr_hugepages
