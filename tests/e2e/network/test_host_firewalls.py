@@ -10,7 +10,7 @@ import debian
 from common import ROOT, sh, wait_equal, wait_for
 from ingress_fixtures import endpoint_slice
 from manifests import PORT, service
-from networks import EXTERNAL, NODE, add_uplink
+from networks import EXTERNAL, NODE, add_uplink, override_file
 from nodes import Server
 
 GUIDE = "docs/guides/networking.md"
@@ -19,6 +19,7 @@ GUIDE = "docs/guides/networking.md"
 @pytest.fixture(scope="module")
 def external():
     debian.mount_over_host()
+    override_file("/etc/resolv.conf", "")  # the overlay shows the host's nameservers, which are out of reach
     sh("mkdir -p /run/dbus /run/lock")
     return add_uplink()
 
