@@ -11,6 +11,7 @@ import sandbox
 from common import run, sh, text_of, wait_equal, wait_for
 from cri_node import CRI, CriRuntime, is_healthy
 from manifests import busybox_pod
+from networks import override_file
 from node_state import find_groups
 from nodes import Server
 from pods import KUBELET, container_id, pod_statistics, resize, start_pods
@@ -43,6 +44,7 @@ SMALLER = {"memory": "48Mi", "cpu": "155m"}
 @pytest.fixture(scope="module")
 def containerd():
     containerd = CriRuntime()
+    override_file("/etc/resolv.conf", "")  # the overlay shows the host's nameservers, which are out of reach
     sandbox.call("unshare", sandbox.CLONE_NEWPID | CLONE_NEWUTS)  # for all processes that this one starts
     subprocess.Popen(["unshare", "--mount", "sh", "-ec", SYSTEMD])
     sh("mount -t proc proc /proc")
