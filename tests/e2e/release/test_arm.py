@@ -20,7 +20,7 @@ Build = collections.namedtuple("Build", "program emulator platform")
 def arm(request):
     preset, cpu, architecture = request.param
     program = pathlib.Path(os.environ.get(f"SKIFF_{preset.upper()}", ROOT / f"build-{preset}/skiff"))
-    if not program.exists(arm):
+    if not program.exists():
         pytest.skip(f"the ARM binary was not built (./dev build {preset})")
     if not shutil.which(f"qemu-{cpu}-static"):
         pytest.skip("needs qemu-user-static")
