@@ -1,8 +1,8 @@
 // Loads AuthenticationConfiguration, AuthorizationConfiguration and the equivalent flags.
 
+#include "skiff/api/views/config.hpp"
 #include "access/state.hpp"
 #include "skiff/api/schedule.hpp"
-#include "skiff/api/views/config.hpp"
 #include "skiff/lib/base/files.hpp"
 
 namespace skiff::apiserver {
