@@ -192,7 +192,7 @@ def test_claim_says_whether_it_is_used_and_its_pod_waits_for_the_driver(api):
     api.wait_condition("pvc", "data", "Unused")
     api.create(pod_with("disk", claimed("data")))
     api.wait_condition("pvc", "data", "Unused", "False")
-    api.wait("pod", "disk", lambda pod: "CSI driver" in condition(pod, "PodScheduled")["message"])
+    api.wait("pod", "disk", lambda pod: "CSI driver is not installed" in condition(pod, "PodScheduled")["message"])
     api.delete("pod", "disk")
     api.wait_condition("pvc", "data", "Unused")
 

@@ -25,6 +25,7 @@ constexpr const char* kCapacityByClass = "scheduler: capacities by class";
 bool allows_topology(storagev1::StorageClass storage_class, const NodeInfo& node) {
   const auto terms = storage_class.allowed_topologies();
   return terms.empty() || std::ranges::any_of(terms, [&](corev1::TopologySelectorTerm term) {
+           if (term.match_label_expressions().empty()) return false;
            return std::ranges::all_of(term.match_label_expressions(), [&](auto expression) {
              const std::string* label = node.label(expression.key());
              return label != nullptr && expression.values().contains(*label);

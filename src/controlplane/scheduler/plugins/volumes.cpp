@@ -148,7 +148,7 @@ Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
   if (state == nullptr) return Status::success();
   for (const CsiVolume& volume : state->volumes) {
     if (storage_.lacks_required_driver(node.name, volume.driver))
-      return Status::unschedulable("node(s) did not have the CSI driver " + volume.driver);
+      return Status::unschedulable(volume.driver + " CSI driver is not installed on the node");
   }
   const auto limits = storage_.volume_limits(node.name);
   if (limits.empty()) return Status::success();
@@ -174,7 +174,7 @@ void VolumeZone::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapsho
   for (const auto& volume : storage_.claims_of(pod).bound_volumes) {
     const auto labels = volume->labels();
     for (const auto& label : kZoneLabels) {
-      if (labels.contains(label[0]))
+      if (!labels[label[0]].empty())
         state->labels.push_back(
             {std::string(label[0]), std::string(label[1]), "__" + labels[label[0]] + "__"});
     }

@@ -276,7 +276,7 @@ TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") 
   f.add(
       storage("storageclasses").at("", "disks"),
       "{metadata: {name: disks}, provisioner: disk.test, volumeBindingMode: WaitForFirstConsumer, "
-      "allowedTopologies: [{matchLabelExpressions: [{key: disk, values: [n2, n3]}]}]}");
+      "allowedTopologies: [{}, {matchLabelExpressions: [{key: disk, values: [n2, n3]}]}]}");
   f.add(storage("storageclasses").at("", "by-hand"),
         "{metadata: {name: by-hand}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
         "WaitForFirstConsumer}");
@@ -499,6 +499,18 @@ TEST_CASE("a pod is scheduled only if it owns its ephemeral PVC") {
   f.start();
   CHECK(f.node_of("p") == "n1");
   CHECK(f.node_of("q").empty());
+}
+
+TEST_CASE("an empty zone label does not restrict a volume") {
+  Fixture f;
+  f.add_node("n1", "{topology.kubernetes.io/zone: z1}");
+  f.add(client::resources::kPersistentVolumes,
+        "{metadata: {name: v, labels: {topology.kubernetes.io/zone: ''}}}");
+  f.add(client::resources::kPersistentVolumeClaims.in("a"),
+        "{metadata: {name: c}, spec: {volumeName: v}, status: {phase: Bound}}");
+  f.add_pod("p", "{volumes: [{name: d, persistentVolumeClaim: {claimName: c}}]}");
+  f.start();
+  CHECK(f.node_of("p") == "n1");
 }
 
 TEST_CASE("why a pod cannot have its volume") {
