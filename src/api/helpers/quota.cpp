@@ -199,9 +199,9 @@ std::optional<GroupResource> quota_group_resource(std::string_view resource) {
                          std::string(resource.substr(0, dot))};
   }
   if (resource.ends_with(kDevices)) return GroupResource{"resource.k8s.io", "resourceclaims"};
-  if (resource == "requests.storage" ||
-      resource.find(kStorageClassInfix) != std::string_view::npos) {
-    return GroupResource{"", "persistentvolumeclaims"};
+  for (const char* name : {"requests.storage", "persistentvolumeclaims"}) {
+    if (resource == name || resource.ends_with(std::string(kStorageClassInfix) + name))
+      return GroupResource{"", "persistentvolumeclaims"};
   }
   if (resource.starts_with("services.")) return GroupResource{"", "services"};
   if (has_legacy_quota_name(resource)) return GroupResource{"", std::string(resource)};

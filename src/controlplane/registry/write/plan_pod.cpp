@@ -251,6 +251,12 @@ Result<void> draft_eviction(Core& core, Write& write, Plan& plan) {
   if (eviction.name() != name) {
     return bad_request("name in URL does not match name in Eviction object");
   }
+  if (eviction.delete_options().ignore_store_read_error_with_cluster_breaking_potential()) {
+    api::FieldErrors problems;
+    problems.forbidden("deleteOptions.ignoreStoreReadErrorWithClusterBreakingPotential",
+                       "may not be set in an eviction");
+    return problems.to_error("policy", "Eviction", name);
+  }
   // `kubectl drain --dry-run=server` sets dryRun in the body, not in the URL.
   plan.dry_run = plan.dry_run || !eviction.delete_options().dry_run().empty();
   plan.finish = finish_eviction;

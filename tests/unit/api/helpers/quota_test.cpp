@@ -77,6 +77,7 @@ TEST_CASE("each quota resource name maps to one kind") {
       {"limits.example.com/gpu", ""},
       {"requests.storage", "persistentvolumeclaims"},
       {"gold.storageclass.storage.k8s.io/requests.storage", "persistentvolumeclaims"},
+      {"gold.storageclass.storage.k8s.io/size", ""},
       {"services.nodeports", "services"},
       {"count/deployments.apps", "deployments.apps"},
       {"count/pods", "pods"},
