@@ -46,6 +46,10 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
   CronPlan plan = plan_cron_job(*cron, jobs_.children_of(*cron), edited, now());
   outcome.requeue_after = plan.requeue_after;
   outcome.pending = !plan.requeue_after && !plan.status->active().empty();
+  for (const auto active : cron->status().active()) {
+    if (jobs_.resource().get(key.ns, active.name())->uid() != active.uid())
+      event(*cron, "Normal", "MissingJob", "Active job went missing: " + active.name());
+  }
   for (WorkloadEvent& planned : plan.events)
     event(*cron, planned.type, planned.reason, std::move(planned.message));
   const auto removed = co_await remove_jobs(cron, std::move(plan.removed), &outcome);

@@ -118,7 +118,7 @@ void CronPlanner::sync_jobs() {
     // the status was created just before the controller stopped.
     const std::optional<WallTime> run = scheduled_at(*job);
     if (run) last_schedule_time_ = std::max(last_schedule_time_.value_or(*run), *run);
-    const bool known = listed.erase(job->uid()) > 0;
+    const bool known = listed.contains(job->uid());
     if (finished_condition(*job).is_set()) {
       on_job_finished(*job, known);
     } else if (known || (run && !job->deleting())) {
@@ -126,11 +126,6 @@ void CronPlanner::sync_jobs() {
     } else {
       report("Warning", "UnexpectedJob",
              "Saw a job that the controller did not create or forgot: " + job->name());
-    }
-  }
-  for (const auto job : plan_.status->active()) {
-    if (listed.contains(job.uid())) {
-      report("Normal", "MissingJob", "Active job went missing: " + job.name());
     }
   }
   if (last_schedule_time_)

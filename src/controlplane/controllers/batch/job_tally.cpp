@@ -9,8 +9,7 @@ namespace {
 // Annotations can be edited. The limit keeps sums of these numbers from overflowing.
 std::optional<std::int64_t> parse_count_annotation(corev1::Pod pod, const char* annotation) {
   const auto number = parse_integer(pod.annotations()[annotation]);
-  if (!number || *number < 0) return std::nullopt;
-  return std::min<std::int64_t>(*number, std::numeric_limits<std::int32_t>::max());
+  return number && *number >= 0 && *number <= INT32_MAX ? number : std::nullopt;
 }
 
 std::int64_t container_restarts(corev1::Pod pod) {

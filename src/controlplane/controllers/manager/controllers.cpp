@@ -31,6 +31,8 @@ constexpr BuiltinController kControllers[] = {
     {"csrsigning", "certificate-controller", make_certificate_signer},
     {"customresourcedefinition", "customresourcedefinition-controller",
      make_custom_resource_definition},
+    // Marks a pod on a newly tainted node before its DaemonSet deletes it.
+    {"taint-eviction", "node-controller", make_taint_eviction},
     {"daemonset", "daemon-set-controller", make_daemon_set},
     {"deployment", "deployment-controller", make_deployment},
     {"device-taint-eviction", "device-taint-eviction-controller", make_device_taint_eviction},
@@ -74,7 +76,6 @@ constexpr BuiltinController kControllers[] = {
     {"stale-disruption", "disruption-controller", make_stale_disruption},
     {"statefulset", "statefulset-controller", make_stateful_set},
     {"storage-version-migrator", "storage-version-migrator-controller", make_storage_migration},
-    {"taint-eviction", "node-controller", make_taint_eviction},
     {"tokencleaner", "token-cleaner", make_token_cleaner},
     {"validatingadmissionpolicy-status", "validatingadmissionpolicy-status-controller",
      make_policy_status},

@@ -52,9 +52,9 @@ Document<EndpointSlice> make_slice(const EndpointGroup& group, ListView<Endpoint
   return slice;
 }
 
-// Moves endpoints into a draft slice until it is full or none are left.
-void fill(Draft& draft, EndpointRefs& left) {
-  while (!left.empty() && draft.size() < kMaxPerSlice) {
+// Moves endpoints into a draft slice until it is full or only `keep` are left.
+void fill(Draft& draft, EndpointRefs& left, std::size_t keep) {
+  while (left.size() > keep && draft.size() < kMaxPerSlice) {
     draft.planned.push_back(left.back());
     left.pop_back();
     draft.changed = true;
@@ -178,16 +178,16 @@ class EndpointPlanner {
   }
 
   // Slices that change anyway take new endpoints first, the fullest before the others; then at most
-  // one more slice is touched, the fullest that takes all the rest.
+  // one more slice is touched, the fullest that takes all that would not fill a new slice.
   static void place(std::vector<Draft>& drafts, EndpointRefs& left) {
     std::ranges::stable_sort(drafts,
                              [](const Draft& a, const Draft& b) { return a.size() > b.size(); });
     for (Draft& draft : drafts) {
-      if (draft.changed && draft.size() > 0) fill(draft, left);
+      if (draft.changed && draft.size() > 0) fill(draft, left, 0);
     }
     for (Draft& draft : drafts) {
-      if (left.empty()) return;
-      if (draft.size() + left.size() <= kMaxPerSlice) fill(draft, left);
+      const std::size_t rest = left.size() % kMaxPerSlice;
+      if (draft.size() + rest <= kMaxPerSlice) fill(draft, left, left.size() - rest);
     }
   }
 

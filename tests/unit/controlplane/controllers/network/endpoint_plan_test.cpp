@@ -113,6 +113,13 @@ TEST_CASE("a new endpoint modifies one slice that has capacity") {
   CHECK(c.update[0]->endpoints().size() == 21);
 }
 
+TEST_CASE("endpoints that would not fill a new slice join an existing one") {
+  const SliceChanges c = plan(one(group(0, 170)), {slice("s", group(0, 40))}, prototype(), kV4);
+  CHECK(c.create.size() == 1);
+  REQUIRE(c.update.size() == 1);
+  CHECK(c.update[0]->endpoints().size() == 70);
+}
+
 TEST_CASE("a slice that changes anyway takes new endpoints first") {
   const Value f = prototype();
   const std::vector<Ptr<EndpointSlice>> present{slice("s1", group(0, 50)),
@@ -152,6 +159,14 @@ TEST_CASE("changed labels reach every slice") {
                                                 slice("s2", group(100, 120))};
   f.member("metadata").member("labels").set("new", "label");
   CHECK(plan(one(group(0, 120)), present, f, kV4).update.size() == 2);
+}
+
+TEST_CASE("a new Service of the same name takes over the slices") {
+  Value f = prototype();
+  f.member("metadata").member("ownerReferences").push_back(Value::object({{"uid", "new"}}));
+  const SliceChanges c = plan(one(group(0, 5)), {slice("s", group(0, 5))}, f, kV4);
+  REQUIRE(c.update.size() == 1);
+  CHECK(c.update[0]->metadata().owner_references()[0].uid() == "new");
 }
 
 TEST_CASE("zone hints approach each zone's share, not only its minimum") {
