@@ -2,6 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "model/local_node.hpp"
 #include "skiff/api/editor.hpp"
 
 namespace services_test {
@@ -69,6 +70,19 @@ TEST_CASE("Services of another proxy are ignored") {
     CAPTURE(c.what);
     CHECK(service_ports(*yaml(c.document)).empty());
   }
+}
+
+TEST_CASE("source ranges that admit the node admit a load balancer's address only on that node") {
+  LocalNode node;
+  node.internal_ips = {*IpAddress::parse("192.0.2.1")};
+  node.host_ips = {*IpAddress::parse("203.0.113.1")};
+  auto ports = service_ports(*yaml(R"(
+spec: {type: LoadBalancer, clusterIP: 10.43.0.10, ports: [{port: 80}], loadBalancerSourceRanges: [192.0.2.0/24]}
+status: {loadBalancer: {ingress: [{ip: 203.0.113.1}, {ip: 203.0.113.2}]}}
+)"));
+  REQUIRE(node.adapt(ports.at(0), SlicePorts()));
+  REQUIRE(ports[0].source_ranges.size() == 2);
+  CHECK(ports[0].source_ranges[1].address.to_string() == "203.0.113.1");
 }
 
 TEST_CASE("policies, affinity and load balancer addresses") {
