@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <ctime>
+#include <utility>
 
 namespace skiff::runtime::shim {
 
@@ -22,12 +23,11 @@ int LogFile::open() {
   return 0;
 }
 
-int LogFile::reopen() {
-  fd_.reset();
-  return open();
-}
-
 void LogFile::write(std::string_view lines, std::int64_t now) {
+  // Someone may have deleted the file to free space.
+  const std::int64_t second = now / 1'000'000'000;
+  if (std::exchange(checked_at_, second) != second && ::access(path_.c_str(), F_OK) != 0)
+    fd_.reset();
   if (!fd_ && (path_.empty() || open() < 0)) return;
   while (!lines.empty()) {
     std::size_t size = lines.size();
@@ -70,7 +70,7 @@ bool LogFile::rotate(std::int64_t now) {
     ::unlink(rotated_.front().c_str());
     rotated_.erase(rotated_.begin());
   }
-  return reopen() == 0;
+  return open() == 0;
 }
 
 }  // namespace skiff::runtime::shim

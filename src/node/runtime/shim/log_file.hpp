@@ -21,7 +21,6 @@ class LogFile {
 
   // 0 or a negative errno.
   int open();
-  int reopen();
   // Writes complete lines. Lines that cannot be written are dropped, so that logging never blocks a
   // container.
   void write(std::string_view lines, std::int64_t now);
@@ -34,6 +33,7 @@ class LogFile {
   unsigned max_files_;
   std::uint64_t size_ = 0;
   std::int64_t rotated_at_ = 0;       // the time in the newest rotated name, in nanoseconds
+  std::int64_t checked_at_ = 0;       // when the path was last looked up, in seconds
   std::vector<std::string> rotated_;  // paths, oldest first
   UniqueFd fd_;
 };

@@ -94,8 +94,7 @@ TEST_CASE("log files are rotated, the oldest removed") {
     again.write("y\n", some_time);
     CHECK(read_file(path) == "x\ny\n");
     std::filesystem::rename(path, path + ".moved");
-    REQUIRE(again.reopen() == 0);
-    again.write("z\n", some_time);
+    again.write("z\n", some_time + second);
     CHECK(read_file(path) == "z\n");
   }
   LogFile nowhere("", 10, 3);
