@@ -54,6 +54,8 @@ Result<void> set_thresholds(std::string_view field, const Value& value, Options&
 
 Result<void> add_reserved(std::string_view field, const Value& value, Options& o) {
   for (const auto& [name, amount] : value.members()) {
+    if (name != "cpu" && name != "memory" && name != "ephemeral-storage" && name != "pid")
+      return field_error(field, "only cpu, memory, ephemeral-storage and pid can be reserved");
     const auto added = api::Quantity::parse(amount.as_string());
     if (!added || added->negative())
       return field_error(field, "invalid quantity: " + amount.as_string());
@@ -211,7 +213,7 @@ Result<void> check(const Options& o) {
     return field_error("shutdownGracePeriodCriticalPods", "must not be above shutdownGracePeriod");
   }
   for (const auto& [signal, text] : o.eviction_soft) {
-    if (o.eviction_soft_grace.contains(signal)) continue;
+    if (o.eviction_soft_grace.contains(signal) || text == "0%" || text == "100%") continue;
     return field_error("evictionSoft", "evictionSoftGracePeriod has no entry for " + signal);
   }
   return {};

@@ -5,7 +5,8 @@
 namespace skiff::kubelet {
 
 Result<Duration> parse_duration(std::string_view field, std::string_view text) {
-  if (auto parsed = api::parse_go_duration(text); parsed && !text.empty()) return parsed;
+  if (auto parsed = api::parse_go_duration(text); parsed && !text.empty() && text[0] != '-')
+    return parsed;
   const std::string problem =
       text.empty() ? "a duration is missing"
                    : "\"" + std::string(text) + "\" is not a valid duration, such as 1m30s";

@@ -17,7 +17,7 @@ kind: KubeletConfiguration
 maxPods: 20
 cgroupDriver: systemd
 evictionHard: {memory.available: 200Mi, nodefs.available: 10%}
-evictionSoft: {memory.available: 300Mi}
+evictionSoft: {memory.available: 300Mi, pid.available: 0%}
 evictionSoftGracePeriod: {memory.available: 1m30s}
 evictionMaxPodGracePeriod: 60
 kubeReserved: {cpu: 100m, memory: 1Gi}
@@ -51,6 +51,8 @@ TEST_CASE("invalid KubeletConfiguration values are reported by field") {
       {"shutdownGracePeriod: soon", "shutdownGracePeriod"},
       {"shutdownGracePeriodCriticalPods: 10s", "shutdownGracePeriodCriticalPods"},
       {"imageGCHighThresholdPercent: 50", "imageGCLowThresholdPercent"},
+      {"systemReserved: {mem: 1Gi}", "systemReserved"},
+      {"evictionSoftGracePeriod: {memory.available: -1s}", "evictionSoftGracePeriod"},
       {"kubeReserved: {cpu: lots}", "kubeReserved"},
   };
   for (const auto& [line, field] : rows) {
