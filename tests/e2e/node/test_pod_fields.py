@@ -187,7 +187,7 @@ SEEN_INSIDE = {
         'suite="fields"',
     ),
     "image volume": (
-        pod("cat /v/www/index.html; touch /v/x 2>&1", volume={"image": {"reference": BUSYBOX}}),
+        pod("/v/bin/busybox cat /v/www/index.html; touch /v/x 2>&1", volume={"image": {"reference": BUSYBOX}}),
         r"busybox says hello\n.*Read-only file system",
     ),
     "recursiveReadOnly": (

@@ -221,7 +221,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   if (!mounts) co_return report_failure(name, kConfigError, mounts.error());
   const int attempt = containers_.next_attempt(name);
   const auto files = co_await write_files(pod, name, attempt);
-  if (!files) co_return report_failure(name, kCreateError, files.error());
+  if (!files) co_return report_failure(name, kConfigError, files.error());
   config->mounts = std::move(*mounts);
   config->mounts.insert(config->mounts.end(), files->begin(), files->end());
   const auto devices = ctx_.volumes.devices(*pod, container);
@@ -295,7 +295,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   const int attempt = static_cast<int>(config.attempt);
   VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());
   const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config);
-  if (!prepared) co_return report_failure(name, kCreateError, prepared.error());
+  if (!prepared) co_return report_failure(name, kConfigError, prepared.error());
   auto creating =
       await_runtime_call(name, ctx_.runtime.create_container(sandbox_.id(), std::move(config)));
   const Result<std::string> id =

@@ -220,7 +220,8 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
 }
 
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group, std::optional<runtime::StateUsage> usage) {
+                              std::int64_t fs_group, WallTime now,
+                              std::optional<runtime::StateUsage> usage) {
   for (const auto& file : files) SKIFF_CHECK(CString::from(file.first, "the path of an item"));
   const fs::path root(directory);
   const fs::path data = root / "..data";
@@ -230,7 +231,11 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
   if (usage) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *usage));
 
-  std::string new_data_dir = (root / "..XXXXXX").string();
+  // Programs that scan a volume skip this directory by patterns such as "..20*".
+  std::string time = format_time(now).substr(0, 19);
+  std::ranges::replace_if(
+      time, [](char c) { return c < '0' || c > '9'; }, '_');
+  std::string new_data_dir = fmt::format("{}/..{}.XXXXXX", directory, time);
   if (::mkdtemp(new_data_dir.data()) == nullptr) return errno_error(errno, "mkdir " + new_data_dir);
   fs::permissions(new_data_dir, fs::perms(0755), ec);
   for (const auto& [path, file] : files) {

@@ -60,7 +60,6 @@ Result<std::vector<runtime::Mount>> VolumeManager::mounts(corev1::Pod pod,
     SKIFF_TRY(mount.sub_path, sub_path_of(m, environment));
     const bool from_api = is_from_api(volume_type(volume));
     mount.read_only = m.read_only() || ready.read_only;
-    mount.no_exec = volume.has_image();
     // A PVC can refer to any host directory; only those in the data directory are managed by skiff.
     const bool managed =
         from_api || mount.host_path.starts_with(root_.substr(0, root_.rfind('/') + 1));
@@ -83,6 +82,8 @@ Result<std::vector<runtime::Device>> VolumeManager::devices(corev1::Pod pod,
     SKIFF_TRY(const ReadyVolume ready, find_ready(pod.uid(), device.name()));
     if (!ready.block) return invalid("volume " + device.name() + " is not a block device");
     SKIFF_TRY(const CString path, CString::from(device.device_path(), "the devicePath"));
+    if (!path.str().starts_with('/'))
+      return invalid(fmt::format("error DevicePath `{}` must be an absolute path", path.str()));
     out.push_back({ready.path, path.str(), ready.read_only ? "r" : "rwm"});
   }
   return out;

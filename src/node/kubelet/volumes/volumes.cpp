@@ -79,7 +79,7 @@ VolumeFile credential_file(corev1::Pod pod, const std::string& text, int mode) {
   const auto context = spec.security_context();
   const std::int64_t pod_user = context.has_run_as_user() ? context.run_as_user() : -1;
   std::set<std::int64_t> users;
-  for (const auto containers : {spec.init_containers(), spec.containers()}) {
+  for (const auto containers : api::container_lists(spec)) {
     for (const auto container : containers) {
       const auto context = container.security_context();
       users.insert(context.has_run_as_user() ? context.run_as_user() : pod_user);
@@ -293,11 +293,11 @@ Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume v
   std::optional<runtime::StateUsage> usage;
   if (is_in_memory(type)) usage = state_usage(*pod, volume.name());
   auto write = [path = from_spec(*pod, volume).path, files = std::move(content.files),
-                group = fs_group_of(*pod), usage,
+                group = fs_group_of(*pod), usage, now = env_.clock->wall(),
                 top = (is_in_memory(type) ? memory_root_ : root_) + "/pods/" + pod->uid(),
                 visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
     SKIFF_CHECK(make_directory(top, 0750, -1));  // the files' modes are for the pod's users
-    SKIFF_CHECK(write_atomically(path, files, group, usage));
+    SKIFF_CHECK(write_atomically(path, files, group, now, usage));
     return link_volume(path, visible);
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));

@@ -213,7 +213,8 @@ Result<void> write_in_place(const std::string& path, const VolumeFile& file, std
 // Writes `files` below `directory` as described above; nothing happens when they are there already.
 // Pass `usage` if the directory is in the state directory. Blocks.
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group, std::optional<runtime::StateUsage> usage = {});
+                              std::int64_t fs_group, WallTime now,
+                              std::optional<runtime::StateUsage> usage = {});
 // The space that `files` take on a tmpfs, which allocates whole pages.
 std::uint64_t tmpfs_bytes(const VolumeFiles& files);
 

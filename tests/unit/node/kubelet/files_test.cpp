@@ -81,29 +81,32 @@ constexpr const char* kLog =
 TEST_CASE("ConfigMap and Secret volumes are updated atomically") {
   const Directory d;
   const std::string root = d.path / "v";
-  REQUIRE(write_atomically(root, VolumeFiles{{"a", {"1", 0644}}, {"dir/b", {"2", 0600}}}, -1)
+  REQUIRE(write_atomically(root, VolumeFiles{{"a", {"1", 0644}}, {"dir/b", {"2", 0600}}}, -1,
+                           WallTime())
               .has_value());
   CHECK(read(d.path / "v/a") == "1");
   CHECK(read(d.path / "v/dir/b") == "2");
   CHECK(fs::read_symlink(d.path / "v/a") == "..data/a");
   CHECK(fs::status(d.path / "v/dir/b").permissions() == fs::perms(0600));
   const fs::path first = fs::read_symlink(d.path / "v/..data");
+  CHECK(first.string().starts_with("..1970_01_01_00_00_00."));
 
   // Unchanged content is not rewritten.
-  REQUIRE(write_atomically(root, VolumeFiles{{"a", {"1", 0644}}, {"dir/b", {"2", 0600}}}, -1)
+  REQUIRE(write_atomically(root, VolumeFiles{{"a", {"1", 0644}}, {"dir/b", {"2", 0600}}}, -1,
+                           WallTime())
               .has_value());
   CHECK(fs::read_symlink(d.path / "v/..data") == first);
 
   // Another value of the same length, one file removed, one added.
-  REQUIRE(
-      write_atomically(root, VolumeFiles{{"a", {"9", 0644}}, {"c", {"", 0644}}}, -1).has_value());
+  REQUIRE(write_atomically(root, VolumeFiles{{"a", {"9", 0644}}, {"c", {"", 0644}}}, -1, WallTime())
+              .has_value());
   CHECK(fs::read_symlink(d.path / "v/..data") != first);
   CHECK_FALSE(fs::exists(d.path / "v" / first));
   CHECK(read(d.path / "v/a") == "9");
   CHECK(fs::exists(d.path / "v/c"));
   CHECK_FALSE(fs::exists(fs::symlink_status(d.path / "v/dir")));
 
-  REQUIRE(write_atomically(root, VolumeFiles{}, -1).has_value());
+  REQUIRE(write_atomically(root, VolumeFiles{}, -1, WallTime()).has_value());
   CHECK(fs::is_directory(d.path / "v/..data"));
   CHECK_FALSE(fs::exists(fs::symlink_status(d.path / "v/a")));
 }

@@ -238,4 +238,18 @@ TEST_CASE("an ephemeral PVC is mounted only for its owner") {
   }
 }
 
+TEST_CASE("a renewed token is readable for an ephemeral container with another user") {
+  NodeWithVolumes node(
+      fmt::format("containers: [{{name: a, {}, securityContext: {{runAsUser: {}}}}}]", kMountsBoth,
+                  ::getuid()));
+  const std::string token =
+      node.options.memory_dir + "/pods/u1/volumes/kubernetes.io~projected/v/token";
+  CHECK(std::filesystem::status(token).permissions() == std::filesystem::perms(0600));
+  REQUIRE(
+      node.api.patch_now(kPod, yaml("{spec: {ephemeralContainers: [{name: e, " + kDemo + "}]}}"))
+          .has_value());
+  node.loop.run(9min);
+  CHECK(std::filesystem::status(token).permissions() == std::filesystem::perms(0644));
+}
+
 }  // namespace volume_refresh_test

@@ -134,6 +134,9 @@ TEST_CASE("node checks: a volume's mode and access") {
   CheckingNode mapped(kClaim, kDevice);
   mapped.bind("");
   CHECK(mapped.refuses("has volumeMode Filesystem, but is specified in volumeDevices"));
+  CheckingNode relative(kClaim, "volumeDevices: [{name: v, devicePath: dev/v}]");
+  relative.bind("volumeMode: Block, ");
+  CHECK(relative.refuses("must be an absolute path"));
 }
 
 TEST_CASE("volumes: a PersistentVolume grants its group") {
