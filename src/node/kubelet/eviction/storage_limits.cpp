@@ -48,7 +48,8 @@ PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir
   for (const corev1::Volume volume : spec.volumes()) {
     if (const VolumeType type = volume_type(volume); is_from_api(type)) {
       const std::string link = volume_directory(root_dir, pod.uid(), type) + volume.name();
-      usage.api_volumes[volume.name()] = sys::tree_usage(link).bytes;
+      (is_in_memory(type) ? usage.api_volumes : usage.volumes)[volume.name()] =
+          sys::tree_usage(link).bytes;
     }
     const std::string path = volumes + volume.name();
     // What is mounted there is not on this disk: memory, or a container's own file system.

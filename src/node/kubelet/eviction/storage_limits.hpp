@@ -12,11 +12,11 @@
 namespace skiff::kubelet {
 
 struct PodStorageUsage {
-  std::map<std::string, std::uint64_t> volumes;     // emptyDirs on disk, bytes by volume
+  std::map<std::string, std::uint64_t> volumes;     // emptyDirs and ConfigMaps on disk, in bytes
   std::map<std::string, std::uint64_t> containers;  // writable layers and logs, bytes by container
   std::uint64_t pod_files = 0;  // termination messages, and the files that are mounted in /etc
   std::uint64_t inodes = 0;
-  std::map<std::string, std::uint64_t> api_volumes;  // bytes by volume; no limit counts them
+  std::map<std::string, std::uint64_t> api_volumes;  // those in memory; no limit counts them
 
   std::uint64_t total() const;  // bytes
 };

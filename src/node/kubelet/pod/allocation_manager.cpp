@@ -62,7 +62,7 @@ bool AllocationManager::reserve_ports(const std::string& uid, corev1::Pod pod) {
     for (const auto p : c.ports()) {
       if (p.host_port() == 0) continue;
       std::string address = p.host_ip();
-      if (address == "0.0.0.0" || address == "::") address.clear();
+      if (address == "0.0.0.0") address.clear();
       const std::string protocol = p.protocol().empty() ? "TCP" : p.protocol().str();
       requested.push_back({{protocol, p.host_port()}, {std::move(address), uid}});
     }
@@ -108,15 +108,14 @@ void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t p
 void AllocationManager::notify_waiters() {
   if (notifying_ || waiting_.empty() || !callback_) return;
   std::vector<std::pair<std::string, Waiter>> order(waiting_.begin(), waiting_.end());
-  std::sort(order.begin(), order.end(), [](const auto& a, const auto& b) {
-    if (a.second.priority != b.second.priority) return a.second.priority > b.second.priority;
-    if (a.second.guaranteed != b.second.guaranteed) return a.second.guaranteed;
-    return a.second.arrival < b.second.arrival;
+  std::ranges::sort(order, {}, [](const auto& one) {
+    return std::tuple(-one.second.priority, !one.second.guaranteed, one.second.arrival);
   });
-  // A granted resize may free other resources, which later waiters see in the same pass.
   notifying_ = true;
   for (const auto& [uid, waiter] : order) callback_(uid);
   notifying_ = false;
+  // A granted resize may have freed another resource, for which an earlier pod waits.
+  if (waiting_.size() < order.size()) notify_waiters();
 }
 
 }  // namespace skiff::kubelet

@@ -65,21 +65,21 @@ bool same_cgroup_limits(const runtime::Resources& a, const runtime::Resources& b
          a.memory_limit_bytes == b.memory_limit_bytes;
 }
 
-// Returns true if resizePolicy requires a restart for this change. The memory request is not in any
-// cgroup, so its previous value comes from `actuated`.
+// Returns true if resizePolicy requires a restart for this change. Cgroups show neither the memory
+// request nor very small amounts of CPU, so the previous values in `actuated` count too.
 bool needs_restart(corev1::Container container, const PodRequirements& actuated,
                    const runtime::Resources& current, const runtime::Resources& desired) {
   const auto previous = actuated.containers.find(container.name());
-  const bool request_changed =
-      previous != actuated.containers.end() && previous->second->is_set() &&
-      previous->second->requests()["memory"] != container.resources().requests()["memory"];
-  const bool cpu =
-      current.cpu_shares != desired.cpu_shares || current.cpu_quota_us != desired.cpu_quota_us;
-  const bool memory = current.memory_limit_bytes != desired.memory_limit_bytes || request_changed;
+  const auto now = container.resources();
+  const auto before = previous != actuated.containers.end() ? *previous->second : now;
   return std::ranges::any_of(container.resize_policy(), [&](corev1::ContainerResizePolicy policy) {
-    const std::string& resource = policy.resource_name();
-    return ((cpu && resource == "cpu") || (memory && resource == "memory")) &&
-           policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer;
+    const std::string& name = policy.resource_name();
+    const bool in_cgroup = name == "cpu" ? current.cpu_shares != desired.cpu_shares ||
+                                               current.cpu_quota_us != desired.cpu_quota_us
+                                         : current.memory_limit_bytes != desired.memory_limit_bytes;
+    return policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer &&
+           (in_cgroup || before.requests()[name] != now.requests()[name] ||
+            before.limits()[name] != now.limits()[name]);
   });
 }
 
@@ -128,7 +128,7 @@ void PodResize::record_event(corev1::Pod pod, std::int64_t generation, const cha
 
 void PodResize::update(PodPtr desired) {
   // A resize that is still pending gets another Event.
-  if (desired->generation() != desired_->generation()) status_.pending_reason.clear();
+  if (desired->generation() != desired_->generation()) missing_.clear();
   desired_ = std::move(desired);
   allocate();
 }
@@ -147,7 +147,7 @@ void PodResize::allocate() {
   PodRequirements requested = requirements_in_spec(desired_->spec());
   const bool resized = requested != *allocated_;
   const std::string& uid = desired_->uid();
-  const std::string previous_pending_reason = std::exchange(status_.pending_reason, "");
+  const bool was_pending = !std::exchange(missing_, {}).empty();
   status_.pending_message.clear();
   if (resized && !admitted_) {
     // Pod admission checks whether the previous allocation fits.
@@ -173,12 +173,12 @@ void PodResize::allocate() {
     }
     return;
   }
-  status_.pending_reason = "Deferred";
+  for (const auto& shortage : shortages) missing_[shortage.resource] = shortage.missing;
   status_.pending_message = shortages.front().message;
   pod_.replace(with_requirements(*desired_, *allocated_));
   ctx_.allocations.wait_for_capacity(uid, desired_->spec().priority(),
                                      api::qos_class(*desired_) == "Guaranteed");
-  if (previous_pending_reason.empty()) {
+  if (!was_pending) {
     record_event(*desired_, desired_->generation(), "ResizeDeferred",
                  "Pod resize OutOf" + shortages.front().resource, status_.pending_message);
   }

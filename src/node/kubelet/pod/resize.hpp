@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "pod/container_stopper.hpp"
+#include "spec/preemption.hpp"
 
 namespace skiff::kubelet {
 
@@ -36,6 +37,8 @@ class PodResize {
 
   const ResizeStatus& status() const noexcept { return status_; }
   const PodRequirements& actuated() const noexcept { return actuated_; }
+  // What the node lacked at the last allocate(); empty unless a resize is pending.
+  const Shortfall& missing() const noexcept { return missing_; }
 
  private:
   Task<Result<void>> apply();
@@ -54,6 +57,7 @@ class PodResize {
   std::optional<PodRequirements> allocated_;  // empty before the first allocate()
   PodRequirements actuated_;
   ResizeStatus status_;
+  Shortfall missing_;
 };
 
 }  // namespace skiff::kubelet

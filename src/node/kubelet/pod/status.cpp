@@ -335,10 +335,10 @@ void set_conditions(api::Editor<corev1::PodStatus> status, corev1::Pod pod, cons
                        : in.failure->message);
   }
   const ResizeStatus resize = terminal ? ResizeStatus() : in.resize;
-  if (resize.pending_reason.empty()) {
+  if (resize.pending_message.empty()) {
     conditions.remove("PodResizePending");
   } else {
-    conditions.set("PodResizePending", true, resize.pending_reason, resize.pending_message);
+    conditions.set("PodResizePending", true, "Deferred", resize.pending_message);
   }
   if (!resize.in_progress) return conditions.remove("PodResizeInProgress");
   conditions.set("PodResizeInProgress", true, resize.error.empty() ? "" : "Error", resize.error,

@@ -30,8 +30,7 @@ struct PodFailure {
 
 // An in-place resize that is not done yet (KEP-1287).
 struct ResizeStatus {
-  std::string pending_reason;  // Deferred; "" if the desired resources are allocated
-  std::string pending_message;
+  std::string pending_message;  // why it is deferred; "" if the desired resources are allocated
   std::optional<std::int64_t> in_progress;  // the generation that is being actuated
   std::string error;                        // why the resize is failing
 };

@@ -72,7 +72,7 @@ void PodWorker::update(PodPtr pod) {
 }
 
 void PodWorker::try_resize() {
-  if (resize_.status().pending_reason.empty() || pod_.stopping()) return;
+  if (resize_.missing().empty() || pod_.stopping()) return;
   resize_.allocate();
   request_sync();
 }
@@ -242,6 +242,10 @@ Observed PodWorker::observe() const {
 
 Task<TimePoint> PodWorker::act(Actions actions) {
   TimePoint next = active_deadline();
+  // The resize stays deferred until these pods have stopped, or if preemption cannot free enough.
+  if (PodWorkers preempted;
+      !resize_.missing().empty() && is_critical_pod(*pod_) && !pod_.stopping())
+    (void)preempt(resize_.missing(), preempted);
   for (const std::string& name : std::exchange(due_before_kill_, {})) {
     if (std::ranges::count(actions.start, name) == 0) actions.start.push_back(name);
   }

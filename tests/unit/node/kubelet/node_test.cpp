@@ -131,6 +131,36 @@ TEST_CASE("node: critical pods start once the pod that they preempt has stopped"
   CHECK(node.outcome("late") == "FailedNodeShutdown");
 }
 
+TEST_CASE("node: only a critical pod preempts for its resize") {
+  for (const std::string& fields : {kCritical, std::string()}) {
+    WholeNode node(requesting("cpu: 100m", fields));
+    node.allocatable["cpu"] = "1";
+    node.allocations.on_capacity([&](const std::string&) { node.worker->try_resize(); });
+    node.runtime.stop_duration = 5s;
+    node.add("small", requesting("cpu: 100m"));
+    node.add("large", requesting("cpu: 800m"));
+    REQUIRE(node.api.patch_now(kPod, yaml("{spec: " + requesting("cpu: 500m") + "}")).has_value());
+    node.loop.run(10s);
+    CHECK(node.outcome("small") == "Running");
+    CHECK(node.outcome("large") == (fields.empty() ? "Running" : "FailedPreempting"));
+    CHECK(node.container()["allocatedResources"]["cpu"].as_string() ==
+          (fields.empty() ? "100m" : "500m"));
+  }
+}
+
+TEST_CASE("node: a ConfigMap volume counts as ephemeral storage") {
+  WholeNode node;
+  Value map = yaml("{metadata: {name: c}, data: {}}");
+  map.member("data").set("key", std::string(200'000, 'x'));
+  REQUIRE(node.api.create_now(client::resources::kConfigMaps.in("default"), map).has_value());
+  node.add(
+      "full",
+      "{hostNetwork: true, volumes: [{name: v, configMap: {name: c}}], containers: [{name: a, " +
+          kDemo + ", " + kMountV + ", resources: {limits: {ephemeral-storage: 100Ki}}}]}");
+  node.evict_at({});
+  CHECK(node.outcome("full") == "FailedEvicted");
+}
+
 TEST_CASE("node: resources are checked before ports, except for a critical pod") {
   const auto on_port = [](const std::string& cpu, const std::string& fields = "") {
     return "{" + fields + "hostNetwork: true, containers: [{name: a, " + kDemo +

@@ -513,4 +513,14 @@ TEST_CASE("a static pod survives a half-written manifest, but not one that stays
   CHECK_FALSE(runs_with(""));
 }
 
+TEST_CASE("a resize restarts a container although its cgroup would not change") {
+  Node node("{" +
+            app(", resources: {requests: {cpu: 1m}}, resizePolicy: [{resourceName: cpu, "
+                "restartPolicy: RestartContainer}]") +
+            "}");
+  node.start();
+  request_cpu(node, "2m");
+  CHECK(node.runtime.history == History{"run a", "stop a", "run a"});
+}
+
 }  // namespace interruption_test

@@ -82,9 +82,9 @@ TEST_CASE("node resources are not allocated twice") {
   allocations.wait_for_capacity("d", 0, false);
   allocations.wait_for_capacity("e", 0, true);
   allocations.reserve_resources("a", {1000, 100});
-  CHECK(notified == "cebd");  // by priority, QoS class and waiting time
+  CHECK(notified == "cebdebd");  // by priority, QoS class and waiting time; again after a grant
   allocations.release("a");
-  CHECK(notified == "cebdebd");
+  CHECK(notified == "cebdebdebd");
 }
 
 TEST_CASE("a host port belongs to one pod") {
@@ -97,6 +97,7 @@ TEST_CASE("a host port belongs to one pod") {
   CHECK(allocations.reserve_ports("b", *pod("hostPort: 80, hostIP: 192.0.2.2")));
   CHECK(allocations.reserve_ports("c", *pod("hostPort: 80, protocol: UDP")));
   CHECK_FALSE(allocations.reserve_ports("d", *pod("hostPort: 80")));
+  CHECK(allocations.reserve_ports("b", *pod("hostPort: 80, hostIP: '::'")));  // as the scheduler
   CHECK(allocations.reserve_ports("a", *pod("hostPort: 80, hostIP: 192.0.2.1")));  // its own
   allocations.release("a");
   allocations.release("b");
