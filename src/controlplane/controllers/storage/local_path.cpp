@@ -5,6 +5,7 @@
 #include "controller.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/views/apps.hpp"
+#include "skiff/api/views/rbac.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "storage/volume_plan.hpp"
@@ -30,6 +31,16 @@ bool is_rancher_provisioner(api::appsv1::Deployment deployment) {
          !(mentions("--provisioner-name") || mentions("PROVISIONER_NAME"));
 }
 
+bool allows_creating_volumes(api::rbacv1::ClusterRole role) {
+  const auto has = [](auto list, const char* name) {
+    return list.contains(name) || list.contains("*");
+  };
+  return std::ranges::any_of(role.rules(), [&](api::rbacv1::PolicyRule rule) {
+    return has(rule.verbs(), "create") && has(rule.api_groups(), "") &&
+           has(rule.resources(), "persistentvolumes");
+  });
+}
+
 // Gives the status of the volume's claim the condition DataMissing, or removes it.
 void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv volume,
                          WallTime now) {
@@ -48,8 +59,14 @@ class LocalPathProvisioner final : public LoopController {
  public:
   LocalPathProvisioner(Context context, bool serves_rancher)
       : LoopController(context, "local-path"), serves_rancher_(serves_rancher) {
-    watches<api::appsv1::Deployment>([this](auto) { return claims_.list(); },
-                                     when::differs(is_rancher_provisioner));
+    const auto unbound_claims = [this](auto) {
+      return all_where(claims_, [](Pvc claim) { return claim.spec().volume_name().empty(); });
+    };
+    watches(deployments_, unbound_claims, [](auto previous, auto current) {
+      return is_rancher_provisioner(previous) || is_rancher_provisioner(current);
+    });
+    watches(roles_, unbound_claims, when::differs(allows_creating_volumes));
+    watches(bindings_, unbound_claims);
     watches<api::storagev1::StorageClass>([this](api::storagev1::StorageClass changed) {
       return all_where(claims_, [&](Pvc claim) {
         return claim.spec().volume_name().empty() && api::storage_class_of(claim) == changed.name();
@@ -85,13 +102,27 @@ class LocalPathProvisioner final : public LoopController {
   }
 
  private:
+  // Any tenant can name a Deployment after the provisioner, but cannot grant it this.
+  bool may_create_volumes(api::appsv1::Deployment deployment) const {
+    std::string account = deployment.spec().template_().spec().service_account_name();
+    if (account.empty()) account = "default";
+    for (const auto& binding : bindings_.all()) {
+      for (const api::rbacv1::Subject subject : binding->subjects()) {
+        if (subject.name() != account || subject.namespace_() != deployment.ns()) continue;
+        const auto role = roles_.get("", binding->role_ref().name());
+        if (role && allows_creating_volumes(*role)) return true;
+      }
+    }
+    return false;
+  }
+
   // Both provisioners name a volume after its claim's UID, so no claim gets two.
   bool serves(Pvc claim) const {
     const std::string& name = claim.annotations()[kProvisioner];
     if (name != wellknown::local_path::kRancherProvisioner || !serves_rancher_)
       return name == kLocalPath;
     for (const auto& deployment : deployments_.all()) {
-      if (!is_rancher_provisioner(*deployment)) continue;
+      if (!is_rancher_provisioner(*deployment) || !may_create_volumes(*deployment)) continue;
       event(claim, "Normal", "ExternalProvisioning",
             fmt::format("Deployment {} serves {}; the built-in provisioner is {}",
                         deployment->key().to_string(), name, kLocalPath));
@@ -185,6 +216,9 @@ class LocalPathProvisioner final : public LoopController {
 
   bool serves_rancher_;
   CachedResource<api::appsv1::Deployment> deployments_ = resource<api::appsv1::Deployment>();
+  CachedResource<api::rbacv1::ClusterRole> roles_ = resource<api::rbacv1::ClusterRole>();
+  CachedResource<api::rbacv1::ClusterRoleBinding> bindings_ =
+      resource<api::rbacv1::ClusterRoleBinding>();
   CachedResource<Pvc> claims_ = reconciles<Pvc>();
   CachedResource<Pv> volumes_ = reconciles<Pv>();
   CachedResource<api::storagev1::StorageClass> classes_ = resource<api::storagev1::StorageClass>();
