@@ -19,12 +19,13 @@ using api::Value;
 namespace {
 
 constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load-balancers";
-// The labels by which k3s' ServiceLB selects nodes.
-constexpr const char* kK3sEnabled = "svccontroller.k3s.cattle.io/enablelb";
-constexpr const char* kK3sPool = "svccontroller.k3s.cattle.io/lbpool";
 
-bool has_k3s_label(corev1::Node node) { return node.labels().contains(kK3sEnabled); }
-bool is_enabled_for_balancers(corev1::Node node) { return node.labels()[kK3sEnabled] == "true"; }
+bool has_k3s_label(corev1::Node node) {
+  return node.labels().contains(wellknown::kBalancerEnabled);
+}
+bool is_enabled_for_balancers(corev1::Node node) {
+  return node.labels()[wellknown::kBalancerEnabled] == "true";
+}
 
 bool accepts_traffic(corev1::Node node) {
   return !node.labels().contains(kExcluded) && !node.deleting() && api::is_ready(node);
@@ -84,7 +85,9 @@ std::string forwarding_host(std::span<const Ptr<corev1::Node>> nodes) {
   return "";
 }
 
-std::string balancer_pool(api::ObjectView object) { return object.labels()[kK3sPool]; }
+std::string balancer_pool(api::ObjectView object) {
+  return object.labels()[wellknown::kBalancerPool];
+}
 
 bool keep_labeled_nodes(std::vector<Ptr<corev1::Node>>& nodes, std::string_view pool) {
   if (!forwarding_host(nodes).empty() ||

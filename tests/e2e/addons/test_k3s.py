@@ -120,6 +120,16 @@ def test_a_service_can_select_the_dns_pods(server, api, external, mode, policy):
     system.wait_gone("endpointslice", "lan-ipv4")
 
 
+@pytest.mark.isolated
+def test_a_node_chooses_its_load_balancers_only_when_it_registers(external):
+    label = "svccontroller.k3s.cattle.io/enablelb"
+    server = Server(name="node").start_node("--node-label", f"{label}=false")
+    server.restart("--node-label", f"{label}=true,disk=fast")
+    node = server.api.wait("node", "node", lambda node: "disk" in node["metadata"]["labels"])
+    assert node["metadata"]["labels"][label] == "false"
+    wait_for("the warning", lambda: "use kubectl label" in server.log())
+
+
 def test_a_policy_can_allow_dns_by_the_pod_cidr(server, api):
     blocks = {"inside": {"cidr": "10.42.0.0/16"}, "outside": {"cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"]}}
     for name, block in blocks.items():

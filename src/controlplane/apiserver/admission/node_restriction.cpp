@@ -66,7 +66,8 @@ Result<void> admit_labels(const AdmissionRequest& r, bool is_server_node) {
   for (const auto list : {now, before}) {
     for (const api::Member& m : list.members()) {
       const std::string name{std::string_view(m.name)};
-      if (may_label(name) || now.json()[name] == before.json()[name]) continue;
+      if (now.json()[name] == before.json()[name]) continue;
+      if (may_label(name) && !(r.old && wellknown::is_balancer_label(name))) continue;
       if (is_server_node && name == kServerRole) continue;
       return forbidden(r, "a node may not change its label " + name);
     }

@@ -14,6 +14,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/version.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/node_metadata.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -351,6 +352,12 @@ Task<void> NodeReporter::register_node() {
       for (const auto& [key, value] : options_.node_labels) {
         const bool is_role = key.starts_with("node-role.kubernetes.io/") && value.empty();
         if (is_role && (*known)->labels().contains(key)) node.edit().metadata().labels().erase(key);
+        if (!wellknown::is_balancer_label(key)) continue;
+        node.edit().metadata().labels().erase(key);
+        if ((*known)->labels()[key] == value) continue;
+        log::warn("kubelet",
+                  "this label is set only when a node first registers; use kubectl label",
+                  {{"label", key}});
       }
       Value annotations = node->annotations().json();
       for (const auto& [key, value] : options_.node_annotations) {
