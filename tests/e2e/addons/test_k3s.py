@@ -116,8 +116,12 @@ def test_a_service_can_select_the_dns_pods(server, api, external, mode, policy):
     with external.entered(), socket.create_connection((NODE, 54), 30) as stream:
         stream.sendall(len(dns_query()).to_bytes(2, "big") + dns_query())
         assert stream.recv(512)
+    for name in "kube-dns", "lan":
+        (subset,) = system.wait("endpoints", name, lambda one: one.get("subsets"))["subsets"]
+        assert subset["addresses"] == [{"ip": CLUSTER_DNS}] and [port["port"] for port in subset["ports"]] == [53, 53]
     server.restart("--disable", "coredns")
     system.wait_gone("endpointslice", "lan-ipv4")
+    system.wait("endpoints", "lan", lambda one: not one.get("subsets"))
 
 
 @pytest.mark.isolated

@@ -21,7 +21,6 @@ namespace {
 constexpr const char* kNamespace = "kube-system";
 constexpr const char* kName = "kube-dns";
 constexpr const char* kDnsPodPrefix = "skiff-dns-";
-constexpr const char* kDnsSliceManager = "cluster-dns-controller.skiff";
 
 bool selects_dns_pods(corev1::Service service) {
   return service.ns() == kNamespace && has_managed_endpoints(service) &&

@@ -20,6 +20,8 @@ using discoveryv1::EndpointSlice;
 
 inline constexpr const char* kServiceName = "kubernetes.io/service-name";
 inline constexpr const char* kManagedBy = "endpointslice.kubernetes.io/managed-by";
+inline constexpr const char* kDnsSliceManager = "cluster-dns-controller.skiff";
+inline constexpr const char* kSkipMirror = "endpointslice.kubernetes.io/skip-mirror";
 inline constexpr const char* kHeadless = "service.kubernetes.io/headless";
 inline constexpr const char* kZone = "topology.kubernetes.io/zone";
 inline constexpr std::size_t kMaxPerSlice = 100;

@@ -15,7 +15,6 @@ constexpr const char* kSlicesByPod = "pod";
 constexpr const char* kTopologyMode = "topology mode";  // an index of Services, and its only key
 constexpr const char* kManager = "endpointslice-controller.k8s.io";
 constexpr const char* kMirroringManager = "endpointslicemirroring-controller.k8s.io";
-constexpr const char* kSkipMirror = "endpointslice.kubernetes.io/skip-mirror";
 constexpr const char* kTriggerTime = "endpoints.kubernetes.io/last-change-trigger-time";
 constexpr const char* kLeaderAnnotation = "control-plane.alpha.kubernetes.io/leader";
 

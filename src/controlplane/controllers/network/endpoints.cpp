@@ -14,6 +14,8 @@ bool is_managed(corev1::Endpoints endpoints) {
   return endpoints.labels()[kManagedByLabel] == kManagerName;
 }
 
+bool is_dns_slice(EndpointSlice slice) { return slice.labels()[kManagedBy] == kDnsSliceManager; }
+
 // The pods that have an address for one version of a Service. The Endpoints object has the first
 // kMaxAddresses by name, the ready ones before the others.
 class AddressTally final : public PodTally {
@@ -77,6 +79,12 @@ class EndpointsController final : public LoopController {
         service_pods_.enqueue((current ? current : previous)->key());
       }
     });
+    on_change(slices_, [this](const auto& previous, const auto& current) {
+      if (!is_dns_slice(*previous) && !is_dns_slice(*current)) return;
+      const NamespacedName service = service_key(current ? *current : *previous);
+      tallies_.erase(service);
+      service_pods_.enqueue(service);
+    });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -91,12 +99,32 @@ class EndpointsController final : public LoopController {
       tallies_.erase(tally);
     }
   }
+  // The built-in DNS server has no pods, so its addresses are taken from its slices.
+  std::vector<Document<corev1::EndpointSubset>> dns_subsets(corev1::Service service) const {
+    std::vector<Document<corev1::EndpointSubset>> out;
+    if (service.ns() != "kube-system") return out;
+    for (const auto& slice : slices_.in_namespace(service.ns())) {
+      if (!is_dns_slice(*slice) || service_key(*slice) != service.key() ||
+          slice->address_type().str() != service.spec().ip_families()[0] ||
+          !slice->endpoints()[0].conditions().ready())
+        continue;
+      const auto subset = out.emplace_back().edit();
+      for (const auto one : slice->endpoints()) subset.addresses().add().set_ip(one.addresses()[0]);
+      for (const auto one : slice->ports()) {
+        Document<corev1::EndpointPort> port(one.json());
+        port.edit().set_name(omit_empty(one.name()));
+        subset.ports().add(std::move(port));
+      }
+    }
+    return out;
+  }
   Document<corev1::Endpoints> desired(corev1::Service service, AddressTally& tally,
                                       const Ptr<corev1::Endpoints>& present);
   Task<Result<Outcome>> sync(Ptr<corev1::Service> service);
 
   ServicePods service_pods_{*this, std::bind_front(&EndpointsController::record_change, this)};
   CachedResource<corev1::Endpoints> endpoints_ = resource<corev1::Endpoints>();
+  CachedResource<EndpointSlice> slices_ = resource<EndpointSlice>();
   ScanCounter scan_counter_{context_.env, "endpoints"};
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<AddressTally>> tallies_;
@@ -123,7 +151,9 @@ Document<corev1::Endpoints> EndpointsController::desired(corev1::Service service
   } else {
     metadata.annotations().erase(kOverCapacity);
   }
-  if (auto subsets = endpoint_subsets(service, pods); !subsets->empty()) {
+  if (!has_managed_endpoints(service)) metadata.labels().set(kSkipMirror, "true");
+  auto subsets = pods.empty() ? to_list(dns_subsets(service)) : endpoint_subsets(service, pods);
+  if (!subsets->empty()) {
     next.edit().set_subsets(std::move(subsets));
   } else {
     next.edit().clear_subsets();
@@ -138,7 +168,7 @@ Task<Result<Outcome>> EndpointsController::reconcile(NamespacedName key) {
   if (const auto present = endpoints_.get(key); present && !service) {
     SKIFF_CO_CHECK(co_await endpoints_.remove(present, &outcome));
   }
-  if (!has_managed_endpoints(*service)) co_return outcome;
+  if (!has_managed_endpoints(*service) && dns_subsets(*service).empty()) co_return outcome;
   co_return co_await sync(service);
 }
 
@@ -146,8 +176,9 @@ Task<Result<Outcome>> EndpointsController::sync(Ptr<corev1::Service> service) {
   Outcome outcome;
   const NamespacedName key = service->key();
   if (!incremental_ || !tallies_.contains(key)) {
-    tallies_.insert_or_assign(
-        key, std::make_shared<AddressTally>(service, service_pods_.candidates(key)));
+    std::vector<Ptr<corev1::Pod>> pods;
+    if (has_managed_endpoints(*service)) pods = service_pods_.candidates(key);
+    tallies_.insert_or_assign(key, std::make_shared<AddressTally>(service, std::move(pods)));
   }
   const std::shared_ptr<AddressTally> tally = tallies_.at(key);
   co_await tally->catch_up(&scan_counter_);
