@@ -30,13 +30,12 @@ namespace {
 
 using api::Value;
 
-constexpr std::uint16_t kImageDashboardPort = 9800;  // fixed, so that it can be published
-
 struct OpenArguments {
   cmdutil::ClusterSelector cluster;
   std::string scheduler_config;
   std::string address = cmdutil::LocalClusterSettings().address;
-  std::uint16_t port = cmdutil::in_container_image() ? kImageDashboardPort : std::uint16_t{0};
+  std::uint16_t port =
+      cmdutil::in_container_image() ? cmdutil::kImageDashboardPort : std::uint16_t{0};
   bool no_browser = false;
 };
 
@@ -310,8 +309,8 @@ Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
 
 // The container image has no other way to end the dashboard that has the published port. The port
 // belongs to this process while the result is open.
-Result<UniqueFd> replace_running_dashboard(std::uint16_t port) {
-  const std::string path = fmt::format("/run/skiff-dashboard-{}.lock", port);
+Result<UniqueFd> replace_running_dashboard() {
+  const std::string path = cmdutil::kImageDashboardLock;
   UniqueFd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
   if (!fd) return errno_error(errno, "failed to open " + path);
   struct flock holder {};
@@ -366,8 +365,8 @@ Result<int> open_main(cmdutil::CommandLine& line) {
   if (!dashboard::has_dashboard())
     return unavailable("this binary was built without the dashboard; install npm and rebuild");
   UniqueFd port_lock;
-  if (cmdutil::in_container_image() && arguments.port != 0) {
-    SKIFF_TRY(port_lock, replace_running_dashboard(arguments.port));
+  if (cmdutil::in_container_image() && arguments.port == cmdutil::kImageDashboardPort) {
+    SKIFF_TRY(port_lock, replace_running_dashboard());
   }
   return cmdutil::run_task([arguments](Env env) { return serve(env, arguments); });
 }

@@ -14,7 +14,6 @@
 
 #include "commands.hpp"
 #include "owner_ports.hpp"
-#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -73,6 +72,11 @@ std::string cluster_log_tail(const cmdutil::LocalCluster& cluster) {
   return out;
 }
 
+bool is_dashboard_served() {
+  const UniqueFd lock(::open(cmdutil::kImageDashboardLock, O_RDWR | O_CLOEXEC));
+  return lock && ::lockf(lock.get(), F_TEST, 0) != 0;
+}
+
 // Reaps orphans and handles signals while it waits.
 class ContainerInit {
  public:
@@ -95,8 +99,15 @@ class ContainerInit {
     const UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
     const std::vector<std::string> dashboard = {"open", cluster.name(), "--address",
                                                 owner_ports_address(settings)};
-    SKIFF_CHECK(spawn_skiff(dashboard, null.get()));
-    for (; !stopping_; poll()) {
+    SKIFF_TRY(dashboard_, spawn_skiff(dashboard, null.get()));
+    // The delay lets a user's `skiff open` take the port over, and slows repeated failures.
+    constexpr int kPollsBeforeRestart = 5;
+    for (int unserved = 0; !stopping_; poll()) {
+      if (dashboard_ != 0 || cluster.supervisor() == 0 || is_dashboard_served()) {
+        unserved = 0;
+      } else if (++unserved % kPollsBeforeRestart == 0) {
+        SKIFF_TRY(dashboard_, spawn_skiff(dashboard, null.get()));
+      }
       // A supervisor that was asked to stop removes this file. A new one may start meanwhile.
       if (cluster.supervisor() == 0 && ::access(cluster.file("ports").c_str(), F_OK) == 0 &&
           cluster.supervisor() == 0) {
@@ -119,6 +130,7 @@ class ContainerInit {
     if (number > 0 && number != SIGCHLD && command_ != 0) ::kill(command_, number);
     int status = 0;
     for (pid_t pid = 0; (pid = ::waitpid(-1, &status, WNOHANG)) > 0;) {
+      if (pid == dashboard_) dashboard_ = 0;
       if (pid != command_) continue;
       command_ = 0;
       exit_code_ = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
@@ -127,6 +139,7 @@ class ContainerInit {
 
   sigset_t signals_{};
   pid_t command_ = 0;
+  pid_t dashboard_ = 0;
   int exit_code_ = 0;
   bool stopping_ = false;
 };
@@ -139,12 +152,10 @@ Result<int> entrypoint_main(cmdutil::CommandLine& line) {
   ContainerInit init;
   const std::vector<std::string>& args = line.args();
   const std::string command = args.empty() ? "" : args.front();
-  // Other commands, and a server without a kubelet, need no privileges.
+  // Other commands may need no privileges. A kubelet checks /run itself.
   if (const Result<void> mounted = prepare_container_mounts(); !mounted) {
     const bool starts_cluster = command == "up" && args.back() != "--help";
     if (starts_cluster || mounted.error().code != Code::forbidden) return mounted.error();
-    if (command == "server" || command == "agent")
-      print_err("warning: {}\n", mounted.error().message);
   }
   SKIFF_TRY(const UniqueFd lock, lock_container_volume());
   SKIFF_TRY(const int code, init.run(args));

@@ -1,19 +1,35 @@
 #include "owner_ports.hpp"
 
+#include <arpa/inet.h>
+#include <netdb.h>
 #include <unistd.h>
 
 #include <algorithm>
 
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/peer_uid.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
+// The virtual machines of Docker Desktop and Podman give the host these addresses, and this name.
+// Elsewhere, a neighbor can have the address, and any nameserver can answer for the name.
+bool is_desktop_host(const std::string& address) {
+  if (address != "192.168.65.1" && address != "192.168.127.1") return false;
+  addrinfo hints{};
+  hints.ai_family = AF_INET;
+  addrinfo* found = nullptr;
+  if (::getaddrinfo("gateway.docker.internal", nullptr, &hints, &found) != 0) return false;
+  const ScopeExit release([&] { ::freeaddrinfo(found); });
+  return reinterpret_cast<const sockaddr_in*>(found->ai_addr)->sin_addr.s_addr ==
+         ::inet_addr(address.c_str());
+}
+
 // Connections to a port that is published on the host's loopback come from the container's gateway,
-// or from the host's address in the virtual machine of Docker Desktop or Podman.
+// unless the engine runs in a virtual machine.
 bool is_engine_host(const std::string& address) {
-  if (address == "192.168.65.1" || address == "192.168.127.1") return true;
+  if (is_desktop_host(address)) return true;
   auto route = netlink::Route::open();
   if (!route) return false;
   const auto routes = route->routes();

@@ -1,6 +1,8 @@
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/lib/linux/kernel.hpp"
 
+#include <linux/magic.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -22,6 +24,7 @@
 #include "skiff/program/agent/cleanup.hpp"
 #include "skiff/program/agent/images_lock.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -384,6 +387,13 @@ Task<Result<void>> Worker::make_runtime() {
 }
 
 Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity) {
+  struct statfs run {};
+  if (cmdutil::in_container_image() && (::statfs("/run", &run) != 0 || run.f_type != TMPFS_MAGIC)) {
+    co_return Error{
+        Code::forbidden,
+        "/run is not a tmpfs, so Secrets would be written to the container's layer; run the "
+        "image's entry point as root with --privileged, or set --disable kubelet"};
+  }
   SKIFF_CO_CHECK(co_await make_runtime());
   if (!runtime_) co_return Result<void>();
   if (!node_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());

@@ -1,5 +1,6 @@
 """The container image is a local cluster, as docs/quick-starts.md says. The engine is Podman, and in `./dev vm container_image`,
 Docker."""
+import http.client
 import json
 import os
 import re
@@ -135,6 +136,9 @@ def test_the_dashboard_needs_its_link(engine, api):
     log_in(wait_for_links(engine))
     again = subprocess.Popen([*engine.program, "exec", "skiff", "skiff", "open"], stdout=subprocess.PIPE, text=True)
     log_in(next(line.strip() for line in again.stdout if "#key=" in line))
+    count = engine("logs skiff").stdout.count("#key=")
+    os.kill(int(run("pgrep", "--full", "^skiff open$").stdout), signal.SIGKILL)
+    log_in(wait_for_links(engine, count=count + 1))
 
 
 def test_only_the_host_pushes_to_the_registry(engine, api):
@@ -147,6 +151,19 @@ def test_only_the_host_pushes_to_the_registry(engine, api):
         script = f"wget -O- --header 'Host: {host}' http://{address}:{port}/v2/ 2>&1 || true"
         assert "HTTP/1.1 403" in api.sh("client", script)
         assert "HTTP/1.1 403" in engine(f"{RUN} --rm {BUSYBOX} sh -c", script).stdout
+
+
+def test_the_address_of_docker_desktop_counts_only_with_its_name(engine, api):
+    def status():
+        address = inspect(engine, "skiff", "NetworkSettings.IPAddress")
+        connection = http.client.HTTPConnection(address, REGISTRY, source_address=("192.168.65.1", 0))
+        connection.request("GET", "/v2/", headers={"Host": "localhost"})
+        return connection.getresponse().status
+
+    sh("ip address add 192.168.65.1/32 dev lo")
+    assert status() == 403
+    sh(f"echo 192.168.65.1 gateway.docker.internal >> {inspect(engine, 'skiff', 'HostsPath')}")
+    assert status() == 200
 
 
 def test_it_is_saved_and_reset(engine, api):
@@ -205,8 +222,9 @@ def check_stop_is_graceful(engine, api, name):
 
 
 def test_it_stops_gracefully_and_outlives_its_container(engine, api):
+    count = engine("logs skiff").stdout.count("#key=")
     check_stop_is_graceful(engine, api, "skiff")
-    wait_for_links(engine, count=2)
+    wait_for_links(engine, count=count + 1)
     engine("kill skiff")
     engine("rm --force --volumes skiff")
     run_quick_start(engine)
@@ -238,6 +256,9 @@ def test_mistakes_are_named(engine, api):
     for flags, message in ("", "--privileged"), ("--privileged --volume skiff:/var/lib/skiff", "another container"):
         done = engine(f"{RUN} --rm {flags} {IMAGE}", ok=False)
         assert done.returncode == 1 and message in done.stderr, done
+    for flags in "", "--privileged --entrypoint /bin/skiff":
+        done = engine(f"{RUN} --rm {flags} {IMAGE} server", ok=False)
+        assert done.returncode != 0 and "/run is not a tmpfs" in done.stderr, done
     assert "skiff v1." in engine(f"{RUN} --rm {IMAGE} version").stdout
 
 

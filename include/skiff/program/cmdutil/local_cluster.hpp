@@ -28,6 +28,10 @@ namespace skiff::cmdutil {
 
 // Whether this process runs in skiff's container image, outside its nodes.
 bool in_container_image();
+// There, the dashboard has a fixed port, so that it can be published. The process that serves it
+// holds a lockf(3) lock on this file.
+inline constexpr std::uint16_t kImageDashboardPort = 9800;
+inline constexpr const char* kImageDashboardLock = "/run/skiff-dashboard.lock";
 
 // A context that `skiff up` added to one of the user's kubeconfig files.
 struct AddedContext {
