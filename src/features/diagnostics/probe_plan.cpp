@@ -41,7 +41,8 @@ TargetText text_of(Target target) {
     case Target::upstream_dns:
       return {"the upstream nameserver",
               "check the nameservers in that node's resolv.conf or in the ConfigMap "
-              "kube-system/kube-dns, and firewalls on the way to them"};
+              "kube-system/kube-dns, and firewalls on the way to them; on an air-gapped node, set "
+              "--resolv-conf /dev/null"};
     case Target::outside:
       return {"hosts outside the cluster",
               "the node itself reaches them, so check its rules for forwarding and masquerading"};
@@ -89,11 +90,13 @@ class PlanBuilder {
   void add_outside() {
     if (!pod_.outside || pod_.addresses.empty()) return;
     std::vector<std::string> untested;
-    if (!pod_.outside->has_nameserver) untested.emplace_back("outside names");
+    std::vector<std::string> upstream;
+    for (const auto& server : pod_.outside->nameservers) upstream.push_back(server.to_string());
+    if (upstream.empty()) untested.emplace_back("outside names");
     for (const netlink::IpAddress& server : pod_.dns_servers) {
-      if (!pod_.outside->has_nameserver) break;
+      if (upstream.empty()) break;
       add(Target::upstream_dns, {agent::Probe::Kind::outside_dns, server, kDnsPort},
-          "through cluster DNS");
+          join(upstream, ", ") + ", through cluster DNS");
     }
     const std::size_t before = plan_.subjects.size();
     for (const agent::Probe& probe : pod_.outside->probes) add(Target::outside, probe);

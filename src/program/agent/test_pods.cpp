@@ -113,7 +113,7 @@ std::string demo_executable(std::string own_path) {
 
 void OutsideTargets::json_fields(api::JsonFields& f) {
   f("probes", probes);
-  f("hasNameserver", has_nameserver);
+  f("nameservers", nameservers);
 }
 
 void TestPodInfo::json_fields(api::JsonFields& f) {

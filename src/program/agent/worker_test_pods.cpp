@@ -60,6 +60,14 @@ Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
   co_return Result<void>();
 }
 
+// An air-gapped k3s node has a default route to a dummy link.
+bool is_dummy_link(netlink::Route& route, int index) {
+  const auto links = route.links();
+  return links && std::ranges::any_of(*links, [&](const netlink::Link& link) {
+           return link.index == index && link.kind == "dummy";
+         });
+}
+
 // Only what answers the node itself can show that its pods are cut off.
 Task<OutsideTargets> find_outside_targets(Env env, const std::unique_ptr<dns::Server>* dns) {
   constexpr std::uint16_t kNameserverPort = 53;  // which routers rarely filter
@@ -68,10 +76,15 @@ Task<OutsideTargets> find_outside_targets(Env env, const std::unique_ptr<dns::Se
   ProbeRequest request;
   request.timeout = 300ms;
   bool has_default_route = false;
+  std::optional<netlink::IpAddress> dummy_source;
   auto netlink_route = netlink::Route::open();
   const auto routes = netlink_route ? netlink_route->routes() : netlink_route.error();
   for (const auto& route : routes ? *routes : std::vector<netlink::RouteEntry>()) {
     if (route.destination && route.destination->length > 0) continue;
+    if (route.gateway && is_dummy_link(*netlink_route, route.interface)) {
+      dummy_source = netlink::route_source(*route.gateway);
+      continue;
+    }
     has_default_route = true;
     if (route.gateway && !route.gateway->v6_link_local())
       request.probes.push_back({Probe::Kind::tcp_host, *route.gateway, kNameserverPort});
@@ -80,14 +93,18 @@ Task<OutsideTargets> find_outside_targets(Env env, const std::unique_ptr<dns::Se
   for (const netlink::IpAddress& server : nameservers) {
     const auto source = netlink::route_source(server);
     // A resolver on the node has no answers while the node is offline.
-    const bool is_remote = source && *source != server && !server.loopback();
-    if (is_remote || has_default_route) out.has_nameserver = true;
+    const bool is_remote =
+        source && source != dummy_source && *source != server && !server.loopback();
+    if (is_remote || has_default_route) out.nameservers.push_back(server);
     if (is_remote && !server.v6_link_local())
       request.probes.push_back({Probe::Kind::outside_dns, server, kNameserverPort});
   }
   const std::vector<ProbeResult> results = co_await send_probes(env, request);
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (results[i].outcome == ProbeResult::Outcome::passed) out.probes.push_back(request.probes[i]);
+    // The nameserver of an air-gapped network serves only that network's names.
+    if (results[i].outcome == ProbeResult::Outcome::refused && !has_default_route)
+      std::erase(out.nameservers, request.probes[i].address);
   }
   co_return out;
 }

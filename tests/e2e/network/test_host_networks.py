@@ -155,7 +155,7 @@ def test_status_follows_a_pods_way_out(server, host, external, resolv_conf):
         breaks(host, "forward", f"oifname uplink {verdict}", "cannot reach hosts outside")
     resolv_conf.write_text(f"nameserver {EXTERNAL}\n")
     with dnsmasq(external, EXTERNAL):
-        breaks(external, "input", "udp dport 53 drop", "cannot reach the upstream nameserver")
+        breaks(external, "input", "udp dport 53 drop", f"cannot reach the upstream nameserver ({EXTERNAL},")
         breaks(host, "forward", "oifname uplink ip protocol udp drop", "cannot reach hosts outside")
         external.nft("table ip fault { chain fault { type filter hook input priority 0; udp dport 53 drop; }; }")
         # Cluster DNS answers only after its own timeout, when the query has been repeated.

@@ -27,8 +27,8 @@ namespace skiff::agent {
 
 // What pods should reach beyond their node.
 struct OutsideTargets {
-  std::vector<Probe> probes;    // of gateways and nameservers; each passes from the node itself
-  bool has_nameserver = false;  // cluster DNS has an upstream one, to which there is a route
+  std::vector<Probe> probes;  // of gateways and nameservers; each passes from the node itself
+  std::vector<netlink::IpAddress> nameservers;  // upstream of cluster DNS; none if air-gapped
 
   void json_fields(api::JsonFields& f);
 };
