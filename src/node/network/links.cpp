@@ -328,7 +328,8 @@ Result<HostRoutes> read_host_routes(const Options& options, const Ranges& pod_ci
   HostRoutes out;
   out.routed = routed_ranges(kernel, ports, cluster_ranges(options, pod_cidrs));
   std::set<Prefix> seen;  // of the routes to one destination, the kernel lists the best first
-  for (const RouteEntry& r : kernel.routes) {
+  SKIFF_TRY(const auto routes, route.routes(netlink::Route::Discarding::include));
+  for (const RouteEntry& r : routes) {
     if (r.gateway && pod_cidrs.contains(*r.gateway)) out.gateways.insert(*r.gateway);
     if (!r.destination || !pod_cidrs.contains(r.destination->address)) continue;
     const Prefix& to = *r.destination;
@@ -337,6 +338,7 @@ Result<HostRoutes> read_host_routes(const Options& options, const Ranges& pod_ci
     if (r.interface == bridge || r.protocol == RTPROT_KERNEL) continue;
     const auto link = std::ranges::find(kernel.links, r.interface, &netlink::Link::index);
     out.conflict = to.to_string() + (link == kernel.links.end() ? "" : " dev " + link->name);
+    if (!r.discards.empty()) out.conflict = fmt::format("{} {}", r.discards, to.to_string());
   }
   return out;
 }

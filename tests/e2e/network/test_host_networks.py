@@ -222,11 +222,14 @@ def test_names_are_rewritten(server):
 
 @pytest.mark.full
 @pytest.mark.isolated
-@pytest.mark.parametrize("route", ["10.42.0.0/24", "10.42.0.128/25"])
+@pytest.mark.parametrize(
+    "route",
+    ["10.42.0.0/24 dev uplink", "10.42.0.128/25 dev uplink", "blackhole 10.42.0.0/24", "prohibit 10.42.0.128/25"],
+)
 def test_status_names_a_route_over_the_pod_range(external, route):
-    sh(f"ip route add {route} via {EXTERNAL}")
+    sh(f"ip route add {route}".replace("dev", f"via {EXTERNAL} dev"))
     server = Server().start_node()
-    command = f"ip route del {route} dev uplink"
+    command = f"ip route del {route}"
     wait_for("the warning", lambda: command in server.skiff("status").stdout)
     sh(command)
     wait_for("its end", lambda: "takes traffic" not in server.skiff("status").stdout)

@@ -175,6 +175,8 @@ struct RouteEntry {
   // For a route over a tunnel link: the remote tunnel endpoint. `gateway` is then any address that
   // has a neighbor entry on the link.
   std::optional<IpAddress> tunnel;
+  // Of a route that discards packets: "blackhole", "unreachable" or "prohibit". Only listed.
+  std::string_view discards = "";
   bool operator==(const RouteEntry&) const = default;
 };
 
@@ -216,7 +218,8 @@ class Route {
   Result<std::vector<Prefix>> addresses(int link);  // those of one link
   Result<void> add_address(int link, const Prefix& address);
   Result<void> delete_address(int link, const Prefix& address);
-  Result<std::vector<RouteEntry>> routes();  // main table, both families
+  enum class Discarding : std::uint8_t { omit, include };
+  Result<std::vector<RouteEntry>> routes(Discarding discarding = Discarding::omit);  // main table
   Result<void> add_route(const RouteEntry& route);
   Result<void> replace_route(const RouteEntry& route);  // replaces any to the same destination
   Result<void> delete_route(const RouteEntry& route);

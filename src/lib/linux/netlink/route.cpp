@@ -368,7 +368,7 @@ Result<void> Route::delete_address(int link, const Prefix& address) {
   return submit(std::move(w), "failed to delete address " + address.to_string());
 }
 
-Result<std::vector<RouteEntry>> Route::routes() {
+Result<std::vector<RouteEntry>> Route::routes(Discarding discarding) {
   Writer w = route_message(RTM_GETROUTE, NLM_F_DUMP, rtmsg{});
   SKIFF_TRY(auto reply, send_message(*socket_, w, Until::done, "failed to list routes"));
   std::vector<RouteEntry> found;
@@ -379,7 +379,11 @@ Result<std::vector<RouteEntry>> Route::routes() {
     if (h.rtm_family != AF_INET && h.rtm_family != AF_INET6) continue;
     std::uint32_t table = 0;
     auto route = parse_route(h, ByteView(m.payload).subspan(sizeof h), table);
-    if (table == RT_TABLE_MAIN && h.rtm_type == RTN_UNICAST) found.push_back(route);
+    if (h.rtm_type == RTN_BLACKHOLE) route.discards = "blackhole";
+    if (h.rtm_type == RTN_UNREACHABLE) route.discards = "unreachable";
+    if (h.rtm_type == RTN_PROHIBIT) route.discards = "prohibit";
+    const bool included = discarding == Discarding::include && !route.discards.empty();
+    if (table == RT_TABLE_MAIN && (h.rtm_type == RTN_UNICAST || included)) found.push_back(route);
   }
   return found;
 }
