@@ -308,7 +308,7 @@ class Kubelet::Impl {
     co_await adopt(true);
     if (synced) co_await start_api_pods();
     static_pods_.start(*group, std::bind_front(&Impl::on_pod, this));
-    group->spawn("eviction", eviction_.run());
+    group->spawn("eviction", eviction_.run(group));
     if (synced) co_return;
     co_await wait_synced();
     co_await start_api_pods();

@@ -48,10 +48,22 @@ Result<void> EvictionManager::load_thresholds() {
   return {};
 }
 
-Task<void> EvictionManager::run() {
+Task<void> EvictionManager::run(TaskGroup* group) {
   for (;;) {
+    // Deleted volumes are kept only for undo, so they go first. That can take minutes, and only
+    // evictions for disk space wait for it.
+    checking_disks_ = true;
+    group->spawn("disk check", check_disks());
+    while (checking_disks_) {
+      co_await race(wait_for_disk_check(), env_.clock->sleep_for(kScanTimeout));
+      if (checking_disks_) co_await synchronize();
+    }
     if (!co_await synchronize()) co_await env_.clock->sleep_for(kInterval);
   }
+}
+
+Task<void> EvictionManager::wait_for_disk_check() {
+  while (checking_disks_) co_await disks_checked_.wait();
 }
 
 Task<Signals> EvictionManager::read_signals() {
@@ -116,6 +128,8 @@ Task<void> EvictionManager::check_disks() {
   if (report_if_full("the logs in " + options_.log_dir, signals.log_disk)) {
     co_await env_.blocking->run([&o = options_] { remove_rotated_logs(o.root_dir, o.log_dir); });
   }
+  checking_disks_ = false;
+  disks_checked_.notify_all();
   const std::string before = std::exchange(disk_problems_, join(problems, "; "));
   if (problems.empty() || disk_problems_ == before) co_return;
   log::warn("kubelet", disk_problems_);
@@ -123,7 +137,6 @@ Task<void> EvictionManager::check_disks() {
 }
 
 Task<Signals> EvictionManager::collect_garbage() {
-  co_await check_disks();  // deleted volumes are kept only for undo, so they go first
   Signals signals = co_await read_signals();
   if (needs_collection(signals.image_disk) && images_.store() != nullptr) {
     co_await images_.store()->remove_compressed();
@@ -149,14 +162,21 @@ Task<Signals> EvictionManager::collect_garbage() {
 }
 
 Task<bool> EvictionManager::synchronize() {
-  const Signals signals = co_await collect_garbage();
-  const std::vector<ThresholdBreach> all = all_breaches(signals);
+  const auto deferred = [busy = checking_disks_](const ThresholdBreach& b) {
+    return busy && b.device;
+  };
+  auto measure = checking_disks_ ? read_signals() : collect_garbage();
+  const Signals signals = co_await std::move(measure);
+  std::vector<ThresholdBreach> all = all_breaches(signals);
+  std::erase_if(all,
+                [&](const auto& b) { return deferred(b) && !pressures_.contains(b.condition); });
   co_await report_conditions(all);
   std::vector<std::pair<ThresholdBreach, Duration>> due;  // with the grace period of pods
   for (const ThresholdBreach& hard : thresholds_met(hard_, signals)) due.emplace_back(hard, 0s);
   for (const ThresholdBreach& soft : past_grace_period(thresholds_met(soft_, signals))) {
     due.emplace_back(soft, options_.eviction_max_grace);
   }
+  std::erase_if(due, [&](const auto& one) { return deferred(one.first); });
   // A pod that exceeds its own limit may be the cause of the pressure.
   const bool over_limit = co_await enforce_storage_limits();
   if (over_limit || due.empty()) co_return false;

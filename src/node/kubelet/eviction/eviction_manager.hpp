@@ -25,8 +25,8 @@ class EvictionManager {
 
   // Parses the thresholds in the options. Call before run().
   Result<void> load_thresholds();
-  // Checks every 10 s until cancelled.
-  Task<void> run();
+  // Checks every 10 s until cancelled. Runs in `group`, and spawns further tasks there.
+  Task<void> run(TaskGroup* group);
   // See Kubelet::disk_problems().
   const std::string& disk_problems() const { return disk_problems_; }
 
@@ -41,6 +41,7 @@ class EvictionManager {
   Task<Result<DiskUsage>> free_volume_disk(std::string directory);
   // Frees the disks of volumes and logs, and updates disk_problems().
   Task<void> check_disks();
+  Task<void> wait_for_disk_check();
   // Frees what the thresholds of image garbage collection ask for. Returns the signals afterwards.
   Task<Signals> collect_garbage();
   // Removes the containers of ended pods and up to `image_bytes` of unused images. Returns whether
@@ -79,6 +80,8 @@ class EvictionManager {
   };
   std::map<std::string, ImageRecord> image_records_;  // by ID
   std::string disk_problems_;
+  bool checking_disks_ = false;
+  Signal disks_checked_{env_.executor};
   TimePoint next_image_check_ = TimePoint::min();
   bool image_check_failed_ = false;
   const std::int64_t pods_memory_limit_ = limits_of_all_pods(options_).memory_limit_bytes;

@@ -67,7 +67,7 @@ struct WholeNode : Node {
   void evict_at(const EvictionThresholds& thresholds) {
     options.eviction_hard = thresholds;
     REQUIRE(eviction.load_thresholds().has_value());
-    more.group.spawn("eviction", eviction.run());
+    more.group.spawn("eviction", eviction.run(&more.group));
     loop.run(1min);
   }
   Value node_after(const std::string& patch, const std::string& subresource = "") {
@@ -201,6 +201,20 @@ TEST_CASE("node: disk pressure removes unused images after their minimum age") {
   CHECK(node.spare.removed.empty());
   node.loop.run(2min);
   CHECK(node.spare.removed == "a");
+}
+
+TEST_CASE("node: only evictions for disk space wait until the volumes' disks are freed") {
+  for (const std::string signal : {"memory.available", "nodefs.available"}) {
+    WholeNode node;
+    node.options.image_gc_high = 0;
+    // Each directory waits three seconds for the cache of volumes, which is not started.
+    for (int i = 0; i < 30; ++i)
+      node.options.class_storage_dirs.push_back(fmt::format("{}/{}", node.options.root_dir, i));
+    node.evict_at({{signal, "1Ei"}});
+    CHECK(node.outcome("web") == (signal == "memory.available" ? "FailedEvicted" : "Running"));
+    node.loop.run(2min);
+    CHECK(node.outcome("web") == "FailedEvicted");
+  }
 }
 
 TEST_CASE("node: pods are evicted one at a time, each once the last has stopped") {
