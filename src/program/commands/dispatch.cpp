@@ -175,7 +175,8 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   __nss_configure_lookup("passwd", "files");
   __nss_configure_lookup("hosts", "files dns");
   // The first use of OpenSSL would load the host's openssl.cnf, which can require such modules too.
-  OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
+  // Its cleanup at exit would crash an isolated call that still uses it.
+  OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, nullptr);
   if (argc > 1 && std::strcmp(argv[1], "unpack-layer") == 0) {
     return runtime::unpack_main(argc - 1, argv + 1);
   }

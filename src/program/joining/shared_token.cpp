@@ -1,6 +1,7 @@
 #include "skiff/program/joining/shared_token.hpp"
 
 #include <fmt/format.h>
+#include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/kdf.hpp"
@@ -23,7 +24,8 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken
   for (const JoinRole offered : {role, other_role(role)}) {
     const std::optional<TokenProof>& offer = proofs.of(offered);
     if (!offer) continue;
-    const std::string key = co_await derive_cluster_key(env, token.secret, offer->salt);
+    SKIFF_CO_TRY(const std::string key,
+                 co_await derive_cluster_key(env, token.secret, offer->salt));
     const DerivedToken derived = derive_token(key, ca.fingerprint(), offered);
     if (!pki::constant_time_equal(derived.proof, offer->proof)) continue;
     if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
@@ -57,9 +59,12 @@ DerivedToken derive_token(const std::string& key, const std::string& cluster_id,
   return out;
 }
 
-Task<std::string> derive_cluster_key(Env env, std::string secret, std::string salt) {
-  co_return co_await env.blocking->run(
-      [&] { return pki::derive_key(secret, "skiff join " + salt); });
+Task<Result<std::string>> derive_cluster_key(Env env, std::string secret, std::string salt) {
+  IsolatedCalls calls(env);
+  auto derive = [secret, salt]() -> Result<std::string> {
+    return pki::derive_key(secret, "skiff join " + salt);
+  };
+  co_return co_await calls.run("", IsolatedCalls::kNoLimit, std::move(derive));
 }
 
 std::optional<SharedToken> parse_shared_token(std::string_view text) {

@@ -58,7 +58,7 @@ Task<Result<void>> write_shared_token(Env env, client::Client* client, JoinRole 
         "must differ for servers and agents");
   }
   const std::string salt = env.random->uuid();
-  const std::string key = co_await joining::derive_cluster_key(env, secret, salt);
+  SKIFF_CO_TRY(const std::string key, co_await joining::derive_cluster_key(env, secret, salt));
   api::Value document = joining::token_secret(joining::derive_token(key, "", role).token,
                                               kSharedTokenExpiry, "pre-shared token", role);
   const auto edit = api::edit<api::corev1::Secret>(document);

@@ -65,8 +65,8 @@ struct TokenProofs {
   }
 };
 
-// Computes `key` above, on the blocking pool.
-Task<std::string> derive_cluster_key(Env env, std::string secret, std::string salt);
+// Computes `key` above, on a thread that a cancellation does not wait for.
+Task<Result<std::string>> derive_cluster_key(Env env, std::string secret, std::string salt);
 
 struct DerivedToken {
   JoinToken token;
