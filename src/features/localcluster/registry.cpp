@@ -3,7 +3,6 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/mman.h>
 
 #include <filesystem>
 
@@ -37,14 +36,14 @@ std::string digest_digits(std::string_view digest) {
 Result<void> commit_upload(const std::string& path, const std::string& hex,
                            const std::string& target) {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  const off_t end = fd ? ::lseek(fd.get(), 0, SEEK_END) : -1;
-  if (std::cmp_greater(end, SIZE_MAX)) return errno_error(EFBIG, "failed to read " + path);
-  const auto size = static_cast<std::size_t>(end);
-  void* data = end > 0 ? ::mmap(nullptr, size, PROT_READ, MAP_SHARED, fd.get(), 0) : nullptr;
-  if (end < 0 || data == MAP_FAILED) return errno_error(errno, "failed to read " + path);
-  const std::string actual =
-      pki::sha256_hex(end > 0 ? std::string_view(static_cast<char*>(data), size) : "");
-  if (data != nullptr) ::munmap(data, size);
+  if (!fd) return errno_error(errno, "failed to open " + path);
+  pki::Sha256 hash;
+  std::string chunk(kBlobChunk, '\0');
+  while (const ssize_t count = ::read(fd.get(), chunk.data(), chunk.size())) {
+    if (count < 0) return errno_error(errno, "failed to read " + path);
+    hash.update({chunk.data(), static_cast<std::size_t>(count)});
+  }
+  const std::string actual = hash.finish();
   if (actual != hex) {
     ::unlink(path.c_str());
     return invalid("the uploaded blob has the digest sha256:" + actual);

@@ -75,15 +75,18 @@ Result<Datastore> read_by_format(const std::string& path, Writer writer) {
   struct stat status {};
   if (!file || ::fstat(file.get(), &status) != 0) return errno_error(errno, "cannot open it");
   if (!S_ISREG(status.st_mode) || status.st_size == 0) return invalid("it is empty or not a file");
+  std::string magic(16, '\0');
+  if (::read(file.get(), magic.data(), magic.size()) < 0)
+    return errno_error(errno, "cannot read it");
+  if (magic.starts_with("SQLite format 3")) return read_kine(path, writer);
+  if (magic.starts_with("PK\3\4")) return invalid("it is a ZIP archive; unzip it first");
+  // etcd maps its database too, so on a 32-bit machine it writes none that is too large for this.
   if (!std::in_range<std::size_t>(status.st_size)) return errno_error(EFBIG, "cannot map it");
   const auto size = static_cast<std::size_t>(status.st_size);
   void* mapped = ::mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file.get(), 0);
   if (mapped == MAP_FAILED) return errno_error(errno, "cannot map it");
   const ScopeExit unmap([&] { ::munmap(mapped, size); });
-  const std::string_view content(static_cast<const char*>(mapped), size);
-  if (content.starts_with("SQLite format 3")) return read_kine(path, writer);
-  if (content.starts_with("PK\3\4")) return invalid("it is a ZIP archive; unzip it first");
-  return parse_etcd_snapshot(content);
+  return parse_etcd_snapshot({static_cast<const char*>(mapped), size});
 }
 
 }  // namespace

@@ -58,6 +58,19 @@ class PrivateKey {
   std::shared_ptr<const Impl> impl_;
 };
 
+// For data that arrives in parts.
+class Sha256 {
+ public:
+  Sha256();
+  ~Sha256();
+  void update(std::string_view data);
+  std::string finish();  // 64 lower-case digits; call once
+
+ private:
+  struct Context;
+  std::unique_ptr<Context> context_;
+};
+
 std::string sha256(std::string_view bytes);      // 32 raw bytes
 std::string sha256_hex(std::string_view bytes);  // 64 lower-case digits
 std::string to_hex(std::string_view bytes);
