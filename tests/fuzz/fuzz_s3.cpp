@@ -1,6 +1,6 @@
 // Fuzzes S3 responses and settings.
 #include "fuzz.hpp"
-#include "s3/error_response.hpp"
+#include "s3/bucket.hpp"
 #include "s3/settings.hpp"
 #include "s3/xml.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -3,7 +3,6 @@
 #include <set>
 
 #include "crd/custom.hpp"
-#include "crd/rule_types.hpp"
 #include "crd/rules.hpp"
 #include "field_path.hpp"
 #include "formats/openapi.hpp"

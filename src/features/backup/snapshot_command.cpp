@@ -20,7 +20,6 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"

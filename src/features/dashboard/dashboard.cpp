@@ -11,7 +11,7 @@
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/http/websocket.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
-#include "skiff/program/cmdutil/peer_uid.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::dashboard {
 namespace {

@@ -1,7 +1,7 @@
 #include "open_forwards.hpp"
 
 #include "skiff/lib/base/print.hpp"
-#include "skiff/program/cmdutil/peer_uid.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::dashboard {
 namespace {

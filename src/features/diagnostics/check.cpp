@@ -1,31 +1,102 @@
 // `skiff check`: host preflight checks.
 #include <fmt/format.h>
 #include <sched.h>
+#include <sys/mount.h>
 #include <unistd.h>
 
 #include <cstdio>
+#include <filesystem>
 
-#include "check_container.hpp"
 #include "check_security.hpp"
 #include "commands.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/check.hpp"
+#include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/node/network/network.hpp"
 #include "skiff/node/proxy/proxy.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
+#include "skiff/program/agent/test_pods.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/storage/store/log.hpp"
 
 namespace skiff::diagnostics {
 namespace {
+
+// Hidden by a private tmpfs, because the runtime may mount cgroup hierarchies below it.
+constexpr const char* kScratchMount = "/run";
+
+Task<Result<runtime::Image>> copy_own_program(std::string directory) {
+  std::error_code ec;
+  std::filesystem::create_directories(directory, ec);
+  std::filesystem::copy_file(agent::demo_executable("/proc/self/exe"), directory + "/skiff", ec);
+  if (ec) co_return unavailable("failed to copy the skiff binary: " + ec.message());
+  runtime::Image image;
+  image.id = "skiff";
+  image.layers.push_back(directory);
+  co_return image;
+}
+
+Task<Result<void>> run_in_new_runtime(Env env, std::string directory) {
+  runtime::RuntimeOptions runtime_options;
+  runtime_options.state_dir = directory + "/state";
+  runtime_options.data_dir = directory + "/data";
+  SKIFF_CO_TRY(const auto runtime, runtime::make_runtime(env, std::move(runtime_options)));
+  agent::TestPods::Options options;
+  options.image = [directory] { return copy_own_program(directory + "/image"); };
+  options.apparmor = "unconfined";  // the default profile is shared with a running node
+  agent::TestPods pods(env, *runtime, std::move(options));
+  Result<void> outcome = co_await runtime->recover();
+  if (outcome) {
+    const Result<agent::TestPodInfo> pod = co_await pods.create();
+    if (!pod) outcome = pod.error();
+  }
+  co_await pods.remove_pods();
+  co_await runtime->close();
+  co_return outcome;
+}
+
+Task<void> run_and_undo(Env env, Result<void>* outcome) {
+  // The name of the cgroup is derived from this path.
+  const std::string directory = kScratchMount + ("/skiff-check-" + env.random->name_suffix(8));
+  std::error_code ec;
+  std::filesystem::create_directory(directory, ec);
+  const sys::HostRecord changes(directory + "/host-changes");
+  *outcome = changes.create();
+  if (!*outcome) co_return;
+  sys::record_host_changes_in(changes, changes);
+  *outcome = co_await run_in_new_runtime(env, directory);
+  std::vector<std::string> report;
+  const Result<void> undone = changes.undo(report);
+  if (*outcome) *outcome = undone;
+}
+
+// Runs this program in a container of the built-in runtime, and removes every trace of it. Fails
+// with method_not_allowed if this build cannot run in one. Blocks. The process must have no other
+// thread, and stays in a mount namespace of its own.
+Result<void> run_test_container() {
+  if (::unshare(CLONE_NEWNS) != 0 ||
+      ::mount(nullptr, "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0) {
+    return errno_error(errno, "failed to create a mount namespace");
+  }
+  if (::mount("tmpfs", kScratchMount, "tmpfs", 0, "mode=0755") != 0) {
+    return errno_error(errno, "failed to mount a tmpfs");
+  }
+  const ScopeExit unmount([] { ::umount2(kScratchMount, MNT_DETACH); });
+  log::set_level(log::Level::error);  // other checks report what the runtime would warn about
+  Result<void> outcome;
+  run_standalone([&](Env env) { return run_and_undo(env, &outcome); });
+  return outcome;
+}
 
 sys::Finding finding(const char* what, const Result<void>& result, const char* impact) {
   return {what, result.has_value(), result ? "works" : result.error().message, impact};

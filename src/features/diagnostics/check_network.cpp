@@ -3,7 +3,6 @@
 
 #include "commands.hpp"
 #include "ingress_backends.hpp"
-#include "probe_timeout_flag.hpp"
 #include "related_workloads.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/client/resource.hpp"
@@ -19,7 +18,6 @@
 #include "skiff/node/network/routes.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
 namespace skiff::diagnostics {

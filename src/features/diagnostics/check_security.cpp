@@ -14,7 +14,6 @@
 #include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 
 namespace skiff::diagnostics {
 namespace {

@@ -5,7 +5,6 @@
 #include <filesystem>
 
 #include "commands.hpp"
-#include "probe_timeout_flag.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/features/diagnostics/health.hpp"
@@ -13,7 +12,6 @@
 #include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/daemon/data_dir.hpp"

@@ -16,7 +16,6 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/server/options.hpp"
 

@@ -4,7 +4,6 @@
 #include <map>
 
 #include "config.hpp"
-#include "errors.hpp"
 #include "output.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"

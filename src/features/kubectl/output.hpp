@@ -1,10 +1,11 @@
-// kubectl output: tables and the -o formats.
+// kubectl output: tables, the -o formats and errors.
 #pragma once
 
 #include <string>
 #include <vector>
 
 #include "skiff/api/value.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::kubectl {
 
@@ -33,5 +34,10 @@ std::string go_json(const api::Value& value, int indent = 0);
 
 // kubectl's templates (documentation, "JSONPath Support"): text, {.paths}, {range}...{end}.
 Result<std::string> execute_jsonpath(const std::string& text, const api::Value& document);
+
+// Formats errors as kubectl does.
+// "Error from server (NotFound): pods "x" not found" for what the server refused, "error: ..." for
+// what is wrong with the command itself.
+std::string error_line(const Error& error);
 
 }  // namespace skiff::kubectl

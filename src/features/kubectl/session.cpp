@@ -9,7 +9,7 @@
 #include <iostream>
 #include <sstream>
 
-#include "errors.hpp"
+#include "output.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"

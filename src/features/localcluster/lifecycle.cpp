@@ -16,9 +16,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
-#include "skiff/program/cmdutil/confirm.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "staging.hpp"
 #include "up_arguments.hpp"
 

@@ -5,16 +5,18 @@
 #include <filesystem>
 
 #include "host_names.hpp"
-#include "node_size.hpp"
 #include "registry_logins.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/local_node_settings.hpp"
 #include "skiff/program/agent/options.hpp"
-#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
@@ -161,6 +163,63 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   SKIFF_CHECK(
       files::write_private(directory + "/images/local-node.json", api::record_json(images)));
   return directory + "/config.json";
+}
+
+NodeSize size_of_node(const cmdutil::LocalClusterSettings& settings, std::int64_t number) {
+  NodeSize out;
+  for (const std::int64_t node : {std::int64_t{0}, number}) {
+    for (const cmdutil::NodeResource& entry : settings.node_sizes) {
+      if (entry.node == node) out[entry.name] = entry.amount;
+    }
+  }
+  return out;
+}
+
+sys::CgroupLimits node_limits(const NodeSize& size, const sys::CgroupLayout& layout) {
+  sys::CgroupLimits out;
+  if (size.contains("memory") && layout.has("memory")) {
+    out.memory_bytes = size.at("memory").value();
+  }
+  // cgroups v1 would refuse a container whose limit is above the node's.
+  if (size.contains("cpu") && layout.has("cpu") && layout.unified()) {
+    const std::int64_t millicores = size.at("cpu").milli_value();
+    out.cpu_quota_us = millicores * static_cast<std::int64_t>(out.cpu_period_us) / 1000;
+  }
+  return out;
+}
+
+using api::Value;
+
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<cmdutil::NodeLabel> before,
+                                cmdutil::LocalClusterSettings after) {
+  std::map<std::int64_t, Value> changes;  // by node; null removes a label
+  for (const auto* labels : {&before, &after.labels}) {
+    for (const cmdutil::NodeLabel& label : *labels) {
+      if (label.node > after.nodes) continue;
+      changes[label.node].set(label.key, labels == &before ? Value() : Value(label.value));
+    }
+  }
+  for (const auto& [node, labels] : changes) {
+    api::Document<api::corev1::Node> patch;
+    patch.edit().metadata().set_labels(api::MapView<std::string>(labels));
+    const client::Ref ref = client::resources::kNodes.at("", cmdutil::node_name(node));
+    const auto patched = co_await client->patch(ref, api::PatchType::merge, patch.json());
+    if (!patched) co_return annotate(patched.error(), "--labels");
+  }
+  co_return Result<void>();
+}
+
+Task<void> restore_labels(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
+                          std::string node) {
+  for (Backoff backoff(1s, 1min);; co_await env.clock->sleep_for(backoff.next())) {
+    Result<cmdutil::LocalClusterSettings> settings = cluster.settings();
+    if (!settings) continue;
+    std::erase_if(settings->labels,
+                  [&](const auto& label) { return cmdutil::node_name(label.node) != node; });
+    const Result<void> applied = co_await apply_labels(client, {}, std::move(*settings));
+    if (applied || applied.error().code == Code::not_found) co_return;
+    log::warn("up", "failed to label a node", {{"node", node}, {"error", applied.error()}});
+  }
 }
 
 }  // namespace skiff::localcluster

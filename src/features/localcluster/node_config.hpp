@@ -1,9 +1,12 @@
-// Turns the server flags of `skiff up` into the configuration of each node.
+// Turns the flags of `skiff up` into the configuration of each node.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
+#include "skiff/api/client/http_client.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
@@ -25,5 +28,27 @@ Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::st
 Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
                                       const cmdutil::LocalClusterSettings& settings, int number,
                                       const std::string& login_token);
+
+// skiff up --node-size [NODE:]RESOURCE=QUANTITY,...
+
+// Quantities for "cpu" and "memory". A node has all of the host's if one is absent.
+using NodeSize = std::map<std::string, api::Quantity>;
+
+// An entry for this node takes precedence over one for all nodes.
+NodeSize size_of_node(const cmdutil::LocalClusterSettings& settings, std::int64_t number);
+
+// The limits of a node's cgroup, as far as `layout` can enforce them.
+sys::CgroupLimits node_limits(const NodeSize& size, const sys::CgroupLayout& layout);
+
+// The labels of skiff up --labels. They are set through the API, because a kubelet may not give its
+// Node every label. `client` outlives the tasks.
+
+// Sets the node labels of `after`, and removes those that only `before` has.
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<cmdutil::NodeLabel> before,
+                                cmdutil::LocalClusterSettings after);
+
+// Sets the cluster's labels on one Node. Retries until that succeeds or the Node is gone.
+Task<void> restore_labels(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
+                          std::string node);
 
 }  // namespace skiff::localcluster

@@ -8,7 +8,7 @@
 
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/netlink.hpp"
-#include "skiff/program/cmdutil/peer_uid.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::localcluster {
 namespace {

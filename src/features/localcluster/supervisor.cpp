@@ -10,20 +10,22 @@
 #include <csignal>
 #include <cstdio>
 #include <filesystem>
+#include <set>
+#include <string>
 
 #include "egress.hpp"
-#include "image_collector.hpp"
 #include "node_config.hpp"
-#include "node_labels.hpp"
-#include "node_size.hpp"
 #include "operations.hpp"
 #include "owner_ports.hpp"
 #include "port_forwarding.hpp"
 #include "registry.hpp"
 #include "service_proxy.hpp"
+#include "skiff/api/client/http_client.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
+#include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
@@ -32,6 +34,7 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/commands/cluster_images.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
 
@@ -39,6 +42,54 @@ namespace skiff::localcluster {
 namespace {
 
 namespace fs = std::filesystem;
+
+constexpr Duration kCollectionInterval = 3s;
+
+using IndexTimes = std::vector<std::filesystem::file_time_type>;
+
+// Changes whenever an image does, so that an idle cluster gets no requests.
+IndexTimes image_index_times(const cmdutil::LocalCluster& cluster,
+                             const std::set<std::string>& nodes) {
+  IndexTimes out;
+  for (const std::string& node : nodes) {
+    std::error_code ec;
+    out.push_back(std::filesystem::last_write_time(cluster.file(node + "/images/index.json"), ec));
+  }
+  return out;
+}
+
+// Removes a local cluster's replaced images once no container uses them. No single kubelet can do
+// that, because all nodes use the server's imported images in place.
+// Runs until it is cancelled. `running` has the names of the nodes that run. The pointees outlive
+// the task.
+Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
+                                   client::HttpClient* client,
+                                   const std::set<std::string>* running) {
+  IndexTimes seen;
+  Backoff backoff(kCollectionInterval, 20s);
+  for (TimePoint due = TimePoint::max();; co_await env.clock->sleep_for(kCollectionInterval)) {
+    if (IndexTimes times = image_index_times(cluster, *running); times != seen) {
+      // The delay lets a kubelet that has just resolved the old image create its container.
+      seen = std::move(times);
+      backoff.reset();
+      due = env.clock->now();
+      continue;
+    }
+    if (env.clock->now() < due) continue;
+    std::vector<std::string> nodes(running->begin(), running->end());
+    std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
+    const Result<commands::PruneResult> pruned =
+        co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
+    due = pruned && !pruned->any_in_use ? TimePoint::max() : env.clock->now() + backoff.next();
+    if (!pruned) {
+      log::warn("up", "failed to remove replaced images; retrying", {{"error", pruned.error()}});
+      continue;
+    }
+    for (const runtime::Image& image : pruned->removed) {
+      log::info("up", "removed a replaced image", {{"id", image.id}});
+    }
+  }
+}
 
 // Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
 // Returns null if this user cannot create cgroups.

@@ -7,14 +7,13 @@
 #include "host_ports.hpp"
 #include "node_config.hpp"
 #include "node_readiness.hpp"
-#include "node_size.hpp"
 #include "skiff/api/version.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/netlink.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/cmdutil/yaml_file.hpp"
 
 namespace skiff::localcluster {
 namespace {

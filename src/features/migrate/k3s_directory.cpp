@@ -8,7 +8,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
-#include "skiff/program/daemon/imported_node.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
 #include "volumes.hpp"
 
 namespace skiff::migrate {

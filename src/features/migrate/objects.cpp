@@ -6,7 +6,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/controlplane/apiserver/protobuf_body.hpp"
-#include "skiff/controlplane/registry/imported_item.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::migrate {

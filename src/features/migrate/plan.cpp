@@ -7,14 +7,13 @@
 #include <set>
 
 #include "add_ons.hpp"
-#include "releases.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/cmdutil/yaml_file.hpp"
 #include "skiff/program/server/options.hpp"
 #include "volumes.hpp"
 

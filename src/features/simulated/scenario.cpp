@@ -6,7 +6,7 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
 
 namespace skiff::simulated {
 namespace {

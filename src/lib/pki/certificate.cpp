@@ -5,7 +5,6 @@
 #include <openssl/pem.h>
 
 #include "openssl.hpp"
-#include "x509.hpp"
 
 namespace skiff::pki {
 namespace {

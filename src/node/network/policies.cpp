@@ -9,7 +9,6 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/linux/nft_drift.hpp"
 #include "skiff/node/network/network.hpp"
-#include "skiff/node/network/policy_metrics.hpp"
 
 namespace skiff::network {
 

@@ -4,7 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/node/runtime/pause_image.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::agent {
 namespace {

@@ -11,8 +11,8 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/daemon/imported_node.hpp"
-#include "skiff/program/daemon/tokens.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/settings.hpp"
 #include "skiff/program/joining/shared_token.hpp"
 
 namespace skiff::agent {

@@ -1,18 +1,76 @@
 // The Worker's network components: service proxy, DNS, pod network, routes and NetworkPolicies.
 #include <algorithm>
 
-#include "cri_network.hpp"
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/wellknown/component_labels.hpp"
 #include "skiff/api/wellknown/network_policy_support.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
 #include "skiff/lib/base/supervisor.hpp"
+#include "skiff/node/network/network.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 
 namespace skiff::agent {
 namespace {
+
+// The kubelet's view of the pod network when a CRI runtime calls the CNI plugins.
+// attach() returns the addresses that the sandbox already has. `builtin` is the network that must
+// have assigned them, or null for any. It and `runtime` outlive this.
+class CriNetwork final : public network::PodNetwork {
+ public:
+  CriNetwork(Env env, runtime::Runtime& runtime, network::Network* builtin)
+      : env_(env), runtime_(runtime), builtin_(builtin) {}
+
+  bool ready() const noexcept override { return not_ready_reason().empty(); }
+
+  Task<Result<void>> wait_ready() override {
+    while (!ready()) co_await env_.clock->sleep_for(100ms);
+    co_return Result<void>();
+  }
+
+  std::string not_ready_reason() const override {
+    if (builtin_ != nullptr && !builtin_->ready()) return builtin_->not_ready_reason();
+    return runtime_.info().network_message;
+  }
+
+  Task<Result<network::PodAddress>> attach(network::Sandbox sandbox) override {
+    if (builtin_ != nullptr) {
+      constexpr Duration kReadyTimeout = 10s;
+      SKIFF_CO_CHECK(
+          co_await with_timeout(*env_.clock, kReadyTimeout, "pod network", builtin_->wait_ready()));
+      // Its addresses are in the order of the cluster's IP families; containerd's have IPv4 first.
+      for (const network::Attachment& attachment : builtin_->attachments()) {
+        if (attachment.sandbox_id == sandbox.id) co_return attachment.address;
+      }
+      co_return unavailable(
+          "the CRI runtime's CNI configuration does not lead to the network \"skiff\"; remove the "
+          "other configurations from its directory, or set --pod-network cni");
+    }
+    SKIFF_CO_TRY(const runtime::SandboxStatus status, runtime_.sandbox_status(sandbox.id));
+    if (status.ips.empty()) co_return unavailable("the CNI plugins assigned no address");
+    network::PodAddress address;
+    SKIFF_CO_TRY(address.address, netlink::IpAddress::parse(status.ips.front()));
+    for (const std::string& text : status.ips) {
+      const auto other = netlink::IpAddress::parse(text);
+      if (other && other->v6 != address.address.v6 && !address.second) address.second = *other;
+    }
+    co_return address;
+  }
+
+  // The runtime calls the plugins when it stops the sandbox.
+  Task<Result<void>> detach(std::string sandbox_id) override {
+    SKIFF_CO_CHECK(co_await runtime_.stop_sandbox(sandbox_id));
+    if (builtin_ == nullptr) co_return Result<void>();
+    co_return co_await builtin_->detach(sandbox_id);  // in case skiff was not running then
+  }
+
+ private:
+  Env env_;
+  runtime::Runtime& runtime_;
+  network::Network* builtin_;
+};
 
 // With --disable network-policy, the administrator has already chosen not to rely on skiff.
 bool leaves_policies_to_plugin(const daemon::NodeOptions& options) {
@@ -179,7 +237,7 @@ Task<Result<void>> Worker::make_network() {
   o.underlay = underlay_of(node_);
   network_ = std::make_unique<network::Network>(env_, std::move(o));
   co_await make_extensible_network();
-  if (uses_cri()) cri_network_ = make_cri_network(env_, *runtime_, network_.get());
+  if (uses_cri()) cri_network_ = std::make_unique<CriNetwork>(env_, *runtime_, network_.get());
   network::RouteOptions route_options;
   route_options.node_name = node_.node_name;
   route_options.cluster_cidr = node_.cluster.cluster_cidr;
@@ -232,7 +290,7 @@ Task<void> Worker::make_cni_network() {
   }
   network::remove_plugin_config(options_.cni.config_dir, plugin_socket_of(node_));
   if (uses_cri()) {
-    cri_network_ = make_cri_network(env_, *runtime_, nullptr);
+    cri_network_ = std::make_unique<CriNetwork>(env_, *runtime_, nullptr);
     co_return;
   }
   cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(node_, options_.cni));

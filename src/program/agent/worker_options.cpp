@@ -8,7 +8,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/empty_means.hpp"
+#include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::agent {
 namespace {

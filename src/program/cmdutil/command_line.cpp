@@ -1,12 +1,18 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cstdio>
 
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/terminal.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::cmdutil {
 namespace {
@@ -105,6 +111,39 @@ Result<int> run_task(const std::function<Task<Result<void>>(Env)>& task) {
   run_standalone([&](Env env) { return store_result(task(env), &result); });
   SKIFF_CHECK(result);
   return 0;
+}
+
+Result<void> confirm_deletion(const std::string& target) {
+  if (::isatty(STDIN_FILENO) != 1) return {};
+  // Not on standard output or error, which may be redirected, as in `2>&1 | tee log`.
+  std::fflush(nullptr);
+  const char* name = ::ttyname(STDIN_FILENO);
+  const UniqueFd reopened(name != nullptr ? ::open(name, O_WRONLY | O_NOCTTY | O_CLOEXEC) : -1);
+  const int terminal = reopened.get() >= 0 ? reopened.get() : STDIN_FILENO;
+  const std::string question = fmt::format("Delete {}? [y/N] ", escape_controls(target));
+  if (::write(terminal, question.data(), question.size()) < 0) {
+    return errno_error(errno, "failed to ask on the terminal; pass --yes to delete without asking");
+  }
+  std::string line;
+  for (int c = std::getchar(); c != EOF && c != '\n'; c = std::getchar()) {
+    line += static_cast<char>(c);
+  }
+  if (iequals(line, "y") || iequals(line, "yes")) return {};
+  return bad_request("nothing was deleted");
+}
+
+void OutputFlag::add_to(Flags& flags, bool names) {
+  const auto formats = names ? Choice<Format>{{"json", Format::json}, {"name", Format::name}}
+                             : Choice<Format>{{"json", Format::json}};
+  flags.add(
+      "output", &format_, "FORMAT",
+      names ? "output format: json or name (default: text)" : "output format: json (default: text)",
+      formats, 'o');
+}
+
+void print_json(const api::Value& document) {
+  print_out("{}\n", api::to_json(document, 2));
+  std::fflush(stdout);
 }
 
 }  // namespace skiff::cmdutil

@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <set>
 
-#include "skiff/program/cmdutil/yaml_file.hpp"
+#include "skiff/lib/base/files.hpp"
 
 namespace skiff::cmdutil {
 namespace {
@@ -62,6 +62,13 @@ std::vector<std::string> environment_variables() {
   std::vector<std::string> out;
   for (char** variable = environ; *variable != nullptr; ++variable) out.emplace_back(*variable);
   return out;
+}
+
+Result<api::Value> read_yaml_file(const std::string& path) {
+  SKIFF_TRY(const auto text, annotate(files::read(path), path));
+  auto document = api::parse_yaml(text);
+  if (!document) return annotate(document.error(), path);
+  return document;
 }
 
 }  // namespace skiff::cmdutil

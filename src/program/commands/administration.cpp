@@ -7,7 +7,6 @@
 #include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/shared_tokens.hpp"

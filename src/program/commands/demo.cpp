@@ -1,9 +1,6 @@
-#include "demo.hpp"
-
 #include <netdb.h>
 #include <sys/utsname.h>
 #include <unistd.h>
-#include <filesystem>
 
 #include <boost/asio/signal_set.hpp>
 #include <filesystem>
@@ -12,6 +9,7 @@
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
+#include "skiff/program/commands/commands.hpp"
 
 namespace skiff::commands {
 namespace {

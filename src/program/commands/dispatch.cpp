@@ -13,7 +13,6 @@
 #include <string_view>
 #include <vector>
 
-#include "demo.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/node/network/cni_plugin.hpp"
@@ -25,10 +24,9 @@
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
-#include "skiff/program/daemon/command_line.hpp"
+#include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/server/server.hpp"
-#include "version.hpp"
 
 namespace skiff::commands {
 namespace {

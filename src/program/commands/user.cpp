@@ -10,7 +10,6 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/joining/credentials.hpp"
 

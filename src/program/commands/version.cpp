@@ -1,9 +1,8 @@
-#include "version.hpp"
-
+#include "skiff/program/daemon/version.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/program/cmdutil/output_flag.hpp"
-#include "skiff/program/daemon/version.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
+#include "skiff/program/commands/commands.hpp"
 
 namespace skiff::commands {
 namespace {

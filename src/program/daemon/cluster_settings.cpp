@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "skiff/program/cmdutil/flags.hpp"
-#include "skiff/program/daemon/empty_means.hpp"
+#include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::daemon {
 namespace {

@@ -11,7 +11,7 @@
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/daemon/empty_means.hpp"
+#include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::daemon {
 namespace {

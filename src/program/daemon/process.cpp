@@ -4,6 +4,8 @@
 #include <malloc.h>
 #include <sys/file.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -19,15 +21,47 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/huge_pages.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/system.hpp"
-#include "skiff/program/daemon/command_line.hpp"
 #include "skiff/program/daemon/crash_history.hpp"
 #include "skiff/program/daemon/version.hpp"
-#include "skiff/program/daemon/watchdog_options.hpp"
 
 namespace skiff::daemon {
+namespace {
+
+std::vector<std::string> saved_command_line;  // NOLINT: written once, by main()
+
+std::string_view environment_variable(const char* name) {
+  const char* value = std::getenv(name);
+  return value != nullptr ? value : "";
+}
+
+Result<void> add_systemd_keep_alive(Watchdog::Options& options) {
+  const auto period = parse_integer(environment_variable("WATCHDOG_USEC"));
+  const auto pid = parse_integer(environment_variable("WATCHDOG_PID"));
+  const std::string_view path = environment_variable("NOTIFY_SOCKET");
+  if (!period || *period <= 0 || path.empty() || pid.value_or(::getpid()) != ::getpid()) return {};
+  sockaddr_un address{.sun_family = AF_UNIX};
+  if (path.size() >= sizeof address.sun_path) return bad_request("NOTIFY_SOCKET is too long");
+  path.copy(address.sun_path, path.size());
+  if (path.starts_with('@')) address.sun_path[0] = '\0';
+  const auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + path.size());
+  // Opened now, so that running out of descriptors later does not look like a hang.
+  const auto socket = std::make_shared<UniqueFd>(::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  if (!*socket) return errno_error(errno, "failed to create a socket for systemd's watchdog");
+  options.keep_alive_period = std::chrono::microseconds(std::min<std::int64_t>(*period / 3, 60e6));
+  options.keep_alive = [socket, address, size] {
+    constexpr std::string_view kMessage = "WATCHDOG=1";
+    ::sendto(socket->get(), kMessage.data(), kMessage.size(), MSG_DONTWAIT | MSG_NOSIGNAL,
+             reinterpret_cast<const sockaddr*>(&address), size);
+  };
+  return {};
+}
+
+}  // namespace
 
 void raise_file_limit() {
   rlimit limit{};
@@ -152,5 +186,31 @@ void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits
 }
 
 std::string kubernetes_version() { return api::git_version() + "." SKIFF_VERSION; }
+
+void hide_tokens(int argc, char** argv) {
+  saved_command_line.assign(argv, argv + argc);
+  const std::vector<std::string>& args = saved_command_line;
+  for (std::size_t i = 1; i < args.size(); ++i) {
+    for (const std::string flag : {"--token", "--agent-token", "--new-token"}) {
+      if (args[i - 1] == flag) std::fill(argv[i], argv[i] + args[i].size(), '*');
+      if (args[i].starts_with(flag + "=")) {
+        std::fill(argv[i] + flag.size() + 1, argv[i] + args[i].size(), '*');
+      }
+    }
+  }
+}
+
+const std::vector<std::string>& original_command_line() { return saved_command_line; }
+
+Result<Watchdog::Options> watchdog_options() {
+  Watchdog::Options options;
+  if (const auto text = environment_variable("SKIFF_WATCHDOG_SECONDS"); !text.empty()) {
+    const auto seconds = parse_integer<std::uint16_t>(text);
+    if (!seconds) return bad_request("SKIFF_WATCHDOG_SECONDS: expected a number from 0 to 65535");
+    options.timeout = std::chrono::seconds(*seconds);
+  }
+  SKIFF_CHECK(add_systemd_keep_alive(options));
+  return options;
+}
 
 }  // namespace skiff::daemon

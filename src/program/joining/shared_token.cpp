@@ -5,7 +5,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/kdf.hpp"
-#include "skiff/program/daemon/tokens.hpp"
+#include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::joining {
 namespace {

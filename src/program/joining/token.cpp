@@ -6,7 +6,7 @@
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
-#include "skiff/program/daemon/tokens.hpp"
+#include "skiff/program/daemon/settings.hpp"
 #include "skiff/program/joining/credentials.hpp"
 
 namespace skiff::joining {

@@ -4,7 +4,7 @@
 
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/controlplane/apiserver/readiness.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/program/joining/readiness.hpp"
 #include "skiff/program/membership/membership.hpp"
 

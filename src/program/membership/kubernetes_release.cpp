@@ -5,7 +5,7 @@
 #include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/daemon/empty_means.hpp"
+#include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::membership {
 namespace {

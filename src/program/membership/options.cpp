@@ -6,9 +6,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/files.hpp"
-#include "skiff/program/daemon/empty_means.hpp"
 #include "skiff/program/daemon/settings.hpp"
-#include "skiff/program/daemon/tokens.hpp"
 #include "skiff/storage/raft/raft.hpp"
 
 namespace skiff::membership {

@@ -11,9 +11,8 @@
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/apiserver_endpoints.hpp"
 #include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/recovery.hpp"
+#include "skiff/program/membership/membership.hpp"
 #include "skiff/storage/store/format.hpp"
-#include "skiff/storage/store/rejoin_advice.hpp"
 
 namespace skiff::membership {
 namespace {

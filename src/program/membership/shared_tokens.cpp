@@ -8,7 +8,7 @@
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/daemon/tokens.hpp"
+#include "skiff/program/daemon/settings.hpp"
 #include "skiff/program/joining/shared_token.hpp"
 
 namespace skiff::membership {

@@ -1,26 +1,76 @@
 #include "skiff/program/server/cluster_api.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
-#include "common_settings.hpp"
+#include <set>
+
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/controlplane/apiserver/node_bindings.hpp"
-#include "skiff/controlplane/apiserver/readiness.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/joining/readiness.hpp"
 #include "skiff/program/joining/token.hpp"
+#include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/cluster_version.hpp"
 #include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/membership.hpp"
 #include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/raft/http_network.hpp"
-#include "skiff/storage/store/rejoin_advice.hpp"
+#include "skiff/storage/store/format.hpp"
 
 namespace skiff::server {
 namespace {
+
+// Flags and files of each server that affect the whole cluster. They are changed one server at a
+// time, so a difference is a warning and not an error.
+
+std::set<std::string> differing_settings(const api::Value& mine, const api::Value& theirs) {
+  std::set<std::string> names;
+  for (const api::Value* settings : {&mine, &theirs}) {
+    for (const api::Member& setting : settings->members()) {
+      const std::string name{std::string_view(setting.name)};
+      if (mine[name] != theirs[name]) names.insert(name);
+    }
+  }
+  return names;
+}
+
+// Maps the name of each flag or file to its value or its public fingerprint.
+api::Value common_settings(const daemon::NodeOptions& options, const std::string& feature_gates,
+                           const membership::Identity& identity) {
+  api::Value out = options.shared_settings();
+  // The leader creates or removes their objects.
+  for (const char* component : {"servicelb", "local-storage"}) {
+    out.set(fmt::format("disable {}", component), options.disabled(component));
+  }
+  out.set("feature-gates", feature_gates);
+  out.set("pki/ca.crt", identity.cluster_id);
+  if (const auto key = pki::PrivateKey::from_pem(identity.service_account_key_pem)) {
+    out.set("pki/service-account.key", key->public_key().id());
+  }
+  return out;
+}
+
+// Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own.
+Task<void> compare_settings(Env env, std::string own_name, const membership::Identity* identity,
+                            cmdutil::ClusterStatus* status) {
+  for (const cmdutil::ServerStatus& server : status->servers) {
+    if (server.name == own_name || !server.healthy) continue;
+    const auto theirs = co_await membership::peer_status(env, identity, server.address, 2s);
+    if (!theirs || theirs->settings.is_null()) continue;
+    const auto names = differing_settings(status->settings, theirs->settings);
+    if (names.empty()) continue;
+    status->warnings.push_back(
+        {fmt::format("servers {} and {} differ in {}", own_name, server.name,
+                     fmt::join(names, ", ")),
+         "these affect the whole cluster; make them the same on every server"});
+  }
+}
 
 Error unknown_path() { return {Code::not_found, "unknown skiff API path"}; }
 

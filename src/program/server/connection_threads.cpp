@@ -4,7 +4,6 @@
 
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/process.hpp"
-#include "skiff/program/daemon/watchdog_options.hpp"
 
 namespace skiff::server {
 namespace {

@@ -3,7 +3,7 @@
 #include "connection_threads.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/supervisor.hpp"
-#include "skiff/program/membership/recovery.hpp"
+#include "skiff/program/membership/membership.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "tls_options.hpp"
 

@@ -4,7 +4,6 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
-#include "skiff/controlplane/apiserver/bodies.hpp"
 
 namespace skiff::server {
 namespace {

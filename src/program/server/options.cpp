@@ -6,8 +6,8 @@
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/program.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/cmdutil/yaml_file.hpp"
 
 namespace skiff::server {
 namespace {

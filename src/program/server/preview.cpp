@@ -4,7 +4,7 @@
 
 #include "builtins.hpp"
 #include "leader.hpp"
-#include "registry_options.hpp"
+#include "served_api.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 
 namespace skiff::server {

@@ -1,7 +1,9 @@
 #include "served_api.hpp"
 
-#include "network_warnings.hpp"
-#include "registry_options.hpp"
+#include <memory>
+
+#include "skiff/controlplane/registry/admission.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/daemon/zpages.hpp"
@@ -16,6 +18,37 @@ namespace skiff::server {
 namespace {
 
 using membership::TunnelServer;
+
+// API warnings for objects that assume that cluster DNS is CoreDNS.
+class NetworkWarnings final : public registry::AdmissionPlugin {
+ public:
+  explicit NetworkWarnings(bool serves_dns) : serves_dns_(serves_dns) {}
+
+  bool handles(const api::Resource& resource) const override {
+    return serves_dns_ && resource.is("", "configmaps");
+  }
+
+  Result<Verdict> validate(const registry::AdmissionRequest& request) override {
+    if (request.object) check_config_map(request);
+    return Verdict::admitted;
+  }
+
+ private:
+  static void check_config_map(const registry::AdmissionRequest& request) {
+    const api::ObjectView object(*request.object);
+    if (object.ns() != "kube-system" ||
+        (object.name() != "coredns-custom" && object.name() != "coredns"))
+      return;
+    const std::string warning = "the ConfigMap " + object.name() +
+                                " has no effect, because cluster DNS is not CoreDNS; set "
+                                "stubDomains, hosts or rewrites in the ConfigMap kube-dns";
+    // Nobody sees the warnings for an auto-deployed manifest.
+    if (!request.dry_run()) log::warn("dns", warning);
+    request.context->warn(warning);
+  }
+
+  bool serves_dns_;
+};
 
 Result<apiserver::TokenOptions> token_options_of(const ServerOptions& options,
                                                  const membership::Identity& identity) {
@@ -50,7 +83,7 @@ Result<apiserver::Options> api_options_of(const ApiInputs& in,
   o.front_proxy_ca_pem = identity.front_proxy_ca_pem;
   o.checks.push_back({"membership", [in] { return in.datastore.membership->check(); }});
   o.checks.push_back({"components", [in] { return in.supervision.check(); }});
-  o.admission_plugins.push_back(make_network_warnings(!options.node.disabled("dns")));
+  o.admission_plugins.push_back(std::make_shared<NetworkWarnings>(!options.node.disabled("dns")));
   for (const auto& feature : options.node.features) {
     in.exits.defer([feature] { feature->stop_server(); });
     feature->add_admission_plugins(context, o.admission_plugins);
@@ -141,6 +174,19 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
   exits.defer_task("open connections", [&datastore] { return datastore.disconnect(); });
   exits.defer_task("tunnels", [&tunnels] { return tunnels.stop(); });
   co_return served;
+}
+
+registry::Options registry_options_of(const daemon::NodeOptions& options) {
+  registry::Options o;
+  o.service_cidr = options.cluster.service_cidr.to_string();
+  o.node_port_min = options.cluster.node_ports.min;
+  o.node_port_max = options.cluster.node_ports.max;
+  // With high availability, the leader lists the reachable servers.
+  if (const auto address = options.advertised_ip()) o.advertise_address = address->to_string();
+  o.advertise_port = options.https_port;
+  if (options.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
+  for (const auto& feature : options.features) feature->extend_registry(o.extensions);
+  return o;
 }
 
 }  // namespace skiff::server

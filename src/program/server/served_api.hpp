@@ -3,7 +3,9 @@
 
 #include "datastore.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/program/cmdutil/cluster_status.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/daemon/supervision.hpp"
 #include "skiff/program/server/cluster_api.hpp"
 #include "skiff/program/server/options.hpp"
@@ -32,5 +34,8 @@ struct ApiInputs {
 
 // The API server does not report ready yet.
 Task<Result<ServedApi>> serve_api(ApiInputs in);
+
+// The settings that follow from the node's options and the features.
+registry::Options registry_options_of(const daemon::NodeOptions& options);
 
 }  // namespace skiff::server

@@ -9,7 +9,7 @@
 //   Transfers         snapshot transfers                           transfers.hpp
 //   DiskLatency       duration of log writes on all servers        disk_latency.hpp
 //   Peers             observed state of other servers              peers.hpp
-//   StateDigest       count and hash of the live keys              state_digest.hpp
+//   StateDigest       count and hash of the live keys              comparison.hpp
 // The methods that coordinate them are split across files:
 //   raft_log.cpp       store::Log, start and stop
 //   raft_steps.cpp     driving the core: disk writes, messages, timers

@@ -1,7 +1,7 @@
 // Drives the Raft core: disk writes, outgoing and incoming messages, and timers.
 #include "raft_log.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/storage/store/rejoin_advice.hpp"
+#include "skiff/storage/store/format.hpp"
 
 namespace skiff::raft {
 

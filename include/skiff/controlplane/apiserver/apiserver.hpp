@@ -28,10 +28,13 @@
 #include "skiff/api/version.hpp"
 #include "skiff/controlplane/apiserver/extensions.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
+#include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/lib/http/message.hpp"
 #include "skiff/lib/http/server.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/storage/store/store.hpp"
 
 namespace skiff::apiserver {
 
@@ -174,5 +177,17 @@ class ApiServer final : public http::Handler {
   struct State;
   std::unique_ptr<State> state_;
 };
+
+// Returns true for requests to pods/proxy, services/proxy and nodes/proxy. ApiServer::handle()
+// expects a BodyReader for them.
+bool streams_request_body(const http::Request& header);
+
+// As kube-apiserver's --etcd-readycheck-timeout.
+inline constexpr Duration kReadyCheckTimeout = std::chrono::seconds(2);
+
+// Succeeds if `store` can serve a linearizable read within kReadyCheckTimeout, and its last write
+// did not fail. Does not wait on a single server. Call on the event loop; both arguments outlive
+// the task.
+Task<Result<void>> check_consistent_read(Clock* clock, store::Store* store);
 
 }  // namespace skiff::apiserver

@@ -18,13 +18,13 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include <map>
 #include "skiff/api/object.hpp"
 #include "skiff/api/options.hpp"
 #include "skiff/api/schema.hpp"
@@ -293,5 +293,26 @@ void convert(const api::Resource& from, const api::Resource& to, Value& doc);
 
 // Standard errors, such as `deployments.apps "web" not found`.
 Error not_found_error(const api::Resource& resource, std::string_view name);
+
+// Returns true if DELETE responds with the deleted object rather than a Status.
+bool delete_returns_object(const api::Resource& resource);
+
+// Tells which reads return earlier versions of objects, so that the API server can authorize them.
+
+// The revision that a get or a list (also that of a deletecollection) is served at, or that a watch
+// replays changes from. 0 if it shows only current objects, or if the read will reject `options`.
+Revision get_revision(const ListOptions& options);
+Revision list_revision(const ListOptions& options);
+Revision watch_revision(const ListOptions& options);
+
+// The Code::expired errors that these reads return for a compacted revision.
+Error read_expired(const ListOptions& options);
+Error watch_expired(Revision requested, Revision oldest);
+
+// Decoding for requests that look like a create but store nothing, such as access reviews.
+// Decodes `doc` in place as the kind of `target`, by the rules of a create: checks and sets its
+// kind, apiVersion and namespace, and treats unknown fields as `context` asks. Returns bad_request
+// if it is not of that kind. Uses no shared state.
+Result<void> decode_request(const Target& target, api::Value& doc, const WriteContext& context);
 
 }  // namespace skiff::registry

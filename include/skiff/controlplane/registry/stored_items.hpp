@@ -1,7 +1,9 @@
-// For code that reads API objects from the store itself, such as their earlier versions.
+// For code that reads or writes API objects in the store itself.
 #pragma once
 
+#include "skiff/api/schema.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
+#include "skiff/storage/store/item.hpp"
 
 namespace skiff::registry {
 
@@ -16,5 +18,11 @@ ItemPtr checked_item(const api::Resource& served, const ItemPtr& item);
 
 // The most bytes of objects that one response, such as a page of a list, should hold.
 std::size_t max_page_bytes();
+
+// For code that fills a store without a running registry.
+// The item that the registry would have written for `object` at `revision`. `object` is a decoded
+// and defaulted document of `served`, and may have managedFields. It is not validated.
+store::ItemPtr imported_item(const api::Resource& served, api::Value object,
+                             store::Revision revision);
 
 }  // namespace skiff::registry

@@ -8,7 +8,6 @@
 #include <string>
 #include <vector>
 
-#include "skiff/lib/linux/nft_intervals.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 
 namespace skiff::nft {

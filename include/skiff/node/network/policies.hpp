@@ -20,6 +20,7 @@
 
 #include "skiff/api/client/informer.hpp"
 #include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/metrics.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 
 namespace skiff::network {
@@ -55,5 +56,11 @@ class PolicyController {
   struct State;
   std::unique_ptr<State> state_;
 };
+
+// 1 while the PolicyController fails to write its rules to the kernel, otherwise 0.
+inline metrics::Gauge& policy_sync_failing(metrics::Registry& registry) {
+  return registry.gauge("skiff_network_policy_sync_failing",
+                        "Whether the last write of the NetworkPolicy rules failed.");
+}
 
 }  // namespace skiff::network

@@ -22,6 +22,7 @@
 // docker reference grammar (distribution/reference), the docker save archive layout.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -293,5 +294,43 @@ class ImageStore final : public ImageService {
  private:
   std::shared_ptr<State> state_;
 };
+
+// Image name normalization, and pattern matching for registry credentials.
+
+// Maps Docker Hub's legacy host name to its usual one; returns any other host unchanged.
+std::string canonical_registry(std::string_view host);
+
+// Returns the name as its registry knows it: "nginx" is Docker Hub's "library/nginx". Short names
+// are unchanged if `default_registry` is "".
+ImageReference normalize_reference(ImageReference name, const std::string& default_registry);
+
+// Matches a name such as "eu.images.example:5000/team/web" against a credential pattern such as
+// "*.images.example:5000/team". The hosts must have the same number of labels, each matching; the
+// ports must be equal; and the pattern's path must be a prefix of the name's.
+bool image_matches(std::string_view pattern, std::string_view name);
+
+// Tells pulled images from imported ones, which no registry can supply again.
+
+// Whether `tag` ("NAME:TAG") came from a registry: a pull also records "NAME@DIGEST" in `digests`.
+bool is_pulled_tag(const std::string& tag, const auto& digests) {
+  const std::string prefix = tag.substr(0, tag.rfind(':')) + "@";
+  return std::ranges::any_of(digests, [&](const std::string& d) { return d.starts_with(prefix); });
+}
+
+// Whether `image`, which has `tags` and `digests`, can be pulled again under all of its names.
+bool is_pulled(const auto& image) {
+  const auto pulled = [&](const std::string& tag) { return is_pulled_tag(tag, image.digests); };
+  return !image.digests.empty() && std::ranges::all_of(image.tags, pulled);
+}
+
+// The USER of an image: "", "user" or "user:group", each part a name or a number (OCI image-spec,
+// config.md). Pure.
+// The uid that the runtime uses for `image_user`, whatever the image's /etc/passwd says; 0 if no
+// user is given. Empty for a user name. The runtime rejects a uid outside 0-4294967294.
+// Policy checks must use this function, so that they check the uid that will run.
+std::optional<std::int64_t> image_uid(std::string_view image_user);
+
+// An image whose program does nothing until it is stopped. A CRI runtime uses its sandbox image.
+inline constexpr const char* kPauseImage = "skiff/pause:latest";
 
 }  // namespace skiff::runtime

@@ -25,7 +25,9 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "skiff/lib/base/env.hpp"
@@ -403,5 +405,30 @@ class Runtime {
 // Errors: forbidden when this process lacks the privilege to run containers, invalid for options
 // that cannot work; the message says what to do.
 Result<std::unique_ptr<Runtime>> make_runtime(Env env, RuntimeOptions options);
+
+// Returns "skiff", with a per-instance suffix if the state directory is not /run/skiff.
+std::string cgroup_name(std::string_view state_dir);
+
+// The reasons of the errors that callers of Runtime tell apart.
+
+// create_container(): a Mount's sub_path escapes its volume, or cannot be opened or created.
+inline constexpr ErrorReason kInvalidSubPath{"InvalidSubPath"};
+// The CRI runtime did not answer, so nothing is known about the outcome.
+inline constexpr ErrorReason kRuntimeUnreachable{"RuntimeUnreachable"};
+// stop_container(), exec_sync(): a CRI runtime failed, which says nothing about the container.
+inline constexpr ErrorReason kRuntimeFailed{"RuntimeFailed"};
+// ImageStore::pull(): the node does not trust the registry's certificate, or the other way round.
+inline constexpr ErrorReason kRegistryCertificate{"RegistryCertificate"};
+
+// The images of the built-in runtime's containers, which keep running while their node is stopped.
+// The IDs of the images that the containers in this RuntimeOptions::state_dir run or mount. Blocks.
+std::set<std::string> recorded_images(const std::string& state_dir);
+
+// Finds where a container's mounts end up, given the symbolic links of its image.
+// Returns the absolute target of each mount, in the same order. Follows the links of the image
+// (`layers`, lowest first), except those that another of the mounts covers, and not the links in
+// volumes. Code::invalid for a loop. Blocks; thread-safe.
+Result<std::vector<std::string>> mount_targets(const std::vector<std::string>& layers,
+                                               const std::vector<Mount>& mounts);
 
 }  // namespace skiff::runtime

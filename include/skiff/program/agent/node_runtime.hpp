@@ -3,8 +3,13 @@
 // The functions read small files on the calling thread.
 #pragma once
 
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <filesystem>
 #include <string>
 
+#include "skiff/lib/base/result.hpp"
 #include "skiff/node/runtime/remote.hpp"
 
 namespace skiff::agent {
@@ -23,5 +28,22 @@ Task<Result<void>> remove_all_pods(Env env, std::string data_dir);
 // Records the choice. If it has changed, first removes the pods of the previous runtime, which
 // would otherwise run twice.
 Task<Result<void>> switch_runtime(Env env, std::string data_dir, std::string socket);
+
+// An exclusive lock on a data directory's image store, held by the node or by an offline `skiff
+// image`. Each caches the index in memory and would miss the other's changes.
+// Returns false if another process holds the lock. It is held until exit and not inherited by
+// children.
+inline Result<bool> try_lock_images(const std::string& data_dir) {
+  std::error_code ec;
+  std::filesystem::create_directories(data_dir, ec);
+  const std::string path = data_dir + "/images.lock";
+  const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+  if (fd < 0) return errno_error(errno, "failed to open " + path);
+  if (::lockf(fd, F_TLOCK, 0) == 0) return true;
+  const int error = errno;
+  ::close(fd);
+  if (error == EACCES || error == EAGAIN) return false;
+  return errno_error(error, "failed to lock " + path);
+}
 
 }  // namespace skiff::agent

@@ -6,7 +6,9 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/value.hpp"
 #include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/result.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::cmdutil {
@@ -74,5 +76,29 @@ Result<int> with_raw_arguments(CommandLine& line) {
 
 // Runs `task` on a new event loop. Returns its error, or the exit code 0.
 Result<int> run_task(const std::function<Task<Result<void>>(Env)>& task);
+
+// The question that every command asks before it deletes data.
+// If standard input is a terminal, asks there whether to delete `target`, and fails unless the
+// answer is yes. Otherwise succeeds. Blocks.
+Result<void> confirm_deletion(const std::string& target);
+
+// The flag -o of the commands that list or report something.
+
+class OutputFlag {
+ public:
+  // Adds --output. With `names`, it also takes "name". *this must outlive `flags`.
+  void add_to(Flags& flags, bool names = false);
+
+  bool json() const { return format_ == Format::json; }
+  bool names() const { return format_ == Format::name; }
+
+ private:
+  enum class Format : std::uint8_t { text, json, name };
+
+  Format format_ = Format::text;
+};
+
+// Writes `document` to standard output.
+void print_json(const api::Value& document);
 
 }  // namespace skiff::cmdutil

@@ -8,6 +8,8 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/lib/http/message.hpp"
+
 namespace skiff::cmdutil {
 
 struct LocalUser {
@@ -34,5 +36,12 @@ std::optional<LocalUser> sudo_user();
 
 // Describes the sysctl that forbids unprivileged user namespaces, with a remedy; "" if none does.
 std::string userns_blocker();
+
+// The UID that owns the client's end of a loopback connection; see proc_net(5). Blocks.
+std::optional<uid_t> peer_uid(const http::ConnectionInfo& connection);
+
+// Whether the client is known to be this process's user, the user who invoked sudo, or root.
+// Blocks.
+bool is_own_connection(const http::ConnectionInfo& connection);
 
 }  // namespace skiff::cmdutil

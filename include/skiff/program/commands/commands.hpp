@@ -21,4 +21,14 @@ Result<int> upgrade_main(cmdutil::CommandLine& line);
 // `skiff completion`: prints a shell completion script.
 Result<int> completion_main(cmdutil::CommandLine& line);
 
+Result<int> version_main(cmdutil::CommandLine& line);
+
+// The packages that the binary was built with. packaging/libraries.py generates the definition.
+const char* linked_libraries_json();
+
+// `skiff demo`: the self-contained program in the image skiff/demo.
+// Without arguments an HTTP server on port 8080; `get URL` fetches a URL, and `dns NAME`
+// resolves a name.
+Result<int> demo_main(cmdutil::CommandLine& line);
+
 }  // namespace skiff::commands

@@ -43,4 +43,9 @@ Task<void> restore_reserve(Env env, std::string data_dir);
 // Where the runtime of the node with this data directory keeps its sockets.
 std::string runtime_state_dir(const std::string& data_dir);
 
+// The credentials that a node had before `skiff migrate`.
+// The name of a key pair in DATA_DIR/pki. A token cannot take the name of a Node that is in use, so
+// the node proves with this pair that the name is its own.
+inline constexpr const char* kImportedNodePair = "imported-node";
+
 }  // namespace skiff::daemon

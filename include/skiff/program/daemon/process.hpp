@@ -5,14 +5,16 @@
 
 #include <functional>
 #include <string>
+#include <vector>
 
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/program.hpp"
+#include "skiff/lib/base/result.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/base/watchdog.hpp"
-#include "skiff/lib/linux/memory_limit.hpp"
+#include "skiff/lib/linux/cgroup.hpp"
 
 namespace skiff::daemon {
 
@@ -75,5 +77,18 @@ int run_process(const std::string& data_dir, const auto&... arguments) {
   }
   return exit_code == kRestartExitCode ? reexec() : exit_code;
 }
+
+// Keeps tokens out of /proc/PID/cmdline, which every local user can read.
+
+// Saves the arguments of main(), and then overwrites the values of the flags that take tokens. Call
+// once, before any thread starts.
+void hide_tokens(int argc, char** argv);
+
+// The arguments as they were before that, including the program's name.
+const std::vector<std::string>& original_command_line();
+
+// Reads SKIFF_WATCHDOG_SECONDS, and systemd's WATCHDOG_USEC, WATCHDOG_PID and NOTIFY_SOCKET
+// (sd_notify(3)).
+Result<Watchdog::Options> watchdog_options();
 
 }  // namespace skiff::daemon

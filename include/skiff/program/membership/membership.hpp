@@ -8,6 +8,7 @@
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/http/server.hpp"
 #include "skiff/program/cmdutil/cluster_status.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/options.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
@@ -112,5 +113,15 @@ class ClusterMembership {
 // The implementation that the flags and the data directory select.
 std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
                                                    const Options& options);
+
+// Detects that a server has lost its state, and says how to recover it. Both functions block.
+
+// Fails if a server has used the data directory and its Raft log, its cluster keys or, without
+// Raft, its database are gone. Starting would silently create a new cluster or split the existing
+// one.
+Result<void> check_state_is_present(const daemon::NodeOptions& node);
+
+// Appends to `error` how to recover the server's state.
+Error with_recovery_advice(Error error, const daemon::NodeOptions& node);
 
 }  // namespace skiff::membership

@@ -1,9 +1,14 @@
 // The flags for authentication, authorization, admission and audit, named as kube-apiserver's.
 #pragma once
 
+#include <string>
+#include <string_view>
+#include <vector>
+
 #include "skiff/controlplane/apiserver/access.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/controlplane/registry/admission_settings.hpp"
+#include "skiff/lib/base/result.hpp"
 #include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::server {
@@ -22,7 +27,7 @@ struct OidcOptions {
 struct AccessOptions {
   apiserver::AccessSettings settings;
   OidcOptions oidc;
-  std::string token_file;                      // token_file.hpp; "": none
+  std::string token_file;                      // see parse_token_file(); "": none
   std::vector<std::string> enabled_admission;  // plugins in addition to the defaults
   std::vector<std::string> disabled_admission;
   std::string admission_config;  // a file: AdmissionConfiguration
@@ -38,5 +43,15 @@ struct AccessOptions {
   Result<void> load_files();
   Result<std::shared_ptr<const registry::AdmissionSettings>> read_admission() const;
 };
+
+// Parses --token-auth-file, as kube-apiserver does. Source: "Static token file" in the Kubernetes
+// documentation; quoting is RFC 4180's.
+
+// Parses lines of TOKEN,NAME,UID with optional "GROUP,...". Lines without a token are skipped.
+// Fails with bad_request, naming the line.
+Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view text);
+
+// Appends the tokens in the file at `path`, unless that is "".
+Result<void> add_token_file(const std::string& path, std::vector<apiserver::StaticToken>& tokens);
 
 }  // namespace skiff::server

@@ -20,4 +20,10 @@ Error obsolete_format(const std::string& what);
 // must not have the database open: closing a file releases the process's POSIX locks on it.
 Result<void> reject_obsolete_database(const std::string& path);
 
+// The remedy for a server whose copy of a replicated store is unusable.
+// It names the files, because the data directory also holds local-path volumes.
+inline constexpr char kRejoinAdvice[] =
+    "to rejoin a server, stop it, move only raft, server.json, state.db*, node.json and pki out of "
+    "its data directory, and start it with --server and --token, without --cluster-init";
+
 }  // namespace skiff::store

@@ -5,11 +5,12 @@
 #include "admission/node_certificates.hpp"
 #include "admission/pod_certificates.hpp"
 #include "authz/resource_claim_status.hpp"
-#include "authz/volume_restore.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/certificates.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/controlplane/apiserver/extensions.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 
@@ -17,11 +18,28 @@ namespace skiff::apiserver {
 namespace {
 
 namespace metav1 = api::metav1;
-
 using api::Value;
 using api::certificatesv1::CertificateSigningRequest;
 using registry::AdmissionRequest;
 using registry::Plugin;
+
+// Who may start a local-path volume with the retained data of a deleted one.
+// A PermissionRule: a PersistentVolumeClaim may newly ask for a deleted volume's data only if the
+// user may read the history of that volume. The node knows the volume's namespace only by name,
+// which may be reused. The rule is in the core because the kubelet restores the data.
+std::vector<RequiredPermission> volume_restore_permissions(
+    const registry::AdmissionRequest& request) {
+  if (!request.resource->is("", "persistentvolumeclaims")) return {};
+  const auto source = [](const api::Value* claim) -> const std::string& {
+    return api::object_meta(claim).annotations()[wellknown::local_path::kRestoreFrom];
+  };
+  const std::string& volume = source(request.object);
+  if (volume.empty() || volume == source(request.old)) return {};
+  const Attributes a{
+      .verb = "get", .resource = "persistentvolumes", .subresource = "history", .name = volume};
+  return {{a, std::string("the annotation ") + wellknown::local_path::kRestoreFrom +
+                  " gives access to the data of a deleted volume"}};
+}
 
 // A PUT or PATCH that creates an object also requires the create permission.
 Result<void> admit_creation(AccessChecks& checks, const AdmissionRequest& request) {

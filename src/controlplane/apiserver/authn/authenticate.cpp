@@ -1,6 +1,5 @@
 #include "authn/authenticate.hpp"
 
-#include "authn/legacy_token.hpp"
 #include "authz/authorizer.hpp"
 #include "authz/node_authorizer.hpp"
 #include "skiff/controlplane/apiserver/node_bindings.hpp"

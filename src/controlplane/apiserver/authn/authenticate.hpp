@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <unordered_map>
 #include <vector>
 
@@ -58,5 +59,12 @@ class Authenticator {
   std::unordered_map<std::string, CertificateUser> certificates_;  // by DER
   std::unordered_map<std::string, CacheEntry> token_cache_;
 };
+
+// The tokens that upstream's token controller writes into Secrets. skiff accepts them, as after an
+// import or with upstream's kube-controller-manager, and issues none.
+
+inline constexpr std::string_view kLegacyIssuer = "kubernetes/serviceaccount";
+// ServiceAccountTokens::Verified::bound_kind of such a token. It names its Secret without a UID.
+inline constexpr std::string_view kLegacySecret = "LegacySecret";
 
 }  // namespace skiff::apiserver

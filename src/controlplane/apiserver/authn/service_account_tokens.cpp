@@ -1,7 +1,7 @@
 // Service account tokens: JSON Web Tokens with the claims kube-apiserver writes (KEP-1205).
 #include <set>
 
-#include "authn/legacy_token.hpp"
+#include "authn/authenticate.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/text.hpp"

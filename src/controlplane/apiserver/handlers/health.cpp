@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "skiff/controlplane/apiserver/readiness.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
 
 namespace skiff::apiserver {
 

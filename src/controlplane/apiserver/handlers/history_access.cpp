@@ -1,6 +1,6 @@
 #include "handlers/history_access.hpp"
 
-#include "skiff/controlplane/registry/past_reads.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
 
 namespace skiff::apiserver {

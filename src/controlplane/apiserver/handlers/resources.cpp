@@ -3,7 +3,7 @@
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/controlplane/registry/past_reads.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/http/query_flag.hpp"
 

@@ -11,7 +11,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/selector.hpp"
-#include "skiff/controlplane/registry/decode_request.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::apiserver {
 namespace {

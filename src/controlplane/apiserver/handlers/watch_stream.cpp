@@ -1,14 +1,17 @@
 #include "handlers/watch_stream.hpp"
 
+#include <array>
+
 #include "common/status.hpp"
 #include "handlers/encoding.hpp"
-#include "handlers/watch_socket.hpp"
+#include "request/context.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/selector.hpp"
-#include "skiff/controlplane/registry/past_reads.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/http/channels.hpp"
 #include "skiff/lib/http/query_flag.hpp"
 #include "skiff/lib/http/websocket.hpp"
 
@@ -25,6 +28,70 @@ constexpr std::size_t kMinEventsForRate = 8;       // minimum sample for a rate 
 constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one loop iteration
 constexpr Duration kBusyPeriod = std::chrono::seconds(1);
 constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than an election
+
+// The WebSocket transport of a watch, which the fabric8 Java client and browsers use. Each event is
+// one message: text for JSON, and binary for protobuf. Use only on the event loop.
+
+class WatchSocket {
+ public:
+  // Completes the handshake. Fails with bad_request, without responding, if it is invalid.
+  // `exchange` outlives the result.
+  static Task<Result<std::unique_ptr<WatchSocket>>> accept(Env env, Context* c,
+                                                           http::Exchange* exchange,
+                                                           Encoding encoding);
+  WatchSocket(Clock& clock, std::unique_ptr<http::WebSocket> socket, Encoding encoding)
+      : clock_(clock), socket_(std::move(socket)), encoding_(encoding) {}
+
+  // Sends one event, given as it would appear in a response body. Fails, and closes the connection,
+  // if the client does not read it in time.
+  Task<Result<void>> write(http::Buffers event);
+  // Answers pings and discards messages until the connection is closed.
+  Task<void> wait_for_close();
+  // Performs the closing handshake.
+  Task<void> close() { return socket_->close(); }
+
+ private:
+  Clock& clock_;
+  std::unique_ptr<http::WebSocket> socket_;
+  Encoding encoding_;
+};
+
+Task<Result<std::unique_ptr<WatchSocket>>> WatchSocket::accept(Env env, Context* c,
+                                                               http::Exchange* exchange,
+                                                               Encoding encoding) {
+  // A watch has no subprotocol of its own. A client that sends its token as one must offer another
+  // for the server to confirm.
+  const auto offers = http::offers_of(c->request.headers, "Sec-WebSocket-Protocol");
+  if (offers.size() > 1) {
+    co_return bad_request("a watch accepts only one WebSocket subprotocol besides the token");
+  }
+  const std::string protocol = offers.empty() ? "" : offers.front();
+  SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, c->request, exchange, protocol));
+  http::Response switched;
+  switched.status = 101;
+  finish_response(*c, switched);  // logs the request
+  co_return std::make_unique<WatchSocket>(*env.clock, std::move(socket), encoding);
+}
+
+Task<Result<void>> WatchSocket::write(http::Buffers event) {
+  constexpr std::size_t kLengthPrefixBytes = 4;
+  const bool text = encoding_ != Encoding::protobuf;
+  if (!text) event = {http::Buffer(http::join(event).substr(kLengthPrefixBytes))};
+  // The HTTP server does not limit the time of a write to an upgraded connection.
+  const Result<void> written =
+      co_await with_timeout(clock_, http::Limits().write_stall, "sending a watch event",
+                            socket_->write(std::move(event), text));
+  if (!written) socket_->abort();
+  co_return written;
+}
+
+Task<void> WatchSocket::wait_for_close() {
+  std::array<char, 128> ignored{};
+  for (bool open = true; open;) {
+    const auto piece = co_await socket_->read_some(ignored);
+    open = piece.has_value();
+  }
+}
 
 std::string_view event_prefix(WatchEvent::Type type) {
   switch (type) {

@@ -2,7 +2,7 @@
 // and for the query parameters a server understands (`kubectl --dry-run=server`).
 #include "openapi/schema.hpp"
 #include "skiff/api/crd.hpp"
-#include "skiff/controlplane/registry/deletion.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::apiserver::openapi {
 namespace {

@@ -6,10 +6,10 @@
 #include "proxy/headers.hpp"
 #include "proxy/upgrade.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/controlplane/apiserver/bodies.hpp"
+#include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/http/addresses.hpp"
+#include "skiff/lib/http/reverse_proxy.hpp"
 #include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::apiserver {

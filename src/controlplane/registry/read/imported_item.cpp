@@ -1,4 +1,4 @@
-#include "skiff/controlplane/registry/imported_item.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 
 #include "read/selection.hpp"
 #include "skiff/api/editors/meta.hpp"

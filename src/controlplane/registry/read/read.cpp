@@ -8,7 +8,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/controlplane/registry/past_reads.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/memory.hpp"

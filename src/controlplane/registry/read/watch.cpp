@@ -6,7 +6,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/null_fields.hpp"
-#include "skiff/controlplane/registry/past_reads.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"

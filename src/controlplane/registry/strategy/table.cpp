@@ -6,7 +6,7 @@
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/wellknown/network_policy_support.hpp"
 #include "skiff/api/wellknown/upstream_nodes.hpp"
-#include "skiff/controlplane/registry/deletion.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "storage/keys.hpp"
 #include "strategy/devices.hpp"

@@ -12,7 +12,7 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/api/sharing.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
-#include "skiff/controlplane/registry/decode_request.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/memory.hpp"

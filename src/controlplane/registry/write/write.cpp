@@ -2,7 +2,7 @@
 #include "write/write.hpp"
 
 #include "core/errors.hpp"
-#include "skiff/controlplane/registry/deletion.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"

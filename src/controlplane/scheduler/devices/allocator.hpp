@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "devices/allocated_devices.hpp"
+#include "devices/inventory.hpp"
 
 namespace skiff::scheduler {
 

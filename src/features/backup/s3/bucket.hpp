@@ -58,4 +58,11 @@ class Bucket {
   http::Client client_;
 };
 
+// Returns true if the failure is transient.
+bool is_transient(const Result<http::ClientResponse>& response);
+
+// The error of a response that is not 2xx, in one line with what to do about it. `what` names the
+// object or the bucket; the server's message is truncated and stripped of control characters.
+Error error_from_response(int status, const std::string& body, const std::string& what);
+
 }  // namespace skiff::s3

@@ -4,7 +4,7 @@
 
 #include "config/namespace_budget.hpp"
 #include "config/plan.hpp"
-#include "nginx/patterns.hpp"
+#include "nginx/annotations.hpp"
 #include "skiff/features/ingress/support.hpp"
 #include "skiff/lib/base/activity.hpp"
 #include "skiff/lib/base/pacer.hpp"

@@ -1,7 +1,7 @@
 // Parses an Ingress's ingress-nginx annotations.
 #include <algorithm>
 
-#include "nginx/patterns.hpp"
+#include "nginx/annotations.hpp"
 #include "nginx/reader.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/regex.hpp"

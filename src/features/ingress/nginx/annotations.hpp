@@ -3,6 +3,7 @@
 // Source: kubernetes.github.io/ingress-nginx/user-guide/nginx-configuration/annotations
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -13,6 +14,7 @@
 #include <vector>
 
 #include "skiff/features/ingress/api_types.hpp"
+#include "skiff/lib/base/task.hpp"
 
 namespace skiff::ingress::nginx {
 
@@ -142,5 +144,14 @@ bool is_valid_pattern(std::string_view pattern);
 // request_method, remote_addr, server_port and digits.
 std::string expand(std::string_view text,
                    const std::function<std::string(std::string_view name)>& value_of);
+
+// The cost of the paths and annotations that nginx::is_valid_pattern() checks. Thread-safe.
+
+// Whether `pattern` has no groups, classes, escapes or operators, so checking it compiles nothing.
+bool is_plain_path(std::string_view pattern);
+// The cost (api/regex.hpp) of compiling `pattern`. That of a plain path is its length.
+std::size_t pattern_cost(std::string_view pattern);
+// The same by check_regex_offloading(). Later checks on the event loop find the verdict cached.
+Task<std::size_t> pattern_cost_offloading(std::string pattern);
 
 }  // namespace skiff::ingress::nginx

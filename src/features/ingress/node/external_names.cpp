@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/http/addresses.hpp"
+#include "skiff/lib/http/reverse_proxy.hpp"
 
 namespace skiff::ingress {
 namespace {

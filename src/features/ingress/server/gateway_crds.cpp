@@ -1,7 +1,5 @@
 #include "server/gateway_crds.hpp"
 
-#include "server/gateway_crd_files.hpp"
-
 namespace skiff::ingress {
 
 std::vector<Document<Crd>> gateway_crds() {

@@ -1,6 +1,8 @@
 // The built-in CustomResourceDefinitions of the Gateway API.
 #pragma once
 
+#include <span>
+#include <string_view>
 #include <vector>
 
 #include "skiff/api/views/apiextensions.hpp"
@@ -14,5 +16,9 @@ std::vector<Document<Crd>> gateway_crds();
 
 // True if `crd` is a Gateway API CRD that skiff installed.
 bool is_builtin_gateway_crd(const Value& crd);
+
+// The files of crds/, which the build embeds.
+// The YAML text of common.yaml, and then of each CustomResourceDefinition.
+std::span<const std::string_view> gateway_crd_files();
 
 }  // namespace skiff::ingress

@@ -9,9 +9,11 @@
 // It has none of the cluster's keys. All functions block, and need a single-threaded caller.
 #pragma once
 
+#include <functional>
 #include <string>
 
 #include "saves/saved_objects.hpp"
+#include "skiff/lib/base/result.hpp"
 #include "staging.hpp"
 
 namespace skiff::localcluster {
@@ -47,5 +49,9 @@ struct SavedCluster {
 // Returns the last revision of its database, unless that or the keys are damaged.
 Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& cluster,
                                                   const std::string& staged);
+
+// Runs `work` with access to the files of all users of this user's clusters. Without root, that is
+// in a child process, so only the result comes back. The caller must be single-threaded.
+Result<void> run_as_cluster_root(const std::function<Result<void>()>& work);
 
 }  // namespace skiff::localcluster

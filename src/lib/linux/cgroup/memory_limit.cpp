@@ -1,5 +1,3 @@
-#include "skiff/lib/linux/memory_limit.hpp"
-
 #include <unistd.h>
 
 #include "skiff/lib/base/architecture.hpp"

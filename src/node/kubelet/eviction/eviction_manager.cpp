@@ -7,7 +7,7 @@
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
-#include "skiff/node/runtime/image_origin.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::kubelet {
 namespace {

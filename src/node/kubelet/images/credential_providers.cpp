@@ -6,7 +6,7 @@
 #include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/lib/linux/program.hpp"
-#include "skiff/node/runtime/image_names.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::kubelet {
 namespace {

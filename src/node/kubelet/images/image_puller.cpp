@@ -10,8 +10,8 @@
 #include "skiff/api/wellknown/pull_failure.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
-#include "skiff/node/runtime/image_names.hpp"
+#include "skiff/node/runtime/images.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -7,7 +7,7 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 #include "spec/container_config.hpp"
 
 namespace skiff::kubelet {

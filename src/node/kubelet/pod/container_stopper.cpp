@@ -3,7 +3,7 @@
 #include "pod/lifecycle_hooks.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -1,8 +1,7 @@
 #include "spec/container_config.hpp"
 
 #include "common/node_policy.hpp"
-#include "skiff/node/runtime/image_names.hpp"
-#include "skiff/node/runtime/image_user.hpp"
+#include "skiff/node/runtime/images.hpp"
 #include "spec/admission.hpp"
 #include "spec/hostname.hpp"
 #include "spec/resources.hpp"

@@ -15,7 +15,7 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
-#include "skiff/node/runtime/mount_targets.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 #include "skiff/node/runtime/state_space.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/volumes.hpp"

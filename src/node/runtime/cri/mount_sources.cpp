@@ -10,7 +10,7 @@
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
 #include "skiff/lib/base/files.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -10,7 +10,7 @@
 #include "cri/shim_client.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
-#include "skiff/node/runtime/recorded_images.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/record.hpp"
-#include "skiff/node/runtime/image_names.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {

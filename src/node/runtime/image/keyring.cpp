@@ -7,7 +7,7 @@
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/runtime/image_names.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {

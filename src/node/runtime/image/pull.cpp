@@ -8,7 +8,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
-#include "skiff/node/runtime/image_names.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(

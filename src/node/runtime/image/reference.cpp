@@ -4,7 +4,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/runtime/image_names.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {

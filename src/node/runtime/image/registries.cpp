@@ -3,7 +3,7 @@
 #include <re2/re2.h>
 
 #include "skiff/api/value.hpp"
-#include "skiff/node/runtime/image_names.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -11,7 +11,7 @@
 #include "skiff/lib/http/error_reasons.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/http/redirect.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 namespace {

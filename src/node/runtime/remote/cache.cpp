@@ -9,8 +9,7 @@
 #include "remote/remote_runtime.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/node/runtime/cgroup_name.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime::remote {
 namespace {

@@ -3,7 +3,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/status.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime::remote {
 

@@ -1,13 +1,12 @@
 // The ImageService over the CRI.
 
+#include "skiff/node/runtime/images.hpp"
 #include "cri/files.hpp"
 #include "remote/client.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/mutex.hpp"
-#include "skiff/node/runtime/image_names.hpp"
-#include "skiff/node/runtime/pause_image.hpp"
 #include "skiff/node/runtime/remote.hpp"
 
 namespace skiff::runtime::remote {

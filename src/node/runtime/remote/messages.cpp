@@ -5,8 +5,8 @@
 #include "remote/systemd_slices.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/node/runtime/cgroup_name.hpp"
-#include "skiff/node/runtime/image_user.hpp"
+#include "skiff/node/runtime/images.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime::remote {
 namespace {

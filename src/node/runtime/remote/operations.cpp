@@ -7,8 +7,7 @@
 #include "remote/streams.hpp"
 #include "remote/systemd_slices.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/node/runtime/cgroup_name.hpp"
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime::remote {
 namespace {

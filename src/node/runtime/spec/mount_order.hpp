@@ -1,7 +1,7 @@
 // Resolves and orders the targets of a container's bind mounts. resolve_targets() blocks.
 #pragma once
 
-#include "skiff/node/runtime/mount_targets.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 

@@ -3,7 +3,7 @@
 #include "image/layer_stack.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
-#include "skiff/node/runtime/image_user.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -13,7 +13,6 @@
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/storage/store/checksum.hpp"
 #include "skiff/storage/store/format.hpp"
-#include "skiff/storage/store/rejoin_advice.hpp"
 
 namespace skiff::raft {
 namespace {

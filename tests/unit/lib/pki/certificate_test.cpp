@@ -9,7 +9,6 @@
 
 #include "ok.hpp"
 #include "skiff/lib/base/files.hpp"
-#include "skiff/lib/pki/key_pairs.hpp"
 
 namespace certificate_test {
 

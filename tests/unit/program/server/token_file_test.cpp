@@ -1,5 +1,5 @@
 // Tests parsing of --token-auth-file.
-#include "token_file.hpp"
+#include "skiff/program/server/access_options.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 

@@ -4,8 +4,7 @@
 
 #include "skiff/lib/base/clock.hpp"
 #include "table.hpp"
-#include "userspace/endpoint_selector.hpp"
-#include "userspace/frontend_filter.hpp"
+#include "userspace/frontend_socket.hpp"
 
 namespace frontends_test {
 

@@ -11,7 +11,7 @@
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
 #include "skiff/lib/base/files.hpp"
-#include "skiff/node/runtime/recorded_images.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 #include "spec/users.hpp"
 #include "unit/node/runtime/image/fixture.hpp"
 

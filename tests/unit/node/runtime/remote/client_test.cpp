@@ -3,7 +3,7 @@
 #include <boost/asio/local/stream_protocol.hpp>
 #include <catch2/catch_test_macros.hpp>
 
-#include "skiff/node/runtime/error_reasons.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 #include "unit/node/runtime/image/fixture.hpp"
 
 namespace client_test {
