@@ -12,42 +12,64 @@ constexpr std::string_view kVersions[] = {"0.1.0", "0.2.0", "0.3.0", "0.3.1",
                                           "0.4.0", "1.0.0", "1.1.0"};
 
 // Returns the newest version that both the file and skiff support. The oldest files name none.
-std::string version_of(const Value& file) {
+std::string version_of(const Config& file) {
+  const std::string named = file.cni_version.empty() ? "0.1.0" : file.cni_version;
   std::string newest;
   for (const std::string_view known : kVersions) {
-    const bool listed = std::ranges::count(file["cniVersions"].items(), Value(known)) > 0;
-    if (listed || file["cniVersion"].as_string_or("0.1.0") == known) newest = known;
+    if (named == known || contains(file.cni_versions, known)) newest = known;
   }
   return newest;
 }
 
-Value port_mappings(api::corev1::Pod pod) {
-  Value out;
+struct PortMapping {
+  std::int64_t host_port = 0, container_port = 0;
+  std::string protocol, host_ip;
+
+  void json_fields(api::JsonFields& f) {
+    f("hostPort", host_port);
+    f("containerPort", container_port);
+    f("protocol", protocol);
+    f("hostIP", host_ip);
+  }
+};
+
+struct CapabilityArguments {
+  std::optional<BandwidthLimits> bandwidth;
+  std::string cgroup_path;
+  sys::ResolvConf dns;
+  std::vector<PortMapping> port_mappings;
+  Value annotations;
+
+  void json_fields(api::JsonFields& f) {
+    f("bandwidth", bandwidth);
+    f.omit_empty("cgroupPath", cgroup_path);
+    api::JsonFields resolver = f.object("dns");
+    resolver("servers", dns.servers);
+    resolver("searches", dns.searches);
+    resolver("options", dns.options);
+    f.omit_empty("portMappings", port_mappings);
+    f("io.kubernetes.cri.pod-annotations", annotations);
+  }
+};
+
+std::vector<PortMapping> port_mappings(api::corev1::Pod pod) {
+  std::vector<PortMapping> out;
   for (const auto containers : {pod.spec().init_containers(), pod.spec().containers()}) {
     for (const auto container : containers) {
       for (const auto port : container.ports()) {
         if (port.host_port() == 0) continue;
-        out.push_back(Value::object({{"hostPort", port.host_port()},
-                                     {"containerPort", port.container_port()},
-                                     {"protocol", lower(port.protocol().str())},
-                                     {"hostIP", port.host_ip()}}));
+        out.push_back({port.host_port(), port.container_port(), lower(port.protocol().str()),
+                       port.host_ip()});
       }
     }
   }
   return out;
 }
 
-Value bandwidth_capability(const Bandwidth& bandwidth) {
-  Value out;
-  for (const auto& [direction, rate] :
-       {std::pair("ingress", bandwidth.ingress), std::pair("egress", bandwidth.egress)}) {
-    if (rate == 0) continue;
-    // In bits: a tenth of a second's worth, and no less than the largest packet of a veth.
-    constexpr std::uint64_t kMinBurst = 1U << 20U, kMaxBurst = INT32_MAX;
-    out.set(std::string(direction) + "Rate", rate);
-    out.set(std::string(direction) + "Burst", std::clamp(rate / 10, kMinBurst, kMaxBurst));
-  }
-  return out;
+// In bits: a tenth of a second's worth, and no less than the largest packet of a veth.
+std::uint64_t burst_for(std::uint64_t rate) {
+  constexpr std::uint64_t kMinBurst = 1U << 20U, kMaxBurst = INT32_MAX;
+  return rate == 0 ? 0 : std::clamp(rate / 10, kMinBurst, kMaxBurst);
 }
 
 }  // namespace
@@ -56,13 +78,13 @@ Result<Config> parse_config(std::string_view text) {
   SKIFF_TRY(const Value file, api::parse_json(text));
   SKIFF_TRY(Config config, api::decode_record<Config>(file));
   if (config.name.empty()) return Error{Code::invalid, "the network has no name"};
-  config.cni_version = version_of(file);
+  config.cni_version = version_of(config);
   if (config.cni_version.empty())
     return Error{Code::invalid, "cniVersion must be between 0.1.0 and 1.1.0"};
-  if (file["plugins"].is_null()) {
+  if (config.plugins.empty()) {
     SKIFF_TRY(config.plugins.emplace_back(), api::decode_record<Plugin>(file));
+    if (config.plugins[0].type.empty()) return invalid("it lists no plugin");
   }
-  if (config.plugins.empty()) return Error{Code::invalid, "it lists no plugin"};
   for (const Plugin& plugin : config.plugins) {
     const std::string& type = plugin.type;
     if (type.empty() || type.find('/') != std::string::npos) {
@@ -87,15 +109,13 @@ std::string arguments(const Sandbox& sandbox) {
 }
 
 Value capabilities(const Sandbox& sandbox, bool host_ports) {
-  return Value::object(
-      {{"bandwidth", bandwidth_capability(sandbox.bandwidth)},
-       {"cgroupPath", sandbox.cgroup_path.empty() ? Value() : Value(sandbox.cgroup_path)},
-       {"dns", Value::object({{"servers", api::encode_record(sandbox.dns.servers)},
-                              {"searches", api::encode_record(sandbox.dns.searches)},
-                              {"options", api::encode_record(sandbox.dns.options)}})},
-       {"portMappings",
-        host_ports ? port_mappings(api::corev1::Pod(sandbox.pod->root())) : Value()},
-       {"io.kubernetes.cri.pod-annotations", sandbox.pod->annotations()}});
+  CapabilityArguments out{.cgroup_path = sandbox.cgroup_path,
+                          .dns = sandbox.dns,
+                          .annotations = sandbox.pod->annotations()};
+  if (const auto [ingress, egress] = sandbox.bandwidth; ingress != 0 || egress != 0)
+    out.bandwidth = BandwidthLimits{ingress, burst_for(ingress), egress, burst_for(egress)};
+  if (host_ports) out.port_mappings = port_mappings(api::corev1::Pod(sandbox.pod->root()));
+  return api::encode_record(out);
 }
 
 Value request(const Config& config, const Plugin& plugin, const Value& capabilities,
@@ -127,8 +147,8 @@ Result<PodAddress> address_of(const Value& result, bool v6_first) {
     if (link >= added->interfaces.size() || added->interfaces[link].name == "eth0")
       take(ip.address);
   }
-  take(result["ip4"]["ip"].as_string());  // before version 0.3.0
-  take(result["ip6"]["ip"].as_string());
+  take(added->ip4);
+  take(added->ip6);
   if (!first) std::swap(first, second);
   if (!first) return Error{Code::invalid, "the CNI plugins assigned no address to eth0"};
   return PodAddress{*first, second, ""};
@@ -137,10 +157,8 @@ Result<PodAddress> address_of(const Value& result, bool v6_first) {
 std::string error_message(std::string_view output, std::string_view errors) {
   constexpr std::size_t kMaxBytes = 800;  // it has to fit into an event
   std::string out(trim(errors.empty() ? output : errors));
-  if (const auto reported = api::parse_json(output); reported && reported->has("msg")) {
-    const std::string& details = (*reported)["details"].as_string();
-    out = (*reported)["msg"].as_string() + (details.empty() ? "" : "; " + details);
-  }
+  if (const auto reported = api::parse_record<PluginError>(output))
+    out = reported->msg + (reported->details.empty() ? "" : "; " + reported->details);
   out.resize(std::min(out.size(), kMaxBytes));
   while (!api::is_utf8(out)) out.pop_back();
   return out.empty() ? "no error message" : out;

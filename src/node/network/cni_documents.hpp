@@ -26,11 +26,37 @@ struct Plugin {
 struct Config {
   std::string cni_version, name;
   std::vector<Plugin> plugins;
+  std::vector<std::string> cni_versions;  // the alternatives in a file
 
   void json_fields(api::JsonFields& f) {
     f("cniVersion", cni_version);
     f("name", name);
     f("plugins", plugins);
+    f.omit_empty("cniVersions", cni_versions);
+  }
+};
+
+// The capability "bandwidth". Rates are in bits per second and bursts in bits; 0 is no limit.
+struct BandwidthLimits {
+  std::uint64_t ingress_rate = 0, ingress_burst = 0, egress_rate = 0, egress_burst = 0;
+
+  void json_fields(api::JsonFields& f) {
+    f.omit_empty("ingressRate", ingress_rate);
+    f.omit_empty("ingressBurst", ingress_burst);
+    f.omit_empty("egressRate", egress_rate);
+    f.omit_empty("egressBurst", egress_burst);
+  }
+};
+
+// What a plugin prints if it fails.
+struct PluginError {
+  std::int64_t code = 0;
+  std::string msg, details;
+
+  void json_fields(api::JsonFields& f) {
+    f("code", code);
+    f.required("msg", msg);
+    f.omit_empty("details", details);
   }
 };
 
@@ -70,11 +96,15 @@ struct AddResult {
   std::vector<Interface> interfaces;
   std::vector<IpConfig> ips;
   std::vector<RouteConfig> routes;
+  std::string ip4, ip6;  // before version 0.3.0, which skiff does not write
 
   void json_fields(api::JsonFields& f) {
     f("interfaces", interfaces);
     f("ips", ips);
     f("routes", routes);
+    if (!f.reading()) return;
+    f.object("ip4")("ip", ip4);
+    f.object("ip6")("ip", ip6);
   }
 };
 

@@ -4,7 +4,7 @@
 
 #include <filesystem>
 
-#include "cni_documents.hpp"
+#include "cni_plugin_protocol.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 
@@ -41,16 +41,17 @@ bool has_plugin_config(const std::string& config_dir, const std::string& socket)
   const auto text = files::read(plugin_config_path(config_dir));
   const Result<cni::Config> config = text ? cni::parse_config(*text) : text.error();
   return config && std::ranges::any_of(config->plugins, [&](const cni::Plugin& plugin) {
-           return plugin.type == cni::kBuiltinType &&
-                  plugin.document["socket"].as_string() == socket;
+           const auto own = api::decode_record<cni::BuiltinConfig>(plugin.document);
+           return plugin.type == cni::kBuiltinType && own && own->socket == socket;
          });
 }
 
 Result<void> install_plugin(const PluginOptions& options) {
   SKIFF_CHECK(install_program(options.cni.plugin_dirs.front()));
   if (has_plugin_config(options.cni.config_dir, options.socket)) return {};
-  const cni::Plugin plugin{
-      cni::kBuiltinType, {{"bandwidth", true}}, api::Value::object({{"socket", options.socket}})};
+  const cni::Plugin plugin{cni::kBuiltinType,
+                           {{"bandwidth", true}},
+                           api::encode_record(cni::BuiltinConfig{options.socket})};
   const cni::Config config{"1.0.0", "skiff", {plugin}};
   const std::string path = plugin_config_path(options.cni.config_dir);
   SKIFF_CHECK(sys::create_host_directories(options.cni.config_dir));

@@ -14,6 +14,11 @@
 namespace skiff::network {
 namespace {
 
+struct CniVersionReply {
+  std::vector<std::string> versions = {"0.3.0", "0.3.1", "0.4.0", "1.0.0"};
+  void json_fields(api::JsonFields& f) { f("supportedVersions", versions); }
+};
+
 std::string cni_variable(const char* name) {
   const char* value = std::getenv(name);
   return value != nullptr ? value : "";
@@ -40,13 +45,12 @@ Result<api::Value> send_to_node(const std::string& path, const cni::PluginReques
 }
 
 // Returns a result, an error, or null for a success without output.
-api::Value run_plugin(const api::Value& config) {
-  using api::Value;
+api::Value run_plugin(const Result<cni::BuiltinConfig>& config) {
   const std::string command = cni_variable("CNI_COMMAND");
-  Value versions = Value::array();
-  for (const char* version : {"0.3.0", "0.3.1", "0.4.0", "1.0.0"}) versions.push_back(version);
-  if (command == "VERSION") return Value::object({{"supportedVersions", std::move(versions)}});
-  if (std::ranges::count(versions.items(), config["cniVersion"]) == 0) {
+  const CniVersionReply supported{};
+  if (command == "VERSION") return api::encode_record(supported);
+  if (!config) return cni::error_reply(cni::ErrorCode::invalid_config, config.error().message);
+  if (std::ranges::count(supported.versions, config->cni_version) == 0) {
     return cni::error_reply(cni::ErrorCode::incompatible_version,
                             "cniVersion must be between 0.3.0 and 1.0.0");
   }
@@ -54,9 +58,9 @@ api::Value run_plugin(const api::Value& config) {
                                    cni_variable("CNI_CONTAINERID"),
                                    cni_variable("CNI_NETNS"),
                                    cni_variable("CNI_IFNAME"),
-                                   config["cniVersion"].as_string(),
-                                   config["runtimeConfig"]["bandwidth"]};
-  Result<Value> reply = send_to_node(config["socket"].as_string(), request);
+                                   config->cni_version,
+                                   config->bandwidth};
+  Result<api::Value> reply = send_to_node(config->socket, request);
   if (reply) return std::move(*reply);
   const bool invalid = reply.error().code == Code::invalid;
   return cni::error_reply(invalid ? cni::ErrorCode::invalid_config : cni::ErrorCode::try_again,
@@ -68,13 +72,12 @@ api::Value run_plugin(const api::Value& config) {
 int cni_plugin_main() {
   std::string input(cni::kMaxMessageBytes, '\0');
   input.resize(std::fread(input.data(), 1, input.size(), stdin));
-  const Result<api::Value> parsed = api::parse_json(input);
-  const api::Value config = parsed ? *parsed : api::Value();
+  const auto config = api::parse_record<cni::BuiltinConfig>(input);
   api::Value reply = run_plugin(config);
   if (reply.is_null()) return 0;
-  reply.set("cniVersion", config["cniVersion"].as_string_or("1.0.0"));
+  reply.set("cniVersion", config && !config->cni_version.empty() ? config->cni_version : "1.0.0");
   print_out("{}\n", api::to_json(reply));
-  return reply.has("code") ? 1 : 0;
+  return api::decode_record<cni::PluginError>(reply) ? 1 : 0;
 }
 
 }  // namespace skiff::network

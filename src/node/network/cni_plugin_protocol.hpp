@@ -4,15 +4,28 @@
 
 #include <string>
 
-#include "skiff/api/record.hpp"
+#include "cni_documents.hpp"
 
 namespace skiff::network::cni {
 
 inline constexpr std::size_t kMaxMessageBytes = 1U << 20U;
 
+// The members of its configuration that the built-in plugin uses. A runtime adds all but `socket`.
+struct BuiltinConfig {
+  std::string socket, cni_version;
+  BandwidthLimits bandwidth;
+
+  void json_fields(api::JsonFields& f) {
+    f("socket", socket);
+    if (!f.reading()) return;
+    f("cniVersion", cni_version);
+    f.object("runtimeConfig")("bandwidth", bandwidth);
+  }
+};
+
 struct PluginRequest {
   std::string command, container_id, netns, ifname, cni_version;
-  api::Value bandwidth;  // the capability argument
+  BandwidthLimits bandwidth;
 
   void json_fields(api::JsonFields& f) {
     f("command", command);
@@ -34,7 +47,7 @@ enum class ErrorCode : std::uint8_t {
 };
 
 inline api::Value error_reply(ErrorCode code, const std::string& message) {
-  return api::Value::object({{"code", static_cast<int>(code)}, {"msg", message}});
+  return api::encode_record(PluginError{static_cast<int>(code), message});
 }
 
 }  // namespace skiff::network::cni

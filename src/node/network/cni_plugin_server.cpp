@@ -179,10 +179,8 @@ Task<api::Value> ExtensibleNetwork::State::answer(cni::PluginRequest request) {
         : cni::error_reply(unknown_container, "the container is not attached");
   }
   if (command != "ADD") co_return cni::error_reply(invalid_variables, "unknown CNI_COMMAND");
-  const auto rate = [&request](const char* name) {
-    return static_cast<std::uint64_t>(std::max<std::int64_t>(request.bandwidth[name].as_int(0), 0));
-  };
-  Sandbox sandbox{id, request.netns, {rate("ingressRate"), rate("egressRate")}, nullptr};
+  Sandbox sandbox{
+      id, request.netns, {request.bandwidth.ingress_rate, request.bandwidth.egress_rate}, nullptr};
   if (const auto own = attaching.find(id); own != attaching.end()) sandbox.bandwidth = own->second;
   const Result<PodAddress> address = co_await builtin.attach(std::move(sandbox));
   if (!address) co_return cni::error_reply(try_again, address.error().message);
