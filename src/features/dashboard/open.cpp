@@ -20,7 +20,7 @@
 #include "skiff/features/history/undo.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/server/options.hpp"

@@ -14,7 +14,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"

@@ -15,7 +15,7 @@
 #include "commands.hpp"
 #include "owner_ports.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/process.hpp"
 

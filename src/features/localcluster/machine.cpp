@@ -13,7 +13,7 @@
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/nftables.hpp"
-#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/daemon/process.hpp"
 

@@ -24,6 +24,7 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "supervisor.hpp"

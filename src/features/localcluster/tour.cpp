@@ -10,7 +10,7 @@
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/http/client.hpp"
-#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"

@@ -28,7 +28,7 @@
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/linux/program.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"

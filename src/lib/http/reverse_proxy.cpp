@@ -1,15 +1,11 @@
 // Header filtering and body streaming shared by the reverse proxies.
 #include "skiff/lib/http/reverse_proxy.hpp"
 
-#include <netdb.h>
-
 #include <algorithm>
-#include <boost/asio/ip/address.hpp>
 #include <set>
 
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/header_names.hpp"
-#include "sockets.hpp"
 
 namespace skiff::http {
 namespace {
@@ -54,23 +50,6 @@ Task<Result<void>> send_rest(ResponseStream* response, Exchange* exchange) {
     if (part->empty()) co_return Result<void>();
     SKIFF_CO_CHECK(co_await exchange->write({std::move(*part)}));
   }
-}
-
-bool is_allowed_destination(const std::string& text) {
-  boost::system::error_code malformed;
-  const auto address = asio::ip::make_address(text, malformed);
-  if (malformed || address.is_loopback() || address.is_unspecified() || address.is_multicast()) {
-    return false;
-  }
-  if (address.is_v4()) return address.to_v4().to_uint() >> 16U != 0xa9fe;  // 169.254.0.0/16
-  return !address.to_v6().is_link_local() && !address.to_v6().is_v4_mapped();
-}
-
-Result<std::vector<std::string>> resolve_addresses(const std::string& host) {
-  SKIFF_TRY(const std::vector<Endpoint> endpoints, resolve(host, 0));
-  std::vector<std::string> out;
-  for (const Endpoint& endpoint : endpoints) out.push_back(endpoint.address().to_string());
-  return out;
 }
 
 }  // namespace skiff::http

@@ -14,6 +14,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 
 namespace skiff::sys {
 namespace {

@@ -1,8 +1,8 @@
 // The certificate authority (CA): issues certificates and creates signing requests.
 #include <openssl/pem.h>
 
-#include "openssl.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "x509.hpp"
 
 namespace skiff::pki {
 namespace {

@@ -5,6 +5,7 @@
 #include <openssl/pem.h>
 
 #include "openssl.hpp"
+#include "x509.hpp"
 
 namespace skiff::pki {
 namespace {

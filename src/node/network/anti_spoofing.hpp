@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "route_plan.hpp"
-#include "skiff/lib/linux/nftables.hpp"
+#include "skiff/lib/linux/nft_intervals.hpp"
 
 namespace skiff::network {
 

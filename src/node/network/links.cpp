@@ -14,6 +14,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
+#include "skiff/lib/linux/sysctl.hpp"
 
 namespace skiff::network {
 namespace {

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/lib/linux/sysctl.hpp"
 #include "skiff/node/proxy/proxy.hpp"
 
 namespace skiff::proxy {

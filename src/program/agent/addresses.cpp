@@ -13,9 +13,9 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/http/client.hpp"
-#include "skiff/lib/http/reverse_proxy.hpp"
-#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/route_source.hpp"
 #include "skiff/node/network/network.hpp"
 
 namespace skiff::agent {

@@ -8,7 +8,7 @@
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/route_source.hpp"
 #include "skiff/program/agent/worker.hpp"
 
 namespace skiff::agent {

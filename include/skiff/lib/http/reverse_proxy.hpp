@@ -1,10 +1,6 @@
 // Forwarding rules shared by the API server's proxies, the ingress proxy and the dashboard.
 #pragma once
 
-#include <string>
-#include <vector>
-
-#include "skiff/lib/base/result.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
 
@@ -20,12 +16,5 @@ Headers end_to_end_headers(const Headers& headers);
 // Streams the rest of the body of `response` to `exchange`, and aborts `exchange` if reading fails.
 // Call on the event loop, after exchange->start(). Both pointers must outlive the call.
 Task<Result<void>> send_rest(ResponseStream* response, Exchange* exchange);
-
-// Whether `address` is an IP address that such a proxy may connect to. Loopback, link-local (cloud
-// metadata services), unspecified, multicast and IPv4-mapped addresses are not.
-bool is_allowed_destination(const std::string& address);
-
-// The IP addresses of `host`, by the host's resolver. Blocks, so call it through env.blocking.
-Result<std::vector<std::string>> resolve_addresses(const std::string& host);
 
 }  // namespace skiff::http

@@ -9,7 +9,6 @@
 // Documentation/admin-guide/cgroup-v1/, cgroup-v2.rst.
 #pragma once
 
-#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -163,18 +162,5 @@ std::unique_ptr<Cgroups> make_no_cgroups();
 
 // The v2 device filter: eBPF instructions (8 bytes each) for BPF_PROG_TYPE_CGROUP_DEVICE. Pure.
 std::vector<std::uint64_t> device_program(const std::vector<DeviceRule>& rules);
-
-// The memory that the machine and the cgroup hierarchy allow this process.
-
-// Not thread-safe. A call reads a few kernel files and takes tens of microseconds.
-class MemoryLimitReader {
- public:
-  // Physical memory in bytes, or the lowest limit of this process's cgroup and its ancestors.
-  std::size_t operator()();
-
- private:
-  std::string membership_;          // the /proc/self/cgroup for which files_ was computed
-  std::vector<std::string> files_;  // each holds one limit
-};
 
 }  // namespace skiff::sys

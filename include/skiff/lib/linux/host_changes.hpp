@@ -9,24 +9,10 @@
 #include <string>
 #include <vector>
 
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/result.hpp"
-#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/sysctl.hpp"
 
 namespace skiff::sys {
-
-// Kernel parameters that skiff keeps set. Blocking.
-
-struct Sysctl {
-  std::string name;  // below /proc/sys: "net/ipv4/ip_forward"
-  std::string value;
-
-  // False also if the parameter cannot be read.
-  bool differs() const {
-    const Result<std::string> text = files::read("/proc/sys/" + name);
-    return text && trim(*text) != value;
-  }
-};
 
 // While this is 1, only a firewall rule keeps other machines away from 127.0.0.0/8 (CVE-2020-8558).
 inline constexpr const char* kRouteLocalnet = "net/ipv4/conf/all/route_localnet";

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/lib/linux/nft_intervals.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 
 namespace skiff::nft {

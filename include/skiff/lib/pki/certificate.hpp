@@ -5,7 +5,6 @@
 // when choosing the end of the validity period.
 #pragma once
 
-#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -158,12 +157,5 @@ Result<void> save_key_pair(const std::string& directory, const std::string& name
 // (one is missing, or a renewal was interrupted); the caller should regenerate both. Other errors
 // name the file and a remedy.
 Result<KeyPair> load_key_pair(const std::string& directory, const std::string& name);
-
-// Saves several key pairs with fewer disk flushes than save_key_pair() needs for each.
-// Writes DIR/NAME.crt and DIR/NAME.key for each name, durably. Each file is replaced atomically,
-// but after a crash a key and its certificate may not match, so this is only for pairs that can be
-// issued again. A pair that fails does not stop the others; the first error is returned. Blocking.
-Result<void> save_replaceable_key_pairs(const std::string& directory,
-                                        const std::map<std::string, KeyPair>& pairs);
 
 }  // namespace skiff::pki

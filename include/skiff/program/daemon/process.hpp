@@ -14,7 +14,7 @@
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/base/watchdog.hpp"
-#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/memory_limit.hpp"
 
 namespace skiff::daemon {
 

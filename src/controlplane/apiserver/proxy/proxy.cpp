@@ -9,7 +9,7 @@
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/http/reverse_proxy.hpp"
+#include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::apiserver {

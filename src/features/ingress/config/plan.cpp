@@ -6,7 +6,7 @@
 #include "skiff/features/ingress/support.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/http/reverse_proxy.hpp"
+#include "skiff/lib/http/addresses.hpp"
 
 namespace skiff::ingress {
 namespace {

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/http/reverse_proxy.hpp"
+#include "skiff/lib/http/addresses.hpp"
 
 namespace skiff::ingress {
 namespace {

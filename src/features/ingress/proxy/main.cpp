@@ -16,7 +16,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/program.hpp"
-#include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/memory_limit.hpp"
 
 namespace skiff::ingress {
 namespace {

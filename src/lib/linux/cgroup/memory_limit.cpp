@@ -1,3 +1,5 @@
+#include "skiff/lib/linux/memory_limit.hpp"
+
 #include <unistd.h>
 
 #include "skiff/lib/base/architecture.hpp"

@@ -1,5 +1,5 @@
 // nftables interval sets.
-#include "skiff/lib/linux/nftables.hpp"
+#include "skiff/lib/linux/nft_intervals.hpp"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/route_source.hpp"
 
 #include <netinet/in.h>
 #include <sys/socket.h>

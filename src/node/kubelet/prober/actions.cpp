@@ -10,8 +10,8 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/message.hpp"
+#include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/http/redirect.hpp"
-#include "skiff/lib/http/reverse_proxy.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -10,7 +10,7 @@
 
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/http/reverse_proxy.hpp"
+#include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "volumes/mount_points.hpp"
 

@@ -1,4 +1,5 @@
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/lib/pki/key_pairs.hpp"
 
 #include <sys/stat.h>
 #include <unistd.h>
