@@ -60,9 +60,14 @@ Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntr
   const auto acknowledged =
       co_await grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
                           grpc::encode(status), kTimeout);
-  if (!acknowledged)
-    log::debug("kubelet", "failed to notify plugin of its registration status",
-               {{"error", acknowledged.error()}});
+  if (!acknowledged) {
+    if (!accepted) co_return accepted;
+    // A plugin may wait for this call before it works, so the registration starts over.
+    if (handler->second.removed) co_await handler->second.removed(plugin);
+    co_return annotate(acknowledged.error(), "failed to send the registration status");
+  }
+  known->backoff.reset();
+  known->retry_at = env_.clock->now() + kRetry;
   known->plugin = std::move(plugin);
   co_return accepted;
 }
@@ -89,7 +94,7 @@ Task<TimePoint> PluginWatcher::reconcile() {
     if (known.retry_at <= env_.clock->now()) {
       const Result<void> done = co_await register_plugin(socket, &known);
       known.registered = done.has_value();
-      known.retry_at = env_.clock->now() + kRetry;
+      known.retry_at = std::max(known.retry_at, env_.clock->now() + known.backoff.next());
       if (!done) {
         log::warn("kubelet", "failed to register plugin; retrying",
                   {{"socket", socket}, {"error", done.error()}});

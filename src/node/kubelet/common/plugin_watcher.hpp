@@ -6,6 +6,7 @@
 #include <map>
 #include <string>
 
+#include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/env.hpp"
 
 namespace skiff::kubelet {
@@ -35,7 +36,8 @@ class PluginWatcher {
     std::string identity;  // identifies the socket, which a restarted plugin recreates
     Plugin plugin;
     bool registered = false;
-    TimePoint retry_at{};  // when to retry, if it is not registered
+    TimePoint retry_at{};          // when to retry, if it is not registered
+    Backoff backoff{500ms, 2min};  // while it does not answer: the socket may be a leftover
   };
   // Returns the earliest PluginEntry::retry_at.
   Task<TimePoint> reconcile();
