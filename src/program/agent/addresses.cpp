@@ -210,16 +210,19 @@ Result<void> check_cidrs_of_new_cluster(const daemon::NodeOptions& options) {
   return {};
 }
 
-Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string pod_bridge,
+Task<void> wait_for_address_loss(Env env, std::string current, std::string pod_bridge,
                                  bool even_without_replacement) {
   const bool v6 = current.find(':') != std::string::npos;
-  std::string before = current;
-  for (;;) {
-    co_await clock->sleep_for(kAddressPollPeriod);
-    std::string observed = current;
-    if (!has_address(current, pod_bridge)) observed = host_address(pod_bridge, v6);
-    if (observed.empty() && (!even_without_replacement || has_address(current, "")))
-      observed = current;
+  // Listing addresses waits for a kernel lock, which any change to a link can hold for seconds.
+  const auto observe = [&]() -> std::string {
+    if (has_address(current, pod_bridge)) return current;
+    const std::string other = host_address(pod_bridge, v6);
+    const bool keeps = other.empty() && (!even_without_replacement || has_address(current, ""));
+    return keeps ? current : other;
+  };
+  for (std::string before = current;;) {
+    co_await env.clock->sleep_for(kAddressPollPeriod);
+    const std::string observed = co_await env.blocking->run(observe);
     // Require the same result twice, because interfaces flap during reconfiguration.
     if (observed != current && observed == before) co_return;
     before = observed;

@@ -123,7 +123,7 @@ class Agent {
     if (node_.node_ip() == "127.0.0.1") {  // the machine had no link at startup
       while (any_host_address().empty()) co_await clock_.sleep_for(3s);
     } else {
-      auto lost = wait_for_address_loss(&clock_, node_.node_ip(), "skiff0", false);
+      auto lost = wait_for_address_loss(env_, node_.node_ip(), "skiff0", false);
       auto rerouted =
           wait_for_source_change(env_, node_.node_ip(), urls_, addresses_.server_addresses);
       co_await race(std::move(lost), std::move(rerouted));

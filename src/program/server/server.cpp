@@ -345,7 +345,7 @@ class Server {
     // may take long to appear. A server with peers keeps its address while it has no other.
     const bool falls_back =
         !datastore_.membership->shared() && host_.addresses.node_addresses.empty();
-    co_await agent::wait_for_address_loss(&clock_, node_.node_ip(), "skiff0", falls_back);
+    co_await agent::wait_for_address_loss(env_, node_.node_ip(), "skiff0", falls_back);
     log::info("server", "node IP address changed; restarting", {{"old_address", node_.node_ip()}});
     if (exit_code_ == 0) exit_code_ = daemon::kRestartExitCode;
     if (stop_signals_) stop_signals_->clear();  // a signal now ends the process instead

@@ -30,7 +30,7 @@ Task<std::vector<netlink::IpAddress>> resolve_servers(Env env, std::vector<std::
 // Returns when the host has permanently lost the address `current` and has another (with
 // `even_without_replacement`, even if it has none). A fallback address on `pod_bridge` counts as
 // lost once a better one exists.
-Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string pod_bridge,
+Task<void> wait_for_address_loss(Env env, std::string current, std::string pod_bridge,
                                  bool even_without_replacement);
 
 // Returns when the host reaches `servers` from another address than `current`, as after a VPN has
