@@ -463,7 +463,10 @@ def run_until(api, text, pod):
 
 def test_read_only_claim_is_not_changed(api, tmp_path):
     before, volume = tmp_path.stat().st_ctime_ns, read_only_claim(api, "plain", local(tmp_path))
-    run_until(api, "read-only volume", pod(volume=volume, mount={"subPath": "new"}, securityContext={"fsGroup": 8}))
+    api.create(pod(volume=volume, mount={"subPath": "new"}, securityContext={"fsGroup": 8}))
+    refused = api.wait("pod", "pod", lambda one: "read-only volume" in str(one["status"]))
+    assert refused["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError"
+    api.delete("pod", "pod")
     assert tmp_path.stat().st_ctime_ns == before
 
 
