@@ -18,6 +18,7 @@ import pathlib
 import re
 import string
 import sys
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e/lib"))
 import container_view
@@ -86,7 +87,28 @@ class UpstreamControlPlane(ControlPlane):
         return [node for node in scores if scores[node] == max(scores.values())]
 
 
-class UpstreamNode(PodNode):
+class PacedNode(PodNode):
+    """Starts one action at a time, and waits for the runtime. Short grace periods are real time, so a burst changes them."""
+
+    RUNTIME = "^skiff"  # its processes
+    turn = threading.Lock()
+
+    def await_turn(self):
+        with self.turn, self._ticked:
+            self._ticked.wait()
+
+    def catch_up(self):
+        def is_idle():
+            return run("pgrep", "--runstates=R,D", self.RUNTIME, ok=False).returncode
+
+        if self.clock % 3 == 0:  # reading every process is expensive
+            wait_for("an idle runtime", is_idle, 600, 1)
+        super().catch_up()
+
+
+class UpstreamNode(PacedNode):
+    RUNTIME = "^(runc|bridge|loopback)"
+
     def __init__(self):
         scratch = pathlib.Path(os.environ["SCRATCH"])
         isolated_node.set_up_namespaces(scratch)
@@ -101,6 +123,7 @@ class UpstreamNode(PodNode):
             featureGates={"ContainerRestartRules": True},
             maxPods=self.MAX_PODS,
             syncFrequency="5s",  # some changes reach the status only in a periodic sync
+            runtimeRequestTimeout="1h",
             localStorageCapacityIsolation=False,
             **dict.fromkeys(["kubeAPIQPS", "kubeAPIBurst", "eventRecordQPS", "eventBurst"], 1000),
         )
@@ -113,11 +136,6 @@ class UpstreamNode(PodNode):
         wait_for("the kubelet", lambda: "Finished populating initial desired state" in text_of("kubelet.log"))
 
     def catch_up(self):
-        def is_idle():
-            return run("pgrep", "--runstates=R,D", "^(runc|bridge|loopback)", ok=False).returncode
-
-        if self.clock % 3 == 0:  # reading every process is expensive
-            wait_for("an idle runtime", is_idle, 600, 2)
         wait_for("an idle kubelet", lambda: all_sleep([self.kubelet.pid, self.containerd]), 600, 0.1)
         super().catch_up()
 
@@ -135,7 +153,7 @@ def start_cluster(families, programs):
         return UpstreamNode()
     sandbox.enter()
     if "lifecycle" in families:
-        return PodNode()
+        return PacedNode()
     plane = UpstreamControlPlane(programs) if programs else ControlPlane()
     if "hpa" in families:
         autoscaling.serve_metrics(plane)

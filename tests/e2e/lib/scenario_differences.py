@@ -8,7 +8,7 @@ def is_listed(difference, recorded, seen, scenario):
     """`recorded` and `seen` are the states of upstream and of skiff."""
     steps = scenario["steps"][: difference.step + 1]
     if difference.category == "event":
-        rules = in_events(steps, scenario["events"])
+        rules = in_events(steps, scenario["events"], recorded)
     elif "Processes" in recorded:
         rules = in_lifecycle(difference, steps, recorded, seen)
     else:
@@ -139,9 +139,13 @@ def in_lifecycle(difference, steps, recorded, seen):
     yield r"Pod\.status\.conditions\.PodReadyToStartContainers\.status", difference.seen == "True" and in_first_sync
 
 
-def in_events(steps, events):
+def in_events(steps, events, recorded):
     # Both sides drop a pod's warnings after 25. When a probe that keeps failing has used them up is a matter of timing.
     yield r"spec\.\w+ Warning .*", re.search("(Readiness|Startup) probe failed", str(events))
     yield "Pod Normal DeadlineExceeded missing", has_ended(before_restart(steps))
     # Version 1.36 has added it.
     yield "Pod Normal ResizeStarted extra", did(steps, "'resize'")
+    # It counts among the 25 normal Events, as do three for each start.
+    logs, resizes = str(recorded.get("Processes")), sum(did([step], "'resize'") for step in steps)
+    normal = 3 * logs.count("'start'") + logs.count("'TERM'") + 2 * resizes
+    yield r"spec\.\w+ Normal Killing missing", resizes and normal > 25

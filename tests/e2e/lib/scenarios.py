@@ -43,6 +43,9 @@ class Cluster:
         """Blocks while the cluster is busy. `clock` counts only the other seconds, so a slow cluster does not look settled."""
         self.api.text("/version")
 
+    def await_turn(self):
+        """Blocks until a scenario may perform its next action."""
+
     def run(self, function, scenarios, tick=0.5):
         """Returns function(self, scenario) for each. They look at the cluster every `tick` seconds."""
         self.objects, self.clock = collections.defaultdict(dict), 0
@@ -146,6 +149,7 @@ class Recorder(random.Random):
 
     def step(self, *action, quiet=0):
         quiet = max(quiet, self.quiet)
+        self.cluster.await_turn()
         accepted = self.view.perform(*action)
         for state, unchanged in self.cluster.states(self.view):
             if unchanged >= max(quiet, self.retry_delay()):
@@ -245,6 +249,7 @@ def replay(cluster, scenario, timeout=15, settle=True):
     view, recorded, found = cluster.view(scenario["name"]), {}, {}
     for number, step in enumerate(scenario["steps"]):
         recorded, compared = with_changes(recorded, step["changes"]), None
+        cluster.await_turn()
         if (accepted := view.perform(*step["action"])) != step["accepted"]:
             return [*found.values(), Difference("state", "accepted", number, "", step["accepted"], accepted)]
         for state, unchanged in cluster.states(view):
