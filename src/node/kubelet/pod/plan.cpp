@@ -76,12 +76,13 @@ bool may_replace_sandbox(corev1::Pod pod, const Observed& observed) {
 }
 
 // Plans to kill a running container whose image changed or whose probe failed.
-void plan_kill(corev1::Container container, const Observed& observed, Actions& actions) {
+void plan_kill(corev1::Pod pod, corev1::Container container, const Observed& observed,
+               Actions& actions) {
   const std::string& name = container.name();
   const ContainerStatus* s = observed.container(name);
   const auto failed_probe = observed.health_of(name).failed_probe;
   if (!is_running(s)) return;
-  if (s->config.image != container.image()) {
+  if (s->config.image != container.image() && !is_starting_sidecar(pod, container, observed)) {
     actions.kill.push_back({name, s->id, Kill::Reason::image_changed});
   } else if (failed_probe == ProbeType::startup) {
     actions.kill.push_back({name, s->id, Kill::Reason::startup_probe});
@@ -106,7 +107,7 @@ bool plan_init(corev1::Pod pod, const Observed& observed, Actions& actions) {
   });
   for (std::size_t i = 0; i < list.size(); ++i) {
     const corev1::Container c = list[i];
-    if (is_sidecar(c)) plan_kill(c, observed, actions);
+    if (is_sidecar(c)) plan_kill(pod, c, observed, actions);
     if (init_complete(c, observed) || (!is_sidecar(c) && (i < reached || initialized_before)))
       continue;
     if (!is_running(observed.container(c.name()))) actions.start.push_back(c.name());
@@ -186,6 +187,11 @@ bool init_complete(corev1::Container container, const Observed& observed) {
   return s != nullptr && s->state == ContainerState::exited && init_exit_code(*s) == 0;
 }
 
+bool is_starting_sidecar(corev1::Pod pod, corev1::Container container, const Observed& observed) {
+  return container.has_startup_probe() && !observed.health_of(container.name()).started &&
+         is_init_container(pod, container.name());
+}
+
 bool initialized(corev1::Pod pod, const Observed& observed) {
   return any_regular_exists(pod, observed) ||
          std::ranges::all_of(pod.spec().init_containers(),
@@ -220,7 +226,7 @@ Actions plan(corev1::Pod pod, const Observed& observed) {
   for (const auto c : pod.spec().containers()) {
     const std::string& name = c.name();
     const ContainerStatus* s = observed.container(name);
-    plan_kill(c, observed, actions);
+    plan_kill(pod, c, observed, actions);
     if (s == nullptr || s->state == ContainerState::created ||
         (s->state == ContainerState::exited && should_restart(pod, c, observed))) {
       actions.start.push_back(name);

@@ -76,5 +76,7 @@ bool init_failed(corev1::Pod pod, const Observed& observed);
 bool init_complete(corev1::Container container, const Observed& observed);
 // Whether that holds for all of them, or has held in this sandbox.
 bool initialized(corev1::Pod pod, const Observed& observed);
+// A sidecar gets a new image or new resources only after its startup probe has succeeded.
+bool is_starting_sidecar(corev1::Pod pod, corev1::Container container, const Observed& observed);
 
 }  // namespace skiff::kubelet

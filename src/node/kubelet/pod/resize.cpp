@@ -143,6 +143,12 @@ void PodResize::allocate() {
     allocated_ = reported_requirements(*desired_);
     const auto unfinished = api::find_condition(desired_->status(), "PodResizeInProgress");
     if (unfinished.is_set()) status_.in_progress = unfinished.observed_generation();
+    for (const auto list : container_status_lists(desired_->status())) {
+      for (const auto c : list) {
+        if (unfinished.is_set() && c.has_resources())
+          actuated_.containers.emplace(c.name(), c.resources());
+      }
+    }
   }
   PodRequirements requested = requirements_in_spec(desired_->spec());
   const bool resized = requested != *allocated_;
@@ -232,7 +238,8 @@ Task<Result<void>> PodResize::update_cgroups(runtime::Resources pod_limits,
   co_return co_await ctx_.runtime.update_sandbox_resources(sandbox, pod_limits);
 }
 
-Task<Result<void>> PodResize::apply() {
+Task<Result<bool>> PodResize::apply(Observed observed) {
+  bool complete = true;
   std::vector<std::string> changed;
   std::vector<Kill> kills;
   for (const auto list : resizable_containers(pod_->spec())) {
@@ -240,7 +247,12 @@ Task<Result<void>> PodResize::apply() {
       const auto instance = containers_.newest(c.name());
       if (!instance || instance->state != runtime::ContainerState::running) continue;
       const runtime::Resources desired = container_resources(*pod_, c);
-      if (needs_restart(c, actuated_, instance->config.resources, desired)) {
+      if (is_starting_sidecar(*pod_, c, observed)) {
+        const auto known = actuated_.containers.find(c.name());
+        complete = complete && same_cgroup_limits(instance->config.resources, desired) &&
+                   (known == actuated_.containers.end() ||
+                    known->second->requests() == c.resources().requests());
+      } else if (needs_restart(c, actuated_, instance->config.resources, desired)) {
         kills.push_back({c.name(), instance->id, Kill::Reason::resized});
       } else if (same_cgroup_limits(instance->config.resources, desired)) {
         set_actuated(c);
@@ -254,25 +266,26 @@ Task<Result<void>> PodResize::apply() {
     co_await stopper_.kill(std::move(kills));
     pod_.sync_trigger().request();
   }
-  const runtime::Resources pod_limits = pod_resources(*pod_);
+  runtime::Resources pod_limits = pod_resources(*pod_);
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_.id());
+  if (sandbox && !complete) pod_limits = max_limits(sandbox->config.resources, pod_limits);
   const bool pod_changes = sandbox && !same_cgroup_limits(sandbox->config.resources, pod_limits);
   if (!changed.empty() || pod_changes) {
     SKIFF_CO_CHECK(co_await check_memory_in_use(changed));
     SKIFF_CO_CHECK(co_await update_cgroups(pod_limits, changed));
   }
-  co_return Result<void>();
+  co_return complete;
 }
 
-Task<TimePoint> PodResize::actuate() {
-  if (!status_.in_progress) co_return TimePoint::max();
+Task<TimePoint> PodResize::actuate(Observed observed) {
   const std::int64_t generation = *status_.in_progress;
-  const Result<void> done = co_await apply();
+  const Result<bool> done = co_await apply(std::move(observed));
   // A resize that was allocated meanwhile has requested another sync.
   if (status_.in_progress != generation) co_return TimePoint::max();
   if (done) {
-    status_.in_progress.reset();
     status_.error.clear();
+    if (!*done) co_return TimePoint::max();
+    status_.in_progress.reset();
     if (pod_->spec().has_resources()) actuated_.pod.emplace(pod_->spec().resources());
     record_event(*pod_, generation, "ResizeCompleted", "Pod resize completed");
     co_return TimePoint::max();

@@ -30,8 +30,8 @@ class PodResize {
   // replaces the ManagedPod's pod.
   void allocate();
   // Updates the cgroups to the allocation. Containers that need a restart are stopped, and the next
-  // sync starts them. Returns when to retry, or TimePoint::max().
-  Task<TimePoint> actuate();
+  // sync starts them. Returns when to retry, or TimePoint::max(). A resize must be in progress.
+  Task<TimePoint> actuate(Observed observed);
   // Records that the container's cgroup has the resources of `container`.
   void set_actuated(corev1::Container container);
 
@@ -41,7 +41,7 @@ class PodResize {
   const Shortfall& missing() const noexcept { return missing_; }
 
  private:
-  Task<Result<void>> apply();
+  Task<Result<bool>> apply(Observed observed);  // false if a container has to wait
   Task<Result<void>> check_memory_in_use(std::vector<std::string> names);
   Task<Result<void>> update_cgroups(runtime::Resources pod_limits, std::vector<std::string> names);
   void record_event(corev1::Pod pod, std::int64_t generation, const char* reason,

@@ -270,7 +270,7 @@ Task<TimePoint> PodWorker::act(Actions actions) {
     }
     next = std::min(next, ctx_.env.clock->now() + set_up_retry_delay(sandbox_failures_++));
   } else {
-    next = std::min(next, co_await resize_.actuate());
+    if (resize_.status().in_progress) next = std::min(next, co_await resize_.actuate(observe()));
     if (must_report_before(actions.start)) publish_status();
     next = std::min(next, co_await starter_.start_all(actions.start));
   }

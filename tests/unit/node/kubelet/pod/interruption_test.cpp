@@ -59,12 +59,10 @@ bool has_event(Node& node, const std::string& start) {
       });
 }
 
-void request_cpu(Node& node, const std::string& amount) {
+void request_cpu(Node& node, const std::string& amount, const char* list = "containers") {
   Value pod = node.api.find(kPod)->root();
-  pod.member("spec")
-      .member("containers")
-      .mutable_items()[0]
-      .set("resources", yaml("{requests: {cpu: " + amount + "}}"));
+  pod.member("spec").member(list).mutable_items()[0].set("resources",
+                                                         yaml("{requests: {cpu: " + amount + "}}"));
   pod.member("metadata").set("generation", pod["metadata"]["generation"].as_int() + 1);
   REQUIRE(node.api.update_now(kPod, pod).has_value());
   node.loop.run(1s);
@@ -521,6 +519,24 @@ TEST_CASE("a resize restarts a container although its cgroup would not change") 
   node.start();
   request_cpu(node, "2m");
   CHECK(node.runtime.history == History{"run a", "stop a", "run a"});
+}
+
+TEST_CASE("a sidecar is changed only after its startup probe has succeeded") {
+  Node node("{" + app() + ", initContainers: [{name: s, restartPolicy: Always, " + kDemo +
+            ", startupProbe: {exec: {command: [check]}, failureThreshold: 100}}]}");
+  node.runtime.exec_exit_code = 1;
+  node.start();
+  request_cpu(node, "20m", "initContainers");
+  change_image(node, "initContainers");
+  node.restart_kubelet();
+  CHECK(node.runtime.grace_periods.empty());
+  CHECK(node.status()["initContainerStatuses"][0]["resources"].empty());
+  CHECK(api::has_true_condition(node.status(), "PodResizeInProgress"));
+  node.runtime.exec_exit_code = 0;
+  node.loop.run(15s);
+  CHECK(node.runtime.newest("s")->config.image == "other:1");
+  CHECK(node.runtime.newest("s")->config.resources.cpu_shares == 20);
+  CHECK(has_event(node, "ResizeCompleted"));
 }
 
 }  // namespace interruption_test
