@@ -17,6 +17,7 @@ import time
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e/lib", "soak")]
 import container_view
 import sandbox
+import tools
 import workloads
 from api import is_ready
 from clusters import PODS
@@ -24,6 +25,7 @@ from common import SKIFF, text_of, wait_for
 from container_view import NODE
 from images import docker_archive
 from isolated_node import answers, run_isolated, set_up_namespaces, spawn, start_upstream
+from upstream import KUBECONFIG
 
 INSTALL = "micromamba create -y -p DIR -c conda-forge kubernetes-server kubernetes-node etcd"
 BROKEN = "crash-loop missing-image missing-config-map never-ready never-live unschedulable".split()
@@ -158,6 +160,38 @@ def probes():
     delete_all()
 
 
+def streams(megabytes=200):
+    """kubectl's own CPU time does not count, because this process reaps it."""
+    deploy("streams", 1)
+    pod = api.list("pod")[0]["metadata"]["name"]
+    pathlib.Path("kubeconfig").write_text(json.dumps(KUBECONFIG))
+    kubectl = f"{KUBECTL} --kubeconfig=kubeconfig --cache-dir=cache"
+
+    def shell(command):
+        return subprocess.check_output(command, shell=True)
+
+    def forward():
+        with subprocess.Popen(f"{kubectl} port-forward {pod} 8080".split(), stdout=subprocess.PIPE) as process:
+            process.stdout.readline()
+            size = shell("curl -sS --noproxy '*' http://127.0.0.1:8080/large | wc -c")
+            process.terminate()
+        return size
+
+    def in_pod(script):
+        return f"{kubectl} exec -i {pod} -- sh -c '{script}'"
+
+    upload = f"head -c {megabytes}M /dev/zero | " + in_pod("cat > /www/large; busybox stat -c %s /www/large")
+    for row, transfer in {
+        "Input of exec": lambda: shell(upload),
+        "Output of exec": lambda: shell(in_pod("cat /www/large") + " </dev/null | wc -c"),
+        "Download through port-forward": forward,
+    }.items():
+        cpu = cpu_seconds()
+        assert int(transfer()) == megabytes << 20
+        report(f"{row}: CPU, ms/MB", (cpu_seconds() - cpu) * 1000 / megabytes)
+    delete_all()
+
+
 def broken():
     for name in BROKEN:
         api.create(*workloads.BROKEN[name](name))
@@ -168,7 +202,7 @@ def broken():
     observe("Six broken pods and a CronJob", 330, 600)
 
 
-ROWS = {row.__name__: row for row in (idle, one, many, probes, broken)}
+ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, broken)}
 
 
 def measure():
@@ -201,6 +235,7 @@ if not args.skiff_only:
     if not shutil.which("kubelet", path=args.upstream or ""):
         parser.error(f"run `{INSTALL}` and pass --upstream DIR/bin, or pass --skiff-only")
     os.environ["PATH"] = f"{os.path.abspath(args.upstream)}:{os.environ['PATH']}"
+KUBECTL = "streams" in args.rows and tools.kubectl()  # downloaded before the network is isolated
 if os.getpid() == 1:
     sys.exit(measure())
 ours = run("skiff")

@@ -181,7 +181,9 @@ Task<Result<void>> Stream::handshake() {
   co_return Error{Code::unavailable, "the connection closed during the TLS handshake"};
 }
 
-bool Stream::has_buffered() const noexcept { return ssl_ && SSL_has_pending(ssl_.get()) == 1; }
+bool Stream::has_buffered() const noexcept {
+  return read_status_ != IoStatus::ok || (ssl_ && SSL_has_pending(ssl_.get()) == 1);
+}
 
 IoResult Stream::read_plain(std::span<char> into) {
   for (;;) {
@@ -216,7 +218,17 @@ IoResult Stream::read_tls(std::span<char> into) {
 
 IoResult Stream::read_now(std::span<char> into) {
   if (!is_open()) return {IoStatus::failed, 0};
-  return ssl_ ? read_tls(into) : read_plain(into);
+  // OpenSSL returns one record at a time, but each result costs the caller more than a record does.
+  std::size_t bytes = 0;
+  while (read_status_ == IoStatus::ok) {
+    const IoResult read = ssl_ ? read_tls(into.subspan(bytes)) : read_plain(into);
+    if (read.status == IoStatus::would_block) break;
+    read_status_ = read.status;
+    bytes += read.bytes;
+    if (bytes == into.size() || !has_buffered()) break;
+  }
+  if (bytes > 0) return {IoStatus::ok, bytes};
+  return {read_status_ == IoStatus::ok ? IoStatus::would_block : read_status_, 0};
 }
 
 Task<IoResult> Stream::read_some(std::span<char> into) {

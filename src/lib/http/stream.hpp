@@ -73,8 +73,9 @@ class Stream {
   // Code::timeout: interrupted; Code::unavailable: the connection broke.
   Task<Result<void>> handshake();
 
-  // Whether read_now may return data although the socket is not readable.
+  // Whether read_now may return data or the end although the socket is not readable.
   bool has_buffered() const noexcept;
+  // Once this has returned closed or failed, it always does.
   IoResult read_now(std::span<char> into);
   // At least one byte, or interrupted, closed or failed.
   Task<IoResult> read_some(std::span<char> into);
@@ -126,6 +127,7 @@ class Stream {
   std::function<void()> before_wait_;
   std::size_t handshake_bytes_ = 0;  // received
   std::uint32_t interrupts_ = 0;
+  IoStatus read_status_ = IoStatus::ok;  // closed or failed once the input has ended
   bool closed_cleanly_ = true;
   bool certificate_refused_ = false;
 };

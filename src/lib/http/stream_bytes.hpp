@@ -10,9 +10,14 @@ namespace skiff::http {
 
 class StreamBytes : public ByteStream {
  public:
-  // `stream` and `scratch` outlive *this. Reads return `buffered` first.
-  StreamBytes(Stream& stream, Scratch& scratch, std::string buffered = "")
-      : stream_(&stream), scratch_(&scratch), buffered_(std::move(buffered)) {}
+  // `stream` and `scratch` outlive *this. Reads return `buffered` first. For `batch_bytes`, see
+  // ClientOptions::upgraded_read_bytes.
+  StreamBytes(Stream& stream, Scratch& scratch, std::string buffered = "",
+              std::size_t batch_bytes = 0)
+      : stream_(&stream),
+        scratch_(&scratch),
+        buffered_(std::move(buffered)),
+        batch_bytes_(batch_bytes) {}
 
   Task<Result<std::size_t>> read_some(std::span<char> into) override {
     if (!buffered_.empty()) {
@@ -28,10 +33,16 @@ class StreamBytes : public ByteStream {
 
   Task<Result<std::string>> read() override {
     if (!buffered_.empty()) co_return std::exchange(buffered_, std::string());
+    // Otherwise a relay between two fast peers would never suspend.
+    if (stream_->has_buffered()) co_await yield();
     const std::span<char> scratch = scratch_->input;
-    const auto bytes = co_await read_some(scratch);
-    if (!bytes) co_return bytes.error();
-    co_return std::string(scratch.data(), *bytes);
+    SKIFF_CO_TRY(std::size_t size, co_await read_some(scratch));
+    std::string bytes(scratch.data(), size);
+    while (size == scratch.size() && bytes.size() < batch_bytes_) {
+      size = stream_->read_now(scratch).bytes;  // the next call reports an end or a failure
+      bytes.append(scratch.data(), size);
+    }
+    co_return bytes;
   }
 
   Task<Result<void>> write(Buffers data) override {
@@ -57,6 +68,7 @@ class StreamBytes : public ByteStream {
   Stream* stream_;
   Scratch* scratch_;
   std::string buffered_;
+  std::size_t batch_bytes_;
 };
 
 }  // namespace skiff::http

@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
-#include "skiff/program/joining/tcp_stream.hpp"
 
 namespace skiff::joining {
 namespace {
@@ -112,7 +112,8 @@ Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::st
     co_return;
   }
   const auto connection =
-      co_await TcpStream::connect(env_, destination->host, destination->port, kConnectTimeout);
+      co_await with_timeout(*env_.clock, kConnectTimeout, "connecting",
+                            dialer_.connect(join_host_port(destination->host, destination->port)));
   // On failure, closing the tunnel signals a refused connection to the server.
   if (connection) co_await http::join(env_.clock, server.get(), connection->get());
 }

@@ -1,14 +1,15 @@
 #include "skiff/program/membership/tunnel_server.hpp"
 
 #include <algorithm>
+#include <boost/asio/ip/tcp.hpp>
 #include <list>
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
-#include "skiff/program/joining/tcp_stream.hpp"
 #include "skiff/program/joining/tunnel_client.hpp"
 
 namespace skiff::membership {
@@ -49,7 +50,7 @@ struct TunnelServer::Listener {
 // An accepted connection. It keeps its listener open: HTTP clients pool connections by address, so
 // the port must not be reused for another target in the meantime.
 struct TunnelServer::Connection {
-  Connection(std::shared_ptr<Listener> from, tcp::socket socket)
+  Connection(std::shared_ptr<Listener> from, std::unique_ptr<http::ByteStream> socket)
       : listener(std::move(from)), stream(std::move(socket)) {
     ++listener->connections;
   }
@@ -58,7 +59,7 @@ struct TunnelServer::Connection {
     listener->changed.notify_all();
   }
   std::shared_ptr<Listener> listener;
-  joining::TcpStream stream;
+  std::unique_ptr<http::ByteStream> stream;
 };
 
 // A connection that waits to be used.
@@ -120,8 +121,10 @@ Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   if (internal_ip_of(*node) != peer) co_return false;
   const auto endpoint = node->status().daemon_endpoints().kubelet_endpoint();
   const std::int64_t port = endpoint.is_set() ? endpoint.port() : 10250;
-  const auto connected = co_await joining::TcpStream::connect(
-      env_, peer, static_cast<std::uint16_t>(port), kDirectConnectTimeout);
+  http::Dialer dialer(env_);  // a server without tunnels keeps no read buffer
+  const auto connected =
+      co_await with_timeout(*env_.clock, kDirectConnectTimeout, "connecting",
+                            dialer.connect(join_host_port(peer, static_cast<std::uint16_t>(port))));
   co_return connected.has_value();
 }
 
@@ -188,7 +191,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   co_await race(wait_for_close(*stream), taken(&idle, tunneled.get()));
   if (!idle.client) co_return;
   const Result<void> sent = co_await (*stream)->write({idle.client->listener->target + "\n"});
-  if (sent) co_await http::join(env_.clock, *stream, &idle.client->stream);
+  if (sent) co_await http::join(env_.clock, *stream, idle.client->stream.get());
 }
 
 std::string TunnelServer::local_endpoint(const std::string& node, const std::string& target) {
@@ -235,8 +238,9 @@ Task<void> TunnelServer::accept_all(std::shared_ptr<Listener> listener) {
       continue;
     }
     if (listener->expected > 0) --listener->expected;
-    tasks_.spawn("tunnel connection",
-                 assign_idle_connection(std::make_unique<Connection>(listener, std::move(socket))));
+    socket.set_option(tcp::no_delay(true), ec);
+    auto connection = std::make_unique<Connection>(listener, dialer_.adopt(socket.release()));
+    tasks_.spawn("tunnel connection", assign_idle_connection(std::move(connection)));
   }
 }
 

@@ -62,6 +62,9 @@ struct ClientOptions {
   std::size_t max_idle_per_host = 32;  // idle connections only
   std::size_t max_header_bytes = 256 * 1024;
   std::string user_agent = "skiff";  // default User-Agent; "" sends none
+  // The most that read() returns on an upgraded connection, a multiple of 32 KiB. With more, a
+  // relay needs less CPU time, and holds more memory while its receiver is stalled.
+  std::size_t upgraded_read_bytes = 32 * 1024;
 };
 
 // Use only on the event loop. Must outlive its requests; streams may outlive it.

@@ -50,6 +50,8 @@ class Dialer {
   // `authority` is "10.42.0.7:80" or "[fd00::7]:80". Has no timeout. Fails with Code::unavailable,
   // or with Code::bad_request if `authority` is invalid.
   Task<Result<std::unique_ptr<ByteStream>>> connect(std::string authority);
+  // Takes over `fd`, a connected stream socket.
+  std::unique_ptr<ByteStream> adopt(int fd);
 
  private:
   std::shared_ptr<Pool> pool_;

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "skiff/lib/http/client.hpp"
+#include "skiff/lib/http/tls_routing.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 
 namespace skiff::joining {
@@ -46,6 +47,7 @@ class TunnelClient {
   Env env_;
   TunnelOptions options_;
   http::Client http_;
+  http::Dialer dialer_{env_};
   Signal tls_changed_;
 };
 

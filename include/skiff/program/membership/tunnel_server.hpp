@@ -21,6 +21,7 @@
 
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/http/server.hpp"
+#include "skiff/lib/http/tls_routing.hpp"
 
 namespace skiff::membership {
 
@@ -63,6 +64,7 @@ class TunnelServer final : public http::Handler {
 
   Env env_;
   registry::Registry& registry_;
+  http::Dialer dialer_{env_};
   std::map<std::string, std::shared_ptr<TunneledNode>> nodes_;  // by node
   // By node and target.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<Listener>> listeners_;

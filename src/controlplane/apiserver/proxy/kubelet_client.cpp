@@ -79,6 +79,8 @@ Result<KubeletClient::Endpoint> KubeletClient::for_node(const std::string& node_
     http::ClientOptions options;
     options.tls = tls_;
     options.tls.server_name = node_name;
+    // Each read is passed to a connection thread, which charges it to a client that stalls.
+    options.upgraded_read_bytes = 256 * 1024;
     clients_[node_name] = std::make_shared<http::Client>(env_, std::move(options));
   }
   return Endpoint{std::move(url), clients_[node_name]};

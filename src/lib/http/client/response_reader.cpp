@@ -12,7 +12,7 @@ class DetachedConnection final : public StreamBytes {
  public:
   DetachedConnection(std::shared_ptr<Pool> pool, std::unique_ptr<Stream> stream,
                      std::string buffered)
-      : StreamBytes(*stream, pool->scratch, std::move(buffered)),
+      : StreamBytes(*stream, pool->scratch, std::move(buffered), pool->options.upgraded_read_bytes),
         pool_(std::move(pool)),
         owned_(std::move(stream)) {}
 
@@ -172,6 +172,11 @@ Task<Result<std::unique_ptr<ByteStream>>> Dialer::connect(std::string authority)
   std::unique_ptr<ByteStream> bytes =
       std::make_unique<DetachedConnection>(pool_, std::move(*stream), "");
   co_return std::move(bytes);
+}
+
+std::unique_ptr<ByteStream> Dialer::adopt(int fd) {
+  auto stream = std::make_unique<Stream>(pool_->env.executor, fd, pool_->scratch);
+  return std::make_unique<DetachedConnection>(pool_, std::move(stream), "");
 }
 
 }  // namespace skiff::http

@@ -1,52 +1,25 @@
 // The handler's side of an HTTP/1.1 connection.
 #include "server/http1.hpp"
+#include "stream_bytes.hpp"
 
 namespace skiff::http {
 
-class UpgradedStream final : public ByteStream {
+class UpgradedStream final : public StreamBytes {
  public:
   // Reading ahead is what a relay does all the time, so it is a base cost here.
   explicit UpgradedStream(Http1& connection)
-      : connection_(connection), relay_charge_(connection.connection_.memory) {
+      : StreamBytes(connection.stream_, connection.core_.scratch,
+                    std::exchange(connection.input_, {})),
+        connection_(connection),
+        relay_charge_(connection.connection_.memory) {
     const std::size_t bytes = std::exchange(connection.read_ahead_, 0);
     relay_charge_.set(bytes, bytes);
-  }
-
-  Task<Result<std::size_t>> read_some(std::span<char> into) override {
-    std::string& ahead = connection_.input_;
-    if (!ahead.empty()) {
-      const std::size_t n = std::min(ahead.size(), into.size());
-      std::memcpy(into.data(), ahead.data(), n);
-      ahead.erase(0, n);
-      co_return n;
-    }
-    IoResult read = co_await connection_.stream_.read_some(into);
-    while (read.status == IoStatus::interrupted && !connection_.expired_) {
-      read = co_await connection_.stream_.read_some(into);
-    }
-    if (read.status == IoStatus::ok || read.status == IoStatus::closed) co_return read.bytes;
-    co_return connection_.disconnected_error();
-  }
-
-  Task<Result<std::string>> read() override {
-    // Nothing else runs between the read and the copy: all connections share this memory.
-    const std::span<char> scratch = connection_.core_.scratch.input;
-    const auto bytes = co_await read_some(scratch);
-    if (!bytes) co_return bytes.error();
-    co_return std::string(scratch.data(), *bytes);
   }
 
   Task<Result<void>> write(Buffers data) override {
     Outgoing out;
     out.body = std::move(data);
     return connection_.send(std::move(out));
-  }
-
-  void finish() noexcept override { connection_.stream_.shutdown_write(); }
-
-  void close() noexcept override {
-    connection_.stream_.shutdown_write();
-    connection_.stream_.close();
   }
 
  private:

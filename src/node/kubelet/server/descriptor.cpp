@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 
 namespace skiff::kubelet {
@@ -11,12 +12,12 @@ Descriptor::Descriptor(Executor executor, int fd) : fd_(executor) {
   if (fd >= 0) fd_.assign(fd);
 }
 
-std::optional<std::string> Descriptor::read_now() {
+std::optional<std::string> Descriptor::read_now(std::size_t limit) {
   // All descriptors are used on the event loop, so they can share one buffer.
-  static char buffer[32 * 1024];
+  static char buffer[kLargeReadBytes];
   for (;;) {
     if (!fd_.is_open()) return std::string();
-    const ssize_t n = ::read(fd_.native_handle(), buffer, sizeof buffer);
+    const ssize_t n = ::read(fd_.native_handle(), buffer, std::min(limit, sizeof buffer));
     if (n > 0) return std::string(buffer, static_cast<std::size_t>(n));
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN) return std::nullopt;
@@ -27,14 +28,6 @@ std::optional<std::string> Descriptor::read_now() {
 Task<void> Descriptor::readable() {
   boost::system::error_code ignored;
   co_await fd_.async_wait(asio::posix::descriptor_base::wait_read, error_into(ignored));
-}
-
-Task<std::string> Descriptor::read() {
-  for (;;) {
-    auto bytes = read_now();
-    if (bytes) co_return std::move(*bytes);
-    co_await readable();
-  }
 }
 
 Task<bool> Descriptor::write(std::string bytes) {

@@ -9,6 +9,10 @@
 
 namespace skiff::kubelet {
 
+// Some WebSocket clients refuse messages that are much larger than upstream's, which hold 32 KiB.
+// With its frame headers, a large read fills eight TLS records.
+inline constexpr std::size_t kSmallReadBytes = 32 * 1024, kLargeReadBytes = 128 * 1024 - 32;
+
 class Descriptor {
  public:
   // Takes ownership of `fd`, which must be non-blocking, or -1.
@@ -16,11 +20,9 @@ class Descriptor {
   bool is_open() const noexcept { return fd_.is_open(); }
 
   // Returns the available data, "" at EOF, or nullopt if the read would block.
-  std::optional<std::string> read_now();
+  std::optional<std::string> read_now(std::size_t limit = kSmallReadBytes);
   // Returns when data may be available, or after wake().
   Task<void> readable();
-  // Returns at least one byte, or "" at EOF.
-  Task<std::string> read();
   // Returns false if either end is closed.
   Task<bool> write(std::string bytes);
 

@@ -53,6 +53,7 @@ PortForward::PortForward(Env env, runtime::Runtime& runtime, StreamQuota& quota,
       quota_(quota),
       sandbox_id_(std::move(sandbox_id)),
       link_(std::move(link)),
+      large_read_(env.executor),
       tasks_(env.executor) {}
 
 Result<PortForward::ConnectionPtr> PortForward::new_connection() {
@@ -148,11 +149,14 @@ void PortForward::begin(const ConnectionPtr& connection) {
 Task<void> PortForward::forward_output(Descriptor* from, ConnectionPtr connection) {
   constexpr std::size_t kMaxLateBytes = 1 << 20;
   for (std::size_t late = 0; late < kMaxLateBytes;) {
-    std::string bytes = co_await from->read();
-    if (bytes.empty()) co_return;
+    co_await from->readable();
+    const Mutex::Lock large = large_read_.try_lock();
+    auto bytes = from->read_now(large && !fixed_ports_ ? kLargeReadBytes : kSmallReadBytes);
+    if (!bytes) continue;
+    if (bytes->empty()) co_return;
     if (connection->ended_at && env_.clock->now() - *connection->ended_at > 1s)
-      late += bytes.size();
-    if (!co_await link_->write(*connection->data, std::move(bytes))) co_return;
+      late += bytes->size();
+    if (!co_await link_->write(*connection->data, std::move(*bytes))) co_return;
   }
 }
 

@@ -12,6 +12,7 @@
 
 #include "server/descriptor.hpp"
 #include "server/stream_quota.hpp"
+#include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/http/channels.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 
@@ -53,6 +54,7 @@ class PortForward {
   StreamQuota& quota_;
   std::string sandbox_id_;
   std::unique_ptr<http::Channels> link_;
+  Mutex large_read_;  // the session is charged for one, so other connections make small reads
   bool fixed_ports_ = false;                          // the client cannot ask for more connections
   std::map<std::string, ConnectionPtr> incomplete_;   // by request ID; only one stream is open
   std::map<std::uint32_t, ConnectionPtr> connected_;  // by data channel

@@ -221,7 +221,7 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
   }
   if (sandbox.empty()) co_return Error{Code::internal, "the pod is not running"};
   SKIFF_CO_TRY(std::vector<std::uint16_t> ports, parse_ports(request.query));
-  SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
+  SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes + kLargeReadBytes));
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl uses
   std::unique_ptr<Channels> link;

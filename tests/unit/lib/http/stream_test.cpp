@@ -1,4 +1,7 @@
+#include <sys/socket.h>
+
 #include "fixture.hpp"
+#include "stream_bytes.hpp"
 
 namespace stream_test {
 
@@ -219,6 +222,35 @@ TEST_CASE("an upgraded connection is passed to the handler with its buffered dat
     CHECK(other.ended());
   };
   REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
+
+TEST_CASE("a read returns all TLS records that have arrived, up to its limit, and then the end") {
+  Loop loop;
+  int fds[2];
+  REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds) == 0);
+  Scratch scratch;
+  Stream sender(loop.env.executor, fds[0], scratch), receiver(loop.env.executor, fds[1], scratch);
+  const auto server = *TlsContext::for_server(server_tls(make_authority("ca")));
+  const auto client = *TlsContext::for_client({.insecure_skip_verify = true});
+  sender.set_tls(server->server_session(loop.clock.wall()));
+  receiver.set_tls(*client->client_session(loop.clock.wall(), "localhost"));
+  StreamBytes out(sender, scratch), in(receiver, scratch, "", 65'536);
+  auto send = [&]() -> Task<void> {
+    (void)co_await sender.handshake();  // the reads show any failure
+    (void)co_await out.write({std::string(100'000, 'x')});
+    out.finish();
+  };
+  auto body = [&]() -> Task<void> {
+    TaskGroup group(loop.env.executor);
+    group.spawn("sender", send());
+    (void)co_await receiver.handshake();
+    co_await group.join();
+    for (const std::size_t size : {65'536U, 34'464U, 0U}) {
+      const Result<std::string> read = co_await in.read();
+      CHECK((read ? read->size() : SIZE_MAX) == size);
+    }
+  };
   loop.run(body());
 }
 
