@@ -5,6 +5,7 @@ import contextlib
 import hashlib
 import json
 import os
+import pathlib
 import re
 import select
 import signal
@@ -122,6 +123,17 @@ def test_output_waits_for_its_reader(server, protocol):
     reader.kill()
     with contextlib.suppress(ProcessLookupError):  # it must not spin during the other tests
         os.kill(writer, signal.SIGKILL)
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_output_that_is_delayed_after_the_exit_arrives(server):
+    """It waits in the server's sockets while kubectl sends a ping every five seconds."""
+    pathlib.Path("/proc/sys/net/ipv4/tcp_rmem").write_text("4096 65536 65536")
+    reader = spawn(server, "exec", "box", "--", "busybox", "head", "-c", "300000", "/dev/zero")
+    reader.stdout.read(1)
+    time.sleep(22)
+    assert (1 + len(reader.stdout.read()), reader.stderr.read(), reader.wait(TIMEOUT)) == (300_000, "", 0)
 
 
 def test_terminal_passes_its_size_and_control_c(server, protocol):

@@ -17,6 +17,10 @@ class ResponseStream;
 bool is_upgrade_request(const Request& request) noexcept;
 bool is_websocket_request(const Request& request) noexcept;
 
+// How long a client may take to read the end of its output and to close. If the server closes
+// first, the client's next ping resets the connection, which discards what is still on its way.
+inline constexpr Duration kClientCloseTimeout = 1min;
+
 // One reader and one writer at a time. Ping and close frames are answered only during a read.
 class WebSocket {
  public:
@@ -43,8 +47,8 @@ class WebSocket {
   Task<Result<Piece>> read_some(std::span<char> into);
   // Writes one message.
   Task<Result<void>> write(Buffers message, bool text = false);
-  // Sends a close frame and waits briefly for the peer's.
-  Task<void> close();
+  // Sends a close frame and waits for the peer's.
+  Task<void> close(Duration timeout = 2s);
   // Closes the connection without a closing handshake; pending reads and writes fail.
   void abort() noexcept;
 

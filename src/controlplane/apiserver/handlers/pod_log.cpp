@@ -46,7 +46,7 @@ Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, boo
     if (!next || next->empty()) break;
     piece = std::move(*next);
   }
-  co_await socket->close();
+  co_await socket->close(http::kClientCloseTimeout);
 }
 
 }  // namespace

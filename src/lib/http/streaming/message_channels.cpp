@@ -42,7 +42,7 @@ class MessageChannels final : public Channels {
   // Only clients can end a channel, and only since v5.
   Task<Result<void>> finish(std::uint32_t /*channel*/) override { co_return Result<void>{}; }
 
-  Task<void> close() override { return socket_->close(); }
+  Task<void> close() override { return socket_->close(kClientCloseTimeout); }
 
  private:
   static constexpr std::size_t kMaxSize = 32 * 1024;

@@ -77,8 +77,6 @@ Task<WebSocketLower::Transferred> WebSocketLower::write(Buffers bytes) {
 
 namespace {
 
-constexpr Duration kCloseTimeout = 2s;
-
 beast::http::request<beast::http::empty_body> handshake_of(const Request& request) {
   beast::http::request<beast::http::empty_body> out;
   out.method(beast::http::verb::get);
@@ -183,12 +181,12 @@ Task<Result<void>> WebSocket::write(Buffers message, bool text) {
   co_return Result<void>{};
 }
 
-Task<void> WebSocket::close() {
+Task<void> WebSocket::close(Duration timeout) {
   auto send_close = [](ws::stream<WebSocketLower, false>* stream) -> Task<void> {
     beast::error_code ignored;
     co_await stream->async_close(ws::close_code::normal, error_into(ignored));
   };
-  co_await race(send_close(&impl_->stream), impl_->env.clock->sleep_for(kCloseTimeout));
+  co_await race(send_close(&impl_->stream), impl_->env.clock->sleep_for(timeout));
 }
 
 namespace {
