@@ -10,6 +10,9 @@ namespace {
 
 constexpr std::uint32_t kSourcePortOffset = 0, kDestinationPortOffset = 2;
 constexpr int kPriorityAfterFilters = 1000;
+// NodeLocal DNSCache exempts replies from the usual port from connection tracking, which the
+// replies to its own queries through another Service need.
+constexpr int kPriorityAfterRaw = nft::kPriorityRaw + 10;
 
 struct PortRewrite {
   const char* chain;
@@ -65,7 +68,7 @@ nft::Batch PortRedirect::install_batch() const {
   const PortRewrite queries{"queries",      nft::Hook::input,       kPriorityAfterFilters,
                             ip.destination, kDestinationPortOffset, port_,
                             kRedirectedPort};
-  const PortRewrite replies{"replies", nft::Hook::output, nft::kPriorityRaw,
+  const PortRewrite replies{"replies", nft::Hook::output, kPriorityAfterRaw,
                             ip.source, kSourcePortOffset, kRedirectedPort,
                             port_};
   nft::Batch batch = redirect_batch(address_.v6);
