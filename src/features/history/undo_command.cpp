@@ -1,19 +1,17 @@
 // skiff undo: rolls an object or namespace back to an earlier state with new writes.
+
 #include "commands.hpp"
-#include "diff.hpp"
-#include "restore.hpp"
 #include "restore_owners.hpp"
 #include "restore_volumes.hpp"
 #include "restore_writes.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/rbac.hpp"
-#include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/controlplane/apiserver/store_status.hpp"
 #include "skiff/features/history/undo.hpp"
-#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
+#include "undo_report.hpp"
 #include "undo_target.hpp"
 
 namespace skiff::history {
@@ -21,74 +19,6 @@ namespace {
 
 using api::ObjectView;
 using api::Value;
-
-// Each report_ function appends to `report`.
-
-// A step that has succeeded; for an update, with its differences.
-void report_step(const RestoreStep& step, bool dry_run, UndoReport* report) {
-  const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
-                     : step.type == RestoreStep::Type::update ? "restored"
-                                                              : "deleted";
-  const api::corev1::PersistentVolumeClaim claim(step.document);
-  const bool with_data = step.type == RestoreStep::Type::create &&
-                         step.resource->is("", "persistentvolumeclaims") &&
-                         (!claim.spec().volume_name().empty() ||
-                          claim.annotations().contains(wellknown::local_path::kRestoreFrom));
-  report->text += display_name(*step.resource, step.name) + " " + verb +
-                  (with_data ? " with its data" : "") + (dry_run ? " (dry run)\n" : "\n");
-  ++report->changes;
-  if (step.type != RestoreStep::Type::update) return;
-  const bool secret = step.resource->is("", "secrets");
-  const Value before = without_status_and_versions(step.before);
-  const Value after = without_status_and_versions(step.document);
-  const auto found = differences(before, after);
-  report->text += diff_text(found, secret);
-}
-
-// What is not restored. `unread` are the lines about resources that could not be read.
-void report_omissions(const std::string& unread, const Omissions& omitted, std::int64_t revision,
-                      UndoReport* report) {
-  std::string& out = report->text;
-  out += unread;
-  std::string derived;
-  for (const auto& [d, omission] : omitted.objects) {
-    const std::string name = display_name(*d->resource, api::object_meta(d->object).name());
-    switch (omission) {
-      case Omission::derived:
-        derived += (derived.empty() ? "" : ", ") + name;
-        break;
-      case Omission::controlled:
-        out += fmt::format(
-            "{} is not rolled back, because a controller manages it; undo it by name with "
-            "--to-revision {}\n",
-            name, revision);
-        break;
-      case Omission::finished_job:
-        out += name + " is not recreated: it had finished, and would run again\n";
-        break;
-      case Omission::terminating:
-        out += name + " is not restored: it is being deleted; retry once the deletion completes\n";
-        break;
-    }
-  }
-  if (!derived.empty()) out += "left to their controllers: " + derived + "\n";
-}
-
-// `lines` end with a newline. Does nothing if there are none.
-void report_warning(const std::string& lines, UndoReport* report) {
-  if (!lines.empty()) report->text += "warning: " + lines;
-}
-
-// Prints the rejections to stderr, and the rest to stdout.
-void print_report(const UndoReport& report, const UndoOptions& options) {
-  for (const std::string& rejection : report.rejections) {
-    print_err("error: {}\n", rejection);
-  }
-  print_out("{}", report.text);
-  if (report.changes == 0 && report.rejections.empty() && options.to_revision > 0) {
-    print_out("--to-revision keeps the change with that revision; --before-revision reverts it\n");
-  }
-}
 
 std::string compacted_message(std::int64_t revision, std::int64_t compacted) {
   return fmt::format("revision {} has been compacted{}", revision, missing_history_note(compacted));
