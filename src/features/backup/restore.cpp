@@ -122,8 +122,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   }
   print_out("fetching {}\n", location.to_string());
   const std::string file = stage + "/fetched";
-  std::string key = location.key;
-  SKIFF_CO_CHECK(co_await bucket.get(std::move(key), file));
+  SKIFF_CO_CHECK(co_await bucket.get(location.key, file));
   co_return file;
 }
 
@@ -277,8 +276,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
-  std::string staged = stage.path();
-  SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, std::move(staged)));
+  SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, stage.path()));
   SKIFF_CO_TRY(const VerifiedSnapshot verified, decrypt_and_verify(r, file, stage.path()));
   SKIFF_CO_CHECK(check_same_cluster(verified.info, r));
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));

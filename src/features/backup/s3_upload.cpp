@@ -84,8 +84,7 @@ Task<Result<void>> SnapshotUploader::reconcile() {
   };
   SKIFF_CO_TRY(const UploadPlan plan, co_await env_.blocking->run(std::move(make_plan)));
   for (const std::string& name : plan.send) {
-    std::string key = prefix + name;
-    SKIFF_CO_CHECK(co_await bucket_.put(std::move(key), directory + "/" + name));
+    SKIFF_CO_CHECK(co_await bucket_.put(prefix + name, directory + "/" + name));
     last_uploaded_ = name;
     log::info("backup", "snapshot uploaded",
               {{"to", options_.location.to_string()}, {"file", name}});

@@ -65,19 +65,18 @@ Task<Result<void>> run_in_new_runtime(Env env, std::string directory) {
   co_return outcome;
 }
 
-Task<void> run_and_undo(Env env, Result<void>* outcome) {
+Task<Result<void>> run_and_undo(Env env) {
   // The name of the cgroup is derived from this path.
   const std::string directory = kScratchMount + ("/skiff-check-" + env.random->name_suffix(8));
   std::error_code ec;
   std::filesystem::create_directory(directory, ec);
   const sys::HostRecord changes(directory + "/host-changes");
-  *outcome = changes.create();
-  if (!*outcome) co_return;
+  SKIFF_CO_CHECK(changes.create());
   sys::record_host_changes_in(changes, changes);
-  *outcome = co_await run_in_new_runtime(env, directory);
+  const Result<void> outcome = co_await run_in_new_runtime(env, directory);
   std::vector<std::string> report;
   const Result<void> undone = changes.undo(report);
-  if (*outcome) *outcome = undone;
+  co_return outcome ? undone : outcome;
 }
 
 // Runs this program in a container of the built-in runtime, and removes every trace of it. Fails
@@ -93,9 +92,8 @@ Result<void> run_test_container() {
   }
   const ScopeExit unmount([] { ::umount2(kScratchMount, MNT_DETACH); });
   log::set_level(log::Level::error);  // other checks report what the runtime would warn about
-  Result<void> outcome;
-  run_standalone([&](Env env) { return run_and_undo(env, &outcome); });
-  return outcome;
+  SKIFF_CHECK(cmdutil::run_task(run_and_undo));
+  return {};
 }
 
 sys::Finding finding(const char* what, const Result<void>& result, const char* impact) {

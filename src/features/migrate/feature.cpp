@@ -11,7 +11,6 @@
 #include "dry_run.hpp"
 #include "import.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -80,10 +79,6 @@ Result<void> finish_dry_run(const Request& request, const K3sDirectory& k3s, con
   return {};
 }
 
-Task<void> run_import(Task<Result<void>> importing, Result<void>* result) {
-  *result = co_await std::move(importing);
-}
-
 Result<void> run_migration(Request request) {
   SKIFF_TRY(const K3sDirectory k3s, K3sDirectory::open(request.from));
   SKIFF_TRY(const UniqueFd lock, lock_source(request, k3s));
@@ -103,11 +98,8 @@ Result<void> run_migration(Request request) {
   daemon::raise_file_limit();
   if (request.dry_run) return finish_dry_run(request, k3s, plan);
   const bool has_settings = !plan.settings.values.empty();
-  Result<void> imported;
-  run_standalone([&](Env env) {
-    return run_import(import_plan(env, request, k3s, std::move(plan)), &imported);
-  });
-  if (!imported) return imported;
+  SKIFF_CHECK(
+      cmdutil::run_task([&](Env env) { return import_plan(env, request, k3s, std::move(plan)); }));
   print_out("Imported into {}.\n", request.data_dir);
   if (has_settings) print_out("The settings are in {}.\n", settings_path(request));
   print_out("To start skiff, run: skiff install{}{}\n", k3s.is_server() ? "" : " --agent",

@@ -169,8 +169,7 @@ Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan 
   SKIFF_CO_CHECK(stage_files(k3s, plan, stage.path()));
   const daemon::NodeRecord record{plan.node_name, plan.has_cluster() ? "sqlite" : ""};
   if (plan.has_cluster()) {
-    std::string staged = stage.path();
-    SKIFF_CO_CHECK(co_await stage_database(env, &plan, std::move(staged)));
+    SKIFF_CO_CHECK(co_await stage_database(env, &plan, stage.path()));
   }
   SKIFF_CO_CHECK(record.write(stage.path()));
   SKIFF_CO_CHECK(destination.flush());

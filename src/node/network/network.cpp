@@ -260,8 +260,7 @@ Task<void> Network::State::watch_sysctls() {
       continue;
     }
     const Mutex::Lock guard = co_await lock();
-    std::string change = "an earlier repair failed";
-    co_await repair(std::move(change));
+    co_await repair("an earlier repair failed");
   }
 }
 

@@ -192,9 +192,7 @@ Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
 }
 
 // The kubelet's response, or nullopt if no node is running here.
-Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments args,
-                                                          http::Method method, std::string path,
-                                                          http::Query query) {
+Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments args, NodeCall call) {
   const std::string kubeconfig = args.data_dir + "/kubeconfig";
   std::error_code ec;
   if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<ImageList>();
@@ -208,14 +206,14 @@ Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments arg
   }
   http::Client http(env, std::move(options));
   http::ClientRequest request;
-  request.method = method;
+  request.method = call.method;
   const std::string images = fmt::format("https://127.0.0.1:{}/images", args.kubelet_port);
-  request.url = images + path;
-  if (!query.empty()) request.url += "?" + query.to_string();
+  request.url = images + call.path;
+  if (!call.query.empty()) request.url += "?" + call.query.to_string();
   request.timeout = 1h;  // for large images
   http::ClientRequest pulls;
   pulls.url = images + "/pulls";
-  std::string pulled_ref = path == "/pull" ? args.positional[1] : "";
+  std::string pulled_ref = call.path == "/pull" ? args.positional[1] : "";
   auto pending_call = http.request(request);
   auto progress = show_pull_progress(env, &http, std::move(pulls), std::move(pulled_ref));
   auto finished = co_await race_for(std::move(pending_call), std::move(progress));
@@ -327,8 +325,7 @@ Task<Result<ImageList>> call_own_node(Env env, Arguments args, NodeCall call) {
   // A starting node locks the image store shortly before it listens.
   const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeRetryDelay;
   while (env.clock->now() < deadline) {
-    SKIFF_CO_TRY(auto response,
-                 co_await call_local_kubelet(env, args, call.method, call.path, call.query));
+    SKIFF_CO_TRY(auto response, co_await call_local_kubelet(env, args, call));
     if (response) co_return std::move(*response);
     if (call.path == "/import" || call.path == "/pull")
       SKIFF_CO_CHECK(daemon::claim_data_dir(args.data_dir));
@@ -384,8 +381,7 @@ Task<Result<ImageList>> run_prune(Env env, Arguments args) {
   } else {
     // Only a running node knows which images its containers use.
     const NodeCall list{http::Method::get, "", {}};
-    SKIFF_CO_TRY(const auto images,
-                 co_await call_local_kubelet(env, args, list.method, list.path, list.query));
+    SKIFF_CO_TRY(const auto images, co_await call_local_kubelet(env, args, list));
     if (!images) co_return unavailable("failed to prune images: the node is not running");
     SKIFF_CO_TRY(result, co_await prune_images({std::bind_front(call_own_node, env, args)}, scope));
   }

@@ -45,14 +45,8 @@ struct UserArguments {
   std::vector<std::string> positional;
 };
 
-using ClientPtr = std::shared_ptr<client::HttpClient>;
-
 // The prefix of the names of a user's bindings. RBAC names may contain colons.
 std::string binding_prefix(const std::string& user) { return "skiff:user:" + user + ":"; }
-
-Task<Result<ClientPtr>> client_for(Env env, UserArguments arguments) {
-  return cmdutil::make_client(env, std::move(arguments.cluster));
-}
 
 // Returns the kind of the requested role: Role or ClusterRole.
 Task<Result<std::string>> find_role_kind(client::HttpClient* client, UserArguments arguments) {
@@ -109,8 +103,7 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
   conditions.reset();
   const auto condition = conditions.add().set_type("Approved").set_status("True");
   condition.set_reason("SkiffUserAdd").set_message("skiff user add was run by an administrator");
-  const Ref approval = ref.sub("approval");
-  SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
+  SKIFF_CO_CHECK(co_await client->update(ref.sub("approval"), std::move(approved)));
   constexpr Duration kTimeout = 30s;
   const TimePoint deadline = env.clock->now() + kTimeout;
   for (Backoff backoff(20ms, kTimeout);;) {
@@ -140,7 +133,7 @@ Task<Result<void>> add_user(Env env, UserArguments arguments) {
   if (reserved) {
     co_return Error{Code::bad_request, "names that begin with system: are reserved"};
   }
-  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
   SKIFF_CO_TRY(const std::string role_kind, co_await find_role_kind(client.get(), arguments));
   SKIFF_CO_TRY(const pki::KeyPair pair, co_await issue_certificate(env, client.get(), arguments));
   SKIFF_CO_CHECK(co_await create_binding(client.get(), arguments, role_kind));
@@ -175,7 +168,7 @@ Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> list_bindings(
 }
 
 Task<Result<void>> remove_user(Env env, UserArguments arguments) {
-  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
   std::string prefix = binding_prefix(arguments.positional[1]);
   SKIFF_CO_TRY(auto found, co_await list_bindings(client.get(), std::move(prefix)));
   // The prefix of "oidc" also matches the bindings of "oidc:bob".
@@ -209,7 +202,7 @@ struct UserRole {
 };
 
 Task<Result<void>> list_users(Env env, UserArguments arguments) {
-  SKIFF_CO_TRY(const ClientPtr client, co_await client_for(env, arguments));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
   SKIFF_CO_TRY(const auto found, co_await list_bindings(client.get(), "skiff:user:"));
   api::ItemList<UserRole> list;
   for (const auto& [resource, binding] : found) {

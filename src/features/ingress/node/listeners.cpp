@@ -56,26 +56,15 @@ int listen_on(const std::string& address, std::uint16_t port) {
 
 }  // namespace
 
-Listeners::~Listeners() {
-  for (const auto& [port, fd] : sockets_) ::close(fd);
-}
-
 Result<int> Listeners::open(std::uint16_t port) {
-  if (const auto known = sockets_.find(port); known != sockets_.end()) return known->second;
+  if (const auto known = sockets_.find(port); known != sockets_.end()) return known->second.get();
   const int fd = listen_on(address_, port);
-  if (fd >= 0) return sockets_.emplace(port, fd).first->second;
+  if (fd >= 0) return sockets_.emplace(port, UniqueFd(fd)).first->second.get();
   if (fd == -EADDRINUSE) {
     return unavailable(fmt::format(
         "port {} is in use by another program; stop it, or set --ingress-ports HTTP,HTTPS", port));
   }
   return errno_error(-fd, fmt::format("failed to listen on port {}", port));
-}
-
-void Listeners::close(std::uint16_t port) {
-  const auto known = sockets_.find(port);
-  if (known == sockets_.end()) return;
-  ::close(known->second);
-  sockets_.erase(known);
 }
 
 }  // namespace skiff::ingress

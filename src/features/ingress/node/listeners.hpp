@@ -7,24 +7,22 @@
 #include <string>
 
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::ingress {
 
 class Listeners {
  public:
   explicit Listeners(std::string address) : address_(std::move(address)) {}
-  Listeners(const Listeners&) = delete;
-  Listeners& operator=(const Listeners&) = delete;
-  ~Listeners();
 
   // The listening socket, opened if need be. Code::unavailable when another program has the port.
   Result<int> open(std::uint16_t port);
   bool is_open(std::uint16_t port) const { return sockets_.contains(port); }
-  void close(std::uint16_t port);
+  void close(std::uint16_t port) { sockets_.erase(port); }
 
  private:
   std::string address_;
-  std::map<std::uint16_t, int> sockets_;
+  std::map<std::uint16_t, UniqueFd> sockets_;
 };
 
 }  // namespace skiff::ingress

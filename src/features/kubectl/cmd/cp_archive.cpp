@@ -10,6 +10,7 @@
 #include <cerrno>
 
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -32,20 +33,18 @@ std::vector<std::string> path_components(const fs::path& path) {
   return out;
 }
 
-// Creates and opens `relative` below `base`, following no link in it. The caller closes the result.
-Result<int> open_directory(const fs::path& base, const fs::path& relative) {
+// Creates and opens `relative` below `base`, following no link in it.
+Result<UniqueFd> open_directory(const fs::path& base, const fs::path& relative) {
   std::error_code ec;
   fs::create_directories(base, ec);
-  int fd = ::open(base.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
-  if (fd < 0) return errno_error(ec ? ec.value() : errno, "failed to open " + base.string());
+  UniqueFd fd(::open(base.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  if (!fd) return errno_error(ec ? ec.value() : errno, "failed to open " + base.string());
+  const std::string context = "failed to create directory " + (base / relative).string();
   for (const fs::path& part : relative) {
-    const bool exists = ::mkdirat(fd, part.c_str(), 0777) == 0 || errno == EEXIST;
-    const int child =
-        exists ? ::openat(fd, part.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
-    const int error = errno;
-    ::close(std::exchange(fd, child));
-    if (fd < 0)
-      return errno_error(error, "failed to create directory " + (base / relative).string());
+    if (::mkdirat(fd.get(), part.c_str(), 0777) != 0 && errno != EEXIST)
+      return errno_error(errno, context);
+    fd.reset(::openat(fd.get(), part.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    if (!fd) return errno_error(errno, context);
   }
   return fd;
 }
@@ -96,12 +95,10 @@ Result<void> extract_entry(archive* a, archive_entry* entry, const std::vector<s
   fs::path relative = target.filename();
   for (auto part = rest; part != parts.end(); ++part) relative /= *part;
   const fs::path base = target.has_parent_path() ? target.parent_path() : ".";
-  SKIFF_TRY(const int directory,
+  SKIFF_TRY(const UniqueFd directory,
             open_directory(base, is_directory ? relative : relative.parent_path()));
-  Result<void> result;
-  if (!is_directory) result = extract_file(a, directory, relative, archive_entry_perm(entry));
-  ::close(directory);
-  return result;
+  if (is_directory) return {};
+  return extract_file(a, directory.get(), relative, archive_entry_perm(entry));
 }
 
 }  // namespace

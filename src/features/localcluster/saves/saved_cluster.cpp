@@ -22,12 +22,12 @@
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -168,11 +168,6 @@ std::string host_architecture() {
   return names.machine;
 }
 
-template <class T>
-Task<void> store_result(Task<Result<T>> task, Result<T>* out) {
-  *out = co_await std::move(task);
-}
-
 // Runs `work` on the database in `data_dir`, with the keys there, which it creates if necessary.
 // No thread is left afterwards.
 template <class T>
@@ -181,15 +176,16 @@ Result<T> with_database(const std::string& data_dir, std::vector<std::string> se
   server_flags.push_back("--data-dir=" + data_dir);
   SKIFF_TRY(const auto options, server::parse_server_options(server_flags));
   Result<T> out = Error{Code::canceled, "interrupted"};
-  const auto open = [&](Env env) -> Task<Result<T>> {
+  const auto open = [&](Env env) -> Task<Result<void>> {
     SKIFF_CO_TRY(const auto encryption,
                  membership::Encryption::open(env, options.membership.encryption));
     store::SqliteOptions sqlite;
     sqlite.path = data_dir + "/state.db";
     sqlite.encryptor = encryption->encryptor();
-    co_return co_await work(env, std::move(sqlite));
+    out = co_await work(env, std::move(sqlite));
+    co_return Result<void>();
   };
-  run_standalone([&](Env env) { return store_result<T>(open(env), &out); });
+  SKIFF_CHECK(cmdutil::run_task(open));
   return out;
 }
 
