@@ -119,7 +119,9 @@ class Kubelet::Impl {
     });
     dra_.on_health_change([this](const std::string& uid) { request_sync(uid); });
     node_.set_extras([this] {
-      return NodeReporter::Extras{devices_.counts(), csi_.in_use(), devices_.is_first_start()};
+      return NodeReporter::Extras{
+          devices_.counts(), csi_.in_use(), devices_.is_first_start(),
+          network_ && !network_->ready() ? network_->not_ready_reason() : ""};
     });
   }
 

@@ -9,6 +9,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/directory_watcher.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -169,6 +170,17 @@ struct CniNetwork::State {
     failure = config ? "" : config.error().message;
   }
 
+  Task<void> watch_config() {
+    sys::DirectoryWatcher watcher(env);
+    for (;;) {
+      const bool watched = watcher.watch({options.config_dir});
+      co_await poll_config();
+      co_await watcher.changed(watched && failure.empty() ? std::nullopt
+                                                          : std::optional(kCniRetryDelay));
+      co_await env.clock->sleep_for(kConfigPollPeriod);  // a file may be half written
+    }
+  }
+
   Task<Result<void>> detach(std::string id) {
     const OperationGuard operation(busy, id);
     if (!operation.acquired()) co_return busy_error(id);
@@ -216,7 +228,10 @@ Task<void> CniNetwork::open(std::set<std::string> live) {
   co_await state_->poll_config();
 }
 
-void CniNetwork::start(TaskGroup& group) { group.spawn("abandoned sandboxes", state_->sweep()); }
+void CniNetwork::start(TaskGroup& group) {
+  group.spawn("abandoned sandboxes", state_->sweep());
+  if (!state_->options.extends_builtin) group.spawn("CNI configuration", state_->watch_config());
+}
 
 Task<bool> CniNetwork::has_record(std::string sandbox_id) {
   co_return co_await state_->env.blocking->run(

@@ -292,3 +292,4 @@ def test_neither_a_reboot_nor_a_removed_configuration_leaks_an_address(server, a
     (home / "net.d/10-theirs.conflist").unlink()
     api.delete("pod", "web", "client")
     wait_for("only the component pods' leases", lambda: len(leases(home)) == len(os.listdir(server.data / "cni")) == 2)
+    api.wait("node", "node", lambda node: not is_ready(node))

@@ -43,7 +43,7 @@ class CniNetwork final : public PodNetwork {
   // Whether attach() has been called for the sandbox, and no detach() has succeeded since.
   Task<bool> has_record(std::string sandbox_id);
 
-  bool ready() const noexcept override;  // a configuration has been seen
+  bool ready() const noexcept override;  // there is a usable configuration
   Task<Result<void>> wait_ready() override;
   std::string not_ready_reason() const override;
   // Fails with unavailable and the plugin's message. detach() cleans up after a failure.

@@ -198,8 +198,9 @@ void NodeReporter::set_ready(bool ready, std::string message) {
 void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status) const {
   const std::string now = format_time(env_.clock->wall());
   const runtime::RuntimeInfo info = runtime_.info();
-  const bool ready = info.ready && ready_;
-  const std::string not_ready_message = !info.ready ? info.message : not_ready_message_;
+  std::string not_ready_message = read_extras_ ? read_extras_().network_problem : "";
+  const bool ready = info.ready && ready_ && not_ready_message.empty();
+  if (!info.ready || !ready_) not_ready_message = !info.ready ? info.message : not_ready_message_;
   const auto add = [&](const char* type, bool value, const char* reason, std::string message) {
     const char* text = value ? "True" : "False";
     const std::string since =

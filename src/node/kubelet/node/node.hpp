@@ -52,6 +52,7 @@ class NodeReporter {
     std::map<std::string, DeviceManager::Count> devices;  // by resource
     std::vector<std::string> volumes_in_use;
     bool reset_extended_resources = false;  // at the first report
+    std::string network_problem;            // makes the node NotReady unless it is ""
   };
   void set_extras(std::function<Extras()> read) { read_extras_ = std::move(read); }
 
