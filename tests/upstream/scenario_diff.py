@@ -175,7 +175,8 @@ def record(args):
     names = args.names or [name for name in FAMILIES if name != "lifecycle"]
     work = [(FAMILIES[name], seed) for name in names for seed in range(args.seed, args.seed + args.count)]
     target = start_cluster(names, args.upstream)
-    scenarios.save(args.file, target.run(lambda _, one: scenarios.Recorder(target, *one).record(), work))
+    args.file.write_text("")
+    target.run(lambda _, one: scenarios.append(args.file, scenarios.Recorder(target, *one).record()), work)
 
 
 def replay(args):

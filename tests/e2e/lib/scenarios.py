@@ -270,8 +270,10 @@ def replay(cluster, scenario, timeout=15, settle=True):
     return list(found.values())
 
 
-def save(file, scenarios):
-    file.write_text("".join(json.dumps(one, separators=(",", ":")) + "\n" for one in scenarios))
+def append(file, scenario):
+    """Makes one write, so that threads can share the file."""
+    with file.open("ab", buffering=0) as output:
+        output.write(json.dumps(scenario, separators=(",", ":")).encode() + b"\n")
 
 
 def load(file):
