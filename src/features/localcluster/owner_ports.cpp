@@ -1,12 +1,10 @@
 #include "owner_ports.hpp"
 
-#include <arpa/inet.h>
-#include <netdb.h>
 #include <unistd.h>
 
 #include <algorithm>
 
-#include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 
@@ -17,13 +15,8 @@ namespace {
 // Elsewhere, a neighbor can have the address, and any nameserver can answer for the name.
 bool is_desktop_host(const std::string& address) {
   if (address != "192.168.65.1" && address != "192.168.127.1") return false;
-  addrinfo hints{};
-  hints.ai_family = AF_INET;
-  addrinfo* found = nullptr;
-  if (::getaddrinfo("gateway.docker.internal", nullptr, &hints, &found) != 0) return false;
-  const ScopeExit release([&] { ::freeaddrinfo(found); });
-  return reinterpret_cast<const sockaddr_in*>(found->ai_addr)->sin_addr.s_addr ==
-         ::inet_addr(address.c_str());
+  const auto found = http::resolve_addresses("gateway.docker.internal");
+  return found && std::ranges::count(*found, address) != 0;
 }
 
 // Connections to a port that is published on the host's loopback come from the container's gateway,
