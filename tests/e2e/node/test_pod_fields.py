@@ -449,6 +449,17 @@ def test_claim_is_for_one_pod_alone(api):
     api.wait_ready("wants-it", seconds=30)
 
 
+def test_local_volume_is_expanded_while_in_use(api, tmp_path):
+    classes = "/apis/storage.k8s.io/v1/storageclasses"
+    api.post(classes, "grows", provisioner="kubernetes.io/no-provisioner", allowVolumeExpansion=True)
+    api.create(*volume_and_claim("grows", local(tmp_path), storageClassName="grows"))
+    start_pods(api, pod(volume=claimed("grows")))
+    size = {"storage": "9Gi"}
+    api.patch("pv", "grows", {"spec": {"capacity": size}})
+    api.patch("pvc", "grows", {"spec": {"resources": {"requests": size}}})
+    api.wait("pvc", "grows", lambda one: one["status"]["capacity"] == size)
+
+
 def read_only_claim(api, name, source, **both):
     api.create(*volume_and_claim(name, source, **both))
     return claimed(name, readOnly=True)

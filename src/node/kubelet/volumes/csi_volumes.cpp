@@ -17,8 +17,6 @@ namespace {
 namespace storagev1 = api::storagev1;
 
 constexpr Duration kRepublishPeriod = 1min;
-// Finds an expansion where the node may not watch claims. Upstream syncs pods as often.
-constexpr Duration kClaimPollPeriod = 1min;
 constexpr Duration kInfeasibleRetry = 5min;
 constexpr std::int64_t kResourceExhausted = 8;  // a gRPC status code
 constexpr ErrorReason kAttachLimit{"VolumeAttachmentLimitExceeded"};

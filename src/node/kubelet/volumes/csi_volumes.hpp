@@ -74,6 +74,9 @@ class CsiDrivers {
 // pod must fail, so that its controller creates one that can go to another node.
 bool exceeds_attach_limit(const Error& error);
 
+// Finds an expansion that no watch shows. Upstream syncs pods as often.
+inline constexpr Duration kClaimPollPeriod = 1min;
+
 enum class NodeExpansion : std::uint8_t {
   none,
   first,    // the PVC waits for a node to expand the volume and report it
@@ -100,6 +103,10 @@ class CsiVolumes {
   // Unpublishes all of the pod's volumes. Succeeds if there are none. A failure to unstage does not
   // block the pod's removal: the volume stays in use, and run() retries.
   Task<Result<void>> unpublish_all(std::string uid);
+  // Sets status.allocatedResourceStatuses, and the NodeResizeError condition if there is an
+  // `error`. Without a `state`, reports that the claim now has the size `capacity`.
+  Task<Result<void>> report_expansion(ClaimPtr claim, std::string state, std::string error,
+                                      Value capacity);
   // Runs until cancelled.
   Task<void> run();
   // Asks the driver for the usage of the pod's volume at `target`. Returns nullopt if that is not a
@@ -135,10 +142,6 @@ class CsiVolumes {
   Task<Result<void>> unpublish(CsiCheckpoint checkpoint);
   Task<Result<void>> expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume);
   Task<Result<void>> report_failed_expansion(MountPtr mount, ClaimPtr claim, bool is_new);
-  // Sets status.allocatedResourceStatuses, and the NodeResizeError condition if there is an
-  // `error`. Without a `state`, reports that the claim now has the size `capacity`.
-  Task<Result<void>> report_expansion(ClaimPtr claim, std::string state, std::string error,
-                                      Value capacity);
   Task<Result<void>> add_tokens(MountPtr mount, Strings* destination);
   // Empty if `key` has no name.
   Task<Result<Strings>> read_secret(api::NamespacedName key);

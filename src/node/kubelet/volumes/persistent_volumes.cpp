@@ -1,6 +1,8 @@
 // Resolves a pod's PersistentVolumeClaim (PVC) to the volume's path on this node.
+#include <linux/magic.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <filesystem>
@@ -11,6 +13,7 @@
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/claims.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -81,6 +84,20 @@ Result<std::string> find_disk(const std::string& path) {
   std::string device = std::filesystem::canonical(path, ec);
   if (ec) return errno_error(ec.value(), "failed to resolve " + path);
   return device;
+}
+
+// Does nothing if `path` is a directory, whose file system is the administrator's.
+Result<void> grow_file_system(const std::string& path, const std::string& mount_point) {
+  SKIFF_TRY(const std::string disk, find_disk(path));
+  if (disk.empty()) return {};
+  struct statfs info {};
+  if (::statfs(mount_point.c_str(), &info) != 0) return errno_error(errno, mount_point);
+  const auto type = static_cast<std::uint32_t>(info.f_type);
+  if (type == EXT4_SUPER_MAGIC) return run_command({"resize2fs", disk});
+  if (type == XFS_SUPER_MAGIC) return run_command({"xfs_growfs", "-d", mount_point});
+  if (type == BTRFS_SUPER_MAGIC)
+    return run_command({"btrfs", "filesystem", "resize", "max", mount_point});
+  return invalid("failed to expand " + disk + ": only ext3, ext4, XFS and Btrfs are supported");
 }
 
 Result<void> mount_with_options(const std::string& source, std::string options,
@@ -235,6 +252,27 @@ Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod, VolumePtr volu
   co_return co_await isolated(pod->uid() + " local " + volume->name(), std::move(work));
 }
 
+Task<Result<void>> VolumeManager::expand_local(PodPtr pod, Ptr<corev1::PersistentVolumeClaim> claim,
+                                               VolumePtr volume, ReadyVolume* ready) {
+  const auto spec = volume->spec();
+  // Only a class allows expansion, and the built-in provisioner does its own.
+  if (spec.storage_class_name().empty() || is_provisioned(*volume) || csi_ == nullptr)
+    co_return Result<void>();
+  if (!options_.upstream_cluster)
+    objects_.use(pod->uid(), client::resources::kPersistentVolumeClaims.at(claim->key()));
+  const api::Quantity size = api::storage_size(spec.capacity());
+  ready->polls_size =
+      options_.upstream_cluster || size < api::storage_size(claim->spec().resources().requests());
+  if (plan_node_expansion(*claim, size, size) == NodeExpansion::none) co_return Result<void>();
+  if (spec.volume_mode() != corev1::PersistentVolumeMode::kBlock) {
+    SKIFF_CO_TRY(const CString path, host_volume_path(options_, *volume));
+    auto grow = [path, mounted = ready->path] { return grow_file_system(path.str(), mounted); };
+    const std::string key = fmt::format("expand {} to {}", volume->uid(), size.value());
+    SKIFF_CO_CHECK(co_await isolated(key, std::move(grow)));
+  }
+  co_return co_await csi_->report_expansion(claim, "", "", spec.capacity()["storage"]);
+}
+
 bool VolumeManager::is_set_up(const std::string& volume_uid) const {
   for (const auto& [pod, volumes] : ready_) {
     for (const auto& [name, volume] : volumes) {
@@ -288,6 +326,8 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
     SKIFF_CO_TRY(ready.path, co_await set_up_nfs(pod, name, std::move(share)));
   } else if (spec.has_local() || spec.has_host_path()) {
     SKIFF_CO_TRY(ready, co_await set_up_host_volume(pod, volume, read_only));
+    if (spec.has_local() && !read_only)
+      SKIFF_CO_CHECK(co_await expand_local(pod, claim, volume, &ready));
   } else {
     co_return unsupported_source(spec);
   }

@@ -506,6 +506,9 @@ Task<Result<std::string>> VolumeManager::read_file(PodPtr pod, std::string volum
 TimePoint VolumeManager::next_renewal(const std::string& uid) const {
   TimePoint soonest = csi_ != nullptr ? csi_->next_renewal(uid) : TimePoint::max();
   soonest = std::min(soonest, certificates_.next_check(uid));
+  const auto polls = [](const auto& entry) { return entry.second.polls_size; };
+  if (ready_.contains(uid) && std::ranges::any_of(ready_.at(uid), polls))
+    soonest = std::min(soonest, env_.clock->now() + kClaimPollPeriod);
   const auto it = tokens_.find(uid);
   if (it == tokens_.end()) return soonest;
   for (const auto& [key, token] : it->second) soonest = std::min(soonest, token.renew_at);

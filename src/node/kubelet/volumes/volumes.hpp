@@ -126,6 +126,7 @@ class VolumeManager {
     bool read_only = false;
     bool block = false;                 // `path` is a device for volumeDevices
     bool creates_sub_paths = true;      // false if not even the kubelet may write to `path`
+    bool polls_size = false;            // a `local` volume that may grow unnoticed
     std::string volume_uid;             // of its PersistentVolume
     std::optional<std::int64_t> group;  // for all containers of the pod
   };
@@ -151,6 +152,9 @@ class VolumeManager {
   // Mounts a volume of the type `local`, formatting an empty disk first. Returns its directory.
   Task<Result<std::string>> set_up_local(PodPtr pod, VolumePtr volume, CString path,
                                          bool read_only);
+  // Grows the file system of a `local` volume whose capacity was raised, and updates the claim.
+  Task<Result<void>> expand_local(PodPtr pod, Ptr<corev1::PersistentVolumeClaim> claim,
+                                  VolumePtr volume, ReadyVolume* ready);
   // Whether any pod has the PersistentVolume with this UID.
   bool is_set_up(const std::string& volume_uid) const;
   Task<Result<DiskUsage>> measure(std::string uid, std::string path);
