@@ -7,6 +7,7 @@
 #include "skiff/api/views/kubeletconfig.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
+#include "spec/admission.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -90,6 +91,20 @@ Result<void> set_image_allowlist(std::string_view field, const Value& value, Opt
   return {};
 }
 
+Result<void> set_unsafe_sysctls(std::string_view field, const Value& value, Options& o) {
+  if (!value.is_array()) return field_error(field, "expected a list of names");
+  o.unsafe_sysctls.clear();
+  for (const Value& item : value.items()) {
+    const std::string& name = o.unsafe_sysctls.emplace_back(sysctl_name(item.as_string()));
+    bool namespaced = false;
+    for (const char* prefix : {"kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.", "net."})
+      namespaced = namespaced || name.starts_with(prefix);
+    if (!namespaced || name.find('*') < name.size() - 1)
+      return field_error(field, "expected a network or IPC sysctl, or a PREFIX* of them: " + name);
+  }
+  return {};
+}
+
 using Setter = Result<void> (*)(std::string_view field, const Value& value, Options& o);
 
 struct Field {
@@ -127,6 +142,7 @@ constexpr Field kFields[] = {
        o.cluster_domain = domain;
        return {};
      }},
+    {"allowedUnsafeSysctls", set_unsafe_sysctls},
     {"podPidsLimit", set_integer_option<&Options::pod_pids_limit, -1, INT32_MAX>},
     {"seccompDefault", set_bool_option<&Options::seccomp_default>},
     {"containerLogMaxSize",

@@ -101,7 +101,8 @@ struct Options {
   std::int64_t pod_pids_limit = -1;  // -1: none
   // Quantities for "cpu" and "memory" that the node reports instead of the machine's.
   std::map<std::string, std::string> capacity;
-  bool seccomp_default = false;  // containers without a profile get RuntimeDefault
+  bool seccomp_default = false;             // containers without a profile get RuntimeDefault
+  std::vector<std::string> unsafe_sysctls;  // allowed names with dots, and prefixes that end in "*"
   // The Pod Security level that the node enforces itself. Above `privileged`, it does not trust the
   // API server to have validated pods, nor with access to the host's files.
   api::pod_security::Level pod_security = api::pod_security::Level::privileged;

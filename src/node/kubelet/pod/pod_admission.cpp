@@ -81,7 +81,8 @@ std::optional<Rejection> PodWorker::check_new_pod(const Ptr<corev1::Node>& node,
     return Rejection{"NodeShutdown", "Pod was rejected as the node is shutting down."};
   }
   if (auto rejection = check_under_pressure(pod, ctx_.pressures)) return rejection;
-  if (auto rejection = check_admission(pod, ctx_.runtime.info().supplemental_groups_policy))
+  if (auto rejection = check_admission(pod, ctx_.runtime.info().supplemental_groups_policy,
+                                       ctx_.options.unsafe_sysctls))
     return rejection;
   if (auto rejection = check_plugin_devices(ctx_, pod)) return rejection;
   const Ptr<corev1::Node> if_first = is_first_admission(pod) ? node : Ptr<corev1::Node>();

@@ -7,12 +7,18 @@
 namespace skiff::kubelet {
 namespace {
 
-std::optional<Rejection> check_sysctl(corev1::Pod pod, const std::string& given) {
+std::optional<Rejection> check_sysctl(corev1::Pod pod, const std::string& given,
+                                      const std::vector<std::string>& unsafe) {
   const std::string name = sysctl_name(given);
   const auto forbidden = [&](const std::string& reason) {
     return Rejection{"SysctlForbidden", "forbidden sysctl: \"" + name + "\" " + reason};
   };
-  if (!api::pod_security::is_safe_sysctl(name)) return forbidden("not allowlisted");
+  const auto matches = [&](std::string_view pattern) {
+    return pattern.ends_with('*') ? name.starts_with(pattern.substr(0, pattern.size() - 1))
+                                  : name == pattern;
+  };
+  if (!api::pod_security::is_safe_sysctl(name) && std::ranges::none_of(unsafe, matches))
+    return forbidden("not allowlisted");
   const bool network = name.starts_with("net.");
   if (network && pod.spec().host_network()) return forbidden("not allowed with host Net enabled");
   if (!network && pod.spec().host_ipc()) {
@@ -62,10 +68,11 @@ std::string sysctl_name(std::string name) {
   return name;
 }
 
-std::optional<Rejection> check_admission(corev1::Pod pod, bool supplemental_groups_policy) {
+std::optional<Rejection> check_admission(corev1::Pod pod, bool supplemental_groups_policy,
+                                         const std::vector<std::string>& unsafe_sysctls) {
   const auto spec = pod.spec();
   for (const auto s : spec.security_context().sysctls()) {
-    if (auto rejection = check_sysctl(pod, s.name())) return rejection;
+    if (auto rejection = check_sysctl(pod, s.name(), unsafe_sysctls)) return rejection;
   }
   // Despite the reason's name, this is about the pod's label. A nodeSelector is node affinity.
   constexpr std::string_view kOsLabel = "kubernetes.io/os";

@@ -16,8 +16,9 @@ struct Rejection {
 };
 
 // Checks the pod's OS, sysctls and AppArmor profiles. Reads whether the kernel has AppArmor.
-// `supplemental_groups_policy` is as in runtime::RuntimeInfo.
-std::optional<Rejection> check_admission(corev1::Pod pod, bool supplemental_groups_policy);
+// `supplemental_groups_policy` is as in runtime::RuntimeInfo, and `unsafe_sysctls` as in Options.
+std::optional<Rejection> check_admission(corev1::Pod pod, bool supplemental_groups_policy,
+                                         const std::vector<std::string>& unsafe_sysctls);
 
 // Whether the pod has a nodeSelector or a required node affinity.
 bool has_node_constraints(corev1::Pod pod);

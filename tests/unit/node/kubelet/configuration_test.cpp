@@ -15,6 +15,7 @@ TEST_CASE("a KubeletConfiguration is applied and unsupported fields are reported
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 maxPods: 20
+allowedUnsafeSysctls: ['net/core/*']
 cgroupDriver: systemd
 evictionHard: {memory.available: 200Mi, nodefs.available: 10%}
 evictionSoft: {memory.available: 300Mi, pid.available: 0%}
@@ -30,6 +31,7 @@ registerWithTaints: [{key: a, value: b, effect: NoSchedule}]
   REQUIRE(ignored.has_value());
   CHECK(*ignored == std::vector<std::string>{"cgroupDriver"});
   CHECK(options.max_pods == 20);
+  CHECK(options.unsafe_sysctls == std::vector<std::string>{"net.core.*"});
   CHECK(options.eviction_hard ==
         EvictionThresholds{{"memory.available", "200Mi"}, {"nodefs.available", "10%"}});
   CHECK(options.eviction_soft_grace.at("memory.available") == 90s);
@@ -44,6 +46,8 @@ registerWithTaints: [{key: a, value: b, effect: NoSchedule}]
 TEST_CASE("invalid KubeletConfiguration values are reported by field") {
   const std::pair<const char*, const char*> rows[] = {
       {"maxPods: -1", "maxPods"},
+      {"allowedUnsafeSysctls: ['kernel.*']", "allowedUnsafeSysctls"},
+      {"allowedUnsafeSysctls: ['net.*.x']", "allowedUnsafeSysctls"},
       {"maxPods: many", "maxPods"},
       {"evictionHard: {memory.free: 1Gi}", "evictionHard"},
       {"evictionSoft: {memory.available: 1Gi}", "evictionSoft"},

@@ -28,6 +28,10 @@ TEST_CASE("unsupported pods are rejected") {
        "SupplementalGroupsPolicyNotSupported"},
       {with_sysctl("kernel.shm_rmid_forced"), ""},
       {with_sysctl("kernel/shm_rmid_forced"), ""},
+      {with_sysctl("net/core/somaxconn"), ""},
+      {with_sysctl("net.core.somaxconn", "hostNetwork: true, "), "SysctlForbidden"},
+      {with_sysctl("kernel.sem"), ""},
+      {with_sysctl("kernel.sem_next_id"), "SysctlForbidden"},
       {with_sysctl("kernel.msgmax"), "SysctlForbidden"},
       {with_sysctl("net.ipv4.tcp_syncookies"), ""},
       {with_sysctl("net.ipv4.tcp_syncookies", "hostNetwork: true, "), "SysctlForbidden"},
@@ -35,10 +39,12 @@ TEST_CASE("unsupported pods are rejected") {
   };
   for (const Row& row : rows) {
     INFO(row.spec);
-    const auto rejection = check_admission(*builders::typed_pod(row.spec), false);
+    const auto rejection =
+        check_admission(*builders::typed_pod(row.spec), false, {"net.core.*", "kernel.sem"});
     CHECK((rejection ? rejection->reason : "") == row.reason);
   }
-  CHECK(check_admission(*builders::typed_pod("{}", "{labels: {kubernetes.io/os: windows}}"), true));
+  CHECK(check_admission(*builders::typed_pod("{}", "{labels: {kubernetes.io/os: windows}}"), true,
+                        {}));
 }
 
 TEST_CASE("names of sysctls") {
