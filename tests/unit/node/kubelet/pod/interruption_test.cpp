@@ -530,7 +530,7 @@ TEST_CASE("a sidecar is changed only after its startup probe has succeeded") {
   change_image(node, "initContainers");
   node.restart_kubelet();
   CHECK(node.runtime.grace_periods.empty());
-  CHECK(node.status()["initContainerStatuses"][0]["resources"].empty());
+  CHECK(node.status()["initContainerStatuses"].items()[0]["resources"].empty());
   CHECK(api::has_true_condition(node.status(), "PodResizeInProgress"));
   node.runtime.exec_exit_code = 0;
   node.loop.run(15s);
