@@ -143,6 +143,44 @@ def test_a_policy_can_allow_dns_by_the_pod_cidr(server, api):
     wait_for("DNS", inside.resolves)
 
 
+@pytest.mark.parametrize("way", ["label", "address"])
+def test_a_policy_can_select_dns(server, api, way):
+    for name, label, address in (way, "kube-dns", CLUSTER_DNS), (f"no-{way}", "other", "10.43.0.11"):
+        peer = {"ipBlock": {"cidr": f"{address}/32"}}
+        if way == "label":
+            system = {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}
+            peer = {"namespaceSelector": system, "podSelector": {"matchLabels": {"k8s-app": label}}}
+        rule = {"to": [peer], "ports": [{"port": "dns" if way == "label" else 53, "protocol": "UDP"}]}
+        api.create(network_policy(name, name, policyTypes=["Egress"], egress=[rule]))
+    allowed, denied = server.run_pods(**{name: name for name in (way, f"no-{way}")})
+    wait_for("the policies", lambda: not denied.resolves())
+    wait_for("DNS", allowed.resolves)
+
+
+@pytest.mark.isolated
+def test_a_node_local_cache_forwards_to_cluster_dns(server, api):
+    """The Service, link and rules are those of NodeLocal DNSCache. Not every kernel has dummy links."""
+    ports = [{"name": name, "port": 53, "protocol": name.upper()} for name in ("udp", "tcp")]
+    spec = {"selector": {"k8s-app": "kube-dns"}, "ports": ports}
+    upstream = api.in_namespace("kube-system").create(manifest("Service", "kube-dns-upstream", spec=spec))
+    addresses = "169.254.20.10", CLUSTER_DNS
+    sh("ip link add nodelocaldns type bridge")
+    for address in addresses:
+        sh(f"ip address add {address}/32 dev nodelocaldns")
+        for match in "PREROUTING {} --dport 53 -d", "OUTPUT {} --dport 53 -d", "OUTPUT {} --sport 53 -s":
+            for protocol in "-p udp", "-p tcp":
+                sh(f"iptables -t raw -A {match.format(protocol)} {address} -j NOTRACK")
+    flags = f"--listen-address={','.join(addresses)} --server={upstream['spec']['clusterIP']} --cache-size=0"
+    sh(f"dnsmasq --conf-file=/dev/null --no-resolv --bind-interfaces {flags}")
+    (pod,) = server.restart().run_pods(client="client")
+    for address in addresses:
+        wait_for(f"DNS at {address}", lambda: resolves(pod, address))
+        with pod.entered(), socket.create_connection((address, 53), 30) as stream:
+            stream.sendall(len(dns_query()).to_bytes(2, "big") + dns_query())
+            assert stream.recv(512).endswith(socket.inet_aton("10.43.0.1"))
+    assert "nodelocaldns" not in server.skiff("status").stdout
+
+
 def test_resolv_conf_replaces_that_of_the_host(server, external):
     assert "lan.example" in server.run_script(BUSYBOX, "cat /etc/resolv.conf")
     with external.udp() as upstream, Network().udp() as client:

@@ -187,6 +187,15 @@ def test_why_advises_root_for_a_pod_that_needs_it(user, api):
     api.delete("pod", "tuner")
 
 
+@pytest.mark.full
+def test_why_advises_root_for_user_namespaces_and_apparmor(user, api):
+    api.create(busybox_pod("mapped", "false", hostUsers=False))
+    api.create(busybox_pod("confined", "false", securityContext={"appArmorProfile": {"type": "RuntimeDefault"}}))
+    for name in "mapped", "confined":
+        wait_for("the advice", lambda: "sudo skiff up" in user.skiff("why", name).stdout)
+        api.delete("pod", name)
+
+
 def test_a_failed_up_leaves_no_cluster(user, up):
     user.write("kubelet.yaml", "{kind: KubeletConfiguration, maxPods: many}")
     assert "--images" in user.refused("up new --images ./missing.tar")

@@ -162,12 +162,19 @@ def test_every_start_names_its_cause_and_its_log(user):
     assert names(user) == ["precious"]
 
 
+@pytest.mark.full
+@pytest.mark.isolated
+def test_the_only_cluster_is_saved_without_its_name(user):
+    assert "precious" in user.skiff("save").stdout
+
+
 def test_help_takes_a_command(user):
     assert "--wait DURATION" in user.skiff("help up").stdout
 
 
 def test_down_never_guesses(user):
     assert "name one of: precious" in user.refused("down")
+    assert "--all" not in user.refused("down precious -f")
     hint = user.skiff("up --kubeconfig other").stdout.split("Delete: ")[1]
     for line in "down", "down precious --kubeconfig other", "down --cluster=":
         user.refused(line)

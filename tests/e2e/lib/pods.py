@@ -152,6 +152,10 @@ def write_script(path, text):
 
 
 def fake_systemctl(directory):
-    """Puts `directory` first in PATH. systemctl reports a shutdown while systemctl.down exists there."""
-    write_script(directory / "systemctl", 'test -e "$0.down" && echo stopping || echo running')
+    """Puts `directory` first in PATH. systemctl reports a shutdown while systemctl.down exists there, and
+    takes its time if that file says "slow"."""
+    write_script(
+        directory / "systemctl",
+        'grep -qs slow "$0.down" && sleep 7; test -e "$0.down" && echo stopping || echo running',
+    )
     os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"

@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 import debian
+from clusters import wait_for_status
 from common import sh, wait_equal, wait_for
 from ingress_fixtures import create_with_warnings
 from manifests import BUSYBOX, manifest, network_policy, service
@@ -160,6 +161,22 @@ def test_status_follows_a_pods_way_out(server, host, external, resolv_conf):
         external.nft("table ip fault { chain fault { type filter hook input priority 0; udp dport 53 drop; }; }")
         # Cluster DNS answers only after its own timeout, when the query has been repeated.
         wait_for("a late answer", lambda: "the nameserver fails or" in server.skiff("status").stdout)
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+@pytest.mark.parametrize("kind", ["local names", "flag", "dummy route"])
+def test_an_air_gapped_node_needs_no_outside_names(server, external, resolv_conf, kind):
+    resolv_conf.write_text(f"nameserver {'192.0.2.53' if kind == 'dummy route' else EXTERNAL}\n")
+    if kind == "local names":
+        external.sh("dnsmasq --conf-file=/dev/null --no-resolv")
+    elif kind == "flag":
+        server.restart("--resolv-conf", "/dev/null")
+    elif sh("ip link add dummy0 up type dummy && echo added", ok=False):
+        sh("ip address add 198.18.9.0/31 dev dummy0 && ip route add default via 198.18.9.1")
+    else:
+        pytest.skip("this kernel has no dummy links")
+    wait_for_status(server, "outside names and outside hosts were not tested")
 
 
 def test_load_balancers_can_use_port_53(server, pod, external):

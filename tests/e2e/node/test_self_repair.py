@@ -49,15 +49,18 @@ def test_derived_files_are_reissued_and_the_name_is_kept(server):
     openssl("verify", "-attime", "60", "-CAfile", pki / "ca.crt", pki / "server.crt", pki / "admin.crt")
 
 
-@pytest.mark.parametrize("init", ["systemd", pytest.param("openrc", marks=pytest.mark.isolated)])
+@pytest.mark.parametrize(
+    "init",
+    ["systemd", pytest.param("slow", marks=pytest.mark.full), pytest.param("openrc", marks=pytest.mark.isolated)],
+)
 def test_shutdown_stops_pods_and_they_resume(server, api, tmp_path, init):
     script = "trap 'echo term >> /v/trace; exit 0' TERM; echo start >> /v/trace; sleep 1000 & wait"
     hook = {"lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", "echo preStop >> /v/trace"]}}}}
     start_pods(api, pod_with("bare", host_path(tmp_path), script, hook, terminationGracePeriodSeconds=30))
     wait_for("the signal handler", lambda: text_of(tmp_path / "trace"))
-    marker = server.files / "systemctl.down" if init == "systemd" else pathlib.Path("/run/openrc/softlevel")
+    marker = server.files / "systemctl.down" if init != "openrc" else pathlib.Path("/run/openrc/softlevel")
     marker.parent.mkdir(exist_ok=True)
-    marker.write_text("shutdown")
+    marker.write_text("slow" if init == "slow" else "shutdown")
     server.stop()
     marker.unlink()
     assert text_of(tmp_path / "trace") == "start\npreStop\nterm\n"

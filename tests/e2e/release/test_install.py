@@ -152,6 +152,15 @@ def test_a_failed_installation_names_its_cause_and_leaves_no_service(home):
     assert "skiff is running" in run(*install).stdout
 
 
+@pytest.mark.full
+@pytest.mark.isolated
+def test_uninstall_keeps_a_binary_that_was_there_before():
+    shutil.copy(SKIFF, INSTALLED)
+    run(INSTALLED, "install", "--", "--data-dir", DATA)
+    run(INSTALLED, "uninstall", "--yes", "--data-dir", DATA)
+    assert os.path.exists(INSTALLED) and not os.path.exists(UNIT)
+
+
 def test_it_says_how_to_test_the_firewall(installed):
     assert "A host firewall can block pods; skiff status" in installed
     wait_for("the FORWARD rules", lambda: "skiff" in sh("iptables -S"))
