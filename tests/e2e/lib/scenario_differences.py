@@ -44,14 +44,24 @@ def in_control_plane(difference, steps, recorded, seen):
     # A StatefulSet that is being deleted gets no new revision.
     deleted = "metadata.deletionTimestamp" in stateful_set
     yield "ControllerRevision", deleted and not ours
-    yield r"StatefulSet\.status\.current(Revision|Replicas)", deleted
+    yield r"StatefulSet\.status\.(currentRevision|currentReplicas|updateRevision)", deleted
     # An orphaned EndpointSlice stays.
     yield "EndpointSlice", did(steps[-1:], "'Service'", "Orphan") and ours
+    # A recreated Service takes over an empty orphaned slice, which then goes with it.
+    empty = theirs and not any(path.startswith(("metadata.ownerReferences", "endpoints")) for path in theirs)
+    orphaned = empty and did(steps[:-1], "'Service'", "Orphan")
+    yield r"EndpointSlice\.metadata\.ownerReferences.*", orphaned and "Service/w" in seen
+    yield "EndpointSlice", orphaned and did(steps[-1:], "DELETE", "'Service'")
     # Pod-level resources count in scores.
     yield r"Pod\.spec\.nodeName", "spec.resources.limits.cpu" in theirs and difference.recorded and difference.seen
     # Topology spread does not wait for terminating victims.
     waits = "status.nominatedNodeName" in theirs and "DoNotSchedule" in theirs.values() and "spec.nodeName" in ours
     yield r"Pod\.(spec\.nodeName|status\.(nominatedNodeName|conditions\.PodScheduled\.\w+))", waits
+    # Version 1.36 retries a pod when one is deleted whose anti-affinity kept it out. This covers only a preemptor.
+    gone = [alias for alias, change in steps[-1]["changes"].items() if change is None]
+    repelled = any("podAntiAffinity.required" in str(step["changes"].get(alias)) for step in steps for alias in gone)
+    retried = repelled and ours.get("spec.nodeName", "") == theirs.get("status.nominatedNodeName")
+    yield r"Pod\.(spec\.nodeName|status\.conditions\.PodScheduled\.\w+)", retried
     # A shorter toleration advances an eviction.
     expired = any(path.endswith("tolerationSeconds") and value <= 0 for path, value in theirs.items())
     evicted = "metadata.deletionTimestamp" not in theirs and "DeletionByTaintManager" in ours.values()
@@ -83,7 +93,8 @@ def in_reactions(difference, steps, recorded):
     yield r"EndpointSlice.*", unnoticed and before_restart(steps) and did(last, "'Endpoint")
     # A new dependent of an owner in foreground deletion is handled at once.
     waiting = any("foregroundDeletion" in one.values() for one in recorded.values())
-    yield r"ConfigMap(\.metadata\..*)?", unnoticed and waiting and did(last, "ownerReferences", difference.alias)
+    dependent = did(last, "ownerReferences") and difference.alias in steps[-1]["changes"]
+    yield r"ConfigMap(\.metadata\..*)?", unnoticed and waiting and dependent
 
 
 def has_ended(steps):
