@@ -204,7 +204,11 @@ void Worker::add_problem_sources() {
 
 Task<Result<void>> Worker::start(TaskGroup& group) {
   if (changes_host(node_)) exits_.defer(disable_route_localnet);
-  if (test_pods_) exits_.defer_task("test pods", [this] { return test_pods_->remove_pods(); });
+  if (test_pods_) {
+    // A slow runtime must not use up the time for the shutdown. The next start removes the rest.
+    exits_.defer_task(
+        "test pods", [this] { return race(test_pods_->remove_pods(), env_.clock->sleep_for(5s)); });
+  }
   exits_.defer_join("node components", group);
   supervise(env_, "node-informers", group, [this](TaskGroup& tasks) { informers_.start(tasks); });
   supervise(component_env(env_, "proxy"), group, &proxy_, [this] {

@@ -109,7 +109,7 @@ class Node:
         if self.running:
             self.process.send_signal(signal.SIGCONT)
             self.process.terminate()
-            assert self.process.wait(seconds) == 0, f"{self} did not exit cleanly"
+            assert self.process.wait(seconds) == 0, f"{self} exited with {self.process.returncode}: {self.log()[-500:]}"
             self.check_rights()
 
     def check_rights(self):

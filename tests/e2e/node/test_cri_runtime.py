@@ -2,6 +2,7 @@
 import os
 import pathlib
 import re
+import signal
 import subprocess
 import time
 
@@ -296,3 +297,18 @@ class TestWithTheSystemCallsOfLinux54:
         server.skiff("uninstall", "--yes")
         assert containerd.ctr("containers", "ls", "-q") == "foreign\n" and not process_with(*WEB_PROCESS)
         assert not list(CGROUPS.glob("*/skiff*/kubepods/**/pod*"))
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_test_pod_in_a_hung_runtime_does_not_fail_the_shutdown(server, api, containerd):
+    uid = api.expect(200, "POST", "/api/v1/nodes/node/proxy/test-pods", b"")["id"]
+    query = "containers", "ls", "--quiet", f'labels."io.kubernetes.pod.uid"=={uid}'
+    assert containerd.ctr(*query)
+    containerd.process.send_signal(signal.SIGSTOP)
+    try:
+        server.stop()
+    finally:
+        containerd.process.send_signal(signal.SIGCONT)
+    server.start()
+    wait_for("the removal of the test pod", lambda: not containerd.ctr(*query))
