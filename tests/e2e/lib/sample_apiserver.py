@@ -62,7 +62,9 @@ class SampleApiServer:
                     return None
                 url = urllib.parse.urlsplit(self.path)
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                if url.path.endswith("/moved"):
+                # Like upstream's servers, it redirects a request for another version of an OpenAPI document.
+                outdated = url.query.startswith("hash=") and self.schema_hash() not in url.query
+                if url.path.endswith("/moved") or outdated:
                     self.send_response(307)
                     self.send_header("Location", "https://elsewhere.test/")
                     self.send_header("Content-Length", "0")
@@ -86,6 +88,9 @@ class SampleApiServer:
 
             do_GET = do_POST = do_PUT = do_DELETE = handle_any
 
+            def schema_hash(self):
+                return hashlib.sha256(json.dumps(self.schema()).encode()).hexdigest()
+
             def serve_path(self, path, query, body):
                 if path == BASE:
                     return self.respond(
@@ -98,7 +103,7 @@ class SampleApiServer:
                         },
                     )
                 if path == "/openapi/v3":
-                    version = hashlib.sha256(json.dumps(self.schema()).encode()).hexdigest()
+                    version = self.schema_hash()
                     return self.respond(
                         200, {"paths": {BASE[1:]: {"serverRelativeURL": f"/openapi/v3{BASE}?hash={version}"}}}
                     )

@@ -78,7 +78,9 @@ Task<Result<void>> AggregatorProxy::delegate(std::unique_ptr<Context>* context,
   request.method = c.request.method;
   // Rebuild the URL from the authorized path, so that the backend cannot parse it differently.
   request.url = *base + http::percent_encode(c.request.path, "/:@!$&'()*+,;=");
-  if (!c.request.query.empty()) request.url += "?" + c.request.query.to_string();
+  // The hash in a document's URL is ours, and the server would redirect to its own.
+  if (!c.request.query.empty() && !c.info.path.starts_with("/openapi/v3/"))
+    request.url += "?" + c.request.query.to_string();
   request.headers = forwarded_request_headers(c.request);
   request.headers.set("Audit-ID", c.audit_id);
   set_identity_headers(*c.user, request.headers);
