@@ -137,8 +137,10 @@ class LoadBalancerController final : public LoopController {
         for (const auto& node : nodes_.all()) out.insert(node->name());
       }
       for (const discoveryv1::Endpoint endpoint : slice->endpoints()) {
-        if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
-        out.insert(endpoint.node_name());
+        // The proxy serves only listed addresses, and still uses a terminating pod (KEP-1669).
+        const auto state = endpoint.conditions();
+        const bool draining = state.terminating() && (!state.has_serving() || state.serving());
+        if (!state.has_ready() || state.ready() || draining) out.insert(endpoint.node_name());
       }
     }
     return out;
