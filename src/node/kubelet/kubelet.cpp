@@ -133,9 +133,11 @@ class Kubelet::Impl {
     if (const Result<void> open = devices_.start(); !open) {
       log::warn("kubelet", "failed to open the device plugin registration socket",
                 {{"error", open.error()}});
+      retry_listen([this] { return devices_.listen(); });
     }
     if (const Result<void> open = pod_resources_.start(options_.root_dir); !open) {
       log::warn("kubelet", "failed to open the pod-resources socket", {{"error", open.error()}});
+      retry_listen([this] { return pod_resources_.start(options_.root_dir); });
     }
     // Driver manifests mount these with the hostPath type Directory.
     for (const char* name : {"/pods", "/plugins"}) {
@@ -201,6 +203,18 @@ class Kubelet::Impl {
   }
 
  private:
+  // A disk that was full or failing at the start may recover.
+  void retry_listen(std::function<Result<void>()> open) {
+    worker_tasks_.spawn("kubelet socket", retry(std::move(open)));
+  }
+
+  Task<void> retry(std::function<Result<void>()> attempt) {
+    for (;;) {
+      co_await env_.clock->sleep_for(10s);
+      if (stopping_ || attempt()) co_return;
+    }
+  }
+
   Task<void> shut_down_pods(bool critical, Duration grace) {
     constexpr const char* kMessage = "Pod was terminated in response to imminent node shutdown.";
     PodWorkers ending;

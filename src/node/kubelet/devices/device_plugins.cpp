@@ -134,6 +134,12 @@ Result<void> DeviceManager::start() {
     std::error_code ignored;
     if (it->is_socket(ignored)) fs::remove(it->path(), ignored);
   }
+  return listen();
+}
+
+Result<void> DeviceManager::listen() {
+  std::error_code ec;
+  fs::create_directories(directory_, ec);
   return server_.listen(directory_ + "/kubelet.sock");
 }
 

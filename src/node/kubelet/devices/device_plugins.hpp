@@ -31,6 +31,8 @@ class DeviceManager {
   // Deletes all sockets in the directory and opens its own. Plugins watch either the kubelet's
   // socket or theirs, and register again.
   Result<void> start();
+  // The last step of start(), which may be repeated if it has failed.
+  Result<void> listen();
   Task<void> stop();
   // Connects to a plugin, which may also come from the plugin watcher. Its name is its resource.
   Task<Result<void>> add(Plugin plugin);
