@@ -13,7 +13,7 @@ import sandbox
 import tools
 from common import ROOT, SKIFF, TIMEOUT, run, text_of, wait_for
 from local_clusters import LocalUser, request
-from manifests import deployment, manifest, service
+from manifests import demo_pod, deployment, manifest, network_policy, service
 
 pytestmark = pytest.mark.long
 WEB = ROOT / "web"
@@ -349,6 +349,17 @@ def test_a_restricted_user_sees_refusals(server, shop, browse):
     kubeconfig = server.write("jane", server.skiff(*"user add jane --role view --namespace shop".split()).stdout)
     with Page("--no-browser", "--kubeconfig", kubeconfig) as page:
         browse(page, "reader")
+
+
+@pytest.mark.full
+def test_the_traffic_view_marks_broken_routes(api, page, browse):
+    for name, target in {"works": 8080, "wrong-port": 81, "denied": 8080, "unserved": 8080}.items():
+        spec = {"defaultBackend": {"service": {"name": name, "port": {"number": 80}}}}
+        spec |= {"ingressClassName": "absent"} if name == "unserved" else {}
+        api.create(demo_pod(name), service(name, name, [{"port": 80, "targetPort": target}]))
+        api.create(manifest("Ingress", name, "networking.k8s.io/v1", spec=spec))
+    api.create(network_policy("deny-all", "denied"))
+    browse(page, "routes")
 
 
 @pytest.mark.full

@@ -1,5 +1,5 @@
 // Every flow of the page in Chromium: flows.mjs WEB CHROMIUM PROFILE LINK. Exit code 1 when one fails; the screenshots of failures
-// stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader" or "local".
+// stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader", "routes" or "local".
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -480,6 +480,25 @@ const asReader = {
   },
 };
 
+// Four Ingresses, each with a Service of the same name.
+const ofRoutes = {
+  async "broken routes are marked, with their causes"() {
+    const box = (resource, name) => page.locator(`[data-box^="${resource}/"][data-box$="/${name}"]`);
+    await page.goto(link);
+    await page.getByLabel("Namespace").selectOption("");
+    await open("traffic");
+    for (const [resource, name, cause] of [
+      ["services", "wrong-port", "accepts no connections"],
+      ["services", "denied", "is closed to the Ingress proxy"],
+      ["ingresses", "unserved", "no controller serves its class absent"],
+    ]) {
+      await box(resource, name).getByText(cause).waitFor();
+      await box("ingresses", name).locator("b.bad").waitFor();
+    }
+    await box("ingresses", "works").locator("b:not(.bad)").waitFor();
+  },
+};
+
 // The link of the local cluster "two", which has two nodes. "one" runs too, and "idle" is stopped.
 const ofLocalClusters = {
   async "a moved port is linked, and the cluster can be switched"() {
@@ -506,7 +525,7 @@ const ofLocalClusters = {
 };
 
 let failed = 0;
-const chosen = Object.entries({ reader: asReader, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
+const chosen = Object.entries({ reader: asReader, routes: ofRoutes, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
 for (const [name, flow] of chosen) {
   try {
     await flow();
