@@ -5,6 +5,7 @@
 #include <atomic>
 #include <cmath>
 #include <set>
+#include <stdexcept>
 
 #include "same_name.hpp"
 #include "skiff/api/sharing.hpp"
@@ -103,23 +104,23 @@ struct Value::Members {
   static Value sharing_copy(const Value& value) {
     Value out;
     if (value.is_string()) {
-      out.data_.string = new std::string(*value.data_.string);
+      new (&out.string_) String(value.string_);
     } else if (value.is_array()) {
       auto items = std::make_unique<std::vector<Value>>();
       items->reserve(value.size());
       for (const Value& item : value.items()) items->push_back(sharing_copy(item));
-      out.data_.array = items.release();
+      out.rep_.data.array = items.release();
     } else {
       if (value.is_object())
-        value.data_.object->other_owners.fetch_add(1, std::memory_order_relaxed);
-      out.data_ = value.data_;
+        value.rep_.data.object->other_owners.fetch_add(1, std::memory_order_relaxed);
+      out.rep_.data = value.rep_.data;
     }
-    out.type_ = value.type_;
+    out.rep_.type = value.rep_.type;
     return out;
   }
   static bool has_other_owners(const Value& value) noexcept {
     return value.is_object() &&
-           value.data_.object->other_owners.load(std::memory_order_acquire) != 0;
+           value.rep_.data.object->other_owners.load(std::memory_order_acquire) != 0;
   }
   // Most users of Value must not share it, so these are not its members.
   friend Value add_owner(const Value& value) { return sharing_copy(value); }
@@ -132,8 +133,8 @@ struct Value::Members {
     members.reserve(value.size());
     for (const Member& m : value.members()) members.push_back({m.name, sharing_copy(m.value)});
     Value own;
-    own.data_.object = new Members(std::move(members));
-    own.type_ = Type::object;
+    own.rep_.data.object = new Members(std::move(members));
+    own.rep_.type = Type::object;
     value.swap(own);
   }
 
@@ -161,51 +162,55 @@ Value next_version(const Value& root) {
   return next;
 }
 
-Value::Value(std::string_view s) : Value() {
-  StepLimit::charge(own_bytes(s));
-  data_.string = new std::string(s);
-  type_ = Type::string;
+String::String(std::string_view text) {
+  if (text.empty()) return;
+  if (!std::in_range<std::uint32_t>(text.size())) throw std::length_error("string is too long");
+  char* copy = new char[text.size()];
+  size_ = static_cast<std::uint32_t>(text.copy(copy, text.size()));
+  data_ = copy;
+  borrowed_ = false;
 }
 
-Value::Value(std::string s) : Value() {
+String::operator std::string() const { return std::string(view()); }
+
+Value::Value(std::string_view s) : Value() {
   StepLimit::charge(own_bytes(s));
-  data_.string = new std::string(std::move(s));
-  type_ = Type::string;
+  new (&string_) String(s);
 }
 
 Value::Value(const Value& other) : Value() {
-  switch (other.type_) {
+  switch (other.rep_.type) {
     case Type::string:
-      StepLimit::charge(own_bytes(*other.data_.string));
-      data_.string = new std::string(*other.data_.string);
+      StepLimit::charge(own_bytes(other.string_));
+      new (&string_) String(other.string_);
       break;
     case Type::array:
-      StepLimit::charge(own_bytes(*other.data_.array));
-      data_.array = new std::vector<Value>(*other.data_.array);
+      StepLimit::charge(own_bytes(*other.rep_.data.array));
+      rep_.data.array = new std::vector<Value>(*other.rep_.data.array);
       break;
     case Type::object:
-      StepLimit::charge(own_bytes(other.data_.object->list));
-      data_.object = new Members(other.data_.object->list);
+      StepLimit::charge(own_bytes(other.rep_.data.object->list));
+      rep_.data.object = new Members(other.rep_.data.object->list);
       break;
     default:
-      data_ = other.data_;
+      rep_.data = other.rep_.data;
   }
-  type_ = other.type_;
+  rep_.type = other.rep_.type;
 }
 
 Value Value::array(std::vector<Value> items) {
   StepLimit::charge(own_bytes(items));
   Value v;
-  v.data_.array = new std::vector<Value>(std::move(items));
-  v.type_ = Type::array;
+  v.rep_.data.array = new std::vector<Value>(std::move(items));
+  v.rep_.type = Type::array;
   return v;
 }
 
 Value Value::object(std::vector<Member> members) {
   StepLimit::charge(own_bytes(members));
   Value v;
-  v.data_.object = new Members(std::move(members));
-  v.type_ = Type::object;
+  v.rep_.data.object = new Members(std::move(members));
+  v.rep_.type = Type::object;
   return v;
 }
 
@@ -226,28 +231,30 @@ Value Value::object(std::initializer_list<Entry> members) {
 // Containers are released level by level here rather than by the destructors of the vectors, so
 // that depth is known and a hostile document cannot overflow the stack.
 void Value::release(unsigned level) noexcept {
-  const Type type = std::exchange(type_, Type::null);
+  const Type type = rep_.type;
+  rep_.type = Type::null;
   if (type == Type::string) {
-    StepLimit::refund(own_bytes(*data_.string));
-    delete data_.string;
-  } else if (type == Type::array || (type == Type::object && !data_.object->release_if_shared())) {
+    StepLimit::refund(own_bytes(string_));
+    if (!rep_.borrowed) delete[] rep_.data.chars;
+  } else if (type == Type::array ||
+             (type == Type::object && !rep_.data.object->release_if_shared())) {
     if (level == kReleaseDepth) {
-      type_ = type;
+      rep_.type = type;
       release_deep();
       return;
     }
     if (type == Type::array) {
-      for (Value& v : *data_.array) {
-        if (v.type_ >= Type::string) v.release(level + 1);
+      for (Value& v : *rep_.data.array) {
+        if (v.rep_.type >= Type::string) v.release(level + 1);
       }
-      StepLimit::refund(own_bytes(*data_.array));
-      delete data_.array;
+      StepLimit::refund(own_bytes(*rep_.data.array));
+      delete rep_.data.array;
     } else {
-      for (Member& m : data_.object->list) {
-        if (m.value.type_ >= Type::string) m.value.release(level + 1);
+      for (Member& m : rep_.data.object->list) {
+        if (m.value.rep_.type >= Type::string) m.value.release(level + 1);
       }
-      StepLimit::refund(own_bytes(data_.object->list));
-      delete data_.object;
+      StepLimit::refund(own_bytes(rep_.data.object->list));
+      delete rep_.data.object;
     }
   }
 }
@@ -258,50 +265,52 @@ void Value::release_deep() noexcept {
   while (!pending.empty()) {
     Value v = std::move(pending.back());
     pending.pop_back();
-    if (v.type_ == Type::array) {
-      for (Value& child : *v.data_.array) {
-        if (child.type_ > Type::string) pending.push_back(std::move(child));
+    if (v.rep_.type == Type::array) {
+      for (Value& child : *v.rep_.data.array) {
+        if (child.rep_.type > Type::string) pending.push_back(std::move(child));
       }
-    } else if (v.type_ == Type::object && v.data_.object->release_if_shared()) {
-      v.type_ = Type::null;
-    } else if (v.type_ == Type::object) {
-      for (Member& m : v.data_.object->list) {
-        if (m.value.type_ > Type::string) pending.push_back(std::move(m.value));
+    } else if (v.rep_.type == Type::object && v.rep_.data.object->release_if_shared()) {
+      v.rep_.type = Type::null;
+    } else if (v.rep_.type == Type::object) {
+      for (Member& m : v.rep_.data.object->list) {
+        if (m.value.rep_.type > Type::string) pending.push_back(std::move(m.value));
       }
     }
   }
 }
 
-bool Value::as_bool(bool fallback) const noexcept { return is_bool() ? data_.boolean : fallback; }
+bool Value::as_bool(bool fallback) const noexcept {
+  return is_bool() ? rep_.data.boolean : fallback;
+}
 
 std::int64_t Value::as_int(std::int64_t fallback) const noexcept {
-  return is_int() ? data_.integer : fallback;
+  return is_int() ? rep_.data.integer : fallback;
 }
 
 double Value::as_double(double fallback) const noexcept {
-  if (type_ == Type::number) return data_.number;
-  return is_int() ? static_cast<double>(data_.integer) : fallback;
+  if (rep_.type == Type::number) return rep_.data.number;
+  return is_int() ? static_cast<double>(rep_.data.integer) : fallback;
 }
 
-const std::string& Value::as_string() const noexcept {
-  static const std::string empty;
-  return is_string() ? *data_.string : empty;
+const String& Value::as_string() const noexcept {
+  static constexpr String empty;
+  return is_string() ? string_ : empty;
 }
 
 std::string_view Value::as_string_or(std::string_view fallback) const noexcept {
   // Go programs, which write most of what is read here, use the empty string for "not set".
-  return is_string() && !data_.string->empty() ? std::string_view(*data_.string) : fallback;
+  return is_string() && !string_.empty() ? std::string_view(string_) : fallback;
 }
 
 std::span<const Value> Value::items() const noexcept {
   if (!is_array()) return {};
-  return *data_.array;
+  return *rep_.data.array;
 }
 
 std::vector<Value>& Value::mutable_items() {
   if (is_null()) *this = array();
   SKIFF_ENSURE(is_array(), "items of a value that is not an array");
-  return *data_.array;
+  return *rep_.data.array;
 }
 
 Value& Value::push_back(Value v) {
@@ -311,20 +320,20 @@ Value& Value::push_back(Value v) {
 
 std::span<const Member> Value::members() const noexcept {
   if (!is_object()) return {};
-  return data_.object->list;
+  return rep_.data.object->list;
 }
 
 std::vector<Member>& Value::mutable_members() {
   if (is_null()) *this = object();
   SKIFF_ENSURE(is_object(), "members of a value that is not an object");
   Members::unshare(*this);
-  data_.object->drop_index();
-  return data_.object->list;
+  rep_.data.object->drop_index();
+  return rep_.data.object->list;
 }
 
 const Value* Value::find(std::string_view key) const noexcept {
   if (!is_object()) return nullptr;
-  return data_.object->find(key);
+  return rep_.data.object->find(key);
 }
 
 Value* Value::find(std::string_view key) noexcept {
@@ -338,8 +347,8 @@ const Value& Value::operator[](std::string_view key) const noexcept {
 }
 
 const Value& Value::operator[](std::size_t index) const noexcept {
-  if (!is_array() || index >= data_.array->size()) return shared_null();
-  return (*data_.array)[index];
+  if (!is_array() || index >= rep_.data.array->size()) return shared_null();
+  return (*rep_.data.array)[index];
 }
 
 Value& Value::set(std::string_view key, Value v) {
@@ -351,7 +360,7 @@ Value& Value::set(std::string_view key, Value v) {
 Value& Value::member(std::string_view key) {
   if (Value* found = find(key)) return *found;
   if (!is_object()) mutable_members();  // converts null and rejects other types
-  return data_.object->append(key);
+  return rep_.data.object->append(key);
 }
 
 bool Value::erase(std::string_view key) {
@@ -360,15 +369,15 @@ bool Value::erase(std::string_view key) {
 }
 
 std::size_t Value::size() const noexcept {
-  if (is_array()) return data_.array->size();
-  return is_object() ? data_.object->list.size() : 0;
+  if (is_array()) return rep_.data.array->size();
+  return is_object() ? rep_.data.object->list.size() : 0;
 }
 
 std::size_t Value::footprint() const {
   std::size_t bytes = 0;
   std::vector<const Value*> pending;
   const auto visit = [&](const Value& v) {
-    bytes += sizeof(Value) + (v.type_ >= Type::string ? kAllocation : 0) + v.as_string().size();
+    bytes += sizeof(Value) + (v.rep_.type >= Type::string ? kAllocation : 0) + v.as_string().size();
     if (!v.empty()) pending.push_back(&v);
   };
   visit(*this);
@@ -390,13 +399,13 @@ std::size_t Value::depth() const noexcept {
   while (!pending.empty()) {
     const auto [v, above] = pending.back();
     pending.pop_back();
-    if (v->type_ <= Type::string) continue;
+    if (v->rep_.type <= Type::string) continue;
     deepest = std::max(deepest, above + 1);
     for (const Value& child : v->items()) {
-      if (child.type_ > Type::string) pending.emplace_back(&child, above + 1);
+      if (child.rep_.type > Type::string) pending.emplace_back(&child, above + 1);
     }
     for (const Member& m : v->members()) {
-      if (m.value.type_ > Type::string) pending.emplace_back(&m.value, above + 1);
+      if (m.value.rep_.type > Type::string) pending.emplace_back(&m.value, above + 1);
     }
   }
   return deepest;

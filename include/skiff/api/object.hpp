@@ -50,12 +50,12 @@ class Object {
 
   // Metadata accessors. They call root().
   const Value& metadata() const { return root()["metadata"]; }
-  const std::string& api_version() const { return root()["apiVersion"].as_string(); }
-  const std::string& kind() const { return root()["kind"].as_string(); }
-  const std::string& name() const { return metadata()["name"].as_string(); }
-  const std::string& ns() const { return metadata()["namespace"].as_string(); }
-  const std::string& uid() const { return metadata()["uid"].as_string(); }
-  const std::string& resource_version() const { return metadata()["resourceVersion"].as_string(); }
+  const String& api_version() const { return root()["apiVersion"].as_string(); }
+  const String& kind() const { return root()["kind"].as_string(); }
+  const String& name() const { return metadata()["name"].as_string(); }
+  const String& ns() const { return metadata()["namespace"].as_string(); }
+  const String& uid() const { return metadata()["uid"].as_string(); }
+  const String& resource_version() const { return metadata()["resourceVersion"].as_string(); }
   std::int64_t generation() const { return metadata()["generation"].as_int(); }
   bool deleting() const { return !metadata()["deletionTimestamp"].is_null(); }
   const Value& labels() const { return metadata()["labels"]; }

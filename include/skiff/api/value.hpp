@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "skiff/api/string.hpp"
 #include "skiff/lib/base/lifetime.hpp"
 #include "skiff/lib/base/result.hpp"
 
@@ -30,6 +31,7 @@ class Name : public std::string_view {
   Name(std::string_view text);                                     // NOLINT
   Name(const char* text) : Name(std::string_view(text)) {}         // NOLINT
   Name(const std::string& text) : Name(std::string_view(text)) {}  // NOLINT
+  Name(const String& text) : Name(text.view()) {}                  // NOLINT
   Name(const Name& other) : Name(static_cast<std::string_view>(other)) {}
   Name(Name&& other) noexcept : std::string_view(other) { other.forget(); }
   Name& operator=(Name other) noexcept {
@@ -60,26 +62,25 @@ class Name : public std::string_view {
 // concurrently. Destruction and comparison of documents of any depth are safe.
 class Value {
  public:
-  enum class Type : std::uint8_t { null, boolean, integer, number, string, array, object };
+  using Type = ValueType;
   struct Element;  // initializer list element for array() and object(); moved, not copied
   struct Entry;
 
-  Value() noexcept : type_(Type::null), data_{.integer = 0} {}
+  Value() noexcept : rep_{} {}
   Value(std::nullptr_t) noexcept : Value() {}  // NOLINT
   template <std::same_as<bool> T>
-  Value(T b) noexcept : type_(Type::boolean), data_{.boolean = b} {}  // NOLINT
+  Value(T b) noexcept : rep_{.type = Type::boolean, .data{.boolean = b}} {}  // NOLINT
   template <std::integral T>
   requires(!std::same_as<T, bool>) Value(T v)
   noexcept;  // NOLINT: beyond int64 becomes a number
-  Value(double v) noexcept : type_(Type::number), data_{.number = v} {}  // NOLINT
-  Value(const char* s) : Value(std::string_view(s)) {}                   // NOLINT
-  Value(std::string_view s);                                             // NOLINT
-  Value(std::string s);                                                  // NOLINT
-  Value(const Name& s) : Value(static_cast<std::string_view>(s)) {}      // NOLINT
+  Value(double v) noexcept : rep_{.type = Type::number, .data{.number = v}} {}  // NOLINT
+  Value(const char* s) : Value(std::string_view(s)) {}                          // NOLINT
+  Value(std::string_view s);                                                    // NOLINT
+  Value(const std::string& s) : Value(std::string_view(s)) {}                   // NOLINT
+  Value(const String& s) : Value(s.view()) {}                                   // NOLINT
+  Value(const Name& s) : Value(static_cast<std::string_view>(s)) {}             // NOLINT
   Value(const Value& other);
-  Value(Value&& other) noexcept : type_(other.type_), data_(other.data_) {
-    other.type_ = Type::null;
-  }
+  Value(Value&& other) noexcept : rep_{} { swap(other); }
   Value& operator=(const Value& other) {
     Value copy(other);
     swap(copy);
@@ -91,11 +92,12 @@ class Value {
     return *this;
   }
   ~Value() {
-    if (type_ >= Type::string) release();
+    if (rep_.type >= Type::string) release();
   }
   void swap(Value& other) noexcept {
-    std::swap(type_, other.type_);
-    std::swap(data_, other.data_);
+    const Rep mine = rep_;
+    rep_ = other.rep_;
+    other.rep_ = mine;
   }
 
   static Value array(std::initializer_list<Element> items = {});
@@ -103,7 +105,7 @@ class Value {
   static Value array(std::vector<Value> items);
   static Value object(std::vector<Member> members);  // names must be unique
 
-  Type type() const noexcept { return type_; }
+  Type type() const noexcept { return rep_.type; }
   bool is_null() const noexcept { return type() == Type::null; }
   bool is_bool() const noexcept { return type() == Type::boolean; }
   bool is_int() const noexcept { return type() == Type::integer; }
@@ -117,7 +119,7 @@ class Value {
   bool as_bool(bool fallback = false) const noexcept;
   std::int64_t as_int(std::int64_t fallback = 0) const noexcept;
   double as_double(double fallback = 0) const noexcept;
-  const std::string& as_string() const noexcept SKIFF_LIFETIMEBOUND;  // "" for another type
+  const String& as_string() const noexcept SKIFF_LIFETIMEBOUND;  // "" for another type
   std::string_view as_string_or(std::string_view fallback SKIFF_LIFETIMEBOUND) const noexcept
       SKIFF_LIFETIMEBOUND;
 
@@ -164,15 +166,25 @@ class Value {
     bool boolean;
     std::int64_t integer;
     double number;
-    std::string* string;
+    const char* chars;
     std::vector<Value>* array;
     Members* object;
+  };
+  struct Rep {
+    Type type = Type::null;
+    bool borrowed = false;  // `data` is not owned
+    std::uint32_t size = 0;
+    Data data{.integer = 0};
   };
   void release(unsigned level = 0) noexcept;
   void release_deep() noexcept;
 
-  Type type_;
-  Data data_;
+  // Both have the same layout. GCC and Clang allow a string to be read and written as `rep_`, but
+  // only through the union: never bind a reference to `rep_` or its members.
+  union {
+    Rep rep_;
+    String string_;
+  };
 };
 
 struct Member {
@@ -198,11 +210,11 @@ template <std::integral T>
 requires(!std::same_as<T, bool>) Value::Value(T v)
 noexcept : Value() {
   if (std::in_range<std::int64_t>(v)) {
-    type_ = Type::integer;
-    data_.integer = static_cast<std::int64_t>(v);
+    rep_.type = Type::integer;
+    rep_.data.integer = static_cast<std::int64_t>(v);
   } else {
-    type_ = Type::number;
-    data_.number = static_cast<double>(v);
+    rep_.type = Type::number;
+    rep_.data.number = static_cast<double>(v);
   }
 }
 

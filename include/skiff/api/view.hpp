@@ -64,17 +64,19 @@ class EnumView : public View {
   struct Constant {
     std::string_view text;
   };
-  const std::string& str() const noexcept { return json().as_string(); }
+  const String& str() const noexcept { return json().as_string(); }
   bool empty() const noexcept { return str().empty(); }
   bool operator==(Constant constant) const noexcept { return str() == constant.text; }
 };
 
+// What reading a field of type `T` returns.
 template <class T>
-inline constexpr bool kReadByReference = std::is_same_v<T, std::string> || std::is_same_v<T, Value>;
+using ReadAs = std::conditional_t<std::is_same_v<T, std::string>, const String&,
+                                  std::conditional_t<std::is_same_v<T, Value>, const Value&, T>>;
 
 // `value` as a scalar, a view, or itself.
 template <class T>
-decltype(auto) read_as(const Value& value) noexcept {
+ReadAs<T> read_as(const Value& value) noexcept {
   if constexpr (std::is_same_v<T, std::string>) {
     return value.as_string();
   } else if constexpr (std::is_same_v<T, bool>) {
@@ -95,9 +97,9 @@ class ListView : public View {
  public:
   using View::View;
   struct Iterator {
-    using value_type = T;
+    using value_type = std::remove_cvref_t<ReadAs<T>>;
     using difference_type = std::ptrdiff_t;
-    decltype(auto) operator*() const noexcept { return read_as<T>(*position); }
+    ReadAs<T> operator*() const noexcept { return read_as<T>(*position); }
     Iterator& operator++() noexcept {
       ++position;
       return *this;
@@ -111,7 +113,7 @@ class ListView : public View {
   std::size_t size() const noexcept { return json().items().size(); }
   bool empty() const noexcept { return size() == 0; }
   // The zero value beyond the end.
-  decltype(auto) operator[](std::size_t index) const noexcept { return read_as<T>(json()[index]); }
+  ReadAs<T> operator[](std::size_t index) const noexcept { return read_as<T>(json()[index]); }
   template <class U>
   bool contains(const U& wanted) const noexcept {
     for (const auto& item : *this) {
@@ -121,7 +123,7 @@ class ListView : public View {
   }
   // The first element that matches, or the zero value.
   template <class Predicate>
-  decltype(auto) find_if(Predicate matches) const {
+  ReadAs<T> find_if(Predicate matches) const {
     std::size_t index = 0;
     while (index < size() && !matches((*this)[index])) ++index;
     return (*this)[index];
@@ -134,7 +136,7 @@ class MapView : public View {
  public:
   using View::View;
   // Supports `for (const auto [key, value] : map)`, in the document's order.
-  using Entry = std::pair<std::string_view, std::conditional_t<kReadByReference<T>, const T&, T>>;
+  using Entry = std::pair<std::string_view, ReadAs<T>>;
   struct Iterator {
     using value_type = Entry;
     using difference_type = std::ptrdiff_t;
@@ -154,19 +156,17 @@ class MapView : public View {
   bool empty() const noexcept { return members().empty(); }
   bool contains(std::string_view key) const noexcept { return json().has(key); }
   // The zero value for an absent key.
-  decltype(auto) operator[](std::string_view key) const noexcept { return read_as<T>(json()[key]); }
+  ReadAs<T> operator[](std::string_view key) const noexcept { return read_as<T>(json()[key]); }
 };
 
 // The base of the views of types that have `metadata`, with shortcuts to its most used fields.
 class ObjectView : public View {
  public:
   using View::View;
-  const std::string& name() const noexcept { return meta("name").as_string(); }
-  const std::string& ns() const noexcept { return meta("namespace").as_string(); }
-  const std::string& uid() const noexcept { return meta("uid").as_string(); }
-  const std::string& resource_version() const noexcept {
-    return meta("resourceVersion").as_string();
-  }
+  const String& name() const noexcept { return meta("name").as_string(); }
+  const String& ns() const noexcept { return meta("namespace").as_string(); }
+  const String& uid() const noexcept { return meta("uid").as_string(); }
+  const String& resource_version() const noexcept { return meta("resourceVersion").as_string(); }
   std::int64_t generation() const noexcept { return meta("generation").as_int(); }
   bool deleting() const noexcept { return !meta("deletionTimestamp").is_null(); }
   MapView<std::string> labels() const noexcept { return MapView<std::string>(meta("labels")); }
