@@ -40,8 +40,8 @@ struct ApiServer::State {
 
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
   Authorizer authorizer{registry.store(), configured_authorizers(options), options.node_read_rules};
-  ServerAdmission admission{env, registry, authorizer, options};
   FlowControl flow_control{env, registry, flow_options(options)};
+  ServerAdmission admission{env, registry, authorizer, flow_control, options};
   Aggregator aggregator{env, registry, options.front_proxy, options.isolated};
   RemoteDiscovery remote_discovery{env, aggregator};
   Discovery discovery{registry.catalog(), aggregator, remote_discovery};

@@ -8,7 +8,7 @@
 namespace skiff::registry {
 namespace {
 
-std::string_view verb_of(const client::Write& write) {
+std::string_view verb_of(const api::WriteRequest& write) {
   constexpr std::string_view kVerbs[] = {"create", "update", "patch", "delete"};
   return kVerbs[static_cast<std::size_t>(write.type)];
 }
@@ -114,6 +114,13 @@ Task<Result<Target>> DirectClient::target_of(std::string_view verb, const client
   }
 }
 
+Task<std::shared_ptr<void>> DirectClient::acquire_seat(std::string_view verb, const Target* target,
+                                                       std::size_t objects) const {
+  Admission* admission = registry_.admission();
+  if (admission == nullptr) co_return nullptr;
+  co_return co_await admission->acquire_seat(user_.get(), verb, target, objects);
+}
+
 WriteContext DirectClient::context(client::WriteOptions options) const {
   WriteContext c;
   c.user = user_;
@@ -126,6 +133,7 @@ WriteContext DirectClient::context(client::WriteOptions options) const {
 
 Task<Result<ObjectPtr>> DirectClient::get(client::Ref ref) {
   SKIFF_CO_TRY(const Target target, co_await target_of("get", &ref));
+  const auto seat = co_await acquire_seat("get", &target);
   const auto item = co_await registry_.fetch(target, ListOptions());
   if (!item) co_return item.error();
   // The caller may loop over references that a user has listed, and parses what it gets.
@@ -139,6 +147,7 @@ Task<Result<ObjectPtr>> DirectClient::get(client::Ref ref) {
 
 Task<Result<client::List>> DirectClient::list(client::Ref ref, ListOptions options) {
   SKIFF_CO_TRY(const Target target, co_await target_of("list", &ref, &options));
+  const auto seat = co_await acquire_seat("list", &target);
   if (options.continue_token.empty() && registry_.needs_catch_up(options.resource_version)) {
     const Result<void> current = co_await registry_.catch_up();
     if (!current && !options_.lists_without_quorum) co_return current.error();
@@ -170,6 +179,7 @@ Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::R
 Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,
                                              client::WriteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("create", &ref));
+  const auto seat = co_await acquire_seat("create", &target);
   co_return to_object(
       co_await registry_.create(std::move(target), std::move(object), context(std::move(options))));
 }
@@ -178,6 +188,7 @@ Task<Result<ObjectPtr>> DirectClient::update(client::Ref ref, Value object,
                                              client::WriteOptions options) {
   ref = ref.of(object);
   SKIFF_CO_TRY(Target target, co_await target_of("update", &ref));
+  const auto seat = co_await acquire_seat("update", &target);
   co_return to_object(
       co_await registry_.update(std::move(target), std::move(object), context(std::move(options))));
 }
@@ -185,12 +196,14 @@ Task<Result<ObjectPtr>> DirectClient::update(client::Ref ref, Value object,
 Task<Result<ObjectPtr>> DirectClient::patch(client::Ref ref, api::PatchType type, Value patch,
                                             client::WriteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("patch", &ref));
+  const auto seat = co_await acquire_seat("patch", &target);
   co_return to_object(co_await registry_.patch(std::move(target), type, std::move(patch),
                                                context(std::move(options))));
 }
 
 Task<Result<ObjectPtr>> DirectClient::remove(client::Ref ref, DeleteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("delete", &ref));
+  const auto seat = co_await acquire_seat("delete", &target);
   co_return to_object(co_await registry_.remove(std::move(target), std::move(options), context()));
 }
 
@@ -212,6 +225,9 @@ Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Wri
     requests.push_back(std::move(write));
     indices.push_back(i);
   }
+  if (requests.empty()) co_return results;
+  const auto seat =
+      co_await acquire_seat(verb_of(requests[0]), &requests[0].target, requests.size());
   auto written = co_await registry_.batch(std::move(requests), context());
   for (std::size_t i = 0; i < indices.size(); ++i) {
     results[indices[i]] = to_object(std::move(written[i]));

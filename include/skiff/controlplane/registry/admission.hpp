@@ -107,6 +107,11 @@ class Admission {
   virtual Task<Result<void>> authorize(const User* user, std::string_view verb,
                                        const Target* target, const ListOptions* options) = 0;
 
+  // Waits for the turn of an in-process call in API Priority and Fairness. A batch is one call for
+  // several `objects`. The result, which may be null, holds the seats until it is destroyed.
+  virtual Task<std::shared_ptr<void>> acquire_seat(const User* user, std::string_view verb,
+                                                   const Target* target, std::size_t objects) = 0;
+
   // The plugins to add to the registry's own. Those of one position run in the given order.
   virtual std::vector<PluginEntry> plugins() = 0;
 

@@ -1,6 +1,6 @@
 // The in-process client::Client, without HTTP, copying or encoding. Reads return shared objects,
-// and a batch is one commit. Each client has a user identity and is authorized like a remote
-// caller.
+// and a batch is one commit. Each client has a user identity and is authorized and queued like a
+// remote caller, but waits where that would get status 429.
 #pragma once
 
 #include "skiff/api/client/client.hpp"
@@ -38,6 +38,8 @@ class DirectClient final : public client::Client {
  private:
   Task<Result<Target>> target_of(std::string_view verb, const client::Ref* ref,
                                  const ListOptions* options = nullptr) const;
+  Task<std::shared_ptr<void>> acquire_seat(std::string_view verb, const Target* target,
+                                           std::size_t objects = 1) const;
   WriteContext context(client::WriteOptions options = client::WriteOptions()) const;
   Registry& registry_;
   UserPtr user_;

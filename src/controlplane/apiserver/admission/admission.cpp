@@ -293,9 +293,10 @@ class HooksPlugin final : public registry::AdmissionPlugin {
 }  // namespace
 
 ServerAdmission::ServerAdmission(Env env, registry::Registry& registry, Authorizer& authorizer,
-                                 const Options& options)
+                                 FlowControl& flow_control, const Options& options)
     : registry_(registry),
       authorizer_(authorizer),
+      flow_control_(flow_control),
       own_node_(options.own_node),
       rules_(options.permission_rules),
       client_(env, registry, options.isolated),
@@ -318,6 +319,19 @@ Task<Result<void>> ServerAdmission::authorize(const User* user, std::string_view
   const Authorization result = co_await authorizer_.authorize_in_process(user, &a);
   if (result.allowed()) co_return Result<void>();
   co_return forbidden_error(*user, a);
+}
+
+Task<std::shared_ptr<void>> ServerAdmission::acquire_seat(const User* user, std::string_view verb,
+                                                          const registry::Target* target,
+                                                          std::size_t objects) {
+  RequestInfo info{.is_resource = true,
+                   .verb = std::string(verb),
+                   .group = std::string(target->resource->group),
+                   .resource = std::string(target->resource->plural),
+                   .ns = target->ns,
+                   .subresource = target->subresource};
+  FlowControl::Seat seat = co_await flow_control_.enter_in_process(user, std::move(info), objects);
+  co_return seat ? std::make_shared<FlowControl::Seat>(std::move(seat)) : nullptr;
 }
 
 std::vector<registry::PluginEntry> ServerAdmission::plugins() {

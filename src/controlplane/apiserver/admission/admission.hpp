@@ -4,6 +4,7 @@
 #include "admission/policies.hpp"
 #include "admission/webhooks.hpp"
 #include "authz/authorizer.hpp"
+#include "flowcontrol/flow_control.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
 
@@ -12,11 +13,14 @@ namespace skiff::apiserver {
 class ServerAdmission final : public registry::Admission {
  public:
   ServerAdmission(Env env, registry::Registry& registry, Authorizer& authorizer,
-                  const Options& options);
+                  FlowControl& flow_control, const Options& options);
 
   Task<Result<void>> authorize(const User* user, std::string_view verb,
                                const registry::Target* target,
                                const registry::ListOptions* options) override;
+  Task<std::shared_ptr<void>> acquire_seat(const User* user, std::string_view verb,
+                                           const registry::Target* target,
+                                           std::size_t objects) override;
 
   std::vector<registry::PluginEntry> plugins() override;
   Task<Result<std::vector<api::Value>>> convert(api::ResourcePtr to,
@@ -30,6 +34,7 @@ class ServerAdmission final : public registry::Admission {
  private:
   registry::Registry& registry_;
   Authorizer& authorizer_;
+  FlowControl& flow_control_;
   std::string own_node_;
   std::vector<PermissionRule> rules_;
   WebhookClient client_;

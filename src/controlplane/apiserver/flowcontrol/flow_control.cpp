@@ -18,6 +18,13 @@ constexpr int kMaxSeats = 10;
 constexpr Duration kSlowIteration = 10ms;
 constexpr int kStartsPerLatencyCheck = 16;  // requests
 constexpr int kMaxAllowance = 1 << 12;      // at this size, the allowance is lifted
+constexpr std::string_view kCriticalLevels[] = {"system", "node-high", "leader-election"};
+constexpr int kMinCriticalStarts = 32;
+
+int seats_for(const PriorityLevel& level, std::size_t wanted) {
+  const int seats = static_cast<int>(std::min<std::size_t>(wanted, kMaxSeats));
+  return std::clamp(seats, 1, std::max(level.nominal / 6, 1));
+}
 
 int percent(int total, int percent) {
   return static_cast<int>(std::lround(static_cast<double>(total) * percent / 100));
@@ -32,6 +39,7 @@ PriorityLevel PriorityLevel::parse(const Value& doc) {
   const auto limited = spec.limited();
   out.name = object.name();
   out.uid = object.uid();
+  if (std::ranges::count(kCriticalLevels, out.name) > 0) out.min_starts = kMinCriticalStarts;
   out.exempt = spec.type() == api::flowcontrolv1::PriorityLevelEnablement::kExempt;
   const auto shares =
       limited.has_nominal_concurrency_shares() ? limited.nominal_concurrency_shares() : 30;
@@ -92,7 +100,11 @@ void Seats::release(PriorityLevel& level, int seats) { take(level, -seats); }
 
 // A queued request. Lives in the frame of enter().
 struct FlowControl::Ticket : QueuedRequest {
-  Ticket(Executor executor, const Schema* s) : schema(s), dispatched(executor) {}
+  Ticket(Executor executor, const Schema* s, QueuedRequest request)
+      : QueuedRequest(request), schema(s), dispatched(executor) {}
+  Task<void> wait() {
+    while (!admitted) co_await dispatched.wait();
+  }
   const Schema* schema;
   Signal dispatched;
   bool admitted = false;          // has its seat
@@ -239,17 +251,22 @@ FlowControl::SchemaPtr FlowControl::classify(const registry::User& user, const R
 
 void FlowControl::begin(const Schema& schema, int seats) {
   seats_.take(*schema.level, seats);
+  ++schema.level->started;
   if (++started_ == kStartsPerLatencyCheck) check_latency_.notify_all();
   if (!schema.dispatched) return;
   schema.dispatched->add();
   schema.executing->add(1);
 }
 
+bool FlowControl::may_start(const PriorityLevel& level) const {
+  return !level.queues || allowance_ == 0 || started_ < allowance_ ||
+         level.started < level.min_starts;
+}
+
 FlowControl::Seat FlowControl::try_enter(const SchemaPtr& schema, int seats) {
   PriorityLevel& level = *schema->level;
   if (!level.exempt) {
-    const bool within_allowance = !level.queues || allowance_ == 0 || started_ < allowance_;
-    if (!within_allowance || !level.waiting->empty() || !seats_.available(level, seats)) return {};
+    if (!may_start(level) || !level.waiting->empty() || !seats_.available(level, seats)) return {};
   }
   begin(*schema, seats);
   return Seat(this, schema, seats);
@@ -269,27 +286,39 @@ Error FlowControl::reject(const Schema& schema, std::string_view reason) {
   return {Code::too_many_requests, "Too many requests, please try again later.", details};
 }
 
+bool FlowControl::enqueue(Ticket& ticket, bool force) {
+  PriorityLevel& level = *ticket.schema->level;
+  if (!level.waiting->push(&ticket, force)) return false;
+  if (level.waiting->size() == 1) level.virtual_time = std::max(level.virtual_time, virtual_time_);
+  return true;
+}
+
 Task<Result<FlowControl::Seat>> FlowControl::enter(SchemaPtr schema, std::uint64_t flow,
                                                    int seats) {
   const std::shared_ptr<PriorityLevel> level = schema->level;
   if (!level->queues) co_return reject(*schema, "concurrency-limit");
-  Ticket ticket(env_.executor, schema.get());
-  ticket.flow = flow;
-  ticket.seats = seats;
+  Ticket ticket(env_.executor, schema.get(), {flow, seats});
   // The queue length applies only while the level has no seat, because a wait for the event loop is
   // short.
   const bool has_seat = seats_.available(*level, seats);
-  if (!level->waiting->push(&ticket, has_seat)) co_return reject(*schema, "queue-full");
-  if (level->waiting->size() == 1)
-    level->virtual_time = std::max(level->virtual_time, virtual_time_);
+  if (!enqueue(ticket, has_seat)) co_return reject(*schema, "queue-full");
   const WaitGuard guard(this, &ticket);
-  const auto wait_for_dispatch = [](Ticket* t) -> Task<void> {
-    while (!t->admitted) co_await t->dispatched.wait();
-  };
-  Task<void> admission = wait_for_dispatch(&ticket);
-  Task<void> wait_timeout = env_.clock->sleep_for(options_.wait_timeout);
-  co_await race(std::move(admission), std::move(wait_timeout));
+  co_await race(ticket.wait(), env_.clock->sleep_for(options_.wait_timeout));
   if (!ticket.admitted) co_return reject(*schema, "time-out");
+  ticket.seat_transferred = true;
+  co_return Seat(this, schema, seats);
+}
+
+Task<FlowControl::Seat> FlowControl::enter_in_process(const registry::User* user, RequestInfo info,
+                                                      std::size_t objects) {
+  const SchemaPtr schema = classify(*user, info);
+  if (schema->level->exempt || !schema->level->queues) co_return Seat();
+  const int seats = seats_for(*schema->level, objects);
+  if (Seat seat = try_enter(schema, seats)) co_return seat;
+  Ticket ticket(env_.executor, schema.get(), {schema->rules.flow_of(*user, info), seats});
+  enqueue(ticket, true);
+  const WaitGuard guard(this, &ticket);
+  co_await ticket.wait();
   ticket.seat_transferred = true;
   co_return Seat(this, schema, seats);
 }
@@ -304,6 +333,7 @@ void FlowControl::leave(const Schema& schema, int seats) {
 PriorityLevel* FlowControl::next_level() {
   PriorityLevel* best = nullptr;
   for (const auto& [name, level] : levels_) {
+    if (!may_start(*level)) continue;
     const QueuedRequest* next = level->waiting->next();
     if (!next || !seats_.available(*level, next->seats)) continue;
     if (!best || level->virtual_time < best->virtual_time) best = level.get();
@@ -315,26 +345,22 @@ void FlowControl::admit(PriorityLevel& level) {
   constexpr std::int64_t kTimePerSeat = 1'000'000;
   auto* ticket = static_cast<Ticket*>(level.waiting->next());
   level.waiting->pop();
-  virtual_time_ = level.virtual_time;
-  level.virtual_time += kTimePerSeat * ticket->seats / std::max(level.shares, 1);
+  if (allowance_ == 0 || started_ < allowance_) {  // min_starts comes on top of the level's share
+    virtual_time_ = level.virtual_time;
+    level.virtual_time += kTimePerSeat * ticket->seats / std::max(level.shares, 1);
+  }
   ticket->admitted = true;
   begin(*ticket->schema, ticket->seats);
   ticket->dispatched.notify_all();
 }
 
 void FlowControl::dispatch() {
-  while (allowance_ == 0 || started_ < allowance_) {
-    PriorityLevel* level = next_level();
-    if (!level) return;
-    admit(*level);
-  }
+  while (PriorityLevel* level = next_level()) admit(*level);
 }
 
 int FlowControl::seats_of_list(const Schema& schema, const std::string& resource) const {
   const auto at = list_bytes_.find(resource);
-  if (at == list_bytes_.end()) return 1;
-  const int seats = static_cast<int>(std::min<std::size_t>(at->second / kBytesPerSeat, kMaxSeats));
-  return std::clamp(seats, 1, std::max(schema.level->nominal / 6, 1));
+  return at == list_bytes_.end() ? 1 : seats_for(*schema.level, at->second / kBytesPerSeat);
 }
 
 void FlowControl::record_list(const std::string& resource, std::size_t bytes) {
@@ -346,6 +372,7 @@ Task<void> FlowControl::pace() {
   for (;;) {
     while (allowance_ == 0 && started_ < kStartsPerLatencyCheck) co_await check_latency_.wait();
     started_ = 0;
+    for (const auto& [name, level] : levels_) level->started = 0;
     dispatch();
     const TimePoint before = env_.clock->now();
     co_await yield();

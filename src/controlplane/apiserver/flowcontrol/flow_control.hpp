@@ -4,7 +4,8 @@
 //
 // Two resources are shared. Seats limit the requests in flight, which wait for the disk or
 // webhooks. Event loop time is limited too: when overload makes iterations long, only a limited
-// number of requests start per iteration, chosen by the queues.
+// number of requests start per iteration, chosen by the queues. The levels of nodes and of leader
+// election may always start some, because a lease that expires under load causes more load.
 //
 // Without contention nothing waits, and a request costs only the FlowSchema match. Levels lend
 // unused seats (lendablePercent, borrowingLimitPercent) on a per-request basis.
@@ -29,6 +30,7 @@ struct PriorityLevel {
   int shares = 0;
   int lendable_percent = 0;
   int borrowing_percent = -1;  // of its own seats; -1: no limit
+  int min_starts = 0;          // requests per iteration, however slow it is
   // Limits in seats. The nominal limits of all levels add up to the server's total.
   int nominal = 0;
   int guaranteed = 0;  // never lent
@@ -36,6 +38,7 @@ struct PriorityLevel {
 
   bool configured = false;  // false once deleted; kept until its last request ends
   int in_use = 0;
+  int started = 0;  // requests since the last latency check
   std::int64_t virtual_time =
       0;  // share-weighted dispatches under contention; the lowest goes next
   std::unique_ptr<FairQueues> waiting;
@@ -108,6 +111,10 @@ class FlowControl {
   Seat try_enter(const SchemaPtr& schema, int seats);
   // Waits for a seat. Fails with too_many_requests if the queue is full or the wait times out.
   Task<Result<Seat>> enter(SchemaPtr schema, std::uint64_t flow, int seats);
+  // For a call of a component in this process, with `objects` writes or one read. Waits for as long
+  // as it takes, because a component has few calls in progress and would only retry. Returns an
+  // empty Seat if the level is exempt or has no queues. `user` must outlive the call.
+  Task<Seat> enter_in_process(const registry::User* user, RequestInfo info, std::size_t objects);
 
   // Estimates the seats for a list of `resource` from the size of the previous one.
   int seats_of_list(const Schema& schema, const std::string& resource) const;
@@ -123,6 +130,8 @@ class FlowControl {
   void apply(const store::Item& item, bool erased);
   void rebuild();
   SchemaPtr make_schema(FlowSchema rules) const;
+  bool enqueue(Ticket& ticket, bool force);
+  bool may_start(const PriorityLevel& level) const;
   void leave(const Schema& schema, int seats);
   void dispatch();
   void admit(PriorityLevel& level);

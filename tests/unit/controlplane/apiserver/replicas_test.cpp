@@ -461,6 +461,10 @@ class SlowAdmission final : public registry::Admission, public registry::Admissi
                                const registry::ListOptions*) override {
     co_return Result<void>();
   }
+  Task<std::shared_ptr<void>> acquire_seat(const registry::User*, std::string_view,
+                                           const registry::Target*, std::size_t) override {
+    co_return nullptr;
+  }
   std::vector<registry::PluginEntry> plugins() override {
     const std::shared_ptr<AdmissionPlugin> unowned(std::shared_ptr<void>(), this);
     return {{registry::Plugin::resource_quota, unowned}};

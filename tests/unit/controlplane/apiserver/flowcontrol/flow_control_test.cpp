@@ -39,6 +39,26 @@ PriorityLevel level(int shares, int lendable, int borrowing) {
   return out;
 }
 
+// A level with one queue for one request, and a FlowSchema that sends all requests of `group`
+// there.
+void add_level(test::Cluster& cluster, const std::string& name, const std::string& group) {
+  const std::string base = "/apis/flowcontrol.apiserver.k8s.io/v1/";
+  const std::string metadata = R"({"metadata":{"name":")" + name + R"("},)";
+  const auto created = cluster.send("POST", base + "prioritylevelconfigurations", metadata + R"(
+    "spec":{"type":"Limited","limited":{"nominalConcurrencyShares":1,"borrowingLimitPercent":0,
+    "limitResponse":{"type":"Queue","queuing":{"queues":1,"handSize":1,"queueLengthLimit":1}}}}})");
+  REQUIRE(created.status == 201);
+  const auto schema = cluster.send("POST", base + "flowschemas",
+                                   metadata + R"(
+    "spec":{"matchingPrecedence":2,"priorityLevelConfiguration":{"name":")" +
+                                       name + R"("},
+    "rules":[{"subjects":[{"kind":"Group","group":{"name":")" +
+                                       group + R"("}}],
+    "resourceRules":[{"verbs":["*"],"apiGroups":["*"],"resources":["*"],"namespaces":["*"]}],
+    "nonResourceRules":[{"verbs":["*"],"nonResourceURLs":["*"]}]}]}})");
+  REQUIRE(schema.status == 201);
+}
+
 }  // namespace
 
 TEST_CASE("requests that a FlowSchema matches") {
@@ -179,16 +199,7 @@ TEST_CASE("every priority level always gets its guaranteed seats") {
 
 TEST_CASE("a queued request waits for a seat until it times out") {
   test::Cluster cluster;
-  const std::string base = "/apis/flowcontrol.apiserver.k8s.io/v1/";
-  const auto created = cluster.send("POST", base + "prioritylevelconfigurations", R"({
-    "metadata":{"name":"narrow"},"spec":{"type":"Limited","limited":{"nominalConcurrencyShares":1,
-    "limitResponse":{"type":"Queue","queuing":{"queues":1,"handSize":1,"queueLengthLimit":1}}}}})");
-  REQUIRE(created.status == 201);
-  const auto schema = cluster.send("POST", base + "flowschemas", R"({"metadata":{"name":"all"},
-    "spec":{"matchingPrecedence":2,"priorityLevelConfiguration":{"name":"narrow"},"rules":[
-    {"subjects":[{"kind":"Group","group":{"name":"*"}}],
-    "nonResourceRules":[{"verbs":["*"],"nonResourceURLs":["*"]}]}]}})");
-  REQUIRE(schema.status == 201);
+  add_level(cluster, "all", "*");
   FlowControl::Options options;
   options.seats = 1;
   FlowControl flow(cluster.env(), cluster.registry(), options);
@@ -217,6 +228,72 @@ TEST_CASE("a queued request waits for a seat until it times out") {
   cluster.advance(20s);
   CHECK(refused == 2);
   cluster.run(group.join());
+}
+
+TEST_CASE("a component's call waits for a seat, and is never refused") {
+  apiserver::Options options;
+  options.max_in_flight = 1;
+  test::Cluster cluster(std::move(options));
+  add_level(cluster, "controllers", "controllers");
+  const registry::User user{.name = "controller", .groups = {"controllers", "system:masters"}};
+  registry::DirectClient direct(cluster.registry(), user);
+  const registry::Target pods{cluster.registry().catalog().find("", "v1", "pods"), "default"};
+  auto seat = cluster.run(cluster.registry().admission()->acquire_seat(&user, "list", &pods, 1));
+  REQUIRE(seat);
+  int listed = 0;
+  const auto list = [&]() -> Task<void> {
+    if (co_await direct.list(client::resources::kPods.in("default"), {})) ++listed;
+  };
+  TaskGroup group(cluster.env().executor);
+  for (int i = 0; i < 3; ++i) group.spawn("list", list());
+  cluster.advance(5min);
+  CHECK(listed == 0);
+  seat.reset();
+  cluster.run(group.join());
+  CHECK(listed == 3);
+}
+
+TEST_CASE("slow iterations hold back controllers, but not nodes") {
+  test::Cluster cluster;
+  add_level(cluster, "system", "system:nodes");
+  add_level(cluster, "workload-high", "system:serviceaccounts");
+  VirtualClock clock;
+  Env env = cluster.env();
+  env.clock = &clock;
+  FlowControl flow(env, cluster.registry(), {});
+  const RequestInfo info = resource("get", "", "pods", "default");
+  const registry::User controller = registry::controller_user("replicaset-controller");
+  const FlowControl::SchemaPtr nodes = flow.classify(registry::node_user("a"), info);
+  int reconciled = 0, served = 0, refused = 0;
+  const auto reconcile = [&]() -> Task<void> {
+    for (;; ++reconciled) {
+      const auto seat = co_await flow.enter_in_process(&controller, info, 1);
+      co_await yield();
+    }
+  };
+  const auto report = [&]() -> Task<void> {
+    bool entered = static_cast<bool>(flow.try_enter(nodes, 1));
+    if (!entered) entered = (co_await flow.enter(nodes, 1, 1)).has_value();
+    ++(entered ? served : refused);
+  };
+  TaskGroup group(env.executor);
+  const auto overload = [&]() -> Task<void> {
+    asio::io_context idle;
+    for (int iteration = 0; iteration < 100; ++iteration) {
+      const int burst = iteration % 4 == 0 && iteration < 80 ? 50 : 0;
+      for (int i = 0; i < burst; ++i) group.spawn("node", report());
+      clock.run_for(idle, 500ms);
+      co_await yield();
+    }
+    co_await group.cancel_and_join();
+  };
+  group.spawn("pace", flow.pace());
+  for (int i = 0; i < 20; ++i) group.spawn("controller", reconcile());
+  cluster.run(overload());
+  CHECK(served == 1000);
+  CHECK(refused == 0);
+  CHECK(reconciled > 40);
+  CHECK(reconciled < 300);  // of 2,000 without flow control
 }
 
 }  // namespace flow_control_test
