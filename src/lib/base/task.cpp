@@ -75,18 +75,42 @@ std::optional<std::string> failure_message(std::exception_ptr error) {
   }
 }
 
-Signal::Signal(Executor executor) : timer_(executor, asio::steady_timer::time_point::max()) {}
+// Lives in the frame of wait(). Cancelling a timer would wake a task too, but by way of the
+// reactor: on a pool, that wakes another thread and loses the order.
+struct Signal::Waiter : Link {
+  using Handler = asio::async_result<asio::use_awaitable_t<>, void()>::handler_type;
+
+  void wake() {
+    if (!is_linked()) return;
+    unlink();
+    asio::post(std::move(*handler));
+  }
+
+  std::optional<Handler> handler;
+};
+
+Signal::Signal(Executor executor) : executor_(std::move(executor)) {}
+Signal::Signal(Signal&&) noexcept = default;
+Signal& Signal::operator=(Signal&&) noexcept = default;
+Signal::~Signal() { notify_all(); }
 
 Task<void> Signal::wait() {
-  // A wake-up and a cancellation both end the wait with operation_aborted; the task's own
-  // cancellation state tells them apart.
-  boost::system::error_code ignored;
-  co_await timer_.async_wait(error_into(ignored));
+  Waiter waiter;
+  auto suspend = [this, &waiter](Waiter::Handler handler) {
+    asio::cancellation_slot slot =
+        waiter.handler.emplace(std::move(handler)).get_cancellation_slot();
+    waiters_.push_back(waiter);
+    if (slot.is_connected()) slot.assign([&waiter](asio::cancellation_type) { waiter.wake(); });
+  };
+  co_await asio::async_initiate<const asio::use_awaitable_t<>, void()>(suspend,
+                                                                       asio::use_awaitable);
   const auto state = co_await asio::this_coro::cancellation_state;
   if (state.cancelled() != asio::cancellation_type::none) throw_canceled();
 }
 
-void Signal::notify_all() { timer_.cancel(); }
+void Signal::notify_all() {
+  while (!waiters_.empty()) static_cast<Waiter&>(waiters_.front()).wake();
+}
 
 TaskGroup::TaskGroup(Executor executor) : executor_(executor), ended_(std::move(executor)) {}
 

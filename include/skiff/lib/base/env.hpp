@@ -10,7 +10,7 @@
 namespace skiff {
 
 struct Env {
-  Executor executor;  // the single-threaded event loop
+  Executor executor;  // runs one handler at a time
   Clock* clock = nullptr;
   Random* random = nullptr;
   metrics::Registry* metrics = nullptr;

@@ -1,5 +1,5 @@
-// Coroutines and their synchronization primitives. Everything here runs on the single-threaded
-// event loop: it is not thread-safe and needs no locks. BlockingPool runs work on other threads;
+// Coroutines and their synchronization primitives. Each object here belongs to one event loop or
+// strand: it is not thread-safe and needs no locks. BlockingPool runs work on other threads;
 // see also offload.hpp and isolated_calls.hpp.
 #pragma once
 
@@ -10,6 +10,7 @@
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/thread_pool.hpp>
 #include <boost/asio/use_awaitable.hpp>
+#include <boost/intrusive/list.hpp>
 #include <chrono>
 #include <cstddef>
 #include <deque>
@@ -40,16 +41,24 @@ inline auto error_into(boost::system::error_code& error) {
   return asio::redirect_error(asio::use_awaitable, error);
 }
 
-// A condition variable for coroutines: notify_all() wakes all current waiters. Waiting throws
-// operation_aborted when the waiting task is cancelled.
+// A condition variable for coroutines: notify_all() and the destructor wake all current waiters, in
+// order. Waiting throws operation_aborted when the waiting task is cancelled.
 class Signal {
  public:
   explicit Signal(Executor executor);
+  Signal(Signal&&) noexcept;
+  Signal& operator=(Signal&&) noexcept;
+  ~Signal();
   Task<void> wait();
   void notify_all();
 
  private:
-  asio::steady_timer timer_;  // never expires; cancelling it is the wake-up, so no clock is read
+  using Link =
+      boost::intrusive::list_base_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>>;
+  struct Waiter;
+
+  Executor executor_;
+  boost::intrusive::list<Link, boost::intrusive::constant_time_size<false>> waiters_;
 };
 
 // Owns tasks. Every task is spawned in a group, which must be joined before it is destroyed.

@@ -48,6 +48,30 @@ TEST_CASE("cancel stops sleepers and join waits for them") {
   CHECK(joined);
 }
 
+TEST_CASE("a signal wakes each waiter once and in order, also when it is destroyed") {
+  asio::io_context io;
+  TaskGroup group(io.get_executor()), cancelled(io.get_executor());
+  std::optional<Signal> signal(std::in_place, io.get_executor());
+  std::string order;
+  auto waiter = [&](char name) -> Task<void> {
+    for (; signal; order += name) co_await signal->wait();
+  };
+  group.spawn("a", waiter('a'));
+  cancelled.spawn("b", waiter('b'));
+  group.spawn("c", waiter('c'));
+  io.poll();
+  signal->notify_all();
+  signal->notify_all();
+  io.poll();
+  CHECK(order == "abc");
+  cancelled.cancel();
+  io.poll();
+  CHECK(cancelled.size() == 0);
+  signal.reset();
+  io.poll();
+  CHECK(order == "abcac");
+}
+
 TEST_CASE("a channel is bounded, ordered, and drains after close") {
   asio::io_context io;
   TaskGroup group(io.get_executor());
