@@ -5,6 +5,7 @@
 #include <sys/resource.h>
 
 #include <cstdio>
+#include <mutex>
 
 #include "skiff/lib/base/architecture.hpp"
 
@@ -17,7 +18,8 @@ constexpr Duration kSampleInterval = 2ms;
 constexpr Duration kLimitsInterval = 1s;
 constexpr int kHeapPauseFactor = 20;  // inspecting the heap takes at most 1/20 of the loop's time
 
-thread_local MemoryMonitor* monitor = nullptr;  // NOLINT: memory belongs to the process
+std::mutex monitor_mutex;          // NOLINT: guards the pointer and the monitor
+MemoryMonitor* monitor = nullptr;  // NOLINT: memory belongs to the process
 
 // Keeps `limit` if the call fails, as it does under the ingress proxy's seccomp filter.
 void read_rlimit(int resource, std::size_t& limit) {
@@ -32,6 +34,7 @@ std::size_t saturating_minus(std::size_t a, std::size_t b) { return a - std::min
 MemoryMonitor::MemoryMonitor(std::function<std::size_t()> machine_limit)
     : machine_limit_(std::move(machine_limit)),
       statm_(::open("/proc/self/statm", O_RDONLY | O_CLOEXEC)) {
+  const std::lock_guard lock(monitor_mutex);
   SKIFF_ASSERT(monitor == nullptr, "memory is already monitored");
   monitor = this;
   sample();
@@ -42,15 +45,20 @@ MemoryMonitor::MemoryMonitor(std::function<std::size_t()> machine_limit)
   ::mallopt(M_MXFAST, 0);
 }
 
-MemoryMonitor::~MemoryMonitor() { monitor = nullptr; }
+MemoryMonitor::~MemoryMonitor() {
+  const std::lock_guard lock(monitor_mutex);
+  monitor = nullptr;
+}
 
 std::size_t MemoryMonitor::limit() {
+  const std::lock_guard lock(monitor_mutex);
   if (monitor == nullptr) return kUnmonitoredLimit;
   monitor->sample();
   return monitor->limit_;
 }
 
 std::size_t MemoryMonitor::available() {
+  const std::lock_guard lock(monitor_mutex);
   if (monitor == nullptr) return kUnmonitoredLimit;
   monitor->sample();
   return monitor->available_;

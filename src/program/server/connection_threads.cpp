@@ -34,13 +34,8 @@ std::size_t default_connection_threads(std::size_t cpus, std::size_t memory_limi
 Result<http::ConnectionThreads> connection_threads() {
   SKIFF_TRY(const std::size_t count, thread_count());
   SKIFF_TRY(const Watchdog::Options main_loop, daemon::watchdog_options());
-  struct Monitors {
-    explicit Monitors(Duration timeout) : watchdog({.timeout = timeout}) {}
-    MemoryMonitor memory{sys::MemoryLimitReader()};
-    Watchdog watchdog;
-  };
   const auto prepare = [timeout = main_loop.timeout] {
-    return std::make_shared<Monitors>(timeout);
+    return std::make_shared<Watchdog>(Watchdog::Options{.timeout = timeout});
   };
   return http::ConnectionThreads{count, prepare};
 }

@@ -13,12 +13,12 @@ namespace skiff {
 // Compares the process's memory with the lowest of `machine_limit`, RLIMIT_DATA and RLIMIT_AS. It
 // samples on demand, at most every few milliseconds, and costs nothing while the loop is idle.
 //
-// At most one instance per thread, created on the event loop's thread; the static functions refer
-// to it. Without one, as in simulations, they report 4 GiB that are all available.
+// At most one instance per process. The static functions refer to it, and are thread-safe. Without
+// one, as in simulations, they report 4 GiB that are all available.
 class MemoryMonitor {
  public:
   // `machine_limit` returns the physical memory or the cgroup's limit. It is called every second
-  // at most.
+  // at most, on any thread.
   explicit MemoryMonitor(std::function<std::size_t()> machine_limit);
   ~MemoryMonitor();
   MemoryMonitor(const MemoryMonitor&) = delete;
