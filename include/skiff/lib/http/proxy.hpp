@@ -18,9 +18,9 @@ inline constexpr ErrorReason kProxyConnectFailed{"ProxyConnectFailed"};
 void allow_proxy(ClientRequest& request);
 
 // Sets hosts that are reached directly in addition to NO_PROXY, in the same syntax. They apply to
-// the clients on the calling thread's event loop.
+// all clients of the process. Thread-safe.
 void set_proxy_exceptions(std::string list);
-const std::string& proxy_exceptions();
+std::string proxy_exceptions();
 
 struct ProxyServer {
   Url url;

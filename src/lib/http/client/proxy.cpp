@@ -4,13 +4,14 @@
 #include <cstdlib>
 
 #include "client/response_reader.hpp"
+#include "skiff/lib/base/atomic_shared_ptr.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::http {
 namespace {
 
-thread_local std::string thread_proxy_exceptions;
+AtomicSharedPtr<const std::string> direct_hosts;  // NOLINT: like the environment, of the process
 
 // An IPv4-mapped address counts as the IPv4 address.
 std::optional<IpAddress> unmapped_address(std::string_view text) {
@@ -52,8 +53,14 @@ std::string_view proxy_variable(const char* name, const char* lower_case) {
 
 void allow_proxy(ClientRequest& request) { request.headers.set(std::string(kProxyAllowed), ""); }
 
-void set_proxy_exceptions(std::string list) { thread_proxy_exceptions = std::move(list); }
-const std::string& proxy_exceptions() { return thread_proxy_exceptions; }
+void set_proxy_exceptions(std::string list) {
+  direct_hosts.store(std::make_shared<const std::string>(std::move(list)));
+}
+
+std::string proxy_exceptions() {
+  const auto list = direct_hosts.load();
+  return list ? *list : "";
+}
 
 Result<ProxyServer> ProxyServer::parse(std::string_view text) {
   const Error malformed{Code::bad_request, "expected a URL such as http://USER:PASSWORD@HOST:PORT"};
@@ -91,7 +98,7 @@ Result<std::optional<ProxyServer>> proxy_for(const Url& url) {
   const char* name = url.tls ? "HTTPS_PROXY" : "HTTP_PROXY";
   const std::string_view value = proxy_variable(name, url.tls ? "https_proxy" : "http_proxy");
   if (value.empty() || bypasses_proxy(url, proxy_variable("NO_PROXY", "no_proxy")) ||
-      bypasses_proxy(url, thread_proxy_exceptions)) {
+      bypasses_proxy(url, proxy_exceptions())) {
     return std::optional<ProxyServer>();
   }
   SKIFF_TRY(ProxyServer proxy, annotate(ProxyServer::parse(value), name));
