@@ -10,9 +10,9 @@ namespace {
 
 int timed_epoll_wait(int set, epoll_event* events, int limit, int timeout) {
   LoopLatency::on_iteration_end();
-  Watchdog::on_iteration_end();
+  WatchedThread::on_iteration_end();
   const int found = ::epoll_wait(set, events, limit, timeout);
-  Watchdog::on_iteration_begin();
+  WatchedThread::on_iteration_begin();
   LoopLatency::on_iteration_begin();
   return found;
 }

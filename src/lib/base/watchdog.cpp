@@ -20,9 +20,10 @@ thread_local std::atomic<std::uint64_t>* loop_phase = nullptr;  // NOLINT: for t
 
 int wake_signal() { return SIGRTMIN + 1; }
 
-void advance_loop_phase() noexcept {
+void set_busy(bool busy) noexcept {
   if (loop_phase == nullptr) return;
-  loop_phase->store(loop_phase->load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
+  const std::uint64_t phase = loop_phase->load(std::memory_order_relaxed);
+  if ((phase % 2 == 1) != busy) loop_phase->store(phase + 1, std::memory_order_relaxed);
 }
 
 Duration cpu_time(clockid_t clock) {
@@ -46,9 +47,9 @@ char thread_state(const UniqueFd& stat) {
   ::_exit(1);  // the thread does not handle signals
 }
 
-std::mutex watched_mutex;               // NOLINT: a step cannot end while the watchdog holds it
-std::list<WatchedStep*> watched_steps;  // NOLINT
-std::atomic<bool> steps_have_watchdog = false;  // NOLINT
+std::mutex watched_mutex;                          // NOLINT: keeps what the watchdog inspects alive
+std::list<WatchedStep*> watched_steps;             // NOLINT
+std::list<WatchedThread::State*> watched_threads;  // NOLINT
 
 }  // namespace
 
@@ -85,18 +86,11 @@ void WatchedStep::inspect(Duration timeout, Duration period) {
   expired_ = true;
 }
 
-// The thread does not log: the stalled loop may hold the log's lock.
-struct Watchdog::State {
-  Options options;
-  Duration period{};
+struct WatchedThread::State {
   std::atomic<std::uint64_t> phase = 1;
   pthread_t loop = ::pthread_self();
   clockid_t loop_clock{};
   UniqueFd loop_stat{::open("/proc/thread-self/stat", O_RDONLY | O_CLOEXEC)};
-  UniqueFd statm{::open("/proc/self/statm", O_RDONLY | O_CLOEXEC)};
-  bool inspects_steps = false;  // only one watchdog does, or their sleep would be charged twice
-  std::atomic<bool> stopping = false;
-  std::thread thread;
 
   struct Stall {
     std::uint64_t phase = 0;
@@ -105,49 +99,27 @@ struct Watchdog::State {
     Duration disk_wait{};
     bool logged = false;
   } stall;
+  Duration cpu_at_memory_sample{};
   std::uint64_t memory_phase = 0;
   std::size_t memory_at_start = 0;  // of the iteration `memory_phase`
 
   Duration loop_cpu() const { return cpu_time(loop_clock); }
 
-  // Resident bytes that are not backed by a file.
-  std::size_t anonymous_memory() const {
-    char buffer[128];
-    const ssize_t n = ::pread(statm.get(), buffer, sizeof buffer, 0);
-    std::string_view text(buffer, static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
-    next_token(text, ' ');
-    const auto resident = parse_integer<std::size_t>(next_token(text, ' ')).value_or(0);
-    const auto shared = parse_integer<std::size_t>(next_token(text, ' ')).value_or(resident);
-    return (resident - std::min(shared, resident)) * static_cast<std::size_t>(::getpagesize());
-  }
-
-  void inspect_memory() {
+  void inspect_memory(std::size_t used, const Watchdog::Options& options) {
     constexpr std::size_t kMinGrowth = 16U << 20U;
     const std::uint64_t seen = phase.load(std::memory_order_relaxed);
-    const std::size_t used = anonymous_memory();
     if (std::exchange(memory_phase, seen) != seen) memory_at_start = used;
+    const Duration cpu = loop_cpu();
+    const bool has_run = cpu - std::exchange(cpu_at_memory_sample, cpu) >= 1ms;
     if (used < memory_at_start + kMinGrowth) return;
+    if (!has_run) return;  // other threads have allocated it
     const std::size_t limit = options.memory_limit();
     if (used - memory_at_start < limit / 4 || used < limit / 8 * 7) return;
     if (seen % 2 == 0 || phase.load(std::memory_order_relaxed) != seen) return;
     abort_and_wait(loop, "watchdog: the event loop is exhausting the memory");
   }
 
-  // Wakes this thread whenever the loop has used some CPU time, so an idle process pays nothing.
-  std::optional<timer_t> start_cpu_timer() const {
-    sigevent event{};
-    event.sigev_notify = SIGEV_THREAD_ID;
-    event.sigev_signo = wake_signal();
-    event._sigev_un._tid = ::gettid();
-    timer_t timer{};
-    if (::timer_create(loop_clock, &event, &timer) != 0) return std::nullopt;
-    constexpr timespec kPeriod{0, 10'000'000};
-    const itimerspec schedule{kPeriod, kPeriod};
-    ::timer_settime(timer, 0, &schedule, nullptr);
-    return timer;
-  }
-
-  void inspect() {
+  void inspect(Duration timeout, Duration period) {
     const std::uint64_t seen = phase.load(std::memory_order_relaxed);
     if (seen % 2 == 0) return;
     if (seen != stall.phase) {
@@ -160,10 +132,72 @@ struct Watchdog::State {
     if (state == 'S') stall.asleep += period;
     if (state == 'D') stall.disk_wait += period;
     const Duration stalled = loop_cpu() - stall.cpu_at_start + stall.asleep;
-    if (stalled >= options.timeout) abort_and_wait(loop, "watchdog: the event loop stalled");
-    if (stalled + stall.disk_wait >= options.timeout / 6 && !std::exchange(stall.logged, true)) {
+    if (stalled >= timeout) abort_and_wait(loop, "watchdog: the event loop stalled");
+    if (stalled + stall.disk_wait >= timeout / 6 && !std::exchange(stall.logged, true)) {
       dump_thread(loop, "watchdog: the event loop is not responding");
     }
+  }
+};
+
+WatchedThread::WatchedThread() : state_(std::make_unique<State>()) {
+  ::pthread_getcpuclockid(state_->loop, &state_->loop_clock);
+  const std::lock_guard lock(watched_mutex);
+  watched_threads.push_back(state_.get());
+  loop_phase = &state_->phase;
+}
+
+WatchedThread::~WatchedThread() {
+  const std::lock_guard lock(watched_mutex);
+  watched_threads.remove(state_.get());
+  loop_phase = nullptr;
+}
+
+void WatchedThread::on_iteration_end() noexcept { set_busy(false); }
+void WatchedThread::on_iteration_begin() noexcept { set_busy(true); }
+
+// The thread does not log: the stalled loop may hold the log's lock.
+struct Watchdog::State {
+  Options options;
+  Duration period{};
+  WatchedThread owner;
+  UniqueFd statm{::open("/proc/self/statm", O_RDONLY | O_CLOEXEC)};
+  std::atomic<bool> stopping = false;
+  std::thread thread;
+
+  // Resident bytes that are not backed by a file.
+  std::size_t anonymous_memory() const {
+    char buffer[128];
+    const ssize_t n = ::pread(statm.get(), buffer, sizeof buffer, 0);
+    std::string_view text(buffer, static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
+    next_token(text, ' ');
+    const auto resident = parse_integer<std::size_t>(next_token(text, ' ')).value_or(0);
+    const auto shared = parse_integer<std::size_t>(next_token(text, ' ')).value_or(resident);
+    return (resident - std::min(shared, resident)) * static_cast<std::size_t>(::getpagesize());
+  }
+
+  // Wakes this thread whenever the process has used some CPU time, so an idle one pays nothing.
+  std::optional<timer_t> start_cpu_timer() const {
+    sigevent event{};
+    event.sigev_notify = SIGEV_THREAD_ID;
+    event.sigev_signo = wake_signal();
+    event._sigev_un._tid = ::gettid();
+    timer_t timer{};
+    if (::timer_create(CLOCK_PROCESS_CPUTIME_ID, &event, &timer) != 0) return std::nullopt;
+    constexpr timespec kPeriod{0, 10'000'000};
+    const itimerspec schedule{kPeriod, kPeriod};
+    ::timer_settime(timer, 0, &schedule, nullptr);
+    return timer;
+  }
+
+  void inspect() const {
+    const std::lock_guard lock(watched_mutex);
+    for (auto* watched : watched_threads) watched->inspect(options.timeout, period);
+  }
+
+  void inspect_memory() const {
+    const std::size_t used = anonymous_memory();
+    const std::lock_guard lock(watched_mutex);
+    for (auto* watched : watched_threads) watched->inspect_memory(used, options);
   }
 
   void run() {
@@ -182,8 +216,7 @@ struct Watchdog::State {
         next = now + period;
       }
       Duration pause = next - now;
-      if (inspects_steps &&
-          WatchedStep::inspect_all(options.timeout, due ? period : Duration::zero())) {
+      if (inspects && WatchedStep::inspect_all(options.timeout, due ? period : Duration::zero())) {
         pause = std::min(pause, period / 10);
       }
       const timespec wait{pause / 1s, static_cast<long>((pause % 1s).count())};
@@ -199,9 +232,6 @@ Watchdog::Watchdog(Options options) : state_(std::make_unique<State>()) {
   s.period = s.options.timeout > Duration::zero() ? s.options.timeout / 6 : Duration::max();
   if (s.options.keep_alive) s.period = std::min(s.period, s.options.keep_alive_period);
   if (s.period == Duration::max()) return;
-  ::pthread_getcpuclockid(s.loop, &s.loop_clock);
-  loop_phase = &s.phase;
-  s.inspects_steps = s.options.timeout > Duration::zero() && !steps_have_watchdog.exchange(true);
   // The thread inherits the mask, so it cannot be woken before it has blocked the signal.
   sigset_t all, previous;
   sigfillset(&all);
@@ -212,14 +242,9 @@ Watchdog::Watchdog(Options options) : state_(std::make_unique<State>()) {
 
 Watchdog::~Watchdog() {
   if (!state_->thread.joinable()) return;
-  loop_phase = nullptr;
   state_->stopping = true;
   ::pthread_kill(state_->thread.native_handle(), wake_signal());
   state_->thread.join();
-  if (state_->inspects_steps) steps_have_watchdog = false;
 }
-
-void Watchdog::on_iteration_end() noexcept { advance_loop_phase(); }
-void Watchdog::on_iteration_begin() noexcept { advance_loop_phase(); }
 
 }  // namespace skiff

@@ -26,18 +26,14 @@ Result<std::size_t> thread_count() {
 
 std::size_t default_connection_threads(std::size_t cpus, std::size_t memory_limit) {
   constexpr std::size_t kMaxDefault = 8;
-  // The stacks of a thread and its watchdog take 16 MiB of RLIMIT_DATA, even when unused.
+  // The stack of a thread takes 8 MiB of RLIMIT_DATA, even when unused.
   constexpr std::size_t kMemoryPerThread = 256U << 20U;
   return std::min({cpus / 2, memory_limit / kMemoryPerThread, kMaxDefault});
 }
 
 Result<http::ConnectionThreads> connection_threads() {
   SKIFF_TRY(const std::size_t count, thread_count());
-  SKIFF_TRY(const Watchdog::Options main_loop, daemon::watchdog_options());
-  const auto prepare = [timeout = main_loop.timeout] {
-    return std::make_shared<Watchdog>(Watchdog::Options{.timeout = timeout});
-  };
-  return http::ConnectionThreads{count, prepare};
+  return http::ConnectionThreads{count, [] { return std::make_shared<WatchedThread>(); }};
 }
 
 }  // namespace skiff::server

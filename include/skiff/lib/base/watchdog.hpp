@@ -1,4 +1,4 @@
-// A thread that ends the process, with a crash report, when the event loop stalls.
+// A thread that ends the process, with a crash report, when an event loop stalls.
 //
 // A stall is measured within one iteration of the loop, as the CPU time of its thread plus the time
 // in which the watchdog finds that thread asleep. Time in which the process is stopped, frozen,
@@ -20,6 +20,23 @@
 
 namespace skiff {
 
+// Has the process's Watchdog, if any, watch the calling thread. Destroy it on the same thread.
+class WatchedThread {
+ public:
+  WatchedThread();
+  ~WatchedThread();
+
+  // Mark the calling thread as idle or as busy, unless it is so already. It begins busy. asio.cpp
+  // calls them around the event loop's poll.
+  static void on_iteration_end() noexcept;
+  static void on_iteration_begin() noexcept;
+
+  struct State;
+
+ private:
+  std::unique_ptr<State> state_;
+};
+
 class Watchdog {
  public:
   struct Options {
@@ -34,15 +51,12 @@ class Watchdog {
     std::function<std::size_t()> memory_limit;
   };
 
-  // Watches the event loop of the calling thread until destroyed. At most one instance per thread.
+  // Watches the event loop of the calling thread, and of each WatchedThread, until destroyed. At
+  // most one instance per process.
   explicit Watchdog(Options options);
   ~Watchdog();
   Watchdog(const Watchdog&) = delete;
   Watchdog& operator=(const Watchdog&) = delete;
-
-  // Hooks that asio.cpp calls around the event loop's poll.
-  static void on_iteration_end() noexcept;
-  static void on_iteration_begin() noexcept;
 
  private:
   struct State;
