@@ -10,9 +10,9 @@
 
 #include <csignal>
 
+#include "component.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "stack_dump.hpp"
-#include "strand.hpp"
 
 // The linker defines it as the address at which the executable is loaded.
 extern "C" const ElfW(Ehdr) __ehdr_start;  // NOLINT
@@ -89,7 +89,7 @@ void add_activity(ReportText& text, const char* cause) {
   text.add_field("cause", cause);
   const TaskContext* context = responsible_context();
   if (context == nullptr) return;
-  text.add_field("component", context->strand->name);
+  text.add_field("component", context->component->name);
   if (context->task != nullptr) text.add_field("task", *context->task);
   if (context->activity == nullptr) return;
   const Activity::View& activity = context->activity->view();

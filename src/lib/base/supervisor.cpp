@@ -4,24 +4,24 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 
+#include "component.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "strand.hpp"
 
 namespace skiff {
 
 struct SupervisedComponent {
-  SupervisedComponent(const Env& e, Strand* s, Lifecycle l)
+  SupervisedComponent(const Env& e, ComponentState* s, Lifecycle l)
       : env(e),
-        strand(s),
+        component(s),
         lifecycle(std::move(l)),
         tasks(e.executor),
         teardown(e.executor),
         failed(e.executor) {}
 
   Env env;
-  Strand* strand;
+  ComponentState* component;
   Lifecycle lifecycle;
   TaskGroup tasks;
   TaskGroup teardown;  // never cancelled
@@ -30,7 +30,7 @@ struct SupervisedComponent {
 
   // Invalidates the callbacks that other components hold.
   void retire_instance() const {
-    if (lifecycle.destroy) ++strand->generation;
+    if (lifecycle.destroy) ++component->generation;
   }
 };
 
@@ -64,16 +64,16 @@ Task<void> tear_down(SupervisedComponent* c) {
 // State that tasks still use cannot be destroyed, so only a new process can restore the component.
 Task<void> abort_if_stuck(SupervisedComponent* c) {
   co_await c->env.clock->sleep_for(kTeardownTimeout);
-  log::error(c->strand->name, "timed out stopping the failed component",
+  log::error(c->component->name, "timed out stopping the failed component",
              {{"tasks", join(c->tasks.names(), ", ")}});
   SKIFF_ASSERT(false, "the tasks of a failed component did not end");
 }
 
 Result<void> create_instance(SupervisedComponent* c) {
   if (!c->lifecycle.create) return {};
-  c->strand->after_create.emplace();
+  c->component->after_create.emplace();
   SKIFF_CHECK(c->lifecycle.create());
-  const auto deferred = std::exchange(c->strand->after_create, std::nullopt);
+  const auto deferred = std::exchange(c->component->after_create, std::nullopt);
   for (const auto& function : *deferred) function();
   return {};
 }
@@ -86,17 +86,17 @@ void restart(SupervisedComponent* c) {
     if (created) {
       c->lifecycle.start(c->tasks);
     } else {
-      c->strand->fail("restart", created.error().message);
+      c->component->fail("restart", created.error().message);
     }
   } catch (...) {
-    c->strand->fail("restart", failure_message(std::current_exception()).value_or("cancelled"));
+    c->component->fail("restart", failure_message(std::current_exception()).value_or("cancelled"));
   }
-  c->strand->after_create.reset();
-  if (!c->error) log::info(c->strand->name, "component restarted");
+  c->component->after_create.reset();
+  if (!c->error) log::info(c->component->name, "component restarted");
 }
 
 Task<void> restart_on_failure(SupervisedComponent* c) {
-  const bool& restart_enabled = c->strand->supervisor->restart_enabled;
+  const bool& restart_enabled = c->component->supervisor->restart_enabled;
   for (Backoff backoff(kInitialRestartDelay, kMaxRestartDelay);;) {
     const TimePoint started = c->env.clock->now();
     while (!c->error || !restart_enabled) co_await c->failed.wait();
@@ -107,7 +107,7 @@ Task<void> restart_on_failure(SupervisedComponent* c) {
     if (!restart_enabled) continue;
     c->retire_instance();  // again, for callbacks that were registered during the teardown
     if (c->lifecycle.destroy) c->lifecycle.destroy();
-    c->strand->instance_resources.clear();
+    c->component->instance_resources.clear();
     co_await c->env.clock->sleep_for(delay);
     if (restart_enabled) restart(c);
   }
@@ -124,8 +124,8 @@ Task<void> run_supervised(std::shared_ptr<SupervisedComponent> c) {
   co_await cancel_and_join_tasks(c.get());
   co_await c->teardown.join();
   c->retire_instance();
-  c->strand->instance_resources.clear();
-  c->strand->supervised = nullptr;
+  c->component->instance_resources.clear();
+  c->component->supervised = nullptr;
   std::rethrow_exception(stopped);
 }
 
@@ -134,28 +134,28 @@ Task<void> throw_injected() {
   co_return;
 }
 
-Env env_on_strand(Supervisor::State& state, Env env, std::string_view name, bool critical) {
-  const auto [entry, added] = state.strands.try_emplace(std::string(name));
-  Strand& strand = entry->second;
+Env env_of_component(Supervisor::State& state, Env env, std::string_view name, bool critical) {
+  const auto [entry, added] = state.components.try_emplace(std::string(name));
+  ComponentState& component = entry->second;
   if (added) {
-    strand.supervisor = &state;
-    strand.name = name;
-    strand.critical = critical;
-    strand.shared.strand = &strand;
+    component.supervisor = &state;
+    component.name = name;
+    component.critical = critical;
+    component.shared.component = &component;
   }
   if (added && env.metrics != nullptr) {
-    strand.busy_seconds =
+    component.busy_seconds =
         &env.metrics->counter("skiff_component_busy_seconds_total",
                               "Time in seconds that a component has occupied the event loop.",
-                              {"component"}, {strand.name});
+                              {"component"}, {component.name});
   }
-  env.executor = strand_executor(env.executor, &strand.shared);
+  env.executor = component_executor(env.executor, &component.shared);
   return env;
 }
 
 }  // namespace
 
-void Strand::fail(std::string_view task, const std::string& error) {
+void ComponentState::fail(std::string_view task, const std::string& error) {
   if (critical) {
     const std::string cause = "task \"" + std::string(task) + "\" of " + name + " threw: " + error;
     assertion_failed("critical component", cause.c_str(), __FILE__, __LINE__);
@@ -185,22 +185,22 @@ void Strand::fail(std::string_view task, const std::string& error) {
 
 Supervisor::Supervisor(Env env) : state_(std::make_unique<State>()) {
   state_->owner = this;
-  state_->env = env_on_strand(*state_, std::move(env), "main", false);
+  state_->env = env_of_component(*state_, std::move(env), "main", false);
 }
 
 Supervisor::~Supervisor() = default;
 
 Supervisor* Supervisor::of(const Env& env) {
-  const Strand* strand = strand_of(env.executor);
-  return strand != nullptr ? strand->supervisor->owner : nullptr;
+  const ComponentState* component = component_of(env.executor);
+  return component != nullptr ? component->supervisor->owner : nullptr;
 }
 
 const Env& Supervisor::env() const noexcept { return state_->env; }
 
 std::vector<Supervisor::Failure> Supervisor::failures() const {
   std::vector<Failure> out;
-  for (const auto& [name, strand] : state_->strands) {
-    const SupervisedComponent* c = strand.supervised;
+  for (const auto& [name, component] : state_->components) {
+    const SupervisedComponent* c = component.supervised;
     if (c != nullptr && c->error) out.push_back({name, *c->error});
   }
   return out;
@@ -230,12 +230,12 @@ std::vector<Subject> Supervisor::quarantined() const {
 }
 
 bool Supervisor::inject_exception(std::string_view component) {
-  const auto it = state_->strands.find(component);
-  if (it == state_->strands.end()) return false;
+  const auto it = state_->components.find(component);
+  if (it == state_->components.end()) return false;
   if (it->second.supervised != nullptr) {
     it->second.supervised->tasks.spawn("fault injection", throw_injected());
   } else {
-    asio::post(strand_executor(state_->env.executor, &it->second.shared),
+    asio::post(component_executor(state_->env.executor, &it->second.shared),
                [] { throw std::runtime_error("injected exception"); });
   }
   return true;
@@ -246,30 +246,30 @@ void Supervisor::on_activity(std::function<void(const Subject&)> hook) {
 }
 
 Env component_env(const Env& env, std::string_view name) {
-  const Strand* strand = strand_of(env.executor);
-  return strand != nullptr ? env_on_strand(*strand->supervisor, env, name, false) : env;
+  const ComponentState* component = component_of(env.executor);
+  return component != nullptr ? env_of_component(*component->supervisor, env, name, false) : env;
 }
 
 Env critical_component_env(const Env& env, std::string_view name) {
-  const Strand* strand = strand_of(env.executor);
-  return strand != nullptr ? env_on_strand(*strand->supervisor, env, name, true) : env;
+  const ComponentState* component = component_of(env.executor);
+  return component != nullptr ? env_of_component(*component->supervisor, env, name, true) : env;
 }
 
 TaskGroup& supervise(const Env& env, TaskGroup& parent, Lifecycle lifecycle) {
-  Strand* strand = strand_of(env.executor);
-  if (strand == nullptr) {
+  ComponentState* component = component_of(env.executor);
+  if (component == nullptr) {
     lifecycle.start(parent);
     return parent;
   }
-  SKIFF_ENSURE(strand->supervised == nullptr, "two components have the same name");
-  const auto c = std::make_shared<SupervisedComponent>(env, strand, std::move(lifecycle));
-  strand->supervised = c.get();
-  parent.spawn(strand->name, run_supervised(c));
+  SKIFF_ENSURE(component->supervised == nullptr, "two components have the same name");
+  const auto c = std::make_shared<SupervisedComponent>(env, component, std::move(lifecycle));
+  component->supervised = c.get();
+  parent.spawn(component->name, run_supervised(c));
   const ComponentScope scope(env);
   try {
     c->lifecycle.start(c->tasks);
   } catch (...) {
-    strand->fail("start", failure_message(std::current_exception()).value_or("cancelled"));
+    component->fail("start", failure_message(std::current_exception()).value_or("cancelled"));
   }
   return c->tasks;
 }
@@ -296,39 +296,39 @@ void report_rate_limited(const Env& env, std::string_view component, const Activ
 ComponentInstance ComponentInstance::current() noexcept {
   ComponentInstance out;
   if (const TaskContext* context = current_context()) {
-    out.strand_ = context->strand;
-    out.generation_ = context->strand->generation;
+    out.component_ = context->component;
+    out.generation_ = context->component->generation;
   }
   return out;
 }
 
 bool ComponentInstance::alive() const noexcept {
-  return strand_ == nullptr || strand_->generation == generation_;
+  return component_ == nullptr || component_->generation == generation_;
 }
 
 void ComponentInstance::abandon() const noexcept {
-  if (strand_ != nullptr && alive()) ++strand_->generation;
+  if (component_ != nullptr && alive()) ++component_->generation;
 }
 
 bool ComponentInstance::keep(std::shared_ptr<void> resource) const {
-  if (strand_ == nullptr || strand_->supervised == nullptr) return false;
-  if (!strand_->supervised->lifecycle.destroy) return false;
-  strand_->instance_resources.push_back(std::move(resource));
+  if (component_ == nullptr || component_->supervised == nullptr) return false;
+  if (!component_->supervised->lifecycle.destroy) return false;
+  component_->instance_resources.push_back(std::move(resource));
   return true;
 }
 
 void ComponentInstance::when_created(std::function<void()> function) const {
-  if (strand_ == nullptr || !strand_->after_create) return function();
-  strand_->after_create->push_back(std::move(function));
+  if (component_ == nullptr || !component_->after_create) return function();
+  component_->after_create->push_back(std::move(function));
 }
 
 ComponentScope::ComponentScope(const Env& env) noexcept : previous_(current_context()) {
-  if (Strand* strand = strand_of(env.executor)) switch_context(&strand->shared);
+  if (ComponentState* component = component_of(env.executor)) switch_context(&component->shared);
 }
 
 ComponentScope::ComponentScope(const ComponentInstance& instance) noexcept
     : previous_(current_context()) {
-  if (instance.strand_ != nullptr) switch_context(&instance.strand_->shared);
+  if (instance.component_ != nullptr) switch_context(&instance.component_->shared);
 }
 
 ComponentScope::~ComponentScope() { switch_context(previous_); }

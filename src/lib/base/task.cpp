@@ -13,12 +13,12 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/system/system_error.hpp>
 
+#include "component.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "stack_dump.hpp"
-#include "strand.hpp"
 
 namespace skiff {
 namespace {
@@ -125,14 +125,15 @@ void TaskGroup::spawn(std::string name, Task<void> task) {
   auto entry = std::make_shared<Entry>();
   entry->name = std::move(name);
   const auto it = entries_.insert(entries_.end(), entry);
-  Strand* const strand = strand_of(executor_);
-  TaskContext* const context = strand != nullptr ? strand->acquire_context(&entry->name) : nullptr;
+  ComponentState* const component = component_of(executor_);
+  TaskContext* const context =
+      component != nullptr ? component->acquire_context(&entry->name) : nullptr;
   // The handler keeps the entry alive: its signal must outlive the operation.
   auto on_end = [this, it, entry, context](std::exception_ptr error) {
     finished(it, std::move(error));
-    if (context != nullptr) context->strand->release_context(context);
+    if (context != nullptr) context->component->release_context(context);
   };
-  asio::co_spawn(context != nullptr ? strand_executor(executor_, context) : executor_,
+  asio::co_spawn(context != nullptr ? component_executor(executor_, context) : executor_,
                  std::move(task),
                  asio::bind_cancellation_slot(entry->signal.slot(), std::move(on_end)));
 }
@@ -140,8 +141,8 @@ void TaskGroup::spawn(std::string name, Task<void> task) {
 void TaskGroup::finished(std::list<std::shared_ptr<Entry>>::iterator entry,
                          std::exception_ptr error) {
   if (const auto failure = error ? failure_message(std::move(error)) : std::nullopt) {
-    if (Strand* strand = strand_of(executor_)) {
-      strand->fail((*entry)->name, *failure);
+    if (ComponentState* component = component_of(executor_)) {
+      component->fail((*entry)->name, *failure);
     } else {
       log::error("base", "task failed", {{"task", (*entry)->name}, {"error", *failure}});
       SKIFF_ASSERT(false, "an exception escaped from a task that is not supervised");

@@ -1,5 +1,5 @@
 // Records which object a task is working on, for crash reports, Events and quarantine. It has no
-// effect outside the strands of a Supervisor (supervisor.hpp). Use on the event loop only.
+// effect outside the components of a Supervisor (supervisor.hpp).
 #pragma once
 
 #include <compare>
@@ -9,7 +9,6 @@
 
 namespace skiff {
 
-struct Strand;
 struct TaskContext;
 
 // One component's work on one object. Unknown parts are empty.
@@ -64,7 +63,7 @@ class Activity {
 
 // Runs `work` as an activity, for a loop that computes one result from many objects. Returns false
 // if the activity is quarantined, or if it threw, which is logged, counted and reported. Outside
-// the strands of a Supervisor, exceptions are passed on.
+// the components of a Supervisor, exceptions are passed on.
 bool isolate(const Activity::View& activity, const std::function<void()>& work);
 
 }  // namespace skiff

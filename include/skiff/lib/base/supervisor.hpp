@@ -1,11 +1,10 @@
 // Supervised components (docs/decisions/0025-supervision.md).
 //
-// Each component runs on a named strand: an executor on the one event loop that records which
-// component is running. Handlers run in the same order as without strands. An exception that
+// Each component has an executor that records which component is running. An exception that
 // escapes from a task fails the task's component, instead of aborting the process.
 //
 // With an Env that does not come from a Supervisor, components start once and are not supervised.
-// Use everything here on the event loop only.
+// Use a component, and start and stop it, only where its executor runs handlers.
 #pragma once
 
 #include <functional>
@@ -17,6 +16,8 @@
 #include "skiff/lib/base/env.hpp"
 
 namespace skiff {
+
+struct ComponentState;
 
 class Supervisor {
  public:
@@ -52,7 +53,7 @@ class Supervisor {
   void release(const Subject& subject);
   std::vector<Subject> quarantined() const;
 
-  // Fault injection for tests. Throws on the strand of `component`; false if there is none.
+  // Fault injection for tests. Throws in a handler of `component`; false if there is none.
   bool inject_exception(std::string_view component);
   // Fault injection for tests. Calls `hook` in each activity that runs, once its object is known.
   void on_activity(std::function<void(const Subject&)> hook);
@@ -63,7 +64,7 @@ class Supervisor {
   std::unique_ptr<State> state_;
 };
 
-// `env` on the strand of the component `name`, whose time is counted in
+// `env` with the executor of the component `name`, whose time is counted in
 // skiff_component_busy_seconds_total. Unless supervise() is called for the component, an exception
 // ends only the task that threw it, and is reported.
 Env component_env(const Env& env, std::string_view name);
@@ -111,7 +112,7 @@ void report_rate_limited(const Env& env, std::string_view component, const Activ
 // keeps a callback for another component uses it to find out whether the callback is still valid.
 class ComponentInstance {
  public:
-  // The instance that is running now. Outside any strand, one that is always alive.
+  // The instance that is running now. Outside any component, one that is always alive.
   static ComponentInstance current() noexcept;
   bool alive() const noexcept;
   // Ends an instance that was created, but will not be started.
@@ -123,7 +124,7 @@ class ComponentInstance {
 
  private:
   friend class ComponentScope;
-  Strand* strand_ = nullptr;
+  ComponentState* component_ = nullptr;
   std::uint64_t generation_ = 0;
 };
 

@@ -1,5 +1,5 @@
 // Implements the executor of a component, and Activity.
-#include "strand.hpp"
+#include "component.hpp"
 
 #include <boost/asio/execution.hpp>
 #include <boost/asio/io_context.hpp>
@@ -13,43 +13,42 @@ thread_local TaskContext* running_context = nullptr;        // NOLINT: read by s
 thread_local TimePoint running_since;                       // NOLINT
 thread_local const TaskContext* waiting_context = nullptr;  // NOLINT: read by signal handlers
 
-// The io_context's executor, with a context that is current while a handler runs. Asio's own strand
-// is not needed for mutual exclusion on one thread, and would add a lock and reorder handlers.
-class StrandExecutor {
+// The io_context's executor, with a context that is current while a handler runs.
+class ComponentExecutor {
  public:
   using Inner = asio::io_context::executor_type;
 
-  StrandExecutor(Inner inner, TaskContext* context, bool tracked = false) noexcept
+  ComponentExecutor(Inner inner, TaskContext* context, bool tracked = false) noexcept
       : inner_(inner), context_(context), tracked_(tracked) {
     if (tracked_) inner_.on_work_started();
   }
-  StrandExecutor(const StrandExecutor& other) noexcept
-      : StrandExecutor(other.inner_, other.context_, other.tracked_) {}
-  StrandExecutor(StrandExecutor&& other) noexcept
+  ComponentExecutor(const ComponentExecutor& other) noexcept
+      : ComponentExecutor(other.inner_, other.context_, other.tracked_) {}
+  ComponentExecutor(ComponentExecutor&& other) noexcept
       : inner_(other.inner_),
         context_(other.context_),
         tracked_(std::exchange(other.tracked_, false)) {}
-  StrandExecutor& operator=(const StrandExecutor&) = delete;
-  ~StrandExecutor() {
+  ComponentExecutor& operator=(const ComponentExecutor&) = delete;
+  ~ComponentExecutor() {
     if (tracked_) inner_.on_work_finished();
   }
 
   Inner loop() const noexcept { return inner_.context().get_executor(); }
-  Strand* strand() const noexcept { return context_->strand; }
-  bool operator==(const StrandExecutor&) const noexcept = default;
+  ComponentState* component() const noexcept { return context_->component; }
+  bool operator==(const ComponentExecutor&) const noexcept = default;
 
   asio::io_context& query(execution::context_t) const noexcept { return inner_.context(); }
   execution::blocking_t query(execution::blocking_t p) const noexcept {
     return asio::query(inner_, p);
   }
-  StrandExecutor require(execution::blocking_t::never_t p) const { return with(p); }
-  StrandExecutor require(execution::blocking_t::possibly_t p) const { return with(p); }
-  StrandExecutor require(execution::relationship_t::fork_t p) const { return with(p); }
-  StrandExecutor require(execution::relationship_t::continuation_t p) const { return with(p); }
-  StrandExecutor require(execution::outstanding_work_t::tracked_t) const {
+  ComponentExecutor require(execution::blocking_t::never_t p) const { return with(p); }
+  ComponentExecutor require(execution::blocking_t::possibly_t p) const { return with(p); }
+  ComponentExecutor require(execution::relationship_t::fork_t p) const { return with(p); }
+  ComponentExecutor require(execution::relationship_t::continuation_t p) const { return with(p); }
+  ComponentExecutor require(execution::outstanding_work_t::tracked_t) const {
     return {inner_, context_, true};
   }
-  StrandExecutor require(execution::outstanding_work_t::untracked_t) const {
+  ComponentExecutor require(execution::outstanding_work_t::untracked_t) const {
     return {inner_, context_, false};
   }
 
@@ -61,7 +60,7 @@ class StrandExecutor {
         function();
       } catch (...) {
         const auto error = failure_message(std::current_exception());
-        if (error) context->strand->fail("handler", *error);
+        if (error) context->component->fail("handler", *error);
       }
       switch_context(previous);
     });
@@ -69,7 +68,7 @@ class StrandExecutor {
 
  private:
   template <class Property>
-  StrandExecutor with(Property property) const {
+  ComponentExecutor with(Property property) const {
     return {asio::require(inner_, property), context_, tracked_};
   }
 
@@ -78,20 +77,21 @@ class StrandExecutor {
   bool tracked_;
 };
 
-static_assert(sizeof(StrandExecutor) <= 3 * sizeof(void*), "any_io_executor would allocate");
+static_assert(sizeof(ComponentExecutor) <= 3 * sizeof(void*), "any_io_executor would allocate");
 
 }  // namespace
 
-Strand* strand_of(const Executor& executor) noexcept {
-  const auto* own = executor.target<StrandExecutor>();
-  return own != nullptr ? own->strand() : nullptr;
+ComponentState* component_of(const Executor& executor) noexcept {
+  const auto* own = executor.target<ComponentExecutor>();
+  return own != nullptr ? own->component() : nullptr;
 }
 
-Executor strand_executor(const Executor& loop, TaskContext* context) {
-  if (const auto* own = loop.target<StrandExecutor>()) return StrandExecutor(own->loop(), context);
-  const auto* inner = loop.target<StrandExecutor::Inner>();
-  SKIFF_ENSURE(inner != nullptr, "a strand needs the executor of an io_context");
-  return StrandExecutor(*inner, context);
+Executor component_executor(const Executor& loop, TaskContext* context) {
+  if (const auto* own = loop.target<ComponentExecutor>())
+    return ComponentExecutor(own->loop(), context);
+  const auto* inner = loop.target<ComponentExecutor::Inner>();
+  SKIFF_ENSURE(inner != nullptr, "a component needs the executor of an io_context");
+  return ComponentExecutor(*inner, context);
 }
 
 TaskContext* current_context() noexcept { return running_context; }
@@ -103,8 +103,8 @@ const TaskContext* responsible_context() noexcept {
 void set_waiting_context(const TaskContext* context) noexcept { waiting_context = context; }
 
 TaskContext* switch_context(TaskContext* next) noexcept {
-  Strand* const from = running_context != nullptr ? running_context->strand : nullptr;
-  if (from != (next != nullptr ? next->strand : nullptr)) {
+  ComponentState* const from = running_context != nullptr ? running_context->component : nullptr;
+  if (from != (next != nullptr ? next->component : nullptr)) {
     const TimePoint at = std::chrono::steady_clock::now();
     if (from != nullptr && from->busy_seconds != nullptr) {
       from->busy_seconds->add(std::chrono::duration<double>(at - running_since).count());
@@ -114,7 +114,7 @@ TaskContext* switch_context(TaskContext* next) noexcept {
   return std::exchange(running_context, next);
 }
 
-TaskContext* Strand::acquire_context(const std::string* task) {
+TaskContext* ComponentState::acquire_context(const std::string* task) {
   if (free_contexts.empty()) free_contexts.push_back(&contexts.emplace_back());
   TaskContext* const context = free_contexts.back();
   free_contexts.pop_back();
@@ -122,7 +122,7 @@ TaskContext* Strand::acquire_context(const std::string* task) {
   return context;
 }
 
-void Strand::release_context(TaskContext* context) {
+void ComponentState::release_context(TaskContext* context) {
   *context = {this, nullptr, nullptr};
   free_contexts.push_back(context);
 }
@@ -169,30 +169,30 @@ bool Activity::quarantined() const {
   if (context_ == nullptr) return false;
   const auto applies = [&](const auto& entry) {
     const Subject& s = entry.second.subject;
-    if (s.component != context_->strand->name || s.operation != view_.operation) return false;
+    if (s.component != context_->component->name || s.operation != view_.operation) return false;
     if (s.ns != view_.ns) return false;
     if (!s.name.empty()) return view_.uid.empty() ? !entry.second.released : s.uid == view_.uid;
     return !entry.second.released && (view_.resource.empty() || view_.resource == s.resource);
   };
   return std::ranges::any_of(std::array{view_.name, std::string_view()}, [&](auto name) {
-    const auto [first, last] = context_->strand->supervisor->quarantine.equal_range(name);
+    const auto [first, last] = context_->component->supervisor->quarantine.equal_range(name);
     return std::any_of(first, last, applies);
   });
 }
 
 void Activity::report(std::string_view reason, std::string message) const {
   if (context_ == nullptr) return;
-  const auto& handler = context_->strand->supervisor->on_incident;
+  const auto& handler = context_->component->supervisor->on_incident;
   if (handler) handler(subject(), reason, std::move(message));
 }
 
 Subject Activity::subject() const {
-  return {context_->strand->name, std::string(view_.operation), std::string(view_.resource),
-          std::string(view_.ns),  std::string(view_.name),      std::string(view_.uid)};
+  return {context_->component->name, std::string(view_.operation), std::string(view_.resource),
+          std::string(view_.ns),     std::string(view_.name),      std::string(view_.uid)};
 }
 
 void Activity::call_hook() const {
-  const auto& hook = context_->strand->supervisor->on_activity;
+  const auto& hook = context_->component->supervisor->on_activity;
   if (hook && !quarantined()) hook(subject());
 }
 
@@ -205,13 +205,13 @@ bool isolate(const Activity::View& view, const std::function<void()>& work) {
   } catch (...) {
     const auto error = failure_message(std::current_exception());
     if (running_context == nullptr || !error) throw;
-    const Strand& strand = *running_context->strand;
+    const ComponentState& component = *running_context->component;
     const Subject subject{
-        strand.name,          std::string(view.operation), std::string(view.resource),
+        component.name,       std::string(view.operation), std::string(view.resource),
         std::string(view.ns), std::string(view.name),      std::string(view.uid)};
-    log_contained(strand.supervisor->env, strand.name,
+    log_contained(component.supervisor->env, component.name,
                   subject.resource + " " + subject.ns + "/" + subject.name, *error);
-    const auto& handler = strand.supervisor->on_incident;
+    const auto& handler = component.supervisor->on_incident;
     if (handler) handler(subject, "InternalError", *error);
     return false;
   }

@@ -10,16 +10,16 @@
 namespace skiff {
 
 // The per-task state of an executor. Copies of an executor can outlive the task, so contexts
-// are reused, and freed only with their strand.
+// are reused, and freed only with their component.
 struct TaskContext {
-  Strand* strand = nullptr;
+  ComponentState* component = nullptr;
   const std::string* task = nullptr;  // null outside a TaskGroup's task
   Activity* activity = nullptr;
 };
 
 struct SupervisedComponent;
 
-struct Strand {
+struct ComponentState {
   Supervisor::State* supervisor = nullptr;
   std::string name;
   bool critical = false;
@@ -42,7 +42,7 @@ struct Strand {
 struct Supervisor::State {
   Supervisor* owner = nullptr;
   Env env;
-  std::map<std::string, Strand, std::less<>> strands;
+  std::map<std::string, ComponentState, std::less<>> components;
   bool restart_enabled = true;
   IncidentHandler on_incident;
   std::function<void(const Subject&)> on_activity;
@@ -54,10 +54,10 @@ struct Supervisor::State {
   std::multimap<std::string, Quarantined, std::less<>> quarantine;
 };
 
-// The strand of `executor`, or null.
-Strand* strand_of(const Executor& executor) noexcept;
+// The component of `executor`, or null.
+ComponentState* component_of(const Executor& executor) noexcept;
 // An executor for `context`, on the io_context of `loop`.
-Executor strand_executor(const Executor& loop, TaskContext* context);
+Executor component_executor(const Executor& loop, TaskContext* context);
 
 // The context of the handler that this thread is running, or null. Async-signal-safe.
 TaskContext* current_context() noexcept;
