@@ -90,14 +90,14 @@ std::optional<uid_t> peer_uid(const http::ConnectionInfo& c) {
   const std::string mapped = is_v6 ? std::string() : fmt::format("{:016X}{:08X}", 0, htonl(0xffff));
   for (const auto& [path, prefix] :
        {std::pair("/proc/net/tcp", ""), {"/proc/net/tcp6", mapped.c_str()}}) {
-    // Only established sockets (01): closed ones are listed as root's.
     const std::string wanted = prefix + endpoint(c.peer_address, c.peer_port) + " " + prefix +
-                               endpoint(c.local_address, c.local_port) + " 01 ";
+                               endpoint(c.local_address, c.local_port) + " ";
     std::ifstream table(path);
     for (std::string line; std::getline(table, line);) {
       if (line.find(": " + wanted) == std::string::npos) continue;
       const auto fields = split_nonempty(line, " ");
-      if (fields.size() > 7) return parse_integer<uid_t>(fields[7]);
+      // A closed socket has no inode, and is listed as root's. A half-closed one keeps its owner.
+      if (fields.size() > 9 && fields[9] != "0") return parse_integer<uid_t>(fields[7]);
     }
   }
   return std::nullopt;
@@ -106,7 +106,8 @@ std::optional<uid_t> peer_uid(const http::ConnectionInfo& c) {
 bool is_own_connection(const http::ConnectionInfo& connection) {
   const std::optional<uid_t> uid = peer_uid(connection);
   if (!uid) return false;
-  if (*uid == 0 || *uid == ::geteuid()) return true;
+  if (*uid == 0) return peer_uid(connection) == uid;  // not closed while its line was written
+  if (*uid == ::geteuid()) return true;
   const auto invoker = sudo_user();
   return invoker && *uid == invoker->uid;
 }

@@ -255,8 +255,6 @@ def test_a_forward_is_for_its_user_and_has_another_origin(page, shop):
     assert page.request(NODES, Origin="http://" + address).status == 403
     host, port = address.split(":")
     with socket.create_connection((host, int(port)), timeout=10) as brief:
-        brief.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
-        brief.recv(1)  # only the owner of a fully open connection can be checked
         brief.sendall(b"GET /healthz HTTP/1.1\r\nHost: web\r\n\r\n")
         brief.shutdown(socket.SHUT_WR)
         assert b"ok\n" in brief.makefile("rb")

@@ -25,8 +25,8 @@ class ByteStream {
   virtual void close() noexcept = 0;
 };
 
-// Copies data in both directions until one stream ends and the other has had a short grace period
-// to finish. Buffers at most one read per direction. Both streams must outlive the call.
+// Copies data in both directions until both have ended, or one has and the other passes nothing on
+// for 30 seconds. Buffers at most one read per direction. Both streams must outlive the call.
 Task<void> join(Clock* clock, ByteStream* one, ByteStream* other);
 
 }  // namespace skiff::http

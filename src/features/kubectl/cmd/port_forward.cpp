@@ -20,6 +20,9 @@ using asio::ip::tcp;
 constexpr int kData = 0;
 constexpr int kErrors = 1;
 
+// Of the pod's data to the local client.
+enum class Delivery : std::uint8_t { idle, under_way, recent };
+
 struct PortMapping {
   std::uint16_t local = 0;
   std::uint16_t remote = 0;
@@ -71,12 +74,16 @@ Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
 }
 
 // The protocol has no half-close, and a client that has ended its request may still be reading.
-Task<void> send_and_linger(Env env, ChannelClient* channels, tcp::socket* socket) {
+Task<void> send_and_linger(Clock* clock, ChannelClient* channels, tcp::socket* socket,
+                           Delivery* delivery) {
   co_await send_data(channels, socket);
-  co_await env.clock->sleep_for(10s);
+  do {
+    if (*delivery == Delivery::recent) *delivery = Delivery::idle;
+    co_await clock->sleep_for(10s);
+  } while (*delivery != Delivery::idle);
 }
 
-Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
+Task<void> receive_data(ChannelClient* channels, tcp::socket* socket, Delivery* delivery) {
   std::size_t prefix_bytes[2] = {2, 2};  // each channel begins with the port's number
   for (;;) {
     auto chunk = co_await channels->next();
@@ -92,9 +99,18 @@ Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
       break;
     }
     boost::system::error_code ec;
+    *delivery = Delivery::under_way;
     co_await asio::async_write(*socket, asio::buffer(bytes), error_into(ec));
+    *delivery = Delivery::recent;
     if (ec) break;
   }
+}
+
+Task<void> relay_socket(Clock* clock, ChannelClient* channels, tcp::socket socket) {
+  Delivery delivery = Delivery::idle;
+  co_await race(send_and_linger(clock, channels, &socket, &delivery),
+                receive_data(channels, &socket, &delivery));
+  channels->close();
 }
 
 Task<void> forward(Session* s, std::string path, tcp::socket socket) {
@@ -103,14 +119,7 @@ Task<void> forward(Session* s, std::string path, tcp::socket socket) {
     print_err("error: {}\n", opened.error().message);
     co_return;
   }
-  ChannelClient& channels = **opened;
-  TaskGroup group(s->env.executor);
-  group.spawn("data", send_data(&channels, &socket));
-  co_await receive_data(&channels, &socket);
-  boost::system::error_code ignored;
-  socket.close(ignored);
-  channels.close();
-  co_await group.cancel_and_join();
+  co_await relay_socket(s->env.clock, opened->get(), std::move(socket));
 }
 
 Task<void> accept(Session* s, tcp::acceptor* acceptor, PortMapping mapping, std::string path,
@@ -166,9 +175,7 @@ Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, For
                                       tcp::socket socket) {
   Session session(env, std::move(access), Request());
   SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
-  co_await race(send_and_linger(env, channels.get(), &socket),
-                receive_data(channels.get(), &socket));
-  channels->close();
+  co_await relay_socket(env.clock, channels.get(), std::move(socket));
   co_return Result<void>();
 }
 

@@ -4,26 +4,35 @@
 namespace skiff::http {
 namespace {
 
-// How long one direction stays open after the other has closed.
-constexpr Duration kHalfCloseTimeout = 5s;
+// Once one direction has ended, how long the other may go without passing data on.
+constexpr Duration kHalfCloseTimeout = 30s, kBrokenStreamTimeout = 5s;
 
-Task<void> copy_until_eof(ByteStream* from, ByteStream* to, bool* one_ended, Clock* clock) {
-  for (;;) {
+struct RelayProgress {
+  bool one_ended = false;
+  TimePoint last{};
+};
+
+Task<void> copy_until_eof(ByteStream* from, ByteStream* to, RelayProgress* progress, Clock* clock) {
+  Duration timeout = kHalfCloseTimeout;
+  for (bool open = true; open; progress->last = clock->now()) {
     auto bytes = co_await from->read();
-    if (!bytes || bytes->empty()) break;
-    if (!co_await to->write({std::move(*bytes)})) break;
+    if (!bytes) timeout = kBrokenStreamTimeout;
+    open = bytes && !bytes->empty();
+    if (open) open = (co_await to->write({std::move(*bytes)})).has_value();
   }
   to->finish();
-  if (std::exchange(*one_ended, true)) co_return;
-  co_await clock->sleep_for(kHalfCloseTimeout);
+  if (std::exchange(progress->one_ended, true)) co_return;
+  while (clock->now() < progress->last + timeout) {
+    co_await clock->sleep_until(progress->last + timeout);
+  }
 }
 
 }  // namespace
 
 Task<void> join(Clock* clock, ByteStream* one, ByteStream* other) {
-  bool one_ended = false;
-  auto forward = copy_until_eof(one, other, &one_ended, clock);
-  auto backward = copy_until_eof(other, one, &one_ended, clock);
+  RelayProgress progress;
+  auto forward = copy_until_eof(one, other, &progress, clock);
+  auto backward = copy_until_eof(other, one, &progress, clock);
   co_await race(std::move(forward), std::move(backward));
 }
 
