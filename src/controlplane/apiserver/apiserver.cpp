@@ -106,6 +106,10 @@ void ApiServer::set_front_proxy(http::TlsIdentity identity) {
   state_->aggregator.set_front_proxy(std::move(identity));
 }
 
+void ApiServer::set_own_kubelet(http::Connector connector) {
+  state_->kubelets.set_own(std::move(connector));
+}
+
 void ApiServer::set_kubelet_tls(http::TlsClientOptions tls) {
   state_->kubelets.set_tls(std::move(tls));
 }

@@ -3,6 +3,7 @@
 #include <openssl/bio.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 
@@ -183,6 +184,12 @@ Task<Result<void>> Stream::handshake() {
 
 bool Stream::has_buffered() const noexcept {
   return read_status_ != IoStatus::ok || (ssl_ && SSL_has_pending(ssl_.get()) == 1);
+}
+
+std::size_t Stream::readable_bytes() noexcept {
+  int queued = 0;
+  ::ioctl(native(), FIONREAD, &queued);  // on failure, the next read reports the cause
+  return static_cast<std::size_t>(queued) + (has_buffered() ? 2 * kMaxRecordBytes : 0);
 }
 
 IoResult Stream::read_plain(std::span<char> into) {

@@ -75,6 +75,8 @@ class Stream {
 
   // Whether read_now may return data or the end although the socket is not readable.
   bool has_buffered() const noexcept;
+  // An upper bound of what can be read without waiting.
+  std::size_t readable_bytes() noexcept;
   // Once this has returned closed or failed, it always does.
   IoResult read_now(std::span<char> into);
   // At least one byte, or interrupted, closed or failed.

@@ -37,11 +37,16 @@ class StreamBytes : public ByteStream {
     if (stream_->has_buffered()) co_await yield();
     const std::span<char> scratch = scratch_->input;
     SKIFF_CO_TRY(std::size_t size, co_await read_some(scratch));
-    std::string bytes(scratch.data(), size);
-    while (size == scratch.size() && bytes.size() < batch_bytes_) {
-      size = stream_->read_now(scratch).bytes;  // the next call reports an end or a failure
-      bytes.append(scratch.data(), size);
+    const std::size_t more =
+        batch_bytes_ > size ? std::min(batch_bytes_ - size, stream_->readable_bytes()) : 0;
+    std::string bytes;
+    bytes.reserve(size + more);
+    bytes.assign(scratch.data(), size).resize(size + more);
+    // The next call reports an end or a failure.
+    for (std::size_t last = size; last > 0 && size < bytes.size(); size += last) {
+      last = stream_->read_now(std::span(bytes).subspan(size)).bytes;
     }
+    bytes.resize(size);
     co_return bytes;
   }
 

@@ -178,6 +178,7 @@ class Kubelet::Impl {
     return server_.set_tls(std::move(tls));
   }
 
+  http::Server& server() { return server_; }
   const NodeReporter& node() const { return node_; }
   const EvictionManager& eviction() const { return eviction_; }
 
@@ -583,15 +584,13 @@ Kubelet::Kubelet(Env env, client::Client& client, client::InformerFactory& infor
 Kubelet::~Kubelet() = default;
 
 Task<Result<void>> Kubelet::start(TaskGroup& group) { return impl_->start(group); }
-
 Task<void> Kubelet::kill_pods() { return impl_->kill_pods(); }
-
 Task<void> Kubelet::stop() { return impl_->stop(); }
 
 std::string Kubelet::disk_problems() const { return impl_->eviction().disk_problems(); }
-
 std::string Kubelet::duplicate_machines() const { return impl_->node().duplicate_machines(); }
 
+Result<UniqueFd> Kubelet::connect_in_process() { return impl_->server().connect_in_process(); }
 Result<void> Kubelet::set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity) {
   return impl_->set_tls(std::move(tls), std::move(client_identity));
 }

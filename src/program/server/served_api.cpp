@@ -76,7 +76,6 @@ Result<apiserver::Options> api_options_of(const ApiInputs& in,
   o.tunnel_endpoint = std::bind_front(&TunnelServer::local_endpoint, &tunnels);
   o.kubelet_tls = kubelet_client_tls(identity);
   o.own_node = options.node.node_name;
-  if (options.node.binds_one_address()) o.own_node_address = options.node.bind_address.to_string();
   o.static_tokens = options.access.static_tokens;
   o.client_ca_pem = identity.client_ca_pem;
   o.front_proxy = joining::tls_identity(identity.front_proxy);

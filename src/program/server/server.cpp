@@ -276,7 +276,14 @@ class Server {
     }
     if (options_.write_kubeconfig == cmdutil::kHardenedKubeconfig)  // make() begins the record
       sys::record_host_change({sys::HostChange::Kind::file, options_.write_kubeconfig});
+    if (worker_->running_kubelet()) api.server.set_own_kubelet([this] { return dial_kubelet(); });
     co_return co_await worker_->start(tasks_);
+  }
+
+  Task<Result<UniqueFd>> dial_kubelet() {
+    auto* const own = worker_ ? worker_->running_kubelet() : nullptr;
+    if (own == nullptr) co_return unavailable("the kubelet is not running");
+    co_return own->connect_in_process();
   }
 
   void start_maintenance(const ServedApi& api) {

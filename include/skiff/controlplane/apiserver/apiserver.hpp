@@ -112,10 +112,7 @@ struct Options {
   // for `target`: "ADDRESS:PORT" of a pod on that node, or "" for its kubelet. Returns "" for other
   // nodes. If unset, all nodes are directly reachable.
   std::function<std::string(const std::string& node, const std::string& target)> tunnel_endpoint;
-  // The node in this process and its kubelet's listen address, if that differs from the node's
-  // advertised address. Otherwise both are "".
-  std::string own_node;
-  std::string own_node_address;
+  std::string own_node;  // the name of the node in this process, or ""
   // The front proxy client identity, signed by `front_proxy_ca_pem`. Aggregated API servers are
   // given that CA to authenticate this server, and `client_ca_pem` to authenticate users. Empty
   // disables aggregation.
@@ -166,6 +163,8 @@ class ApiServer final : public http::Handler {
 
   // Replaces Options::kubelet_tls for new connections.
   void set_kubelet_tls(http::TlsClientOptions tls);
+  // From now on, the kubelet of Options::own_node is reached through `connector`, without TLS.
+  void set_own_kubelet(http::Connector connector);
 
   // Sets whether /readyz reports ok. Call with false before shutting down.
   void set_ready(bool ready = true) noexcept;

@@ -2,10 +2,12 @@
 // redirects, and uses a proxy only after allow_proxy() (proxy.hpp).
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/byte_stream.hpp"
 #include "skiff/lib/http/message.hpp"
 #include "skiff/lib/http/tls.hpp"
@@ -55,6 +57,9 @@ class ResponseStream {
   virtual std::unique_ptr<ByteStream> upgraded() = 0;
 };
 
+// Returns a connected, non-blocking stream socket.
+using Connector = std::function<Task<Result<UniqueFd>>()>;
+
 struct ClientOptions {
   TlsClientOptions tls;
   Duration connect_timeout = 10s;      // name lookup, TCP and TLS together
@@ -62,9 +67,10 @@ struct ClientOptions {
   std::size_t max_idle_per_host = 32;  // idle connections only
   std::size_t max_header_bytes = 256 * 1024;
   std::string user_agent = "skiff";  // default User-Agent; "" sends none
-  // The most that read() returns on an upgraded connection, a multiple of 32 KiB. With more, a
+  // The most that read() returns on an upgraded connection, at least 32 KiB. With more, a
   // relay needs less CPU time, and holds more memory while its receiver is stalled.
   std::size_t upgraded_read_bytes = 32 * 1024;
+  Connector connector = nullptr;  // if set, replaces TCP connections to the hosts of all URLs
 };
 
 // Use only on the event loop. Must outlive its requests; streams may outlive it.

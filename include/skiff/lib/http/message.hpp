@@ -134,6 +134,7 @@ struct ConnectionInfo {
   // The client's certificates as PEM, leaf first, if they were requested for that name. The client
   // has the leaf's key; nothing else is known.
   std::string unverified_chain_pem;
+  bool in_process = false;  // see Server::connect_in_process(); no other field is set
 };
 
 struct Request {

@@ -20,6 +20,7 @@
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/byte_stream.hpp"
 #include "skiff/lib/http/message.hpp"
 #include "skiff/lib/http/tls.hpp"
@@ -143,6 +144,10 @@ class Server {
   // Binds and starts to accept. Connections are served in the server's own task group.
   Result<void> listen();
   std::uint16_t port() const noexcept;  // the bound port
+
+  // Returns the client's end of a new connection: a non-blocking socket that no other process can
+  // reach, so it has no TLS. Fails with Code::unavailable unless the server is listening.
+  Result<UniqueFd> connect_in_process();
 
   // New connections use `tls`; existing ones are unaffected. Nothing changes on failure.
   Result<void> set_tls(TlsServerOptions tls);

@@ -18,6 +18,7 @@
 
 #include "skiff/api/client/informer.hpp"
 #include "skiff/api/pod_security.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/tls.hpp"
 #include "skiff/node/network/pod_network.hpp"
 #include "skiff/node/network/policies.hpp"
@@ -185,6 +186,10 @@ class Kubelet {
   std::string disk_problems() const;
   // Names two machines that both run as this node, or returns "".
   std::string duplicate_machines() const;
+
+  // For the API server of this process, which may make any request on the connection. See
+  // http::Server::connect_in_process().
+  Result<UniqueFd> connect_in_process();
 
   // Installs renewed certificates for new connections.
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity client_identity);

@@ -54,6 +54,8 @@ class Worker {
   Task<void> kill_pods();
   Task<void> kill_pods_on_host_shutdown();
   void set_identity(const joining::KubeletIdentity& identity);
+  // Null if the host cannot run pods, and during a restart. Valid until the caller suspends.
+  kubelet::Kubelet* running_kubelet() noexcept { return kubelet_.get(); }
   NodeProblems& problems() noexcept { return problems_; }
 
  private:

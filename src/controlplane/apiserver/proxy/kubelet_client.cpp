@@ -60,14 +60,11 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
                                         " is virtual: its pods have no processes, and so no "
                                         "logs, ports or shells"};
   }
-  const std::string port = fmt::to_string(kubelet_port(*node));
-  if (node_name == own_node_ && !own_node_address_.empty()) {
-    return "https://" + bracket_host(own_node_address_) + ":" + port;
-  }
+  if (node_name == own_node_ && own_connector_) return std::string("http://localhost");
   const std::string tunnel = tunnel_endpoint(node_name, "");
   if (!tunnel.empty()) return "https://" + tunnel;
   SKIFF_TRY(const std::string address, node_address(*node));
-  return "https://" + address + ":" + port;
+  return fmt::format("https://{}:{}", address, kubelet_port(*node));
 }
 
 // A node reports its own address and port, so only the name in the certificate identifies it.
@@ -79,11 +76,17 @@ Result<KubeletClient::Endpoint> KubeletClient::for_node(const std::string& node_
     http::ClientOptions options;
     options.tls = tls_;
     options.tls.server_name = node_name;
+    if (node_name == own_node_) options.connector = own_connector_;
     // Each read is passed to a connection thread, which charges it to a client that stalls.
     options.upgraded_read_bytes = 256 * 1024;
     clients_[node_name] = std::make_shared<http::Client>(env_, std::move(options));
   }
   return Endpoint{std::move(url), clients_[node_name]};
+}
+
+void KubeletClient::set_own(http::Connector connector) {
+  own_connector_ = std::move(connector);
+  clients_.erase(own_node_);
 }
 
 void KubeletClient::set_tls(http::TlsClientOptions tls) {

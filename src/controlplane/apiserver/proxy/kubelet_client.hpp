@@ -29,7 +29,7 @@ class KubeletClient {
  public:
   // Where to reach a kubelet. Keep `client` until the request has returned.
   struct Endpoint {
-    std::string url;  // https://ADDRESS:PORT
+    std::string url;  // without a path
     std::shared_ptr<http::Client> client;
   };
 
@@ -39,8 +39,7 @@ class KubeletClient {
         isolated_(options.isolated),
         tls_(options.kubelet_tls),
         tunnel_(options.tunnel_endpoint),
-        own_node_(options.own_node),
-        own_node_address_(options.own_node_address) {}
+        own_node_(options.own_node) {}
 
   // Fail with unavailable unless enabled().
   Result<Endpoint> for_node(const std::string& node_name) const;
@@ -48,6 +47,7 @@ class KubeletClient {
   bool enabled() const noexcept { return !isolated_ && !tls_.ca_pem.empty(); }
   bool isolated() const noexcept { return isolated_; }  // see Options::isolated
   void set_tls(http::TlsClientOptions tls);
+  void set_own(http::Connector connector);
   // Returns "" if `node` is directly reachable; see Options::tunnel_endpoint.
   std::string tunnel_endpoint(const std::string& node, const std::string& target) const {
     return tunnel_ ? tunnel_(node, target) : "";
@@ -63,7 +63,7 @@ class KubeletClient {
   mutable std::map<std::string, std::shared_ptr<http::Client>> clients_;  // a cache, by node
   decltype(Options::tunnel_endpoint) tunnel_;
   std::string own_node_;
-  std::string own_node_address_;
+  http::Connector own_connector_;
 };
 
 }  // namespace skiff::apiserver

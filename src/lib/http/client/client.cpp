@@ -146,6 +146,10 @@ Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
 }
 
 Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
+  if (options.connector) {
+    SKIFF_CO_TRY(UniqueFd socket, co_await options.connector());
+    co_return std::make_unique<Stream>(env.executor, socket.release(), scratch);
+  }
   auto found = co_await look_up(url);
   if (!found) co_return found.error();
   if (found->empty()) co_return unavailable("\"" + url.host + "\" has no address");

@@ -205,6 +205,11 @@ Task<bool> Connection::open_tls(std::shared_ptr<const TlsContext> tls,
 }
 
 Task<bool> Connection::open(Version* version) {
+  if (info && info->in_process) {
+    memory.mark_authenticated();
+    memory.set_tenant("this process");
+    co_return true;
+  }
   auto connection_info = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
   if (const auto tls = core.tls.load()) {
     if (!co_await open_tls(tls, connection_info.get())) co_return false;

@@ -9,11 +9,21 @@ class UpgradedStream final : public StreamBytes {
   // Reading ahead is what a relay does all the time, so it is a base cost here.
   explicit UpgradedStream(Http1& connection)
       : StreamBytes(connection.stream_, connection.core_.scratch,
-                    std::exchange(connection.input_, {})),
+                    std::exchange(connection.input_, {}),
+                    connection.core_.remote && connection.read_ahead_ > 0 ? kThreadBatchBytes : 0),
         connection_(connection),
-        relay_charge_(connection.connection_.memory) {
+        relay_charge_(connection.connection_.memory),
+        batch_charge_(connection.connection_.memory) {
     const std::size_t bytes = std::exchange(connection.read_ahead_, 0);
     relay_charge_.set(bytes, bytes);
+  }
+
+  // The handler may hold the result until it reads again.
+  Task<Result<std::string>> read() override {
+    batch_charge_.set(0);
+    SKIFF_CO_TRY(std::string bytes, co_await StreamBytes::read());
+    if (bytes.size() > connection_.core_.scratch.input.size()) batch_charge_.set(bytes.capacity());
+    co_return bytes;
   }
 
   Task<Result<void>> write(Buffers data) override {
@@ -23,8 +33,11 @@ class UpgradedStream final : public StreamBytes {
   }
 
  private:
+  // Passing a read to the handler's thread costs more than decrypting 32 KiB.
+  static constexpr std::size_t kThreadBatchBytes = 128 * 1024;
+
   Http1& connection_;
-  MemoryCharge relay_charge_;
+  MemoryCharge relay_charge_, batch_charge_;
 };
 
 Error Http1::disconnected_error() const {

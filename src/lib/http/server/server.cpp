@@ -2,6 +2,7 @@
 #include "skiff/lib/http/server.hpp"
 
 #include <malloc.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <boost/asio/posix/stream_descriptor.hpp>
@@ -62,7 +63,7 @@ void ServerLoop::assign(UniqueFd socket) {
              [target, socket = std::move(socket)]() mutable { target->adopt(std::move(socket)); });
 }
 
-void ServerLoop::adopt(UniqueFd socket) {
+void ServerLoop::adopt(UniqueFd socket, std::shared_ptr<const ConnectionInfo> info) {
   Connection* added = nullptr;
   try {
     if (!stopping) {
@@ -78,9 +79,17 @@ void ServerLoop::adopt(UniqueFd socket) {
     return slot_free.notify_all();
   }
   peak_connections_ = std::max(peak_connections_, connections.size());
+  added->info = std::move(info);
   added->begin();
   if (options.budget->connections() > kMaxAnonymous)
     options.budget->shed_connections(env.clock->now());
+}
+
+void ServerLoop::adopt_in_process(UniqueFd socket) {
+  auto info = std::make_shared<ConnectionInfo>();
+  info->in_process = true;
+  ++load_;
+  adopt(std::move(socket), std::move(info));
 }
 
 bool ServerLoop::accept_some() {
@@ -223,6 +232,17 @@ Result<void> Server::listen() {
   impl_->port = listener.port;
   impl_->start(UniqueFd(listener.fd));
   return {};
+}
+
+Result<UniqueFd> Server::connect_in_process() {
+  if (impl_->port == 0 || impl_->stopping) return unavailable("the server is not listening");
+  int ends[2];
+  if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) != 0) {
+    return errno_error(errno, "failed to create a socket pair");
+  }
+  UniqueFd client(ends[0]);
+  impl_->adopt_in_process(UniqueFd(ends[1]));
+  return client;
 }
 
 std::uint16_t Server::port() const noexcept { return impl_->port; }

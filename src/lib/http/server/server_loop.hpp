@@ -25,13 +25,14 @@ class ServerLoop : public ServerCore {
   Task<void> stop(Duration grace);
   // The number of connections, including those on their way from a peer. Thread-safe.
   std::size_t load() const noexcept { return load_.load(std::memory_order_relaxed); }
+  void adopt_in_process(UniqueFd socket);
 
  private:
   Task<void> accept_all();
   // Accepts a batch of connections. Returns false if descriptors or memory have run out.
   bool accept_some();
   void assign(UniqueFd socket);
-  void adopt(UniqueFd socket);
+  void adopt(UniqueFd socket, std::shared_ptr<const ConnectionInfo> info = nullptr);
   Task<void> reap();
   void trim_heap();
   Task<void> sweep();

@@ -204,13 +204,10 @@ class WebSocketBytes final : public ByteStream {
   }
 
   Task<Result<std::string>> read() override {
-    std::string bytes(read_size_, '\0');
-    const auto n = co_await read_some(bytes);
-    if (!n) co_return n.error();
-    // Use a small buffer for interactive input and a large one for bulk transfers.
-    read_size_ = *n == read_size_ ? std::min(kMaxSize, read_size_ * 4) : std::max(kMinSize, *n);
-    bytes.resize(*n);
-    co_return bytes;
+    SKIFF_CO_TRY(const std::size_t size, co_await read_some(buffer_));
+    // It never shrinks, because Go sends each header of a bulk transfer as a message of its own.
+    if (size == buffer_.size()) buffer_.resize(kMaxSize);
+    co_return buffer_.substr(0, size);
   }
 
   Task<Result<void>> write(Buffers data) override { return socket_->write(std::move(data)); }
@@ -219,10 +216,9 @@ class WebSocketBytes final : public ByteStream {
   void close() noexcept override {}
 
  private:
-  static constexpr std::size_t kMinSize = 1024;
   static constexpr std::size_t kMaxSize = 32 * 1024;
   std::unique_ptr<WebSocket> socket_;
-  std::size_t read_size_ = kMinSize;
+  std::string buffer_ = std::string(1024, '\0');
 };
 
 }  // namespace

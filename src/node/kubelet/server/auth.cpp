@@ -91,6 +91,7 @@ http::Authentication KubeletAuth::authenticate(const http::Request& header) cons
 }
 
 Task<Result<void>> KubeletAuth::check(const http::Request* request) {
+  if (request->connection->in_process) co_return Result<void>();  // the API server
   const auto& certificate = request->connection->client_certificate;
   if (certificate) {
     const auto& groups = certificate->organizations;

@@ -254,6 +254,67 @@ TEST_CASE("a read returns all TLS records that have arrived, up to its limit, an
   loop.run(body());
 }
 
+TEST_CASE("only a client in the server's process is served without TLS") {
+  struct Origin : Handler {
+    Task<void> handle(Request request, Exchange& exchange) override {
+      co_return exchange.respond(Response::text(request.connection->in_process ? 200 : 403, ""));
+    }
+  };
+  Loop loop;
+  Origin handler;
+  ServerOptions options = plain_options();
+  options.tls = server_tls(make_authority("ca"));
+  Server server(loop.env, handler, options);
+  ClientOptions client_options;
+  client_options.tls.insecure_skip_verify = true;
+  Client outside(loop.env, client_options);
+  client_options.connector = [&]() -> Task<Result<UniqueFd>> {
+    co_return server.connect_in_process();
+  };
+  Client inside(loop.env, client_options);
+  auto status = [&](Client* client, std::string scheme) -> Task<int> {
+    const std::string url = scheme + "://127.0.0.1:" + std::to_string(server.port());
+    const auto response = co_await client->request(get(url + "/"));
+    co_return response ? response->status : 0;
+  };
+  std::vector<int> statuses;
+  auto body = [&]() -> Task<void> {
+    statuses.push_back(co_await status(&inside, "http"));
+    statuses.push_back(co_await status(&outside, "https"));
+    statuses.push_back(co_await status(&outside, "http"));
+    co_await server.stop(0s);
+    statuses.push_back(co_await status(&inside, "http"));
+  };
+  CHECK_FALSE(server.connect_in_process().has_value());
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+  CHECK(statuses == std::vector<int>{200, 403, 400, 0});
+}
+
+TEST_CASE("a relay keeps a half-closed connection for as long as data flows") {
+  asio::io_context io;
+  VirtualClock clock;
+  Scratch scratch;
+  int front[2], back[2];
+  REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, front) == 0);
+  REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, back) == 0);
+  const UniqueFd client(front[0]), backend(back[0]);
+  Stream one(io.get_executor(), front[1], scratch), other(io.get_executor(), back[1], scratch);
+  StreamBytes to_client(one, scratch), to_backend(other, scratch);
+  TaskGroup relay(io.get_executor());
+  relay.spawn("relay", http::join(&clock, &to_client, &to_backend));
+  ::shutdown(client.get(), SHUT_WR);
+  for (int i = 0; i < 5; ++i) {
+    char byte = 'x';
+    CHECK(::send(backend.get(), &byte, 1, 0) == 1);
+    clock.run_for(io, 20s);
+    CHECK(::recv(client.get(), &byte, 1, 0) == 1);
+  }
+  CHECK(relay.size() == 1);
+  clock.run_for(io, 11s);
+  CHECK(relay.size() == 0);
+}
+
 TEST_CASE("long lists are streamed, with compression if accepted") {
   Loop loop;
   TestHandler handler(loop.env);
