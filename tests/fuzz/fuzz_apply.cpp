@@ -16,10 +16,10 @@ std::string_view take_line(std::string_view& text) {
 }
 
 void check_set(const Value& fields) {
-  const auto set = FieldSet::read(fields, false);
+  const auto set = FieldSet::read(to_json(fields), false);
   if (!set) return;
   const std::string written = set->to_json();
-  const auto again = FieldSet::read(*parse_json(written), true);
+  const auto again = FieldSet::read(written, true);
   SKIFF_ASSERT(again && *again == *set, "a set that was written reads as the same set");
   SKIFF_ASSERT(again->to_json() == written, "one set has one spelling");
   FieldSet none = *set;

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstring>
 
 #include "apply/managers.hpp"
 #include "apply/typed.hpp"
@@ -118,19 +119,24 @@ void take_ownership(Manager manager, std::string_view now, Changes& changes, Man
   cap_updaters(managers);
 }
 
-// Reads the stored entries for an update. If only the status changes, those that own no part of it
-// are not parsed.
+// False if the text of `m` lacks the names at which all paths of `set` begin.
+bool may_own_any(const Manager& m, const FieldSet& set) {
+  constexpr std::size_t kMaxSearches = 4;
+  const std::string_view text = m.unparsed_fields;
+  return set.nodes().size() > kMaxSearches ||
+         std::ranges::any_of(set.nodes(), [&](const FieldSet::Node& n) {
+           return !n.step.interned() ||  // it may be escaped
+                  ::memmem(text.data(), text.size(), n.step.data(), n.step.size()) != nullptr;
+         });
+}
+
+// Reads the stored entries for an update. Those that it cannot affect are not parsed.
 Result<Managers> managers_for_update(const FieldWrite& write, std::string_view managed_fields,
                                      const Difference& difference) {
-  const auto only_status = [](const FieldSet& set) {
-    return set.nodes().size() == (set.find("f:status") ? 1U : 0U);
-  };
-  if (!only_status(difference.changed) || !only_status(difference.removed))
-    return read_managers(managed_fields);
   const Manager writer = manager_of(write, false);
   return read_managers(managed_fields, [&](const Manager& m) {
     return m.api_version != write.api_version || m.same_as(writer) ||
-           m.unparsed_fields.find(R"("f:status")") != std::string_view::npos;
+           may_own_any(m, difference.changed) || may_own_any(m, difference.removed);
   });
 }
 
@@ -184,41 +190,37 @@ class Applier {
     }
   }
 
-  // Returns the conflicting managers and their fields. If there are none, document() and managers()
-  // hold the result.
-  Managers run(bool force) {
+  // Takes over the fields that other managers own and that change, and returns those conflicts.
+  // Then document() and managers() hold the result.
+  Managers run() {
     const Shape shape = Shape::of(*write_.type);
     document_ = live_;
     merge(document_, config_, shape);
-    Manager manager = manager_of(write_, true);
-    manager.fields = fields_of(config_, shape);
-    manager.fields.subtract_trees(FieldSet::of(write_.ignored));
-    manager.fields.subtract(untracked_fields());
-    std::optional<Manager> last;
+    const Manager manager = manager_of(write_, true);
+    Manager next = manager;
+    next.fields = fields_of(config_, shape);
+    next.fields.subtract_trees(FieldSet::of(write_.ignored));
+    next.fields.subtract(untracked_fields());
     if (Manager* before = find_manager(managers_, manager)) {
-      last = std::move(*before);
-      manager.time = last->time;
-      *before = manager;
+      next.time = before->time;
+      prune(std::exchange(*before, std::move(next)));
     } else {
-      managers_.push_back(manager);
+      managers_.push_back(std::move(next));
     }
-    if (last) prune(*last);
     Managers conflicts = update_other_managers(manager);
-    if (!conflicts.empty() && !force) return conflicts;
-    for (const Manager& c : conflicts) find_manager(managers_, c)->fields.subtract(c.fields);
     std::erase_if(managers_, [](const Manager& m) { return m.fields.empty(); });
     // As upstream, a no-op apply does not update the timestamp.
     Manager* applier = find_manager(managers_, manager);
     if (applier && document_ != live_) applier->time = write_.now;
-    return {};
+    return conflicts;
   }
 
   Value& document() { return document_; }
   Managers& managers() { return managers_; }
 
  private:
-  // Removes deleted fields from all managers, drops managers of removed versions, and returns the
-  // conflicts: changed fields that other managers own.
+  // Removes deleted and changed fields from the others, drops managers of removed versions, and
+  // returns the conflicts: changed fields that other managers own.
   Managers update_other_managers(const Manager& manager) {
     Changes changes(write_, live_, document_);
     Managers conflicts;
@@ -229,8 +231,10 @@ class Applier {
       if (m.same_as(manager)) continue;
       const Difference* difference = changes.difference_in(m.api_version);
       m.fields.subtract(difference->removed);
+      if (difference->changed.empty()) continue;
       Manager conflict = m;
       conflict.fields.intersect(difference->changed);
+      m.fields.subtract(conflict.fields);
       if (!conflict.fields.empty()) conflicts.push_back(std::move(conflict));
     }
     return conflicts;
@@ -346,8 +350,8 @@ std::string display_kind(std::string_view api_version, std::string_view kind) {
 
 Result<void> check_configuration(const FieldWrite& write, const Value& config) {
   const metav1::PartialObjectMetadata object(config);
-  const std::string& api_version = object.api_version();
-  const std::string& kind = object.kind();
+  const String& api_version = object.api_version();
+  const String& kind = object.kind();
   if (api_version != write.api_version || kind != write.kind) {
     return Error{Code::bad_request, "invalid object type: " + display_kind(api_version, kind)};
   }
@@ -416,26 +420,24 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
   const Value& before = live ? *live : empty_object;
   auto managers = read_managers(managed_fields);
   if (!managers) return annotate(managers.error(), "failed to decode managed fields");
-  if (managers->empty()) *managers = managers_of_untracked(write, before);
+  if (live && managers->empty()) *managers = managers_of_untracked(write, before);
   const bool is_kubectl = write.manager == "kubectl";
-  std::optional<Applier> applier(std::in_place, write, before, config, *managers);
-  Managers conflicts = applier->run(force);
+  Applier applier(write, before, config, std::move(*managers));
+  Managers conflicts = applier.run();
+  if (force) conflicts.clear();
   if (!conflicts.empty() && is_kubectl) {
     const FieldSet allowed = client_side_applied_fields(write, before);
     for (Manager& m : conflicts) m.fields.subtract(allowed);
     std::erase_if(conflicts, [](const Manager& m) { return m.fields.empty(); });
-    if (conflicts.empty()) {
-      applier.emplace(write, before, config, *managers);
-      applier->run(true);
-    }
   }
   if (!conflicts.empty()) return conflict_error(std::move(conflicts));
-  Applied out{std::move(applier->document()), write_managers(std::move(applier->managers()))};
+  Applied out{std::move(applier.document()), write_managers(std::move(applier.managers()))};
   if (is_kubectl) refresh_last_applied(config, out.document);
   return out;
 }
 
 bool equal_ignoring_timestamps(std::string_view managed_fields, std::string_view other) {
+  if (managed_fields == other) return true;
   const auto a = read_managers(managed_fields);
   const auto b = read_managers(other);
   if (!a || !b) return false;

@@ -2,8 +2,8 @@
 #include <algorithm>
 
 #include "apply/typed.hpp"
+#include "codec/struct_reader.hpp"
 #include "codec/unset_field.hpp"
-#include "same_name.hpp"
 
 namespace skiff::api {
 namespace {
@@ -37,34 +37,6 @@ const Value* zero_value(const Field& f) {
   }
 }
 
-// Reads a struct's members in field order, which is fast because most documents are in that order.
-class StructReader {
- public:
-  StructReader(const Value* v, const Type& type) : object_(v && v->is_object() ? v : nullptr) {
-    if (!object_) return;
-    members_ = object_->members();
-    std::size_t at = 0;
-    for (const Field& f : type.fields) {
-      if (at < members_.size() && same_name(members_[at].name, f.name)) ++at;
-    }
-    in_order_ = at == members_.size();
-  }
-
-  const Value* next(const Field& f) {
-    if (!object_) return nullptr;
-    if (at_ < members_.size() && same_name(members_[at_].name, f.name))
-      return &members_[at_++].value;
-    const Value* found = in_order_ ? nullptr : object_->find(f.name);
-    return found ? found : zero_value(f);
-  }
-
- private:
-  const Value* object_;
-  std::span<const Member> members_;
-  std::size_t at_ = 0;
-  bool in_order_ = true;
-};
-
 std::vector<const Member*> sorted_members(const Value* v) {
   std::vector<const Member*> out;
   if (!v) return out;
@@ -89,7 +61,7 @@ struct NodeDifference {
 NodeDifference diff(const Value* before, const Value* after, const Shape& shape);
 
 // Merges the result for the child at `step` into its parent's difference.
-void record_child(Difference& out, Name step, NodeDifference node) {
+void record_child(Difference& out, Name&& step, NodeDifference&& node) {
   const bool removed = node.removed || !node.children.removed.empty();
   if (removed) out.removed.append(step, node.removed, std::move(node.children.removed));
   if (node.changed || !node.children.changed.empty()) {
@@ -97,17 +69,21 @@ void record_child(Difference& out, Name step, NodeDifference node) {
   }
 }
 
-void record_field(Difference& out, std::string_view name, NodeDifference node) {
+void record_field(Difference& out, std::string_view name, NodeDifference&& node) {
   if (!node.changed && !node.removed && node.children.empty()) return;
   record_child(out, field_step(name), std::move(node));
 }
 
 void diff_fields(const Value* before, const Value* after, const Type& type, Difference& out) {
+  const bool had_object = before && before->is_object(), has_object = after && after->is_object();
   StructReader old_side(before, type);
   StructReader new_side(after, type);
   for (const Field& f : type.fields) {
     const Value* b = old_side.next(f);
     const Value* a = new_side.next(f);
+    if (!b && !a && had_object == has_object) continue;
+    if (!b && had_object) b = zero_value(f);
+    if (!a && has_object) a = zero_value(f);
     if (b != a) record_field(out, f.name, diff(b, a, Shape::of(f)));
   }
 }
@@ -152,15 +128,8 @@ NodeDifference diff_item(std::span<const Item> before, std::span<const Item> aft
 }
 
 void diff_items(const Value* before, const Value* after, const Shape& shape, Difference& out) {
-  const auto sorted = [&](const Value* v) {
-    std::vector<Item> items = v ? items_of(shape, *v) : std::vector<Item>();
-    std::stable_sort(items.begin(), items.end(), [](const Item& a, const Item& b) {
-      return std::string_view(a.step) < std::string_view(b.step);
-    });
-    return items;
-  };
-  const std::vector<Item> old_side = sorted(before);
-  const std::vector<Item> new_side = sorted(after);
+  const std::vector<Item> old_side = sorted_items_of(shape, before ? *before : kNull);
+  const std::vector<Item> new_side = sorted_items_of(shape, after ? *after : kNull);
   const auto matching_prefix = [](std::span<const Item> items, std::string_view step) {
     std::size_t n = 0;
     while (n < items.size() && items[n].step == step) ++n;

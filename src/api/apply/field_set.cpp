@@ -2,8 +2,9 @@
 
 #include <algorithm>
 #include <charconv>
-#include <cstring>
+#include <functional>
 
+#include "skiff/api/json_skip.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
@@ -95,15 +96,17 @@ void append_nodes(std::string& out, std::span<const Node> nodes, bool member) {
   for (const Node& n : nodes) {
     if (out.back() != '{') out += ',';
     append_json_string(out, n.step);
-    out += ':';
-    append_nodes(out, n.children.nodes(), n.member);
+    if (n.children.empty()) {
+      out += ":{}";
+    } else {
+      append_nodes(out += ':', n.children.nodes(), n.member);
+    }
   }
   out += '}';
 }
 
 // Canonicalizes a path element as compact JSON with sorted keys. Returns "" for unknown kinds.
 Result<Name> canonical_step(std::string_view step) {
-  if (step[0] == 'f') return Name(step);
   if (std::string_view("kvi").find(step[0]) == std::string_view::npos) return Name();
   SKIFF_TRY(Value value, parse_json(step.substr(2)));
   if (step[0] == 'i' && !value.is_int()) return malformed("a position must be a number", step);
@@ -118,6 +121,57 @@ Result<Name> canonical_step(std::string_view step) {
   api::append_json(out, value);
   return Name(out);
 }
+
+// Reads fieldsV1 without building a document, which would take longer than the set itself.
+class FieldSetReader {
+ public:
+  FieldSetReader(std::string_view json, bool canonical) : rest_(json), canonical_(canonical) {}
+
+  // Reads one object into `node`, but for its step.
+  Result<void> read(Node& node, std::size_t levels_left) {
+    if (levels_left == 0 || !take('{')) return malformed("fieldsV1 must hold objects", node.step);
+    for (; !take('}'); take(',')) {
+      Node child{read_name()};
+      const bool is_self = child.step == std::string_view(".");
+      if (!take(':') || (!is_self && (child.step.size() < 2 || child.step[1] != ':'))) {
+        return malformed("a step of fieldsV1 must begin with a letter and a colon", child.step);
+      }
+      if (!is_self && !canonical_ && child.step[0] != 'f') {
+        SKIFF_TRY(child.step, canonical_step(child.step));
+      }
+      node.member |= is_self;
+      if (is_self || child.step.empty()) {
+        rest_.remove_prefix(skip_json_value(rest_, 0));
+        continue;
+      }
+      SKIFF_CHECK(read(child, levels_left - 1));
+      node.children.append(std::move(child.step), child.member, std::move(child.children));
+    }
+    node.children.sort();
+    node.member |= node.children.empty();
+    return {};
+  }
+
+ private:
+  bool take(char c) {
+    if (!rest_.starts_with(c)) return false;
+    rest_.remove_prefix(1);
+    return true;
+  }
+  // Returns "" if there is no string.
+  Name read_name() {
+    const std::string_view quoted = rest_.substr(0, skip_json_value(rest_, 0));
+    if (quoted.size() < 2 || quoted[0] != '"') return {};
+    rest_.remove_prefix(quoted.size());
+    StepLimit::charge(sizeof(Node) + quoted.size());
+    if (quoted.find('\\') == quoted.npos) return quoted.substr(1, quoted.size() - 2);
+    const Result<Value> text = parse_json(quoted);
+    return text ? Name(text->as_string().view()) : Name();
+  }
+
+  std::string_view rest_;
+  bool canonical_;
+};
 
 }  // namespace
 
@@ -145,28 +199,10 @@ std::string format_step(std::string_view step) {
   return out + "]";
 }
 
-// Recursion follows documents that were parsed, whose depth is bounded.
-Result<FieldSet> FieldSet::read(const Value& fields_v1, bool canonical) {
-  if (!fields_v1.is_object())
-    return malformed("fieldsV1 must hold objects", api::to_json(fields_v1));
-  FieldSet out;
-  out.nodes_.reserve(fields_v1.size());
-  for (const Member& m : fields_v1.members()) {
-    if (m.name == std::string_view(".")) continue;
-    if (m.name.size() < 2 || m.name[1] != ':') {
-      return malformed("a step of fieldsV1 must begin with a letter and a colon", m.name);
-    }
-    Name step = m.name;
-    if (!canonical) {
-      SKIFF_TRY(step, canonical_step(m.name));
-      if (step.empty()) continue;
-    }
-    SKIFF_TRY(FieldSet children, read(m.value, canonical));
-    const bool member = m.value.has(".") || children.empty();
-    out.append(std::move(step), member, std::move(children));
-  }
-  out.sort();
-  return out;
+Result<FieldSet> FieldSet::read(std::string_view fields_v1, bool canonical) {
+  Node root;
+  SKIFF_CHECK(FieldSetReader(fields_v1, canonical).read(root, ParseLimits().max_depth));
+  return std::move(root.children);
 }
 
 void FieldSet::append_json(std::string& out) const { append_nodes(out, nodes_, false); }
@@ -198,9 +234,12 @@ void FieldSet::append(Name step, bool member, FieldSet children) {
 }
 
 void FieldSet::sort() {
-  if (nodes_.size() < 2) return;
-  if (!std::is_sorted(nodes_.begin(), nodes_.end(), step_less)) {
-    std::stable_sort(nodes_.begin(), nodes_.end(), step_less);
+  const auto less = [](const Node& a, const Node& b) { return step_less(a, b); };
+  if (std::ranges::adjacent_find(nodes_, std::not_fn(less)) == nodes_.end()) return;
+  if (nodes_.size() <= 2 * kTypicalNodes) {
+    std::sort(nodes_.begin(), nodes_.end(), less);  // needs no buffer
+  } else if (!std::is_sorted(nodes_.begin(), nodes_.end(), less)) {
+    std::stable_sort(nodes_.begin(), nodes_.end(), less);
   }
   std::size_t kept = 0;
   for (std::size_t i = 0; i < nodes_.size(); ++i) {

@@ -19,9 +19,10 @@ class FieldSet {
  public:
   struct Node;
 
-  // Parses metadata.managedFields[].fieldsV1. With `canonical`, skiff wrote it, so keys are not
-  // normalized again. Fails with bad_request if malformed; unknown path element types are skipped.
-  static Result<FieldSet> read(const Value& fields_v1, bool canonical);
+  // Parses metadata.managedFields[].fieldsV1, which is compact JSON. With `canonical`, skiff wrote
+  // it, so keys are not normalized again. Fails with bad_request if malformed; unknown path element
+  // types are skipped.
+  static Result<FieldSet> read(std::string_view fields_v1, bool canonical);
   void append_json(std::string& out) const;
   std::string to_json() const;
   // A set of plain fields: "status", "metadata.labels".
@@ -29,6 +30,8 @@ class FieldSet {
 
   bool empty() const noexcept;
   std::span<const Node> nodes() const noexcept;
+  // The caller must not change a step, nor leave a node that is no member and has no children.
+  std::span<Node> mutable_nodes() noexcept;
   const Node* find(std::string_view step) const noexcept;
   bool contains(const FieldSet& other) const noexcept;
   bool operator==(const FieldSet& other) const noexcept;
@@ -62,6 +65,7 @@ struct FieldSet::Node {
 
 inline bool FieldSet::empty() const noexcept { return nodes_.empty(); }
 inline std::span<const FieldSet::Node> FieldSet::nodes() const noexcept { return nodes_; }
+inline std::span<FieldSet::Node> FieldSet::mutable_nodes() noexcept { return nodes_; }
 
 // "f:" and the name.
 Name field_step(std::string_view name);

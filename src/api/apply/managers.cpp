@@ -14,25 +14,25 @@ constexpr std::size_t kMaxUpdaters = 10;
 constexpr std::string_view kAncientChanges = "ancient-changes";
 
 Result<Manager> read_manager(metav1::ManagedFieldsEntry entry, std::size_t index, bool canonical) {
-  const std::string& operation = entry.operation();
+  const String& operation = entry.operation();
   if (operation != "Apply" && operation != "Update") {
     return bad_request("operation must be `Apply` or `Update`");
   }
   Manager out;
-  out.name = entry.manager();
+  out.name = entry.manager().view();
   out.is_apply = operation == "Apply";
-  out.api_version = entry.api_version();
-  out.time = entry.time();
-  out.subresource = entry.subresource();
+  out.api_version = entry.api_version().view();
+  out.time = entry.time().view();
+  out.subresource = entry.subresource().view();
   if (out.api_version.empty()) return bad_request("apiVersion must not be empty");
-  const std::string& type = entry.fields_type();
+  const String& type = entry.fields_type();
   if (type != "FieldsV1") {
     const std::string where = fmt::format(" in managed fields entry {}", index);
     return bad_request(type.empty() ? "missing fieldsType" + where
                                     : "invalid fieldsType " + to_json(Value(type)) + where);
   }
   if (entry.has_fields_v1()) {
-    SKIFF_TRY(out.fields, FieldSet::read(entry.fields_v1(), canonical));
+    SKIFF_TRY(out.fields, FieldSet::read(to_json(entry.fields_v1()), canonical));
   }
   return out;
 }
@@ -52,33 +52,31 @@ Result<Managers> read_managers(const Value& managed_fields, bool canonical) {
   return out;
 }
 
-Result<Managers> read_managers(std::string_view json) {
-  if (json.empty()) return Managers();
-  SKIFF_TRY(const Value list, parse_json(json, {.max_bytes = SIZE_MAX}));
-  return read_managers(list, true);
-}
-
 Result<Managers> read_managers(std::string_view json,
                                const std::function<bool(const Manager&)>& needed) {
+  if (json.empty()) return Managers();
+  const auto parse = [](std::string_view text) -> Result<Managers> {
+    SKIFF_TRY(const Value list, parse_json(text, {.max_bytes = SIZE_MAX}));
+    return read_managers(list, true);
+  };
   // Within a string, the quotes would be escaped.
-  constexpr std::string_view kKey = R"(,"fieldsV1":)";
+  constexpr std::string_view kKey = R"(,"fieldsV1":{)";
   std::string headers;
   std::vector<std::string_view> fields;
   std::size_t done = 0;
   for (std::size_t at = json.find(kKey); at != json.npos; at = json.find(kKey, done)) {
     headers += json.substr(done, at - done);
-    at += kKey.size();
+    at += kKey.size() - 1;
     done = skip_json_value(json, at);
     fields.push_back(json.substr(at, done - at));
   }
-  SKIFF_TRY(Managers out, read_managers(headers += json.substr(done)));
-  // cap_updaters() may merge any entry.
-  if (out.size() != fields.size() || out.size() >= kMaxUpdaters) return read_managers(json);
+  SKIFF_TRY(Managers out, parse(headers += json.substr(done)));
+  if (out.size() != fields.size()) return parse(json);
+  const bool may_skip = needed && out.size() < kMaxUpdaters;  // cap_updaters() may merge any entry
   for (std::size_t i = 0; i < out.size(); ++i) {
     out[i].unparsed_fields = fields[i];
-    if (fields[i].starts_with(R"({"f:)") && !needed(out[i])) continue;
-    SKIFF_TRY(const Value parsed, parse_json(fields[i], {.max_bytes = SIZE_MAX}));
-    SKIFF_TRY(out[i].fields, FieldSet::read(parsed, true));
+    if (may_skip && fields[i].starts_with(R"({"f:)") && !needed(out[i])) continue;
+    SKIFF_TRY(out[i].fields, FieldSet::read(fields[i], true));
     out[i].unparsed_fields = {};
   }
   return out;
@@ -90,7 +88,9 @@ std::string write_managers(Managers managers) {
     return std::tie(b.is_apply, a.time, a.name, a.api_version, a.subresource) <
            std::tie(a.is_apply, b.time, b.name, b.api_version, b.subresource);
   });
+  constexpr std::size_t kTypicalListBytes = 1000;
   std::string out = "[";
+  out.reserve(kTypicalListBytes);
   const auto add = [&out](std::string_view name, std::string_view value) {
     if (value.empty()) return;
     if (out.back() != '{') out += ',';

@@ -29,12 +29,10 @@ using Managers = std::vector<Manager>;
 
 // With `canonical`, the list came from write_managers(). Fails with bad_request if malformed.
 Result<Managers> read_managers(const Value& managed_fields, bool canonical);
-// The same from its JSON; "" is an empty list.
-Result<Managers> read_managers(std::string_view json);
-// The same, for an update. Entries that are not `needed` may keep their unparsed_fields, which
-// point into `json`.
+// The same from its compact JSON; "" is an empty list. Entries for which `needed` returns false may
+// keep their unparsed_fields, which point into `json`.
 Result<Managers> read_managers(std::string_view json,
-                               const std::function<bool(const Manager&)>& needed);
+                               const std::function<bool(const Manager&)>& needed = nullptr);
 // Returns JSON, or "" if there are no managers. Sorted as upstream: appliers first, then by time of
 // last write.
 std::string write_managers(Managers managers);

@@ -1,10 +1,12 @@
 // Schema validation errors of server-side apply, in the wording of upstream's typed values.
 #include <fmt/format.h>
 
+#include <optional>
 #include <set>
 
 #include "apply/typed.hpp"
 #include "codec/go_text.hpp"
+#include "field_path.hpp"
 
 namespace skiff::api {
 namespace {
@@ -12,11 +14,16 @@ namespace {
 // The current field path, formatted only on error.
 struct ProblemFrame {
   const ProblemFrame* parent;
-  std::string_view step;
+  std::string_view name;             // of a member
+  Name step;                         // or of an item with keys
+  std::optional<std::size_t> index;  // or of an item in an atomic list
 };
 
 std::string path_to(const ProblemFrame* frame) {
-  return frame ? path_to(frame->parent) + format_step(frame->step) : "";
+  if (!frame) return "";
+  const std::string parent = path_to(frame->parent);
+  if (!frame->step.empty()) return parent + format_step(frame->step);
+  return frame->index ? at(parent, *frame->index) : fmt::format("{}.{}", parent, frame->name);
 }
 
 class ProblemFinder {
@@ -73,8 +80,7 @@ class ProblemFinder {
 
   void check_members(const Value& v, const Shape& shape, const ProblemFrame* frame) {
     for (const Member& m : v.members()) {
-      const Name step = field_step(m.name);
-      const ProblemFrame here{frame, step};
+      const ProblemFrame here{frame, m.name};
       if (!shape.allows(m.name)) {
         add_error(&here, "field not declared in schema");
       } else {
@@ -85,10 +91,11 @@ class ProblemFinder {
 
   void check_items(const Value& v, const Shape& shape, const ProblemFrame* frame) {
     const std::vector<std::string_view> keys = shape.keys();
+    const Shape item_shape = shape.item();
     std::set<std::string, std::less<>> seen;
     std::size_t index = 0;
     for (const Value& item : v.items()) {
-      Name step = fmt::format("i:{}", index);
+      ProblemFrame here{.parent = frame, .index = index};
       if (!shape.atomic) {
         Result<Name> own = item_step(shape, keys, item);
         if (!own) {
@@ -97,10 +104,9 @@ class ProblemFinder {
         if (!seen.emplace(*own).second) {
           add_error(frame, "duplicate entries for key " + format_step(*own));
         }
-        step = std::move(*own);
+        here.step = std::move(*own);
       }
-      const ProblemFrame here{frame, step};
-      check(item, shape.item(), &here);
+      check(item, item_shape, &here);
       ++index;
     }
   }

@@ -1,11 +1,15 @@
 #include "apply/shape.hpp"
 
 #include <algorithm>
+#include <tuple>
 
+#include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
+
+constexpr std::size_t kWorkPerListKey = 32;
 
 Result<Name> step_by_value(const Value& item) {
   if (item.is_object()) {
@@ -32,13 +36,13 @@ std::string quoted_keys(const std::vector<std::string_view>& keys) {
 
 // A string with a format becomes Kind::time, for which server-side apply accepts any scalar.
 Kind kind_of_schema(const Value& schema) {
-  const std::string& type = schema["type"].as_string();
+  const String& type = schema["type"].as_string();
   if (type == "object") return Kind::object;
   if (type == "array") return Kind::list;
   if (type == "boolean") return Kind::boolean;
   if (type == "integer" || type == "number") return Kind::number;
   if (type != "string") return Kind::any;
-  const std::string& format = schema["format"].as_string();
+  const String& format = schema["format"].as_string();
   return format.empty() || format == "byte" ? Kind::string : Kind::time;
 }
 
@@ -107,6 +111,7 @@ std::vector<std::string_view> Shape::keys() const {
   if (field) out.assign(field->list_keys.begin(), field->list_keys.end());
   if (schema) {
     for (const Value& key : (*schema)["x-kubernetes-list-map-keys"].items()) {
+      LoopAllowance::charge(kWorkPerListKey + key.as_string().size());
       out.push_back(key.as_string());
     }
   }
@@ -141,6 +146,7 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
     const Value* value = item.find(key);
     const std::string implied = value ? "" : list.default_of(key);
     StepLimit::charge(implied.size());
+    LoopAllowance::charge(kWorkPerListKey + key.size() + implied.size());
     if (!value && implied.empty()) continue;
     if (out.size() > 3) out += ',';
     append_json_string(out, key);
@@ -159,6 +165,7 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
 }
 
 std::vector<Item> items_of(const Shape& list, const Value& value) {
+  if (value.empty()) return {};
   const std::vector<std::string_view> keys = list.keys();
   std::vector<Item> out;
   out.reserve(value.size());
@@ -167,6 +174,14 @@ std::vector<Item> items_of(const Shape& list, const Value& value) {
     out.push_back({step ? std::move(*step) : Name(fmt::format("i:{}", out.size())), &item});
   }
   return out;
+}
+
+std::vector<Item> sorted_items_of(const Shape& list, const Value& value) {
+  std::vector<Item> items = items_of(list, value);
+  std::ranges::sort(items, {}, [](const Item& item) {
+    return std::tuple(std::string_view(item.step), item.value);
+  });
+  return items;
 }
 
 }  // namespace skiff::api

@@ -59,5 +59,7 @@ struct Item {
 // Returns a list's items in order. Items without an identity, possible only in unvalidated
 // documents, are identified by index.
 std::vector<Item> items_of(const Shape& list, const Value& value);
+// The same, sorted by the text of their steps. Duplicates keep their order.
+std::vector<Item> sorted_items_of(const Shape& list, const Value& value);
 
 }  // namespace skiff::api

@@ -10,10 +10,7 @@ namespace {
 bool collect(const Value& v, const Shape& shape, FieldSet& children);
 
 void collect_items(const Value& v, const Shape& shape, FieldSet& children) {
-  std::vector<Item> items = items_of(shape, v);
-  std::stable_sort(items.begin(), items.end(), [](const Item& a, const Item& b) {
-    return std::string_view(a.step) < std::string_view(b.step);
-  });
+  std::vector<Item> items = sorted_items_of(shape, v);
   for (std::size_t i = 0; i < items.size();) {
     std::size_t next = i + 1;
     while (next < items.size() && items[next].step == items[i].step) ++next;
@@ -74,11 +71,12 @@ class ItemIndex {
 };
 
 // Merges two associative lists. Items only in the live list keep their relative position; items in
-// both follow the configuration's order.
+// both follow the configuration's order. The items are moved out of `live`.
 class ListMerger {
  public:
-  ListMerger(const Value& live, const Value& config, const Shape& shape)
+  ListMerger(Value& live, const Value& config, const Shape& shape)
       : shape_(shape),
+        values_(live.is_array() ? std::span(live.mutable_items()) : std::span<Value>()),
         live_(items_of(shape, live)),
         config_(items_of(shape, config)),
         live_index_(live_),
@@ -96,7 +94,7 @@ class ListMerger {
       const std::size_t match_index =
           l < live_.size() ? config_index_.find(live_[l].step) : ItemIndex::npos;
       if (l < live_.size() && match_index == ItemIndex::npos) {
-        out_.push_back(*live_[l++].value);
+        out_.push_back(std::move(values_[l++]));
       } else if (l < live_.size() && c < config_.size() && match_index != c &&
                  is_later(match_index)) {
         ++l;  // merged later, in the configuration's order
@@ -118,17 +116,16 @@ class ListMerger {
   void take(std::size_t c) {
     const std::string_view step = config_[c].step;
     const std::size_t match_index = live_index_.find(step);
-    Value item = *config_[c].value;
-    if (match_index != ItemIndex::npos && !live_index_.is_duplicate(step)) {
-      item = *live_[match_index].value;
-      merge(item, *config_[c].value, shape_.item());
-    }
-    out_.push_back(std::move(item));
+    Value& item = out_.emplace_back();
+    if (match_index != ItemIndex::npos && !live_index_.is_duplicate(step))
+      item = std::move(values_[match_index]);
+    merge(item, *config_[c].value, shape_.item());
     taken_[c] = true;
     if (next_shared_ < shared_.size() && shared_[next_shared_] == c) ++next_shared_;
   }
 
   Shape shape_;
+  std::span<Value> values_;  // of live_
   std::vector<Item> live_;
   std::vector<Item> config_;
   ItemIndex live_index_;
@@ -150,7 +147,7 @@ FieldSet fields_of(const Value& v, const Shape& shape) {
 void merge(Value& live, const Value& config, const Shape& shape) {
   const bool two_objects = live.is_object() && (config.is_object() || config.is_null());
   if (!shape.is_granular() || live.empty() || (shape.kind == Kind::any && !two_objects)) {
-    live = config;
+    if (live.type() != config.type() || live != config) live = config;
     return;
   }
   if (config.empty()) return;  // existing fields belong to other managers
@@ -209,28 +206,21 @@ Shape shape_at(const Shape& shape, std::string_view step) {
 }  // namespace
 
 void add_parents(FieldSet& set, const Shape& shape) {
-  FieldSet out;
-  for (const FieldSet::Node& n : set.nodes()) {
-    const bool named = n.step[0] == 'f' && shape.is_struct_field(n.step.substr(2));
-    FieldSet children = n.children;
-    if (!children.empty()) add_parents(children, shape_at(shape, n.step));
-    out.append(n.step, n.member || named, std::move(children));
+  for (FieldSet::Node& n : set.mutable_nodes()) {
+    if (n.children.empty()) continue;
+    n.member |= n.step[0] == 'f' && shape.is_struct_field(n.step.substr(2));
+    add_parents(n.children, shape_at(shape, n.step));
   }
-  set = std::move(out);
 }
 
 void reconcile_with_schema(FieldSet& set, const Shape& shape) {
-  FieldSet out;
-  for (const FieldSet::Node& n : set.nodes()) {
+  for (FieldSet::Node& n : set.mutable_nodes()) {
+    if (n.children.empty()) continue;
     const Shape inner = shape_at(shape, n.step);
-    FieldSet children;
-    if (!inner.atomic) {
-      children = n.children;
-      if (!children.empty()) reconcile_with_schema(children, inner);
-    }
-    out.append(n.step, n.member || inner.atomic, std::move(children));
+    n.member |= inner.atomic;
+    if (inner.atomic) n.children = {};
+    reconcile_with_schema(n.children, inner);
   }
-  set = std::move(out);
 }
 
 }  // namespace skiff::api

@@ -12,7 +12,7 @@ using namespace skiff::api;
 namespace {
 
 FieldSet set(std::string_view text) {
-  auto fields = FieldSet::read(*parse_json(text), false);
+  auto fields = FieldSet::read(to_json(*parse_json(text)), false);
   REQUIRE(fields.has_value());
   return std::move(*fields);
 }
@@ -56,10 +56,20 @@ TEST_CASE("fieldsV1 that is malformed is refused") {
        {"[]", "1", R"({"a":{}})", R"({"f:a":1})", R"({"ff":{}})", R"({"":{}})", R"({"k:[1]":{}})",
         R"({"k:{":{}})", R"({"i:x":{}})", R"({"v:":{}})", R"({"f:a":{"b":{}}})"}) {
     INFO(bad);
-    const auto fields = FieldSet::read(*parse_json(bad), false);
+    const auto fields = FieldSet::read(bad, false);
     REQUIRE_FALSE(fields.has_value());
     CHECK(fields.error().code == Code::bad_request);
   }
+}
+
+TEST_CASE("fieldsV1 that is truncated or too deep is refused") {
+  const std::string_view whole = R"({"f:a":{".":{},"k:{\"n\":1}":{}},"f:b":{}})";
+  CHECK(FieldSet::read(whole, true).has_value());
+  for (std::size_t size = 0; size < whole.size(); ++size)
+    CHECK_FALSE(FieldSet::read(whole.substr(0, size), true).has_value());
+  std::string deep;
+  for (int i = 0; i < 2000; ++i) deep += R"({"f:a":)";
+  CHECK_FALSE(FieldSet::read(deep + '{' + std::string(2001, '}'), true).has_value());
 }
 
 TEST_CASE("field set operations treat each path independently") {
