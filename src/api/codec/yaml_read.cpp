@@ -2,6 +2,7 @@
 // sigs.k8s.io/yaml (go-yaml v2, then JSON).
 #include <yaml.h>
 
+#include <algorithm>
 #include <cmath>
 #include <memory>
 #include <optional>
@@ -309,7 +310,7 @@ Result<void> Reader::take_key(const yaml_event_t& event, const YamlScalar& node)
   if (v.is_null()) return error(event, "unsupported map key of type null");
   if (v.is_array() || v.is_object()) return error(event, "invalid map key: not a scalar");
   if (v.is_string()) {
-    frame.key = v.as_string();
+    frame.key = v.as_string().view();
   } else if (node.tag == YamlTag::number) {
     frame.key = go_float_text(v.as_double(), true);  // sigs.k8s.io/yaml: as a 32-bit float
   } else {
@@ -373,6 +374,26 @@ Result<std::vector<Value>> read_documents(Reader& reader) {
   }
 }
 
+bool has_fraction(const Value& v) {
+  return v.type() == Value::Type::number || std::ranges::any_of(v.items(), has_fraction) ||
+         std::ranges::any_of(v.members(), has_fraction, &Member::value);
+}
+
+// Client libraries send server-side applies as JSON, for which libyaml takes much longer than
+// the JSON parser. Returns null for other text, and for what YAML reads or reports differently.
+Value read_if_json(std::string_view text, ParseLimits limits) {
+  if (!text.starts_with('{')) return {};
+  // Line breaks and control characters that only YAML has, and surrogates.
+  for (const char* special :
+       {"\x7F", "\xC2", "\xE2\x80\xA8", "\xE2\x80\xA9", "\xEF", "\\ud", "\\uD"}) {
+    if (text.find(special) != text.npos) return {};
+  }
+  limits.max_depth = std::min(limits.max_depth, 2 * kFreeNesting);
+  std::vector<std::string> duplicates;
+  Result<Value> parsed = parse_json(text, limits, &duplicates);
+  return parsed && duplicates.empty() && !has_fraction(*parsed) ? std::move(*parsed) : Value();
+}
+
 Result<void> check_size(std::string_view text, ParseLimits limits) {
   if (text.size() <= limits.max_bytes) return {};
   return Error{Code::too_large,
@@ -384,8 +405,9 @@ Result<void> check_size(std::string_view text, ParseLimits limits) {
 Result<Value> parse_yaml(std::string_view text, ParseLimits limits,
                          std::vector<std::string>* duplicate_fields) {
   SKIFF_CHECK(check_size(text, limits));
+  Value document = read_if_json(text, limits);
+  if (!document.is_null()) return document;
   Reader reader(text, limits, duplicate_fields);
-  Value document;
   SKIFF_CHECK(reader.next(document));
   return document;
 }

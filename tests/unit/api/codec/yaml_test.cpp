@@ -7,6 +7,22 @@ namespace yaml_test {
 using namespace skiff;
 using namespace skiff::api;
 
+TEST_CASE("YAML that is JSON reads as libyaml reads it") {
+  const auto outcome = [](const std::string& text) {
+    std::vector<std::string> duplicates;
+    const auto parsed = parse_yaml(text, {}, &duplicates);
+    if (!parsed) return parsed.error().message;
+    return to_json(*parsed) + ((*parsed)["a"].is_int() ? "int" : "") +
+           (duplicates.empty() ? "" : duplicates[0]);
+  };
+  for (const char* value : {"1", "-0", "1.0", "1e3", "18446744073709551615", "[null,true,{}]",
+                            "yes", R"("\u00e9\/\n")", R"("\ud83d\ude00")", "\"\xC2\x85\"",
+                            "\"\x7F\"", R"(1,"a":2)", R"({"<<":{"b":1}})", "[1,"}) {
+    const std::string json = R"({"a":)" + std::string(value) + '}';
+    CHECK(outcome(json) == outcome("--- " + json));
+  }
+}
+
 // Rows agree with sigs.k8s.io/yaml v1.6.
 TEST_CASE("YAML scalars read as go-yaml v2 reads them") {
   struct Row {
