@@ -10,22 +10,19 @@ namespace skiff::api {
 
 using Path = std::string;
 
-inline Path child(const Path& path, std::string_view name) {
+inline Path child(std::string_view path, std::string_view name) {
   Path out;
-  out.reserve(path.size() + 1 + name.size());
+  out.reserve(path.size() + name.size() + 5);  // with a dot and a small index
   if (!path.empty()) out.append(path) += '.';
   out += name;
   return out;
 }
-inline Path at(const Path& path, std::size_t index) { return fmt::format("{}[{}]", path, index); }
-// at(child(parent, field), index), without the intermediate strings.
-inline Path element_path(std::string_view parent, std::string_view field, std::size_t index) {
-  const std::string digits = fmt::to_string(index);
-  const std::string_view dot = parent.empty() ? "" : ".";
-  Path path;
-  path.reserve(parent.size() + dot.size() + field.size() + digits.size() + 2);
-  path.append(parent).append(dot).append(field).append("[").append(digits).append("]");
+inline Path at(Path path, std::size_t index) {
+  (path += '[').append(fmt::format_int(index).c_str()) += ']';
   return path;
+}
+inline Path element_path(std::string_view parent, std::string_view field, std::size_t index) {
+  return at(child(parent, field), index);
 }
 inline Path key(const Path& path, std::string_view name) {
   return path + "[" + std::string(name) + "]";

@@ -75,7 +75,7 @@ std::string json_type_name(const Value& v, bool with_number) {
 
 // Checks and canonicalises a value that is not null. Errors carry upstream's wording.
 Result<void> canonical_quantity(Value& v) {
-  std::string text = v.is_string()   ? v.as_string()
+  std::string text = v.is_string()   ? std::string(v.as_string().view())
                      : v.is_number() ? number_text(v)
                                      : to_json(v);  // never a quantity: gives upstream's error
   SKIFF_TRY(std::string canonical, Quantity::canonicalize(text));
@@ -87,7 +87,7 @@ Result<void> canonical_time(Value& v, bool micro) {
   if (!v.is_string())
     return bad_request("json: cannot unmarshal " + json_type_name(v, false) +
                        " into Go value of type string");
-  const std::string& text = v.as_string();
+  const String& text = v.as_string();
   auto time = parse_time(text);
   if (!time) {
     auto [element, rest] = time_mismatch(text);
@@ -193,13 +193,14 @@ bool is_empty(Kind kind, const Value& v) {
 
 Value zero(Kind kind, const Type* type);
 
-// Returns Go's encoding of an unset field, or null if Go omits it.
-Value zero_of_field(const Field& f) {
-  if (f.has_pointer) return {};
-  if (f.kind == Kind::object || f.kind == Kind::quantity || f.kind == Kind::int_or_string ||
-      f.always)
-    return zero(f.kind, f.type);
-  return {};
+// Whether Go encodes the field although it is not set.
+bool is_encoded_when_unset(const Field& f) {
+  return !f.has_pointer && (f.always || f.kind == Kind::object || f.kind == Kind::quantity ||
+                            f.kind == Kind::int_or_string);
+}
+
+void append_zero(const Field& f, std::vector<Member>& members) {
+  if (Value v = zero(f.kind, f.type); !v.is_null()) members.push_back({f.name, std::move(v)});
 }
 
 Value zero(Kind kind, const Type* type) {
@@ -218,8 +219,7 @@ Value zero(Kind kind, const Type* type) {
     case Kind::object: {
       Value out = Value::object();
       for (const Field& f : type->fields)
-        if (Value v = zero_of_field(f); !v.is_null())
-          out.mutable_members().push_back({f.name, std::move(v)});
+        if (is_encoded_when_unset(f)) append_zero(f, out.mutable_members());
       return out;
     }
     default:
@@ -311,8 +311,8 @@ class Decoder {
     for (std::size_t i = 0; i < type.fields.size(); ++i) {
       if (slots[i]) {
         ordered.push_back(std::move(*slots[i]));
-      } else if (Value zero_value = zero_of_field(type.fields[i]); !zero_value.is_null()) {
-        ordered.push_back({type.fields[i].name, std::move(zero_value)});
+      } else if (is_encoded_when_unset(type.fields[i])) {
+        append_zero(type.fields[i], ordered);
       }
     }
     members = std::move(ordered);
@@ -414,9 +414,12 @@ class Decoder {
 
   Result<void> bytes(const Field* field, Value& v, const DecodeFrame* frame) {
     if (!v.is_string()) return mismatch(v, Kind::bytes, field, nullptr, frame);
-    SKIFF_TRY(const std::string decoded, base64_decode(v.as_string()));
+    const std::string_view text = v.as_string();
+    SKIFF_TRY(const std::string decoded, base64_decode(text));
     // Go accepts line breaks and non-zero padding bits, but never writes any.
-    if (v.as_string().find_first_of("\r\n=") != std::string::npos) v = base64_encode(decoded);
+    const std::size_t groups = decoded.size() / 3;
+    if (text.substr(4 * groups) != base64_encode(decoded.substr(3 * groups)))
+      v = base64_encode(decoded);
     return {};
   }
 

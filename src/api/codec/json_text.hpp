@@ -27,11 +27,11 @@ inline int plain_bytes_in_word(const char* p) noexcept {
 
 // The first byte at or after `p` that is not plain.
 inline const char* skip_plain(const char* p, const char* end) noexcept {
-  while (end - p >= 8) {
-    const int plain = plain_bytes_in_word(p);
-    p += plain;
-    if (plain != 8) return p;
+  const bool has_word = end - p >= 8;
+  for (; end - p >= 8; p += 8) {
+    if (const int plain = plain_bytes_in_word(p); plain != 8) return p + plain;
   }
+  if (has_word) return end - 8 + plain_bytes_in_word(end - 8);  // overlaps plain bytes
   while (p != end) {
     const auto c = static_cast<unsigned char>(*p);
     if (c < 0x20 || c >= 0x80 || c == '"' || c == '\\') break;

@@ -162,6 +162,9 @@ class Writer {
   void raw(std::string_view s) {
     if (s.size() > kSize / 4) {
       flush();
+      // Otherwise the next flush would copy a large text again.
+      if (s.size() > out_.capacity())
+        out_.reserve(out_.size() + s.size() + std::min(s.size() / 16, kSize));
       out_.append(s);
       return;
     }
@@ -269,7 +272,11 @@ std::string quote_byte(char byte) {
 
 void append_json(std::string& out, const Value& v) { Writer(out, 0).value(v); }
 
-void append_json_string(std::string& out, std::string_view text) { Writer(out, 0).string(text); }
+void append_json_string(std::string& out, std::string_view text) {
+  const char* end = text.data() + text.size();
+  if (skip_plain(text.data(), end) != end) return Writer(out, 0).string(text);
+  (out += '"').append(text) += '"';
+}
 
 std::string to_json(const Value& v, int indent) {
   std::string out;

@@ -38,10 +38,26 @@ Value default_of(const Field& f) {
 // In the core group, amounts finer than a thousandth are rounded up.
 void round_amounts(Value& list) {
   for (Member& m : list.mutable_members()) {
-    const std::string& text = m.value.as_string();
-    if (text.empty() || (text.back() != 'n' && text.back() != 'u')) continue;
+    const String& text = m.value.as_string();
+    if (!text.ends_with('n') && !text.ends_with('u')) continue;
     if (auto q = Quantity::parse(text)) m.value = Quantity::milli(q->milli_value()).to_string();
   }
+}
+
+bool is_unset(const Field& f, const Value* v) {
+  if (!v || v->is_null()) return true;
+  if (f.has_pointer) return false;
+  // A plain string or number that is empty counts as absent in Go.
+  if (f.kind == Kind::string) return v->as_string().empty();
+  if (f.kind == Kind::int32 || f.kind == Kind::int64) return v->as_int() == 0;
+  if (f.kind == Kind::list || f.kind == Kind::map) return v->empty();
+  return false;
+}
+
+void set_if_unset(const Type& type, const Field& f, Value& object, Value v) {
+  if (!is_unset(f, object.find(f.name))) return;
+  if (v.is_null()) v = default_of(f);
+  if (!is_unset(f, &v)) set_field(type, object, f.name, std::move(v));
 }
 
 void default_object(const Type& type, Value& object);
@@ -61,7 +77,7 @@ void default_nested_objects(const Field& f, Value& v) {
 void default_object(const Type& type, Value& object) {
   if (is_shared(object)) return;  // with the stored object, which has its defaults
   for (const Field& f : type.fields)
-    if (!f.default_json.empty()) default_field(type, object, f.name, Value());
+    if (!f.default_json.empty()) set_if_unset(type, f, object, Value());
   const auto& hooks = tables().hooks;
   if (auto hook = hooks.find(&type); hook != hooks.end()) hook->second(type, object);
   for (Member& m : object.mutable_members()) {
@@ -73,16 +89,6 @@ void default_object(const Type& type, Value& object) {
       round_amounts(m.value);
     default_nested_objects(*f, m.value);
   }
-}
-
-bool is_unset(const Field& f, const Value* v) {
-  if (!v || v->is_null()) return true;
-  if (f.has_pointer) return false;
-  // A plain string or number that is empty counts as absent in Go.
-  if (f.kind == Kind::string) return v->as_string().empty();
-  if (f.kind == Kind::int32 || f.kind == Kind::int64) return v->as_int() == 0;
-  if (f.kind == Kind::list || f.kind == Kind::map) return v->empty();
-  return false;
 }
 
 }  // namespace
@@ -102,11 +108,7 @@ Value& set_field(const Type& type, Value& object, std::string_view name, Value v
 }
 
 void default_field(const Type& type, Value& object, std::string_view name, Value v) {
-  const Field* f = type.field(name);
-  if (!f || !is_unset(*f, object.find(name))) return;
-  if (v.is_null()) v = default_of(*f);
-  if (is_unset(*f, &v)) return;  // there is no default
-  set_field(type, object, name, std::move(v));
+  if (const Field* f = type.field(name)) set_if_unset(type, *f, object, std::move(v));
 }
 
 Value with_default_entries(MapView<Value> entries, MapView<Value> defaults) {

@@ -5,7 +5,6 @@
 
 #include "defaults/defaults.hpp"
 #include "skiff/api/quantity.hpp"
-#include "skiff/api/sharing.hpp"
 
 namespace skiff::api {
 namespace {
@@ -21,7 +20,7 @@ struct Aligner {
   bool changed = false;
 
   void object(const Type& type, Value& doc, const Value& reference) {
-    if (!doc.is_object() || !reference.is_object() || is_same_object(doc, reference)) return;
+    if (!doc.is_object() || !reference.is_object() || doc == reference) return;
     for (const Field& f : type.fields) {
       Value* ours = doc.find(f.name);
       const Value* theirs = reference.find(f.name);
@@ -44,7 +43,7 @@ struct Aligner {
     if (kind == Kind::object && f.type) return object(*f.type, v, reference);
     if (kind == Kind::quantity) return quantity(v, reference);
     if (f.element_kind != Kind::object && f.element_kind != Kind::quantity) return;
-    if (kind == Kind::list && v.is_array() && v != reference) {
+    if (kind == Kind::list && v.is_array()) {
       std::size_t index = 0;
       for (Value& item : v.mutable_items()) value(f, f.element_kind, item, reference[index++]);
     } else if (kind == Kind::map && v.is_object()) {

@@ -10,9 +10,9 @@ namespace {
 constexpr const char* kImmutableData = "field is immutable when `immutable` is set";
 constexpr std::size_t kMaxDataBytes = 1U << 20U;  // bytes of all values of a ConfigMap or Secret
 
+// Decoding has removed any line breaks.
 std::size_t decoded_size(std::string_view base64) {
-  const auto bytes = base64_decode(base64);
-  return bytes ? bytes->size() : 0;
+  return (base64.find_last_not_of('=') + 1) * 3 / 4;
 }
 
 bool entries_differ(MapView<std::string> now, MapView<std::string> before) {

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <unordered_map>
 
+#include "codec/struct_reader.hpp"
 #include "crd/custom.hpp"
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"
@@ -95,14 +96,13 @@ class SchemaValidator {
     if (type.name == kObjectMeta) return;  // validated separately
     if (const StructRule* rule = find_struct_rule(type)) rule->check(errors_, parent->text(), v);
     if (type.name == "io.k8s.api.apps.v1.StatefulSetSpec") in_stateful_set_ = true;
-    std::size_t unseen = v.size();
+    StructReader members(&v, type), old_members(old, type);
     for (const Field& f : type.fields) {
+      const Value *now = members.next(f), *before = old_members.next(f);
+      if (f.unchecked || (!now && !f.required && !before)) continue;
       if (in_stateful_set_ && (f.name == "hostname" || f.name == "subdomain")) continue;
-      const Value* now = unseen > 0 ? v.find(f.name) : nullptr;
-      if (now) --unseen;
-      if (f.unchecked || (!now && !f.required && !old)) continue;
       check_item_limit(type, f.name, now, old, parent);
-      field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, parent);
+      field(f, now, before, old != nullptr, parent);
     }
   }
 

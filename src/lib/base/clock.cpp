@@ -1,6 +1,7 @@
 // System and virtual clocks, and RFC 3339 timestamps.
 #include "skiff/lib/base/clock.hpp"
 
+#include <fmt/compile.h>
 #include <sys/timerfd.h>
 
 #include <boost/asio/posix/stream_descriptor.hpp>
@@ -118,11 +119,11 @@ std::string format(WallTime t, bool micros) {
   const auto in_day = t - day;
   const std::chrono::hh_mm_ss clock(std::chrono::floor<std::chrono::seconds>(in_day));
   const std::string fraction =
-      micros ? fmt::format(".{:06}", (in_day % std::chrono::seconds(1)).count()) : "";
-  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}{}Z", static_cast<int>(date.year()),
-                     static_cast<unsigned>(date.month()), static_cast<unsigned>(date.day()),
-                     clock.hours().count(), clock.minutes().count(), clock.seconds().count(),
-                     fraction);
+      micros ? fmt::format(FMT_COMPILE(".{:06}"), (in_day % std::chrono::seconds(1)).count()) : "";
+  return fmt::format(FMT_COMPILE("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}{}Z"),
+                     static_cast<int>(date.year()), static_cast<unsigned>(date.month()),
+                     static_cast<unsigned>(date.day()), clock.hours().count(),
+                     clock.minutes().count(), clock.seconds().count(), fraction);
 }
 
 // Reads exactly `digits` digits at `pos`, and advances it.
