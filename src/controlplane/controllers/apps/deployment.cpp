@@ -169,7 +169,7 @@ Task<Result<void>> DeploymentController::update_replica_set(SyncContext* sync,
 // Annotates the Deployment with the revision that `kubectl rollout` shows.
 Task<Result<void>> DeploymentController::set_revision(SyncContext* sync, std::string revision) {
   if (sync->object->annotations()[kRevision] == revision) co_return Result<void>{};
-  Document next(*sync->object);
+  auto next = sharing_spec(*sync->object);
   next.edit().metadata().annotations().set(kRevision, revision);
   // Written to the object itself, an annotation would raise the generation.
   SKIFF_CO_TRY(sync->object,
@@ -299,11 +299,11 @@ Task<Result<void>> DeploymentController::clean_up(SyncContext* sync) {
 Task<Result<void>> DeploymentController::write_status(SyncContext* sync,
                                                       Document<appsv1::DeploymentStatus> status) {
   if (*status == sync->object->status()) co_return Result<void>{};
-  Document next(*sync->object);
+  auto next = sharing_spec(*sync->object);
   next.edit().set_status(std::move(status));
   SKIFF_CO_TRY(sync->object,
                co_await deployments_.update(std::move(next), &sync->outcome, "status"));
-  sync->rollout.deployment = Document(*sync->object);
+  sync->rollout.deployment = sharing_spec(*sync->object);
   co_return Result<void>{};
 }
 

@@ -5,6 +5,7 @@
 #include <map>
 
 #include "skiff/api/equivalence.hpp"
+#include "skiff/api/sharing.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {
@@ -78,8 +79,15 @@ bool same_template(corev1::PodTemplateSpec a, corev1::PodTemplateSpec b) {
   return a.spec() == b.spec() && comparable_metadata(a) == comparable_metadata(b);
 }
 
+Document<appsv1::Deployment> sharing_spec(appsv1::Deployment source) {
+  std::vector<api::Member> members;
+  for (const auto& [name, value] : source.json().members())
+    members.push_back({name, &value == &source.spec().json() ? api::share(value) : Value(value)});
+  return Document<appsv1::Deployment>(Value::object(std::move(members)));
+}
+
 Rollout::Rollout(appsv1::Deployment source, std::vector<ReplicaSetPtr> replica_sets)
-    : deployment(source) {
+    : deployment(sharing_spec(source)) {
   std::ranges::sort(replica_sets, {}, [](const ReplicaSetPtr& set) {
     return std::pair(created_at(*set), std::string_view(set->name()));
   });

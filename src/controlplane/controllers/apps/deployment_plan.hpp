@@ -52,6 +52,9 @@ struct Rollout {
   Duration deadline() const;
 };
 
+// A copy in which to edit the metadata and the status. Most of a Deployment is its spec.
+Document<appsv1::Deployment> sharing_spec(appsv1::Deployment source);
+
 // Whether two pod templates are the same, except for the hash label.
 bool same_template(corev1::PodTemplateSpec a, corev1::PodTemplateSpec b);
 
