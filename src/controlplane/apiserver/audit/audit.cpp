@@ -136,7 +136,7 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
         [&] { object = document_of(request->headers.get("Content-Type"), request->body); });
   };
   Result<void> parsed;
-  if (is_large_body(request->body)) {
+  if (is_large_body(*request)) {
     parsed = co_await run_offloading(registry::tenant_of(user_name), std::move(parse));
   } else {
     parsed = parse();

@@ -76,9 +76,12 @@ bool allows_stale(const http::Request& request) {
   return request.headers.get("Skiff-Allow-Stale") == "true";
 }
 
-bool is_large_body(const std::string& body) {
+bool is_large_body(const http::Request& request) {
   constexpr std::size_t kLargeBodyBytes = 32 * 1024;
+  const std::string& body = request.body;
+  const std::string_view type = request.headers.get("Content-Type");
   const bool yaml_aliases =
+      type != "application/json" && type != "application/vnd.kubernetes.protobuf" &&
       body.find('&') != std::string::npos && body.find('*') != std::string::npos;
   return yaml_aliases || body.size() > kLargeBodyBytes;
 }

@@ -32,7 +32,7 @@ bool is_public_path(std::string_view path);
 bool allows_stale(const http::Request& request);
 
 // Whether parsing a request body may take long enough to belong on a worker thread.
-bool is_large_body(const std::string& body);
+bool is_large_body(const http::Request& request);
 
 // The value of an integer query parameter; nullopt if it is absent, bad_request if it is malformed.
 Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query,

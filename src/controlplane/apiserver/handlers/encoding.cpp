@@ -43,7 +43,7 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
 }  // namespace
 
 Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step) {
-  return run_step(c, is_large_body(c->request.body), StepOutput::document, std::move(step));
+  return run_step(c, is_large_body(c->request), StepOutput::document, std::move(step));
 }
 
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,
