@@ -56,7 +56,7 @@ Result<std::shared_ptr<const Regex>> regex_for(EvalContext& context, Arguments a
   if (!context.charge_cost(clamp_product(s->size(), pattern->size()) / 40))
     return cost_limit_error();
   if (!is_small_regex(*pattern)) LoopAllowance::charge(SIZE_MAX);
-  // Only the rules of CRDs have a schema, and only they always run on worker threads.
+  // Only the rules of CRDs have a schema, and only they can always move to a worker thread.
   const RegexUse use = context.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
   std::size_t compile_cost = 0;
   auto regex = Regex::cached(*pattern, use, &compile_cost);

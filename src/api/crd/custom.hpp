@@ -8,8 +8,18 @@
 
 #include <map>
 #include "skiff/api/codec.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::custom {
+
+// Call it for each value, keyword or rule that is visited, because a schema multiplies the work on
+// an object. `more` is in the units of LoopAllowance.
+inline void charge_visit(std::size_t more) {
+  constexpr std::size_t kWorkPerVisit = 32;
+  StepLimit::check_time();
+  LoopAllowance::charge(kWorkPerVisit + more);
+}
 
 // Schema extension flags.
 inline bool preserves_unknown_fields(const Value& schema) {
@@ -28,7 +38,7 @@ const Value* schema_of_member(const Value& schema, std::string_view name);
 // and decodes metadata, including that of embedded resources.
 Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* unknown);
 
-// Fills in the defaults of the schema.
+// Fills in the defaults of the schema. If a LoopAllowance stops it, another call does the rest.
 void apply_defaults(const Value& schema, Value& doc);
 
 // Finds the element of `old` with the keys of `item`; null where the list has no keys.

@@ -1,6 +1,7 @@
 // Prunes and defaults custom resources on write and on read. Sources: KEP-2332 (pruning), KEP-575
 // (defaulting).
 #include "crd/custom.hpp"
+#include "field_path.hpp"
 #include "field_reports.hpp"
 #include "member_index.hpp"
 #include "skiff/lib/base/step_limit.hpp"
@@ -31,7 +32,7 @@ class Pruner {
     const std::size_t length = path_.size();
     std::size_t index = 0;
     for (Value& item : value.mutable_items()) {
-      path_ += fmt::format("[{}]", index++);
+      path_ = at(std::move(path_), index++);
       if (items || !schema || !preserves_unknown_fields(*schema)) {
         SKIFF_CHECK(prune(item, items, false));
       }
@@ -96,6 +97,7 @@ void drop_nulls(Value& value, const Value* schema) {
   if (value.is_object()) {
     std::vector<Member>& members = value.mutable_members();
     std::erase_if(members, [&](Member& m) {
+      if (m.value.empty() && !m.value.is_null()) return false;
       const Value* member_schema = schema ? schema_of_member(*schema, m.name) : nullptr;
       if (m.value.is_null())
         return member_schema && !may_be_null(*member_schema) && !member_schema->has("default");
@@ -108,8 +110,16 @@ void drop_nulls(Value& value, const Value* schema) {
   }
 }
 
-bool needs_default(const Value* value, const Value& schema) {
-  return schema.has("default") && (!value || (value->is_null() && !may_be_null(schema)));
+const Value& charged_default(const Value& schema) {
+  const Value& value = schema["default"];
+  charge_visit(4 * value.footprint());  // also for the later steps, which charge nothing for it
+  return value;
+}
+
+void fill_defaults(const Value* schema, Value& value) {
+  if (!schema) return;
+  if (value.is_null() && !may_be_null(*schema)) value = charged_default(*schema);
+  apply_defaults(*schema, value);
 }
 
 }  // namespace
@@ -133,25 +143,21 @@ Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* u
 void apply_defaults(const Value& schema, Value& value) {
   if (value.is_object()) {
     // Allocates nothing, but many objects times many properties must be bounded too.
-    StepLimit::charge(schema["properties"].size());
-    for (const Member& property : schema["properties"].members()) {
-      if (needs_default(value.find(property.name), property.value)) {
-        value.set(property.name, property.value["default"]);
-      }
+    const auto properties = schema["properties"].members();
+    StepLimit::charge(properties.size());
+    charge_visit(4 * properties.size() + 8 * value.size());
+    for (const auto& [name, property] : properties) {
+      if (!property.has("default")) continue;
+      charge_visit(4 * name.size());
+      if (!value.has(name)) value.set(name, charged_default(property));
     }
-    for (Member& m : value.mutable_members()) {
-      const Value* member_schema = schema_of_member(schema, m.name);
-      if (!member_schema) continue;
-      if (needs_default(&m.value, *member_schema)) m.value = (*member_schema)["default"];
-      apply_defaults(*member_schema, m.value);
+    for (auto& [name, member] : value.mutable_members()) {
+      if (member.is_null() || member.is_object() || member.is_array())
+        fill_defaults(schema_of_member(schema, name), member);
     }
   } else if (value.is_array()) {
     const Value* items = schema.find("items");
-    if (!items) return;
-    for (Value& item : value.mutable_items()) {
-      if (needs_default(&item, *items)) item = (*items)["default"];
-      apply_defaults(*items, item);
-    }
+    for (Value& item : value.mutable_items()) fill_defaults(items, item);
   }
 }
 

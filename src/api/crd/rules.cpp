@@ -7,7 +7,6 @@
 #include "skiff/api/cel.hpp"
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/views/apiextensions.hpp"
-#include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::custom {
@@ -29,7 +28,10 @@ const std::set<std::string>& variables() {
 // Returns the program from a per-thread cache.
 const Result<Program>& compiled(const std::string& text) {
   static thread_local std::unordered_map<std::string, Result<Program>> known;
+  constexpr std::size_t kWorkPerParsedByte = 32;
+  charge_visit(text.size());
   if (const auto at = known.find(text); at != known.end()) return at->second;
+  charge_visit(kWorkPerParsedByte * text.size());
   static thread_local std::size_t bytes = 0;
   if (known.size() >= kMaxPrograms || bytes > kMaxProgramBytes) {
     known.clear();
@@ -40,7 +42,7 @@ const Result<Program>& compiled(const std::string& text) {
 }
 
 std::string_view type_of(const Value& schema) {
-  const std::string& type = JSONSchemaProps(schema).type();
+  const String& type = JSONSchemaProps(schema).type();
   return type.empty() ? std::string_view("object") : std::string_view(type);
 }
 
@@ -52,18 +54,21 @@ class RuleWalk {
   void walk(const Value& schema, const Value& value, const Value* old, const std::string& path,
             bool unchanged) {
     if (value.is_null()) return;
-    StepLimit::check_time();
+    charge_visit(path.size() / 8);
     if (old && old->is_null()) old = nullptr;
     for (const ValidationRule rule : JSONSchemaProps(schema).x_kubernetes_validations()) {
-      if (!budget_exceeded_) check(rule, {schema, value, old, path, unchanged});
+      if (budget_exceeded_) break;
+      check(rule, {schema, value, old, path, unchanged});
     }
     for (const Member& m : value.members()) {
       const Value* member_schema = schema_of_member(schema, m.name);
       if (!member_schema) continue;
-      const std::string name(m.name);
+      if (m.value.empty() && JSONSchemaProps(*member_schema).x_kubernetes_validations().empty())
+        continue;
+      const std::string_view name = m.name;
       const std::string here = JSONSchemaProps(schema).properties().contains(name)
-                                   ? path + "." + name
-                                   : path + "[" + name + "]";
+                                   ? (path + '.').append(name)
+                                   : key(path, name);
       walk(*member_schema, m.value, old ? old->find(name) : nullptr, here, unchanged);
     }
     if (const Value& items = JSONSchemaProps(schema).items(); !items.is_null()) {
@@ -71,7 +76,7 @@ class RuleWalk {
       std::size_t index = 0;
       const OldItemIndex old_items(schema, old);
       for (const Value& item : value.items()) {
-        walk(items, item, old_items.find(item), fmt::format("{}[{}]", path, index++), unchanged);
+        walk(items, item, old_items.find(item), at(path, index++), unchanged);
       }
     }
   }
@@ -100,8 +105,9 @@ class RuleWalk {
     bindings.documents["oldSelf"] = at.old;
     if (optional) bindings.optional.insert("oldSelf");
     const auto result = program->evaluate(bindings, budget_);
+    if (result && result->as_bool()) return;
+    LoopAllowance::charge(SIZE_MAX);  // the work on a failure is not counted
     if (!result) return report_error(evaluation_error(rule, result.error()));
-    if (result->as_bool()) return;
     Cause cause = cause_of(rule, at, message_of(rule, bindings));
     // Ratcheting (KEP-4008): an unchanged value may violate a newer rule.
     if (!transition && (at.unchanged || is_unchanged(at.schema, at.value, at.old))) {
@@ -130,7 +136,7 @@ class RuleWalk {
   }
 
   std::string message_of(ValidationRule rule, const cel::Bindings& bindings) {
-    const std::string& expression = rule.message_expression();
+    const String& expression = rule.message_expression();
     if (!expression.empty()) {
       const Result<Program>& program = compiled(expression);
       std::string text = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
@@ -281,7 +287,7 @@ class RuleChecker {
 
   void check_message_expression(const Path& path, ValidationRule rule,
                                 const cel::Variables& variables) {
-    const std::string& text = rule.message_expression();
+    const String& text = rule.message_expression();
     if (text.empty()) return;
     const auto checked = cel::check(text, variables);
     if (!checked) {
@@ -299,7 +305,7 @@ class RuleChecker {
   }
 
   void check_old_self(const Path& path, ValidationRule rule, const WalkFrame& frame) {
-    const std::string& text = rule.rule();
+    const String& text = rule.rule();
     const auto program = cel::Program::compile(text, {"self", "oldSelf"});
     if (!program) return;
     if (program->uses("oldSelf")) {
@@ -324,9 +330,9 @@ void check_rules(const std::string& path, const Value& rules, FieldErrors& error
   std::size_t index = 0;
   for (const ValidationRule rule : ListView<ValidationRule>(rules)) {
     const std::string here = fmt::format("{}[{}]", path, index++);
-    const std::string& text = rule.rule();
-    const std::string& message = rule.message();
-    if (text.find_first_not_of(" \t\r\n") == std::string::npos) {
+    const String& text = rule.rule();
+    const String& message = rule.message();
+    if (text.view().find_first_not_of(" \t\r\n") == std::string::npos) {
       errors.required(here + ".rule", "rule is not specified");
       continue;
     }

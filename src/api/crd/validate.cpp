@@ -2,10 +2,11 @@
 #include <cmath>
 
 #include "crd/custom.hpp"
+#include "field_path.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/lib/base/architecture.hpp"
-#include "skiff/lib/base/step_limit.hpp"
+#include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::custom {
@@ -33,7 +34,7 @@ struct ValidationResult {
   bool valid() const { return violations.empty(); }
   bool full() const { return violations.size() >= FieldErrors::kMaxEntries || bytes > 1U << 20U; }
   void add(SchemaViolation violation) {
-    StepLimit::check_time();
+    charge_visit(violation.path.size() + violation.detail.size() + 4 * violation.allowed.size());
     if (full()) return;
     bytes += violation.path.size() + violation.detail.size();
     for (const std::string& text : violation.allowed) bytes += sizeof(std::string) + text.size();
@@ -68,10 +69,6 @@ std::string_view json_type(const Value& v) {
   return "";
 }
 
-std::string child_path(const std::string& path, std::string_view name) {
-  return path.empty() ? std::string(name) : path + "." + std::string(name);
-}
-
 bool is_whole(const Value& v) {
   return v.is_int() || (v.is_number() && std::nearbyint(v.as_double()) == v.as_double());
 }
@@ -80,7 +77,7 @@ class Validator {
  public:
   ValidationResult check(const Value& schema, const Value& value, const Value* old,
                          const std::string& path) {
-    StepLimit::check_time();
+    charge_visit(path.size() / 8 + value.as_string().size());
     ValidationResult out;
     if (is_unchanged(schema, value, old)) return out;
     if (!check_type(schema, value, path, out) || value.is_null()) {
@@ -109,7 +106,7 @@ class Validator {
   static bool check_type(const Value& schema, const Value& value, const std::string& path,
                          ValidationResult& out) {
     ++out.checks;
-    const std::string& expected = schema["type"].as_string();
+    const String& expected = schema["type"].as_string();
     const bool int_or_string = is_int_or_string(schema);
     if (expected.empty() && !int_or_string) return true;
     const std::string_view actual = json_type(value);
@@ -126,7 +123,7 @@ class Validator {
       fits = expected == actual;
     }
     if (fits) return true;
-    const std::string name = int_or_string ? "integer,string" : expected;
+    const std::string name(int_or_string ? "integer,string" : expected.view());
     out.add({SchemaViolation::Type::type,
              path,
              actual,
@@ -168,7 +165,7 @@ class Validator {
     if (const auto all = schema["allOf"].items(); !all.empty()) {
       std::size_t valid_count = 0;
       for (const Value& s : all) {
-        ValidationResult result = check(s, value, old, path);
+        ValidationResult result = check_alternative(s, value, old, path);
         if (result.valid()) ++valid_count;
         out.merge(std::move(result));
       }
@@ -178,9 +175,16 @@ class Validator {
       }
     }
     if (const Value* other = schema.find("not"); other && other->is_object()) {
-      if (check(*other, value, old, path).valid()) report("must not validate the schema (not)");
+      if (check_alternative(*other, value, old, path).valid())
+        report("must not validate the schema (not)");
     }
     ++out.checks;
+  }
+
+  ValidationResult check_alternative(const Value& schema, const Value& value, const Value* old,
+                                     const std::string& path) {
+    if (!is_on_worker()) charge_visit(value.footprint() / 2);  // it is compared and copied again
+    return check(schema, value, old, path);
   }
 
   // Counts the matching schemas. `best` receives the errors of the closest match.
@@ -188,7 +192,7 @@ class Validator {
                           const std::string& path, bool stop_at_first, ValidationResult& best) {
     std::size_t valid_count = 0;
     for (const Value& s : schemas) {
-      ValidationResult result = check(s, value, old, path);
+      ValidationResult result = check_alternative(s, value, old, path);
       if (result.valid()) {
         ++valid_count;
         if (stop_at_first) break;
@@ -202,7 +206,7 @@ class Validator {
   void string(const Value& schema, const Value& value, const std::string& path,
               ValidationResult& out) {
     ++out.checks;
-    const std::string& text = value.as_string();
+    const String& text = value.as_string();
     if (const Value& maximum = schema["maxLength"]; maximum.is_int()) {
       const auto limit = clamp_size(maximum.as_int());
       if (character_count(text) > limit) {
@@ -215,16 +219,21 @@ class Validator {
                   fmt::format("should be at least {} chars long", minimum.as_int()));
       }
     }
-    if (const std::string& pattern = schema["pattern"].as_string(); !pattern.empty()) {
+    if (const String& pattern = schema["pattern"].as_string(); !pattern.empty()) {
       constexpr std::size_t kMaxSteps = 1'000'000'000;  // a match cannot be interrupted
-      const auto regex = Regex::cached(pattern, RegexUse::schema);
+      constexpr std::size_t kWorkPerRegexCost = 10;
+      LoopAllowance::charge(is_small_regex(pattern) ? pattern.size() : SIZE_MAX);
+      std::size_t compile_cost = 0;
+      const auto regex = Regex::cached(pattern, RegexUse::schema, &compile_cost);
+      charge_visit(compile_cost * kWorkPerRegexCost + regex->match_steps(text));
       if (regex->match_steps(text) > kMaxSteps) {
         too_long_for_pattern = path;
       } else if (!regex->partial_match(text)) {
         add_error(out, path, value, "should match '" + pattern + "'");
       }
     }
-    const std::string& format = schema["format"].as_string();
+    const String& format = schema["format"].as_string();
+    if (!format.empty()) charge_visit(format.size() + 8 * text.size());
     if (!format.empty() && !is_int_or_string(schema) && !has_openapi_format(format, text)) {
       out.add({SchemaViolation::Type::type,
                path,
@@ -240,7 +249,7 @@ class Validator {
                      ValidationResult& out) {
     ++out.checks;
     const double n = value.as_double();
-    const std::string& format = schema["format"].as_string();
+    const String& format = schema["format"].as_string();
     if (format == "int32" && schema["type"].as_string() == "integer" &&
         (n < INT32_MIN || n > INT32_MAX)) {
       out.add({SchemaViolation::Type::other,
@@ -279,11 +288,12 @@ class Validator {
                           ValidationResult& out) {
     const auto allowed = schema["enum"].items();
     ++out.checks;
-    if (allowed.empty() || std::find(allowed.begin(), allowed.end(), value) != allowed.end()) {
-      return;
-    }
+    if (allowed.empty()) return;
+    if (!is_on_worker()) charge_visit(schema["enum"].footprint() / 8);
+    if (std::find(allowed.begin(), allowed.end(), value) != allowed.end()) return;
     std::vector<std::string> texts;
-    for (const Value& a : allowed) texts.push_back(a.is_string() ? a.as_string() : to_json(a));
+    for (const Value& a : allowed)
+      texts.push_back(a.is_string() ? std::string(a.as_string().view()) : to_json(a));
     out.add({SchemaViolation::Type::enumeration, path, value, "", std::move(texts), 0, 0});
   }
 
@@ -309,7 +319,7 @@ class Validator {
       const OldItemIndex old_items(schema, old);
       for (const Value& item : value.items()) {
         if (out.full()) break;
-        const std::string here = fmt::format("{}[{}]", path, index++);
+        const std::string here = at(path, index++);
         out.merge(check(*items, item, old_items.find(item), here));
       }
     }
@@ -329,17 +339,17 @@ class Validator {
         member_schema = &additional;
       }
       const Value* before = old ? old->find(m.name) : nullptr;
-      out.merge(check(*member_schema, m.value, before, child_path(path, m.name)));
+      out.merge(check(*member_schema, m.value, before, child(path, m.name)));
     }
     for (const char* name : {"apiVersion", "kind"}) {
       if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
-      out.add({SchemaViolation::Type::required, child_path(path, name), {}, "", {}, 0, 0});
+      out.add({SchemaViolation::Type::required, child(path, name), {}, "", {}, 0, 0});
     }
     for (const Value& name : schema["required"].items()) {
       if (out.full()) break;
+      charge_visit(name.as_string().size());
       if (value.has(name.as_string())) continue;
-      out.add(
-          {SchemaViolation::Type::required, child_path(path, name.as_string()), {}, "", {}, 0, 0});
+      out.add({SchemaViolation::Type::required, child(path, name.as_string()), {}, "", {}, 0, 0});
     }
     ++out.checks;
   }
@@ -368,19 +378,20 @@ void report_duplicates(const std::string& path, const std::vector<Value>& keys,
   std::map<std::string, int> seen;
   for (std::size_t i = 0; i < keys.size(); ++i) {
     if (++seen[to_json(keys[i])] == 2) {
-      errors.duplicate(fmt::format("{}[{}]", path, i), keys[i]);
+      errors.duplicate(at(path, i), keys[i]);
     }
   }
 }
 
 void check_list_types(const Value& schema, const Value& value, const std::string& path,
                       FieldErrors& errors) {
-  StepLimit::check_time();
+  charge_visit(path.size() / 8);
   if (value.is_object()) {
     for (const Member& m : value.members()) {
+      if (m.value.empty()) continue;
       const Value* member_schema = schema["properties"].find(m.name);
       if (member_schema) {
-        check_list_types(*member_schema, m.value, child_path(path, m.name), errors);
+        check_list_types(*member_schema, m.value, child(path, m.name), errors);
       } else if (const Value& additional = schema["additionalProperties"]; additional.is_object()) {
         check_list_types(additional, m.value, path + "[" + std::string(m.name) + "]", errors);
       }
@@ -388,7 +399,7 @@ void check_list_types(const Value& schema, const Value& value, const std::string
     return;
   }
   if (!value.is_array()) return;
-  const std::string& type = schema["x-kubernetes-list-type"].as_string();
+  const String& type = schema["x-kubernetes-list-type"].as_string();
   if (type == "set") {
     report_duplicates(path, {value.items().begin(), value.items().end()}, errors);
   } else if (type == "map") {
@@ -396,6 +407,7 @@ void check_list_types(const Value& schema, const Value& value, const std::string
     for (const Value& item : value.items()) {
       Value key = Value::object();
       for (const Value& name : schema["x-kubernetes-list-map-keys"].items()) {
+        charge_visit(name.as_string().size() + item[name.as_string()].footprint());
         if (item.has(name.as_string())) key.set(name.as_string(), item[name.as_string()]);
       }
       keys.push_back(std::move(key));
@@ -405,7 +417,7 @@ void check_list_types(const Value& schema, const Value& value, const std::string
   const Value& items = schema["items"];
   std::size_t index = 0;
   for (const Value& item : value.items()) {
-    check_list_types(items, item, fmt::format("{}[{}]", path, index++), errors);
+    check_list_types(items, item, at(path, index++), errors);
   }
 }
 
@@ -418,9 +430,12 @@ OldItemIndex::OldItemIndex(const Value& schema, const Value* old) {
 }
 
 std::string OldItemIndex::key_of(const Value& item) const {
-  StepLimit::check_time();
+  charge_visit(0);
   std::string out;
-  for (const Value& key : keys_) out += to_json(item[key.as_string()]) + ',';
+  for (const Value& key : keys_) {
+    append_json(out, item[key.as_string()]);
+    charge_visit((out += ',').size());
+  }
   return out;
 }
 

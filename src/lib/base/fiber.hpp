@@ -5,10 +5,12 @@
 #include <boost/context/fiber.hpp>
 #include <exception>
 #include <functional>
+#include <optional>
 #include <string>
 #include <utility>
 
 #include "fiber_annotations.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/offload.hpp"
 
 namespace skiff {
@@ -36,6 +38,7 @@ class Fiber {
 
   static inline thread_local Fiber* running = nullptr;  // NOLINT: the one that this thread is on
   std::string flow;                                     // of the function, for the log
+  std::optional<LoopAllowance> allowance;               // with StepPlacement::loop_first
 
  private:
   boost::context::fiber run_functions(boost::context::fiber&& loop);

@@ -18,9 +18,12 @@ class Worker {
  public:
   explicit Worker(OffloadPool::Pause pause) : thread_(pause ? 0 : 1), pause_(std::move(pause)) {}
 
-  Task<Result<void>> run(std::string flow, std::function<Result<void>()> function) {
+  Task<Result<void>> run(std::string flow, std::function<Result<void>()> function,
+                         StepPlacement placement) {
     Result<void> result;
     fiber_.flow = std::move(flow);
+    fiber_.allowance.reset();
+    if (placement == StepPlacement::loop_first && !pause_) fiber_.allowance.emplace();
     fiber_.assign([&] { result = function(); });
     while (fiber_.resume()) {
       // The function is always resumed, even after a cancellation, so that its stack unwinds.
@@ -32,6 +35,8 @@ class Worker {
       }
     }
     if (const std::exception_ptr error = fiber_.take_error()) std::rethrow_exception(error);
+    // The worker stays taken, so only a few such functions run in one iteration of the loop.
+    if (fiber_.allowance && fiber_.allowance->spent() > LoopAllowance::kWork / 8) co_await yield();
     co_return result;
   }
 
@@ -128,7 +133,8 @@ OffloadPool::OffloadPool(std::size_t threads, Pause pause) : state_(std::make_un
 
 OffloadPool::~OffloadPool() { offload_pool = nullptr; }
 
-Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()> function) {
+Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()> function,
+                                  StepPlacement placement) {
   if (offload_pool == nullptr) co_return function();
   const Executor executor = co_await asio::this_coro::executor;
   OffloadPool::State::Ticket ticket(*offload_pool, flow, executor);
@@ -139,7 +145,7 @@ Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()
     ticket.worker = std::move(ticket.pool.idle.back());
     ticket.pool.idle.pop_back();
   }
-  co_return co_await ticket.worker->run(std::move(flow), std::move(function));
+  co_return co_await ticket.worker->run(std::move(flow), std::move(function), placement);
 }
 
 Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* step) {
@@ -174,7 +180,7 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
   };
   if (Fiber::running == nullptr) {
     run();
-  } else {
+  } else if (auto& allowance = Fiber::running->allowance; !allowance || !allowance->attempt(run)) {
     const auto run_on_worker = [&run] {
       on_worker = true;
       const ScopeExit leave([] { on_worker = false; });

@@ -42,10 +42,18 @@ class OffloadPool {
   std::unique_ptr<State> state_;
 };
 
+enum class StepPlacement : std::uint8_t {
+  worker,
+  // On the loop until the steps have used up one LoopAllowance. The step that exceeds it is called
+  // again on the worker, so each must be repeatable from any point at which it charges.
+  loop_first,
+};
+
 // Waits for a worker and runs `function`, passing on its result or exception. Callers with the same
 // `flow`, such as a user name, get at most half of the workers, and flows take turns. If the task
 // is cancelled, the next offload() throws operation_aborted.
-Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()> function);
+Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()> function,
+                                  StepPlacement placement = StepPlacement::worker);
 
 // The kind of output of a step, which determines the bytes of its StepLimit.
 enum class StepOutput : std::uint8_t {
@@ -74,7 +82,7 @@ Result<void> offload(F step, StepOutput output = StepOutput::document) {
 
 // Whether the caller is a step on a worker thread.
 bool is_on_worker() noexcept;
-// Whether offload() would suspend the caller.
+// Whether offload() may suspend the caller.
 bool is_offloading() noexcept;
 
 }  // namespace skiff

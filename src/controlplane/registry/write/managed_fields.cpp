@@ -176,7 +176,7 @@ Result<void> apply_configuration(const Core& core, const Target& target,
   const FieldWriteState writer(core, target, context);
   const std::string_view before =
       plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
-  const std::string& uid = api::object_meta(config).uid();
+  const api::String& uid = api::object_meta(config).uid();
   if (!plan.replaces && !uid.empty()) {
     return errors::conflict(*target.resource, target.name,
                             "uid mismatch: the provided object specified uid " + uid +

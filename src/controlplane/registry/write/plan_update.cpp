@@ -131,7 +131,7 @@ void preserve_all_except(Value& doc, const Value& old, std::string_view member) 
   Value result = Value::object();
   for (const api::Member& m : old.members()) {
     if (m.name != "metadata" && m.name != member) {
-      result.set(m.name, m.name == "spec" ? api::share(m.value) : m.value);
+      result.set(m.name, m.name == "spec" ? api::share(m.value) : Value(m.value));
     } else if (Value* given = doc.find(m.name)) {
       result.set(m.name, std::move(*given));
     }
@@ -447,7 +447,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   const bool shares = is_builtin_status(target) && write.patch_type != api::PatchType::json;
   plan.document = shares ? api::next_version(base) : Value(base);
   Value& doc = plan.document;
-  if (!scale) to_served(served, doc);
+  if (!scale && keys::converts(served)) to_served(served, doc);
   const Value& patch = write.object;
   if (mentions_managed_fields(write.patch_type, patch)) {
     const std::string_view managed = managed_fields_of(*plan.replaces);

@@ -118,8 +118,7 @@ Result<void> advance_plan(Core& core, Write& write, const WriteContext& context,
 
 }  // namespace
 
-// Some small requests can cause much work, such as custom resources with defaults and CEL rules;
-// they count as large.
+// Some small requests can cause much work, such as those with CEL rules; they count as large.
 std::size_t size_of_work(const Core& core, const Write& write) {
   const Target& t = write.target;
   std::size_t bytes = write.object.footprint();
@@ -127,7 +126,7 @@ std::size_t size_of_work(const Core& core, const Write& write) {
     const auto item = core.store.get(keys::of(*t.resource, t.ns, t.name));
     if (item) bytes += kExpansion * (*item)->value.size();
   }
-  const bool evaluates = t.resource->custom || t.resource->group == "apiextensions.k8s.io" ||
+  const bool evaluates = t.resource->group == "apiextensions.k8s.io" ||
                          t.resource->group == "admissionregistration.k8s.io";
   const bool copies = std::ranges::any_of(write.object.items(), [](const Value& operation) {
     return api::admissionv1::PatchOperation(operation).op() == "copy";
@@ -148,14 +147,17 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
     SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
   }
   plan->work_bytes = size_of_work(*core, *write);
+  // A CRD's schema can make a small object expensive.
+  const bool uses_schema = target.resource->custom && write->type != Write::Type::remove;
   Stage stage = Stage::requested;
   const auto advance = [&] { return advance_plan(*core, *write, *context, *plan, stage); };
   for (;;) {
     // A webhook may have enlarged the document. No step after admission uses a worker.
-    if (stage != Stage::admitted &&
-        std::max(plan->work_bytes, plan->document.footprint()) >= kLargeWriteBytes) {
+    const bool large = std::max(plan->work_bytes, plan->document.footprint()) >= kLargeWriteBytes;
+    if (stage != Stage::admitted && (large || uses_schema)) {
       SKIFF_CO_CHECK(
-          co_await run_offloading(context->user ? tenant_of(context->user->name) : "", advance));
+          co_await run_offloading(context->user ? tenant_of(context->user->name) : "", advance,
+                                  large ? StepPlacement::worker : StepPlacement::loop_first));
     } else {
       SKIFF_CO_CHECK(advance());
     }

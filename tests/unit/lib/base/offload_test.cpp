@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
@@ -106,6 +107,29 @@ TEST_CASE("offload: while memory is short, a large step fails with a retryable e
   CHECK(offload([] { StepLimit::charge(1000); }).has_value());
   const auto large = [] { StepLimit::charge(1U << 20U); };
   CHECK(offload(large).error().code == Code::too_many_requests);
+}
+
+TEST_CASE("offload: steps that start on the loop move to the worker once they are expensive") {
+  Offloading test(1);
+  std::string places;
+  const std::function<Result<void>()> function = [&]() -> Result<void> {
+    const auto step = [&] {
+      places += is_on_worker() ? 'w' : 'l';
+      LoopAllowance::charge(LoopAllowance::kWork);
+    };
+    for (int i = 0; i < 3; ++i) SKIFF_CHECK(offload(step));
+    return {};
+  };
+  const auto requests = [&]() -> Task<void> {
+    using enum StepPlacement;
+    for (const StepPlacement placement : {loop_first, loop_first, worker}) {
+      const Result<void> result = co_await run_offloading("a", function, placement);
+      places += result ? '.' : '!';
+    }
+  };
+  test.group.spawn("requests", requests());
+  test.io.run();
+  CHECK(places == "llww.llww.www.");
 }
 
 TEST_CASE("offload: in a simulation, a step suspends its caller and runs on the loop's thread") {
