@@ -3,7 +3,7 @@ down afterwards. The pods generate load while a file exists on the node."""
 import pytest
 
 from api import condition
-from common import wait_for
+from common import sh, wait_equal, wait_for
 from manifests import BUSYBOX, deployment
 from nodes import Server
 
@@ -41,12 +41,13 @@ def autoscaled(server, api, tmp_path):
     ]
     mounts = [{"name": name, "mountPath": "/" + name} for name in ("load", "memory")]
     container = {"command": ["sh", "-c", WORK], "volumeMounts": mounts}
-    api.create(deployment("web", BUSYBOX, 1, container, volumes=volumes, terminationGracePeriodSeconds=0))
-    api.wait_rollout("deployment", "web")
+    api.create(deployment("web", BUSYBOX, 0, container, volumes=volumes, terminationGracePeriodSeconds=0))
     server.kubectl("-n", api.namespace, "autoscale", "deployment", "web", "--min=1", "--max=3", "--cpu-percent=50")
     memory = {"name": "memory", "target": {"type": "AverageValue", "averageValue": "10Mi"}}
     behavior = {"scaleDown": {"stabilizationWindowSeconds": 0}}
     api.patch("hpa", "web", {"spec": {"metrics": [{"type": "Resource", "resource": memory}], "behavior": behavior}})
+    api.patch("deployment", "web", {"spec": {"replicas": 1}})  # only now: the first CPU rate would take 15 s
+    api.wait_rollout("deployment", "web")
 
 
 def test_replicas_follow_the_load(server, api, tmp_path):
@@ -68,3 +69,15 @@ def test_a_second_autoscaler_and_unavailable_metrics_are_reported(api):
     api.wait("hpa", "queue", lambda one: condition(one, "ScalingActive")["reason"] == "AmbiguousSelector")
     api.delete("hpa", "web")
     api.wait("hpa", "queue", lambda one: condition(one, "ScalingActive")["reason"] == "FailedGetExternalMetric")
+
+
+@pytest.mark.full
+def test_a_kubelet_that_does_not_answer_has_no_metrics(api):
+    def measured():
+        return len(api.expect(200, "GET", "/apis/metrics.k8s.io/v1beta1/nodes")["items"])
+
+    wait_equal(measured, 1)
+    sh("nft 'table inet cut { chain c { type filter hook input priority 0; tcp dport 10250 drop; }; }'")
+    wait_equal(measured, 0)
+    sh("nft delete table inet cut")
+    wait_equal(measured, 1)

@@ -5,9 +5,9 @@
 #include "skiff/api/editors/metrics.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/api/views/kubeletstats.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -21,113 +21,141 @@ constexpr Duration kMetricsTtl = 5s;
 constexpr Duration kInitialWindow = 1s;
 // Older samples are dropped, because a rate over such a long window would not be current.
 constexpr Duration kSampleExpiry = 2min;
-constexpr std::size_t kMaxSummary = 16 << 20;
+constexpr Duration kRateWindow = 15s;        // metrics-server's resolution
+constexpr std::size_t kMaxUsageSamples = 8;  // reached only if a node's clock is too slow
+constexpr std::size_t kMaxUsageResponse = 16 << 20;
 
-// `Stats` is NodeStats or ContainerStats.
-template <class Stats>
-UsageSample parse_sample(Stats stats, WallTime at) {
-  return {at, stats.cpu().usage_core_nano_seconds(), stats.memory().working_set_bytes()};
+// Returns 0 for a number that is malformed or out of range.
+double parse_metric_number(std::string_view text, double limit) {
+  double value = 0;
+  const auto parsed = std::from_chars(text.data(), text.data() + text.size(), value);
+  return parsed.ec == std::errc() && value > 0 && value < limit ? value : 0;
+}
+
+// By pod and container, which are empty for the node. Their names need no escapes, so each line is
+// `METRIC{LABEL="NAME",...} VALUE MILLISECONDS`.
+auto parse_usage_samples(std::string_view text) {
+  std::map<std::pair<api::NamespacedName, std::string>, UsageHistory::Sample> out;
+  while (!text.empty()) {
+    std::string_view line = next_token(text, '\n');
+    std::string_view series = next_token(line, ' ');
+    const std::string_view subject = next_token(series, '_');
+    if (subject != "node" && subject != "container") continue;
+    const std::string_view metric = next_token(series, '{');
+    decltype(out)::key_type key;
+    while (subject == "container" && !series.empty()) {
+      const std::string_view label = next_token(series, '=');
+      const std::string_view quoted = next_token(series, ',');
+      const std::string_view name = trim(quoted, "\"}");
+      if (label == "namespace") key.first.ns = name;
+      if (label == "pod") key.first.name = name;
+      if (label == "container") key.second = name;
+    }
+    UsageHistory::Sample& sample = out[key];
+    const double value = parse_metric_number(next_token(line, ' '), 1e18);
+    if (metric == "start_time_seconds") sample.start_time = value;
+    if (metric == "memory_working_set_bytes") sample.memory_bytes = value;
+    if (metric != "cpu_usage_seconds_total") continue;
+    sample.cpu_seconds = value;
+    constexpr double kMaxMillis = 9e12;  // fits in a Duration
+    sample.at = WallTime(1ms * static_cast<std::int64_t>(parse_metric_number(line, kMaxMillis)));
+  }
+  return out;
 }
 
 // `T` is NodeMetrics or PodMetrics.
 template <class T>
-api::Document<T> metrics_of(const api::Object& object, const UsageSample& before,
-                            const UsageSample& after) {
+api::Document<T> metrics_of(const api::Object& object, const UsageHistory& history) {
   api::Document<T> out;
   const auto metadata = out.edit().metadata();
   metadata.set_name(object.name())
       .set_namespace(api::omit_empty(object.ns()))
-      .set_creation_timestamp(format_time(after.at));
+      .set_creation_timestamp(format_time(history.time()));
   if (!object.labels().empty()) metadata.set_labels(api::MapView<std::string>(object.labels()));
   out.edit()
-      .set_timestamp(format_time(after.at))
-      .set_window(api::format_go_duration(after.at - before.at));
+      .set_timestamp(format_time(history.time()))
+      .set_window(api::format_go_duration(history.window()));
   return out;
 }
 
-const UsageSample* find(const std::map<std::string, UsageSample>& all, const std::string& name) {
-  const auto at = all.find(name);
-  return at == all.end() ? nullptr : &at->second;
-}
-
-// Null unless every container has both samples, because a partial sum would understate the usage.
-Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSample>& before,
-                  const std::map<std::string, UsageSample>& after) {
-  if (after.empty()) return {};
-  const auto& [last_name, last] = *after.rbegin();
-  const UsageSample* first = find(before, last_name);
-  if (first == nullptr) return {};
-  auto out = metrics_of<api::metricsv1beta1::PodMetrics>(pod, *first, last);
-  for (const auto& [name, sample] : after) {
-    const UsageSample* previous = find(before, name);
-    const auto usage = previous == nullptr ? std::nullopt : usage_between(*previous, sample);
-    if (!usage) return {};
-    out.edit().containers().add().set_name(name).set_usage(api::MapView<Value>(*usage));
+// Null unless every container has a rate, because a partial sum would understate the usage.
+Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageHistory>& containers) {
+  const UsageHistory* earliest = nullptr;
+  for (const auto& [name, history] : containers) {
+    if (!history.has_rate()) return {};
+    if (earliest == nullptr || history.time() < earliest->time()) earliest = &history;
+  }
+  if (earliest == nullptr) return {};
+  auto out = metrics_of<api::metricsv1beta1::PodMetrics>(pod, *earliest);
+  for (const auto& [name, history] : containers) {
+    const Value usage = history.usage();
+    out.edit().containers().add().set_name(name).set_usage(api::MapView<Value>(usage));
   }
   return std::move(out).release();
 }
 
 }  // namespace
 
-NodeSample NodeSample::parse(const Value& summary, WallTime at) {
-  const api::kubeletstatsv1alpha1::Summary stats(summary);
-  NodeSample out;
-  out.node = parse_sample(stats.node(), at);
-  for (const auto pod : stats.pods()) {
-    const auto ref = pod.pod_ref();
-    auto& containers = out.pods[ref.namespace_() + "/" + ref.name()];
-    for (const auto c : pod.containers()) {
-      containers[c.name()] = parse_sample(c, at);
-    }
+void UsageHistory::add(const Sample& sample) {
+  if (sample.at == WallTime() || sample.memory_bytes == 0) return samples_.clear();
+  if (!samples_.empty()) {
+    const Sample& last = samples_.back();
+    if (sample.at == last.at) return;  // upstream's kubelet caches its measurements
+    if (sample.at < last.at || sample.cpu_seconds < last.cpu_seconds ||
+        sample.start_time != last.start_time)
+      samples_.clear();
   }
-  return out;
+  samples_.push_back(sample);
+  while (samples_.size() > kMaxUsageSamples ||
+         (has_rate() && sample.at - samples_[1].at >= kRateWindow))
+    samples_.erase(samples_.begin());
 }
 
-std::optional<Value> usage_between(const UsageSample& before, const UsageSample& after) {
-  const auto window = std::chrono::duration_cast<std::chrono::nanoseconds>(after.at - before.at);
-  const std::int64_t used = after.cpu_nanoseconds - before.cpu_nanoseconds;
-  if (window.count() <= 0 || used < 0) return std::nullopt;
-  const double cores = static_cast<double>(used) / static_cast<double>(window.count());
-  const auto nanocores = static_cast<std::int64_t>(cores * 1e9);
-  constexpr std::int64_t kKibi = 1024;
+Value UsageHistory::usage() const {
+  const double used = samples_.back().cpu_seconds - samples_.front().cpu_seconds;
+  const double cores = used / std::chrono::duration<double>(window()).count();
+  const auto nanocores = static_cast<std::int64_t>(std::min(cores, 1e9) * 1e9);
+  const auto kibibytes = static_cast<std::int64_t>(samples_.back().memory_bytes / 1024);
   return Value::object({{"cpu", fmt::format("{}{}", nanocores, nanocores == 0 ? "" : "n")},
-                        {"memory", fmt::format("{}Ki", after.memory_bytes / kKibi)}});
+                        {"memory", fmt::format("{}Ki", kibibytes)}});
 }
 
-bool NodeSamples::is_current(WallTime now) const {
-  return before && latest && now - latest->node.at < kMetricsTtl;
+bool KubeletUsage::is_current(TimePoint now) const {
+  return responses > 1 && now - received < kMetricsTtl;
 }
 
-void NodeSamples::add(NodeSample sample) {
-  const WallTime at = sample.node.at;
-  if (is_current(at) || (latest && at - latest->node.at < kInitialWindow)) return;
-  before = std::exchange(latest, std::move(sample));
+void KubeletUsage::add(std::string_view metrics, TimePoint now) {
+  if (is_current(now) || (responses > 0 && now - received < kInitialWindow)) return;
+  KubeletUsage old = std::exchange(*this, KubeletUsage{{}, {}, responses + 1, now});
+  for (const auto& [key, sample] : parse_usage_samples(metrics)) {
+    const auto& [pod, container] = key;
+    UsageHistory& history = container.empty() ? node : pods[pod][container];
+    history = container.empty() ? old.node : old.pods[pod][container];
+    history.add(sample);
+  }
 }
 
 Task<void> UsageCollector::read(std::string name) {
-  const auto kubelet = kubelets_.for_node(name);
-  if (!kubelet) co_return;  // the node is deleted or has no address yet
-  const auto response = co_await kubelet->client->request(
-      {.url = kubelet->url + "/stats/summary?only_cpu_and_memory=true",
-       .timeout = 5s,
-       .max_body = kMaxSummary});
-  if (!response || response->status != 200) {
+  if (const auto kubelet = kubelets_.for_node(name)) {
+    const auto response = co_await kubelet->client->request(
+        {.url = kubelet->url + "/metrics/resource", .timeout = 5s, .max_body = kMaxUsageResponse});
+    if (response && response->status == 200) {
+      by_name_[name].add(response->body, env_.clock->now());
+      co_return;
+    }
     const std::string reason =
         response ? fmt::to_string(response->status) : response.error().message;
     log::debug("apiserver", "failed to fetch node resource usage",
                {{"node", name}, {"error", reason}});
-    co_return;
   }
-  const auto summary = api::parse_json(response->body);
-  if (!summary) co_return;
-  by_name_[name].add(NodeSample::parse(*summary, env_.clock->wall()));
+  by_name_.erase(name);  // an HPA would keep scaling by the last rates
 }
 
 Task<void> UsageCollector::refresh(std::vector<std::string> names) {
   if (!kubelets_.enabled()) co_return;
-  const WallTime now = env_.clock->wall();
+  const TimePoint now = env_.clock->now();
   std::erase_if(by_name_, [&](const auto& entry) {
-    return !entry.second.latest || now - entry.second.latest->node.at > kSampleExpiry;
+    return entry.second.responses == 0 || now - entry.second.received > kSampleExpiry;
   });
   std::erase_if(names, [&](const std::string& n) { return by_name_[n].is_current(now); });
   for (int round = 0; round < 2 && !names.empty(); ++round) {
@@ -136,9 +164,7 @@ Task<void> UsageCollector::refresh(std::vector<std::string> names) {
     for (const std::string& name : names)
       reads.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
     co_await wait_for_all(&reads);
-    std::erase_if(names, [&](const std::string& n) {
-      return !by_name_[n].latest || by_name_[n].before.has_value();
-    });
+    std::erase_if(names, [&](const std::string& n) { return by_name_[n].responses != 1; });
   }
 }
 
@@ -155,15 +181,11 @@ Task<std::vector<Value>> UsageCollector::list_node_metrics(std::string name) {
   co_await refresh(std::move(names));
   std::vector<Value> out;
   for (const auto& [node_name, node] : selected) {
-    const NodeSamples& known = by_name_[node_name];
-    if (!known.before || !known.latest) continue;
-    const UsageSample& before = known.before->node;
-    const UsageSample& after = known.latest->node;
-    if (before.memory_bytes == 0 || after.memory_bytes == 0) continue;  // not reported
-    auto usage = usage_between(before, after);
-    if (!usage) continue;
-    auto metrics = metrics_of<api::metricsv1beta1::NodeMetrics>(*node, before, after);
-    metrics.edit().set_usage(api::MapView<Value>(*usage));
+    const UsageHistory& history = by_name_[node_name].node;
+    if (!history.has_rate()) continue;
+    const Value usage = history.usage();
+    auto metrics = metrics_of<api::metricsv1beta1::NodeMetrics>(*node, history);
+    metrics.edit().set_usage(api::MapView<Value>(usage));
     out.push_back(std::move(metrics).release());
   }
   co_return out;
@@ -175,7 +197,7 @@ Task<std::vector<Value>> UsageCollector::list_pod_metrics(std::string ns, std::s
   std::set<std::string> names;
   for (const auto& item : listing ? listing->items : std::vector<registry::ItemPtr>()) {
     ObjectPtr pod = registry::object_of(item);
-    const std::string& node = api::corev1::Pod(pod->root()).spec().node_name();
+    const std::string node = api::corev1::Pod(pod->root()).spec().node_name();
     if (node.empty() || (!name.empty() && pod->name() != name)) continue;
     if (api::corev1::Pod(pod->root()).status().phase() != "Running") continue;
     names.insert(node);
@@ -185,13 +207,8 @@ Task<std::vector<Value>> UsageCollector::list_pod_metrics(std::string ns, std::s
   co_await refresh(std::move(nodes));
   std::vector<Value> out;
   for (const ObjectPtr& pod : pods) {
-    const NodeSamples& node = by_name_[api::corev1::Pod(pod->root()).spec().node_name()];
-    if (!node.before || !node.latest) continue;
-    const std::string key = pod->key().to_string();
-    const auto before = node.before->pods.find(key);
-    const auto after = node.latest->pods.find(key);
-    if (before == node.before->pods.end() || after == node.latest->pods.end()) continue;
-    Value metrics = pod_metrics(*pod, before->second, after->second);
+    const std::string node = api::corev1::Pod(pod->root()).spec().node_name();
+    Value metrics = pod_metrics(*pod, by_name_[node].pods[pod->key()]);
     if (!metrics.is_null()) out.push_back(std::move(metrics));
   }
   co_return out;

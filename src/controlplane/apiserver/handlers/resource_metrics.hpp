@@ -7,6 +7,7 @@
 
 #include <map>
 #include <string>
+#include <vector>
 
 #include "proxy/kubelet_client.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
@@ -14,36 +15,40 @@
 
 namespace skiff::apiserver {
 
-// One sample of CPU and memory usage.
-struct UsageSample {
-  WallTime at{};
-  std::int64_t cpu_nanoseconds = 0;  // cumulative
-  std::int64_t memory_bytes = 0;     // working set
+// The recent samples of a node or container.
+class UsageHistory {
+ public:
+  struct Sample {
+    WallTime at{};            // when the kubelet measured it, by the node's clock
+    double start_time = 0;    // of a container, in Unix seconds
+    double cpu_seconds = 0;   // cumulative
+    double memory_bytes = 0;  // working set
+  };
+  // Keeps the shortest history that covers 15 s. A restart or an incomplete sample clears it.
+  void add(const Sample& sample);
+
+  bool has_rate() const { return samples_.size() > 1; }
+  // These require has_rate().
+  WallTime time() const { return samples_.back().at; }
+  Duration window() const { return time() - samples_.front().at; }
+  api::Value usage() const;  // {"cpu": "12345n", "memory": "2048Ki"}
+
+ private:
+  std::vector<Sample> samples_;  // oldest first
 };
 
-// A kubelet's /stats/summary, sampled at `at`; its own timestamps have only second precision.
-struct NodeSample {
-  UsageSample node;
-  // "namespace/pod" -> container -> sample.
-  std::map<std::string, std::map<std::string, UsageSample>> pods;
-  static NodeSample parse(const api::Value& summary, WallTime at);
+struct KubeletUsage {
+  // Takes a response of /metrics/resource, and forgets whatever that lacks. Ignores one that
+  // follows the last too closely for a meaningful rate, as those of concurrent requests do.
+  void add(std::string_view metrics, TimePoint now);
+  // True if there were two responses, and the later one is recent.
+  bool is_current(TimePoint now) const;
+
+  UsageHistory node;
+  std::map<api::NamespacedName, std::map<std::string, UsageHistory>> pods;  // then by container
+  std::size_t responses = 0;
+  TimePoint received{};  // the last one
 };
-
-// The two samples of a node that its rates are computed from.
-struct NodeSamples {
-  std::optional<NodeSample> before;
-  std::optional<NodeSample> latest;
-
-  // True if there are two, and the later one is recent.
-  bool is_current(WallTime now) const;
-  // Drops a sample that follows `latest` too closely for a meaningful rate, as those of concurrent
-  // requests do.
-  void add(NodeSample sample);
-};
-
-// Returns {"cpu": "12345n", "memory": "2048Ki"} from two samples, or nullopt if the second is not
-// newer or the counter was reset.
-std::optional<api::Value> usage_between(const UsageSample& before, const UsageSample& after);
 
 class UsageCollector {
  public:
@@ -51,8 +56,8 @@ class UsageCollector {
   UsageCollector(Env env, registry::Registry& registry, const KubeletClient& kubelets)
       : env_(env), registry_(registry), kubelets_(kubelets) {}
 
-  // NodeMetrics and PodMetrics documents, omitting those without two samples. `name` "" for all,
-  // `ns` "" for every namespace.
+  // NodeMetrics and PodMetrics documents, omitting those without two samples or whose kubelet does
+  // not answer. `name` "" for all, `ns` "" for every namespace.
   Task<std::vector<api::Value>> list_node_metrics(std::string name);
   Task<std::vector<api::Value>> list_pod_metrics(std::string ns, std::string name);
 
@@ -64,7 +69,7 @@ class UsageCollector {
   Env env_;
   registry::Registry& registry_;
   const KubeletClient& kubelets_;
-  std::map<std::string, NodeSamples> by_name_;
+  std::map<std::string, KubeletUsage> by_name_;
 };
 
 }  // namespace skiff::apiserver

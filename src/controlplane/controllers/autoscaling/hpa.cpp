@@ -49,7 +49,7 @@ class HpaController final : public LoopController {
  public:
   HpaController(Context context, const Options& options)
       : LoopController(context, "horizontalpodautoscaler"),
-        metrics_(options.read_api),
+        metrics_(context.env.clock, options.read_api),
         period_(options.autoscaler_period) {
     index_by_label(pods_);
     reconciles(autoscalers_, when::changed([](auto autoscaler) { return autoscaler.spec(); }));

@@ -62,7 +62,17 @@ Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pod
                                                  std::string container) const {
   const std::string path = "/apis/metrics.k8s.io/v1beta1/namespaces/" + ns + "/pods";
   const ApiQuery query{{"labelSelector", pod_selector}};
-  SKIFF_CO_TRY(const Value pods, co_await list("resource", path, query));
+  SKIFF_CO_TRY(Value pods, co_await list("resource", path, query));
+  // The built-in API measures on demand, and its first rates vary too much to scale by.
+  const auto is_first_rate = [](api::metricsv1beta1::PodMetrics pod) {
+    const auto window = api::parse_go_duration(pod.window());
+    return window && *window > 0s && *window < 4s;
+  };
+  if (resource == "cpu" &&
+      std::ranges::any_of(api::metricsv1beta1::PodMetricsList(pods).items(), is_first_rate)) {
+    co_await clock_->sleep_for(15s);
+    SKIFF_CO_TRY(pods, co_await list("resource", path, query));
+  }
   Samples out;
   for (const auto pod : api::metricsv1beta1::PodMetricsList(pods).items()) {
     const auto used = usage_of(pod, resource, container);

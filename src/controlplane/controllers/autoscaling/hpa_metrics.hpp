@@ -12,9 +12,10 @@ namespace skiff::controllers {
 
 class MetricsClient {
  public:
-  explicit MetricsClient(ReadApi read) : read_(std::move(read)) {}
+  MetricsClient(Clock* clock, ReadApi read) : clock_(clock), read_(std::move(read)) {}
 
   // How much of a resource the selected pods use, or one container of each ("": all of them).
+  // Takes 15 s if CPU usage has only just begun to be measured.
   Task<Result<Samples>> of_resource(std::string ns, std::string pod_selector, std::string resource,
                                     std::string container) const;
   // Here and below, `metric` must stay valid until the task has finished.
@@ -34,6 +35,7 @@ class MetricsClient {
   // "/apis/custom.metrics.k8s.io/v1beta2/namespaces/NS/", in the version that the adapter prefers.
   Task<Result<std::string>> custom_path(std::string ns) const;
 
+  Clock* clock_;
   ReadApi read_;
 };
 

@@ -29,12 +29,13 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
     target.usage.name = c->status.config.name;
     targets.push_back(std::move(target));
   }
-  auto work = [targets, at = env_.clock->wall(), cgroups = cgroups_.get()]() mutable {
+  // Rates need the time of each reading, and scanning the layers between them can take seconds.
+  auto work = [targets, clock = env_.clock, cgroups = cgroups_.get()]() mutable {
     std::vector<ContainerUsage> out;
     for (auto& target : targets) {
       auto stats = cgroups->stats(target.group);
       if (!stats) continue;  // the container has exited
-      target.usage.usage = Usage{std::move(*stats), at};
+      target.usage.usage = Usage{std::move(*stats), clock->wall()};
       target.usage.writable_layer_bytes = sys::tree_usage(target.layer).bytes;
       out.push_back(std::move(target.usage));
     }
@@ -46,10 +47,10 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
 Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
   SKIFF_CO_TRY(auto sandbox, find_sandbox(id));
   co_return co_await env_.blocking->run([group = pod_cgroup(sandbox->status.config),
-                                         at = env_.clock->wall(),
+                                         clock = env_.clock,
                                          cgroups = cgroups_.get()]() -> Result<Usage> {
     SKIFF_TRY(auto stats, cgroups->stats(group));
-    return Usage{std::move(stats), at};
+    return Usage{std::move(stats), clock->wall()};
   });
 }
 

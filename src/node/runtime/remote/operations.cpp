@@ -369,9 +369,9 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
 Task<Result<Usage>> RemoteRuntime::sandbox_stats(std::string id) {
   SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
   SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
-  co_return co_await env_.blocking->run([&, at = env_.clock->wall()]() -> Result<Usage> {
+  co_return co_await env_.blocking->run([&, clock = env_.clock]() -> Result<Usage> {
     SKIFF_TRY(auto stats, cgroups->stats(pod_cgroup(sandbox.config)));
-    return Usage{std::move(stats), at};
+    return Usage{std::move(stats), clock->wall()};
   });
 }
 

@@ -7,58 +7,59 @@ namespace resource_metrics_test {
 using namespace skiff;
 using namespace skiff::apiserver;
 
-TEST_CASE("usage is computed from two consecutive samples") {
-  const WallTime start = parse_time("2026-01-01T00:00:00Z").value();
-  struct Row {
-    Duration window;
-    std::int64_t before;
-    std::int64_t after;
-    std::string_view usage;  // "" for none
-  };
-  const Row rows[] = {
-      {10s, 0, 2'500'000'000, R"({"cpu":"250000000n","memory":"2Ki"})"},
-      {10s, 7, 7, R"({"cpu":"0","memory":"2Ki"})"},
-      {0s, 0, 1, ""},   // no time has passed
-      {10s, 9, 1, ""},  // it has restarted
-  };
-  for (const Row& row : rows) {
-    const auto window = std::chrono::duration_cast<std::chrono::microseconds>(row.window);
-    const UsageSample before{start, row.before, 0};
-    const UsageSample after{start + window, row.after, 2048};
-    const auto usage = usage_between(before, after);
-    CHECK((usage ? api::to_json(*usage) : "") == row.usage);
+struct Kubelet {
+  // Returns the container's rate and window after a response. All values are in seconds.
+  std::string answer(int received, int measured, const char* cpu, int started = 1) {
+    usage.add(fmt::format("# TYPE container_cpu_usage_seconds_total counter\n"
+                          "container_cpu_usage_seconds_total{0} {1} {2}\n"
+                          "container_memory_working_set_bytes{0} 2.048e+06 {2}\n"
+                          "container_start_time_seconds{0} {3}\n"
+                          "node_cpu_usage_seconds_total 7 {2}\n"
+                          "node_memory_working_set_bytes 4096 {2}\n",
+                          R"({container="c",namespace="n",pod="p"})", cpu,
+                          1'767'225'600'123 + measured * 1000LL, started),
+              TimePoint(received * 1s));
+    const UsageHistory& history = usage.pods.at({"n", "p"}).at("c");
+    if (!history.has_rate()) return "none";
+    const api::Value now = history.usage();
+    CHECK(now["memory"].as_string() == "2000Ki");
+    return fmt::format("{} {}s", now["cpu"].as_string(), history.window() / 1s);
+  }
+  KubeletUsage usage;
+};
+
+TEST_CASE("usage rates follow the kubelet's times, however late it answers") {
+  Kubelet kubelet;
+  CHECK(kubelet.answer(0, 0, "1") == "none");
+  CHECK(kubelet.answer(20, 16, "5") == "250000000n 16s");
+  CHECK(kubelet.answer(26, 16, "5") == "250000000n 16s");
+  CHECK(api::to_json(kubelet.usage.node.usage()) == R"({"cpu":"0","memory":"4Ki"})");
+  kubelet.usage.add("resource_scrape_error 1\n", TimePoint(40s));
+  CHECK(kubelet.usage.pods.empty());
+  CHECK_FALSE(kubelet.usage.node.has_rate());
+}
+
+TEST_CASE("usage rates cover 15 s, however often they are requested") {
+  Kubelet kubelet;
+  kubelet.answer(0, 0, "1");
+  CHECK(kubelet.answer(1, 1, "1") == "0 1s");
+  for (int second = 2; second < 60; ++second) {
+    const std::string rate = kubelet.answer(second, second, "1");
+    if (second > 15) CHECK(rate == "0 15s");
   }
 }
 
-TEST_CASE("samples of concurrent requests do not shorten the window") {
-  NodeSamples samples;
-  const auto window_after = [&](int millis) -> std::int64_t {
-    NodeSample sample;
-    sample.node.at += std::chrono::milliseconds(millis);
-    samples.add(std::move(sample));
-    if (!samples.before || !samples.latest) return 0;
-    return (samples.latest->node.at - samples.before->node.at) / 1ms;
+TEST_CASE("usage rates do not span a restart, a clock step or a malformed sample") {
+  const auto after = [](int measured, const char* cpu, int started) {
+    Kubelet kubelet;
+    kubelet.answer(0, 0, "2");
+    return kubelet.answer(16, measured, cpu, started);
   };
-  CHECK(window_after(0) == 0);
-  CHECK(window_after(2) == 0);
-  CHECK(window_after(1000) == 1000);
-  CHECK(window_after(16'000) == 15'000);
-  CHECK(window_after(16'002) == 15'000);
-  CHECK(window_after(18'000) == 15'000);
-  CHECK(window_after(21'000) == 5000);
-}
-
-TEST_CASE("kubelet summaries are parsed") {
-  const auto summary = api::parse_json(R"({"node":{"cpu":{"usageCoreNanoSeconds":5},
-    "memory":{"workingSetBytes":6}},"pods":[{"podRef":{"name":"p","namespace":"n"},
-    "containers":[{"name":"c","cpu":{"usageCoreNanoSeconds":7},"memory":{"workingSetBytes":8}}]},
-    {"podRef":{"name":"q","namespace":"n"}}]})");
-  const NodeSample sample = NodeSample::parse(*summary, WallTime());
-  CHECK(sample.node.cpu_nanoseconds == 5);
-  CHECK(sample.node.memory_bytes == 6);
-  CHECK(sample.pods.size() == 2);
-  CHECK(sample.pods.at("n/p").at("c").cpu_nanoseconds == 7);
-  CHECK(sample.pods.at("n/p").at("c").memory_bytes == 8);
+  CHECK(after(16, "10", 1) == "500000000n 16s");
+  CHECK(after(16, "10", 2) == "none");
+  CHECK(after(-16, "10", 1) == "none");
+  for (const char* cpu : {"1", "NaN", "1e300", "-3", "", "10 1e30"})
+    CHECK(after(16, cpu, 1) == "none");
 }
 
 }  // namespace resource_metrics_test

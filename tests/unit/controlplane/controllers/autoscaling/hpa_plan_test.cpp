@@ -3,10 +3,12 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "../documents.hpp"
+#include "autoscaling/hpa_metrics.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/lib/base/random.hpp"
+#include "support/loop.hpp"
 
 namespace hpa_plan_test {
 
@@ -186,6 +188,25 @@ TEST_CASE("HPA limits never reverse the direction of scaling") {
       now += std::chrono::seconds(below(60));
     }
   }
+}
+
+TEST_CASE("an HPA does not scale by the CPU usage of a single second") {
+  skiff::test::Loop loop;
+  const TimePoint start = loop.clock.now() - 1s;
+  const MetricsClient metrics(&loop.clock, [&](std::string, ApiQuery) -> Task<Result<api::Value>> {
+    co_return api::parse_yaml(
+        "{items: [{metadata: {name: a}, containers: [{usage: {cpu: 1m, memory: 1Ki}}], window: " +
+        fmt::to_string((loop.clock.now() - start) / 1s) + "s}]}");
+  });
+  const auto check = [&](std::string resource, Duration window) -> Task<void> {
+    const Result<Samples> samples = co_await metrics.of_resource("n", "", resource, "");
+    CHECK(samples.value().at("a").window == window);
+  };
+  skiff::test::Tasks tasks(loop);
+  tasks.group.spawn("memory", check("memory", 1s));
+  tasks.group.spawn("cpu", check("cpu", 16s));
+  loop.run(20s);
+  CHECK(tasks.group.size() == 0);
 }
 
 }  // namespace hpa_plan_test
