@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <boost/asio/signal_set.hpp>
+#include <csignal>
 
 #include "aggregated_client.hpp"
 #include "failover_client.hpp"
@@ -417,6 +418,11 @@ class Server {
 
 int run_server(ServerOptions options) {
   log::set_level(options.process.log_level);
+  // Until it serves the API, a server may wait indefinitely for others, and has nothing to finish.
+  // An interrupted reset, however, must not report success.
+  if (!options.membership.cluster_reset) {
+    for (const int number : {SIGINT, SIGTERM}) std::signal(number, [](int) { ::_exit(0); });
+  }
   const Result<HostChoices> host = prepare_start(options);
   if (host) return daemon::run_process<Server>(options.node.data_dir, options, *host);
   daemon::report_start(options.node.data_dir, host.error());

@@ -1,6 +1,7 @@
 """Three servers as docs/guides/high-availability.md says: setup, use and faults. No acknowledged write may be lost."""
 import contextlib
 import shutil
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -9,7 +10,7 @@ import pytest
 from api import Api
 from cluster_load import Load
 from clusters import FEW_ELECTIONS, MAPS, NO_NODE, Cluster, join_at, local_status, named, new_token, status_of
-from common import run, sh, wait_for
+from common import TIMEOUT, run, sh, wait_for
 from manifests import manifest
 
 pytestmark = pytest.mark.long
@@ -105,6 +106,16 @@ def test_wrong_join_is_refused(cluster, spare, flags, reason):
 def test_join_at_an_unreachable_address_fails(cluster, spare):
     line = spare.refused("--server", "https://10.77.0.99:6443", "--token", new_token(cluster["a"]))
     assert "cannot join at https://10.77.0.99:6443" in line
+    spare.remove()
+
+
+def test_server_that_waits_to_join_exits_cleanly(cluster, spare):
+    with spare.network.entered():
+        silent = socket.create_server(("127.0.0.1", 7443))
+    silent.settimeout(TIMEOUT)
+    spare.begin("--server", "https://127.0.0.1:7443", "--token", new_token(cluster["a"]))
+    with silent, silent.accept()[0]:
+        spare.stop()
     spare.remove()
 
 
