@@ -141,7 +141,12 @@ class Storage:
                 pathlib.Path(root) / "plugins_registry" / f"{name}-reg.sock",
                 "pluginregistration.Registration",
                 {
-                    "GetInfo": lambda r, c: pack((1, "CSIPlugin"), (2, name), (3, self.socket), (4, ["1.0.0"])),
+                    "GetInfo": lambda r, c: pack(
+                        (1, "CSIPlugin"),
+                        (2, name),
+                        (3, self.socket),
+                        (4, ["0.3.0" if self.has("version") else "1.0.0"]),
+                    ),
                     "NotifyRegistrationStatus": lambda r, c: say("registered", ok=bool(r.get(1)), error=text(r, 2))
                     or b"",
                 },
@@ -192,6 +197,9 @@ class Storage:
             read_only=bool(r.get(6, [0])[-1]),
             volume_context=strings(r, 8),
         )
+        if self.has("timeout"):
+            (self.directory / "timeout.fault").unlink()
+            context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "too slow")
         if "refuse" in strings(r, 8):
             context.abort(grpc.StatusCode.INVALID_ARGUMENT, "unknown attribute")
         path = self.volume(handle, context)

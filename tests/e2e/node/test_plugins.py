@@ -214,7 +214,10 @@ def test_error_of_the_driver_is_reported_and_nothing_is_unstaged(api, driver):
     assert not driver.calls("unstage", handle="vol-missing")
 
 
-def test_volume_that_the_driver_has_refused_is_not_unpublished(api, driver):
+@pytest.mark.parametrize("timed_out", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_volume_that_the_driver_has_refused_is_unpublished_only_after_a_timeout(api, driver, timed_out):
+    if timed_out:
+        (DISKS / "timeout.fault").touch()
     csi = {"driver": DRIVER, "volumeAttributes": {"refuse": "yes"}, "nodePublishSecretRef": {"name": "temporary"}}
     api.create(manifest("Secret", "temporary"), csi_driver(volumeLifecycleModes=["Ephemeral"]))
     api.create(pod_with("pod", {"csi": csi}, **GRACE))
@@ -223,7 +226,18 @@ def test_volume_that_the_driver_has_refused_is_not_unpublished(api, driver):
     api.wait_event("pod", text='"temporary" not found')
     handle = hashlib.sha256((api.get("pod", "pod")["metadata"]["uid"] + "v").encode()).hexdigest()
     api.delete("pod", "pod")
-    assert driver.calls("publish", handle=f"csi-{handle}") and not driver.calls("unpublish", handle=f"csi-{handle}")
+    assert driver.calls("publish", handle=f"csi-{handle}")
+    assert bool(driver.calls("unpublish", handle=f"csi-{handle}")) == timed_out
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_driver_is_registered_whatever_version_it_names(server, api, tmp_path):
+    Plugin(server, "csi", DRIVER, tmp_path).process.kill()
+    (tmp_path / "version.fault").touch()
+    Plugin(server, "csi", DRIVER, tmp_path)
+    api.create(csi_driver(volumeLifecycleModes=["Ephemeral"]))
+    start_pods(api, pod_with("pod", {"csi": {"driver": DRIVER}}))
 
 
 def test_failed_unstage_does_not_hold_the_pod_and_is_repeated_after_a_crash(server, api, driver):

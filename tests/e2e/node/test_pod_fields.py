@@ -103,6 +103,14 @@ SEEN_INSIDE = {
         ),
         "from a file",
     ),
+    "env from an optional file that is missing": (
+        pod(
+            "echo ${A-unset}",
+            env(A={"fileKeyRef": {"volumeName": "v", "path": "a", "key": "A", "optional": True}}),
+            EMPTY_DIR,
+        ),
+        "unset",
+    ),
     "hostname, subdomain, hostAliases": (
         pod("hostname; cat /etc/hosts", hostname="db", subdomain="set", hostAliases=ALIASES),
         r"(?s)db\n# Kubernetes-managed hosts file\..*\tdb\.set\.default\.svc\.cluster\.local\tdb\n\n"

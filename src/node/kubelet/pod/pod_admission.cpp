@@ -34,6 +34,21 @@ std::optional<Rejection> check_plugin_devices(const Context& ctx, corev1::Pod po
 
 }  // namespace
 
+// If not all pods fit, as after a reboot with less memory, the newest ones are rejected. Static
+// pods have no creation time, and so come first. The limit is for a pod that cannot read the Node.
+Task<void> PodWorker::wait_for_older_pods() {
+  Clock& clock = *ctx_.env.clock;
+  const TimePoint limit = clock.now() + 2s;
+  const PodWorkers workers = ctx_.workers();
+  for (const auto& worker : workers) {
+    ManagedPod& other = worker->pod_;
+    while (other.lifecycle().state() == State::awaiting_admission && worker->active() &&
+           !other.stopping() && clock.now() < limit &&
+           other->metadata().creation_timestamp() < pod_->metadata().creation_timestamp())
+      co_await race(worker->admission_decided_.wait(), clock.sleep_until(limit));
+  }
+}
+
 Task<Result<void>> PodWorker::admit() {
   Ptr<corev1::Node> node;
   const bool needs_labels = has_node_constraints(*pod_);
@@ -45,8 +60,10 @@ Task<Result<void>> PodWorker::admit() {
     const bool known = current || (current.error().code == Code::not_found && !needs_labels);
     if (!known && !is_static_uid(pod_->uid())) co_return current.error();
     if (current) node = *current;
-    if (!pod_.lifecycle().active()) co_return Result<void>();
   }
+  if (!sandbox_.exists()) co_await wait_for_older_pods();
+  admission_decided_.notify_all();  // they resume after the decision below
+  if (!pod_.lifecycle().active()) co_return Result<void>();
   std::optional<Rejection> rejection;
   PodWorkers preempted;
   if (const Result<void> allowed = check_node_policy(ctx_.options.pod_security, *pod_); !allowed) {

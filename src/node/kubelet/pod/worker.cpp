@@ -157,6 +157,7 @@ Task<void> PodWorker::manage() {
   SyncTrigger& trigger = pod_.sync_trigger();
   if (!sandbox_.exists()) first_seen_ = env.clock->now();
   co_await pod_.retry([this] { return load_checkpoints(); });
+  admission_decided_.notify_all();  // if they say that the pod has ended
   for (int failures = 0; !pod_.stopping();) {
     TimePoint next = TimePoint::max();
     try {

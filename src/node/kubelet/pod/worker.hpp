@@ -84,6 +84,7 @@ class PodWorker {
   // Admission (pod_admission.cpp).
   // Fails only if the decision has to wait. Otherwise the pod is running or failing afterwards.
   Task<Result<void>> admit();
+  Task<void> wait_for_older_pods();
   // Reserves the pod's host ports. `node` may be null. Adds the pods to wait for to `preempted`.
   std::optional<Rejection> check_new_pod(const Ptr<corev1::Node>& node, PodWorkers& preempted);
   std::optional<Rejection> preempt(Shortfall missing, PodWorkers& preempted);
@@ -110,6 +111,7 @@ class PodWorker {
   ContainerStopper stopper_{pod_, sandbox_, containers_, prober_};
   PodResize resize_{pod_, sandbox_, containers_, stopper_};
   ContainerStarter starter_{pod_, sandbox_, containers_, stopper_, resize_};
+  Signal admission_decided_{ctx_.env.executor};
   std::optional<WallTime> admitted_at_;
   // Containers that the next sync starts without waiting for a sidecar that this one has killed.
   std::vector<std::string> due_before_kill_;

@@ -41,10 +41,10 @@ Task<void> CsiDrivers::update_allocatable(std::string name) {
 
 // KEP-4876. The CSIDriver objects are watched only once a driver has registered.
 Task<void> CsiDrivers::run(TaskGroup* group) {
+  group->spawn("CSI driver publication", retry_publication());
   while (drivers_.empty()) co_await changed_.wait();
   csi_driver_objects_.add_handler([this](const auto&, const auto&) { changed_.notify_all(); });
   informer_.start(*group);
-  group->spawn("CSI driver publication", retry_publication());
   std::map<std::string, TimePoint> updated;
   for (;;) {
     TimePoint next = TimePoint::max();
@@ -100,7 +100,12 @@ Task<Result<void>> CsiDrivers::publish(std::string name, CsiNodeInfo info) {
 
 Task<void> CsiDrivers::retry_publication() {
   for (;;) {
-    while (unpublished_.empty()) co_await changed_.wait();
+    while (unpublished_.empty() && has_csi_node_) co_await changed_.wait();
+    if (!has_csi_node_) {
+      has_csi_node_ = (co_await update_csi_node("", nullptr)).has_value();
+      if (!has_csi_node_) co_await env_.clock->sleep_for(5s);
+      continue;
+    }
     const std::string name = unpublished_.begin()->first;
     const CsiNodeInfo info = unpublished_.begin()->second;
     const Result<void> published = co_await publish(name, info);

@@ -45,6 +45,7 @@ class CsiDrivers {
   // Makes run() publish all drivers, for a Node that was registered again.
   void publish_again() {
     unpublished_ = node_infos_;
+    has_csi_node_ = false;
     changed_.notify_all();
   }
   // Fails with unavailable if the driver is not registered.
@@ -64,6 +65,7 @@ class CsiDrivers {
   std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
   std::map<std::string, CsiNodeInfo> node_infos_;   // of `drivers_`
   std::map<std::string, CsiNodeInfo> unpublished_;  // registered while no server was reachable
+  bool has_csi_node_ = false;  // as upstream, a node without drivers has one too
   client::Informer informer_;
   client::TypedInformer<api::storagev1::CSIDriver> csi_driver_objects_{informer_};
   KeyedMutex annotating_{env_.executor};  // all drivers share one annotation

@@ -23,6 +23,7 @@ class FakeRuntime : public runtime::Runtime {
   std::function<void(const runtime::ContainerStatus&)> on_start;  // may be empty
   int exec_exit_code = 0;
   Duration create_duration{}, stop_duration{};
+  runtime::SandboxDiskUsage layers;     // of every sandbox
   std::vector<Duration> grace_periods;  // of each "stop" in the history
 
   // The newest container of that name.
@@ -154,9 +155,7 @@ class FakeRuntime : public runtime::Runtime {
     co_return refused();
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { co_return refused(); }
-  Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override {
-    co_return runtime::SandboxDiskUsage();
-  }
+  Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override { co_return layers; }
   Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string) override {
     co_return refused();
   }

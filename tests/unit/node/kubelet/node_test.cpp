@@ -1,6 +1,7 @@
 // What the kubelet does for the node as a whole: preemption, eviction and the Node's status.
 #include "eviction/eviction_manager.hpp"
 #include "unit/node/kubelet/pod/worker_fixture.hpp"
+#include "volumes/csi_volumes.hpp"
 
 namespace skiff::kubelet::node_test {
 namespace {
@@ -145,6 +146,58 @@ TEST_CASE("node: only a critical pod preempts for its resize") {
     CHECK(node.outcome("large") == (fields.empty() ? "Running" : "FailedPreempting"));
     CHECK(node.container()["allocatedResources"]["cpu"].as_string() ==
           (fields.empty() ? "100m" : "500m"));
+  }
+}
+
+TEST_CASE("node: pods that arrive together are admitted in the order of their creation") {
+  WholeNode node;
+  node.allocatable["cpu"] = "2";
+  for (const std::string name : {"old", "new"}) {
+    const client::Ref ref = kPods.at("default", name);
+    REQUIRE(node.api.create_now(ref, named(name, requesting("cpu: '1'"))->json()).has_value());
+    node.all.push_back(std::make_shared<PodWorker>(node.context, PodPtr(node.api.find(ref))));
+    node.loop.run(1s);
+  }
+  for (const auto& worker : {node.all[2], node.all[1]}) {
+    node.more.group.spawn("worker", worker->run());
+    node.loop.run(500ms);
+  }
+  CHECK(node.outcome("old") == "Running");
+  CHECK(node.outcome("new") == "FailedOutOfcpu");
+}
+
+TEST_CASE("node: a pod that a client marks as Failed frees its resources while it stops") {
+  WholeNode node;
+  node.allocatable["cpu"] = "1";
+  node.runtime.stop_duration = 20s;
+  REQUIRE(node.api.patch_now(kPod.sub("status"), yaml("{status: {phase: Failed}}")).has_value());
+  node.loop.run(1s);
+  node.add("next", requesting("cpu: '1'"));
+  CHECK(node.runtime.running() == 2);
+}
+
+TEST_CASE("node: a container's storage limit counts its layer on a separate disk") {
+  const auto limited = [](const std::string& name) {
+    return "{name: " + name + ", " + kDemo + ", resources: {limits: {ephemeral-storage: 2Mi}}}";
+  };
+  WholeNode node("{containers: [" + limited("a") + ", " + limited("b") + "]}");
+  node.options.image_dir = node.options.layer_dir = "/dev/shm";
+  node.runtime.layers.containers["a"] = 3 << 20;
+  node.evict_at({});
+  CHECK(node.status()["message"].as_string().starts_with("Container a exceeded"));
+}
+
+TEST_CASE("node: there is a CSINode without drivers, also after a new registration") {
+  WholeNode node;
+  CsiDrivers drivers(node.loop.env, node.api, node.options);
+  skiff::test::Tasks tasks(node.loop);
+  tasks.group.spawn("drivers", drivers.run(&tasks.group));
+  tasks.group.spawn("register", node.reporter.register_node());
+  const client::Ref ref = client::ref_of<api::storagev1::CSINode>().at("", "n1");
+  for (int registration = 0; registration < 2; ++registration) {
+    node.loop.run(6s);
+    CHECK(node.api.remove_now(ref).has_value());
+    drivers.publish_again();
   }
 }
 
@@ -340,12 +393,13 @@ TEST_CASE("node: thresholds, and the ranking of pods under disk pressure") {
 
 TEST_CASE("node: hard eviction thresholds are not allocatable") {
   WholeNode node;
-  node.options.capacity = {{"ephemeral-storage", "4Gi"}};
-  node.options.reserved = {{"ephemeral-storage", "1Gi"}};
+  node.options.capacity = {{"ephemeral-storage", "4Gi"}, {"memory", "1Gi"}};
+  node.options.reserved = {{"ephemeral-storage", "1Gi"}, {"memory", "2Gi"}};
   node.options.eviction_hard = {{"nodefs.available", "25%"}};
   const NodeReporter reporter(node.loop.env, node.api, node.runtime, node.images, node.events,
                               node.options);
   CHECK(reporter.allocatable().at("ephemeral-storage") == "2Gi");
+  CHECK(reporter.allocatable().at("memory") == "0");
 }
 
 TEST_CASE("node: the Node follows changes that others make") {

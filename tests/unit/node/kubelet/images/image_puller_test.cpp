@@ -13,6 +13,7 @@ struct OneImage final : runtime::ImageService {
   Task<Result<std::vector<Image>>> list() override { co_return std::vector<Image>(1, image); }
   Task<Result<Image>> pull(std::string, runtime::Keyring, runtime::LayerCheck) override {
     ++pulls;
+    if (slow != nullptr) co_await slow->sleep_for(1min);
     co_return image;
   }
   Task<Result<void>> remove(std::string) override { co_return Result<void>(); }
@@ -22,6 +23,7 @@ struct OneImage final : runtime::ImageService {
 
   Image image{.id = "sha256:1"};
   int pulls = 0;
+  Clock* slow = nullptr;
 };
 
 Task<void> ensure(ImagePuller* puller, PodPtr pod) {
@@ -68,6 +70,22 @@ TEST_CASE("the verification policy decides who has to pull an image that is pres
     }
     CHECK(images.pulls == pulls);
   }
+}
+
+TEST_CASE("images are pulled in parallel") {
+  builders::Node node("{containers: []}");
+  OneImage images;
+  images.slow = &node.loop.clock;
+  ImagePuller puller(node.loop.env, node.api, images, node.objects, node.events, node.options);
+  for (const std::string name : {"one", "two"}) {
+    Value pod =
+        builders::pod("{containers: [{name: a, imagePullPolicy: Always, image: " + name + "}]}");
+    pod.member("metadata").set("uid", name);
+    node.tasks.group.spawn("ensure", ensure(&puller, PodPtr(api::Object::make(std::move(pod)))));
+  }
+  node.loop.run(5s);
+  CHECK(images.pulls == 2);
+  node.loop.run(3min);
 }
 
 TEST_CASE("an invalid verification policy or allowlist is refused") {

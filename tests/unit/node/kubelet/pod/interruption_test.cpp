@@ -511,6 +511,23 @@ TEST_CASE("a static pod survives a half-written manifest, but not one that stays
   CHECK_FALSE(runs_with(""));
 }
 
+TEST_CASE("the first of two files defines a static pod, but not its UID") {
+  Node node("{" + app() + "}");
+  node.options.static_pods = node.directory.path + "/static";
+  std::filesystem::create_directory(node.options.static_pods);
+  for (const std::string file : {"s.yaml", "s.yaml.bak"}) {
+    std::ofstream(node.options.static_pods + "/" + file)
+        << "{kind: Pod, metadata: {name: s, uid: own, labels: {file: " + file + "}}, spec: {" +
+               app() + "}}";
+  }
+  client::TypedInformer<corev1::Pod> informer(node.pods);
+  StaticPods pods(node.loop.env, node.api, informer, node.statuses, node.options);
+  node.tasks.group.spawn("load", pods.load());
+  node.loop.run(1s);
+  CHECK(pods.all().at(0)->labels()["file"] == "s.yaml");
+  CHECK(pods.all().at(0)->uid() != "own");
+}
+
 TEST_CASE("a resize restarts a container although its cgroup would not change") {
   Node node("{" +
             app(", resources: {requests: {cpu: 1m}}, resizePolicy: [{resourceName: cpu, "

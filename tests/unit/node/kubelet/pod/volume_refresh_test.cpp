@@ -54,6 +54,18 @@ struct NodeWithVolumes : Node {
 
 }  // namespace
 
+TEST_CASE("a volume follows an immutable ConfigMap that is created again") {
+  NodeWithVolumes node("containers: [{name: a, " + kMountsBoth + "}]");
+  for (const std::string text : {"first", "second"}) {
+    const Value map =
+        yaml("{metadata: {name: settings}, immutable: true, data: {k: " + text + "}}");
+    REQUIRE(node.api.remove_now(kSettings).has_value());
+    REQUIRE(node.api.create_now(kSettings, map).has_value());
+    node.loop.run(5s);
+    CHECK(node.read("k") == text);
+  }
+}
+
 TEST_CASE("volumes are refreshed for hours in every unhealthy pod state") {
   const std::string healthy = "containers: [{name: a, " + kMountsBoth + "}";
   const std::string crash = "{name: crash, " + kDemo;
