@@ -168,6 +168,8 @@ struct DeviceSearch {
   bool in_use(const Device& device, const DeviceRequest& request, std::size_t claim) const {
     if (!request.admin && allocated_devices.is_exclusive(device.id)) return true;
     if (device.shared) return false;
+    // It may still have shares from a time when it allowed them.
+    if (!request.admin && allocated_devices.is_allocated(device.id)) return true;
     return request.admin ? is_selected(device, claim, claim + 1)
                          : is_selected(device, 0, selection.size());
   }

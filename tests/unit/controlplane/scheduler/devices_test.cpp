@@ -261,6 +261,7 @@ TEST_CASE("partitionable and shared devices") {
     CHECK(found("device.attributes[\"d\"].size == 2") == "cannot allocate all claims");
     CHECK(found(half).find("\"device\":\"b\"") != std::string::npos);
     CHECK(found(half) == "cannot allocate all claims");
+    CHECK(found("true", ", adminAccess: true").find("\"device\":\"all\"") != std::string::npos);
   }
   SECTION("shares of one link") {
     inventory.set(object<resourcev1::ResourceSlice>(
@@ -276,6 +277,10 @@ TEST_CASE("partitionable and shared devices") {
     CHECK(found("true").find("\"speed\":\"1Gi\"") != std::string::npos);
     CHECK(asks("3Gi").find("\"shareID\":\"share\"") != std::string::npos);
     CHECK(found("true") == "cannot allocate all claims");
+    inventory.set(object<resourcev1::ResourceSlice>(
+        "{metadata: {name: s}, spec: {driver: d, nodeName: n1, pool: {name: p, generation: 2, "
+        "resourceSliceCount: 1}, devices: [{name: link}]}}"));
+    CHECK(found("true") == "cannot allocate all claims");  // no longer shared, but still in use
   }
 }
 
