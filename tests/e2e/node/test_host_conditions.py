@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 import sandbox
-from common import SKIFF, TIMEOUT, run, wait_for
+from common import SKIFF, TIMEOUT, run, sh, wait_for
 from images import Registry, directory, entry, layer, preload
 from manifests import BUSYBOX, busybox_pod, manifest
 from node_state import process_with, reset_as_by_reboot
@@ -182,3 +182,15 @@ def test_numeric_token_is_refused():
     server = Server()
     config = server.write("numeric.yaml", "token: 12345678901234567890123456789012")
     assert "put it in quotes" in server.skiff("server", "--config", config, ok=False).stderr
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_kernel_tunables_are_left_alone(tmp_path):
+    value = tmp_path / "value"
+    value.write_text("2\n")
+    sh(
+        f"cd /proc/sys; for f in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops kernel/keys/root_*; do mount --bind {value} $f || exit; done"
+    )
+    Server().start_node().stop()
+    assert value.read_text() == "2\n"

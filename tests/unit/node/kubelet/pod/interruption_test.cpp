@@ -270,13 +270,14 @@ TEST_CASE("a pod that a client has failed reports how its containers ended") {
   CHECK(node.status()["phase"].as_string() == "Failed");
 }
 
-TEST_CASE("an orphan's containers get the stop signal") {
-  Node node("{" + app() + "}");
+TEST_CASE("an orphan's containers get the stop signal, and no hook") {
+  Node node("{" + app(kHook) + "}");
   node.start();
   const std::vector<std::string> sandboxes(1, node.worker->sandbox());
   node.tasks.group.spawn("orphans", stop_orphans(&node.context, &node.tasks.group, sandboxes));
   node.loop.run(1s);
   CHECK(node.runtime.grace_periods == std::vector<Duration>{2s});
+  CHECK(node.runtime.history == History{"run a", "stop a"});
 }
 
 TEST_CASE("Events about containers") {
