@@ -3,7 +3,7 @@ down afterwards. The pods generate load while a file exists on the node."""
 import pytest
 
 from api import condition
-from common import sh, wait_equal, wait_for
+from common import wait_for
 from manifests import BUSYBOX, deployment
 from nodes import Server
 
@@ -69,15 +69,3 @@ def test_a_second_autoscaler_and_unavailable_metrics_are_reported(api):
     api.wait("hpa", "queue", lambda one: condition(one, "ScalingActive")["reason"] == "AmbiguousSelector")
     api.delete("hpa", "web")
     api.wait("hpa", "queue", lambda one: condition(one, "ScalingActive")["reason"] == "FailedGetExternalMetric")
-
-
-@pytest.mark.full
-def test_a_kubelet_that_does_not_answer_has_no_metrics(api):
-    def measured():
-        return len(api.expect(200, "GET", "/apis/metrics.k8s.io/v1beta1/nodes")["items"])
-
-    wait_equal(measured, 1)
-    sh("nft 'table inet cut { chain c { type filter hook input priority 0; tcp dport 10250 drop; }; }'")
-    wait_equal(measured, 0)
-    sh("nft delete table inet cut")
-    wait_equal(measured, 1)

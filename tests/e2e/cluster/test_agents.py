@@ -9,7 +9,7 @@ import pytest
 import images
 from api import Api
 from clusters import BRIDGE_IP, Cluster, curl, join_at, new_token, run_web_example, wait_for_kubelet, wait_for_pods
-from common import ROOT, metric_value, wait_for
+from common import ROOT, metric_value, wait_equal, wait_for
 from networks import Network
 from pods import log_of
 from x509 import openssl
@@ -177,3 +177,15 @@ def test_killed_nodes_recover_and_take_the_pods_of_a_drained_one(cluster, web):
     c.stop()
     a.api.delete("node", "c")
     assert a.api.names("node") == ["a", "b"]
+
+
+@pytest.mark.full
+def test_a_kubelet_that_does_not_answer_has_no_metrics(cluster, server):
+    def measured():
+        nodes = server.api.expect(200, "GET", "/apis/metrics.k8s.io/v1beta1/nodes")["items"]
+        return "c" in [node["metadata"]["name"] for node in nodes]
+
+    wait_for("its metrics", measured)
+    with cluster["c"].paused():
+        wait_equal(measured, False)
+    wait_for("its metrics", measured)
