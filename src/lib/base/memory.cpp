@@ -67,7 +67,6 @@ std::size_t MemoryMonitor::available() {
 void MemoryMonitor::sample() {
   const TimePoint now = std::chrono::steady_clock::now();
   if (now < next_sample_) return;
-  next_sample_ = now + kSampleInterval;
   if (now >= next_limits_) {
     next_limits_ = now + kLimitsInterval;
     resident_limit_ = machine_limit_();
@@ -96,6 +95,8 @@ void MemoryMonitor::sample() {
     mappable = std::min(mappable, limit_) + heap_free_;
   }
   available_ = std::min({physical_left, mappable, limit_});
+  // A sample takes four system calls, and no process can fill 128 MiB in one interval.
+  next_sample_ = now + kSampleInterval * std::clamp(static_cast<int>(available_ >> 27U), 1, 16);
 }
 
 void MemoryMonitor::trim_and_measure_heap() {
