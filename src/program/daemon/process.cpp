@@ -104,17 +104,32 @@ Task<Result<UniqueFd>> lock_data_dir(Clock* clock, std::string data_dir) {
 }
 
 Task<void> trim_memory(Clock* clock) {
-  co_await clock->sleep_for(5s);
-  ::malloc_trim(0);
-  sys::drop_program_pages();
-  // By itself, malloc returns only the free end of a heap to the kernel. Trimming takes longer on a
-  // large heap, so the period grows with it.
-  constexpr int kPeriodPerTrimTime = 2000;
-  for (Duration period = 1min;;) {
-    co_await clock->sleep_for(period);
+  constexpr Duration kPeriod = 5s;
+  const auto cpu_time = [] {
+    rusage usage{};
+    ::getrusage(RUSAGE_SELF, &usage);
+    return std::chrono::seconds(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
+           std::chrono::microseconds(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
+  };
+  co_await clock->sleep_for(kPeriod);
+  for (bool work_ended = true, was_busy = false;;) {
+    // By itself, malloc returns only the free end of a heap to the kernel.
     const TimePoint began = clock->now();
     ::malloc_trim(0);
-    period = std::clamp<Duration>((clock->now() - began) * kPeriodPerTrimTime, 1min, 15min);
+    // Trimming takes longer on a large heap, so the pauses grow with it.
+    const Duration took = clock->now() - began;
+    const TimePoint earliest = began + 200 * took;
+    const TimePoint latest = began + std::clamp<Duration>(2000 * took, 1min, 15min);
+    if (std::exchange(work_ended, false)) sys::drop_program_pages();
+    while (!work_ended && clock->now() < latest) {
+      const auto before = cpu_time();
+      co_await clock->sleep_for(kPeriod);
+      if (cpu_time() - before > kPeriod / 50) {
+        was_busy = true;
+      } else if (clock->now() >= earliest) {
+        work_ended = std::exchange(was_busy, false);
+      }
+    }
   }
 }
 

@@ -31,8 +31,8 @@ Result<void> make_data_dir(const std::string& path);
 // with not_found if there is no such directory.
 Task<Result<UniqueFd>> lock_data_dir(Clock* clock, std::string data_dir);
 
-// Shortly after startup, releases the executable pages and memory that only startup needed. Then
-// returns free heap memory to the kernel about once a minute, until it is cancelled.
+// Shortly after startup and after each burst of work, releases the executable pages and memory that
+// only they needed. Also returns free heap memory about once a minute. Runs until it is cancelled.
 Task<void> trim_memory(Clock* clock);
 
 // Keeps the heap in huge pages while it is large, until it is cancelled. Call on the main thread.

@@ -128,7 +128,7 @@ std::string parse_extended_ack(const nlmsghdr& head, ByteView payload) {
 
 class KernelSocket final : public Socket {
  public:
-  explicit KernelSocket(int fd) noexcept : fd_(fd), buffer_(64U << 10U) {}
+  explicit KernelSocket(int fd) noexcept : fd_(fd) {}
 
   Result<Reply> exchange(ByteView request, Until until) override {
     drain();
@@ -137,15 +137,17 @@ class KernelSocket final : public Socket {
     SKIFF_ENSURE(request.size() >= sizeof first, "a netlink request has at least a header");
     std::memcpy(&first, request.data(), sizeof first);
     Reply reply;
+    // The kernel fills the parts of a dump up to the size of earlier reads, and at most this far.
+    Bytes buffer(32U << 10U);
     bool ended = false;
     while (!ended) {
-      const ssize_t n = receive(until == Until::sent ? MSG_DONTWAIT : 0);
+      const ssize_t n = receive(buffer, until == Until::sent ? MSG_DONTWAIT : 0);
       if (n < 0) {
         if (errno == EAGAIN && until == Until::sent) break;
         if (errno == EINTR) continue;
         return errno_error(errno, "failed to read from netlink");
       }
-      ended = parse({buffer_.data(), static_cast<std::size_t>(n)}, first.nlmsg_seq, until, reply);
+      ended = parse({buffer.data(), static_cast<std::size_t>(n)}, first.nlmsg_seq, until, reply);
     }
     return reply;
   }
@@ -153,7 +155,7 @@ class KernelSocket final : public Socket {
  private:
   // Discards late replies to a previous, failed request.
   void drain() {
-    while (::recv(fd_.get(), buffer_.data(), buffer_.size(), MSG_DONTWAIT | MSG_TRUNC) > 0) {
+    while (::recv(fd_.get(), nullptr, 0, MSG_DONTWAIT | MSG_TRUNC) > 0) {
     }
   }
 
@@ -172,13 +174,11 @@ class KernelSocket final : public Socket {
     return {};
   }
 
-  ssize_t receive(int flags) {
-    const ssize_t size = ::recv(fd_.get(), buffer_.data(), 0, MSG_PEEK | MSG_TRUNC | flags);
+  ssize_t receive(Bytes& buffer, int flags) {
+    const ssize_t size = ::recv(fd_.get(), nullptr, 0, MSG_PEEK | MSG_TRUNC | flags);
     if (size < 0) return size;
-    if (static_cast<std::size_t>(size) > buffer_.size()) {
-      buffer_.resize(static_cast<std::size_t>(size));
-    }
-    return ::recv(fd_.get(), buffer_.data(), buffer_.size(), flags);
+    buffer.resize(std::max(buffer.size(), static_cast<std::size_t>(size)));
+    return ::recv(fd_.get(), buffer.data(), buffer.size(), flags);
   }
 
   // Returns true once the reply is complete.
@@ -213,7 +213,6 @@ class KernelSocket final : public Socket {
 
   UniqueFd fd_;
   std::size_t send_buffer_ = 32U << 10U;
-  Bytes buffer_;
 };
 
 }  // namespace
