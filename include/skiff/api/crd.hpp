@@ -34,10 +34,6 @@ struct CompiledCrd {
   };
   std::vector<Selectable> selectable;
 
-  // The stored CRD, or null if it has been deleted. Compiled schemas omit descriptions, which make
-  // up most of a published CRD.
-  ObjectPtr definition;
-
   std::string spec_version;  // changes whenever the CRD's spec changes
 
   // spec.conversion, when a webhook converts between versions; else null.
@@ -46,13 +42,16 @@ struct CompiledCrd {
   bool terminating = false;
 };
 
-// Returns the served versions of a valid CRD, in the CRD's order. `document` is the parsed content
-// of `definition`. A terminating CRD without any serves its storage version, so that its objects
-// can be deleted.
-std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& definition);
+// Returns the served versions of a valid CRD, in the CRD's order. A terminating CRD without any
+// serves its storage version, so that its objects can be deleted. The result does not refer to
+// `crd`, and its schemas omit descriptions, which make up most of a published CRD.
+std::vector<ResourcePtr> compile_crd(const Value& crd);
 
-// Parses a CRD's schema again, including its descriptions, for publishing.
-Value schema_with_descriptions(const Resource& custom);
+// Returns the whole schema of `custom` from the JSON of its CRD, for publishing.
+Value schema_with_descriptions(const Resource& custom, std::string_view crd);
+
+// Returns a copy of a CRD that lacks spec.versions[*].schema, and so is not valid in an update.
+Value crd_without_schemas(const Value& crd);
 
 // Returns the OpenAPI definition name of a custom resource: reversed group, version and kind.
 std::string definition_name(std::string_view group, std::string_view version,

@@ -5,6 +5,7 @@
 #include <unordered_map>
 
 #include "skiff/api/client/reflector.hpp"
+#include "skiff/api/crd.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/supervisor.hpp"
@@ -69,6 +70,7 @@ struct Informer::State final : WatchSink {
   bool initial_list = false;  // that list goes straight into the empty cache instead
   std::vector<Index> indexes;
   std::string path = resource_path(ref);
+  bool has_crds = path == resource_path(resources::kCustomResourceDefinitions);
   std::deque<Callback<Handler>> handlers;  // a deque: a handler may add handlers while it runs
   std::deque<Callback<std::function<void()>>> progress;
   std::int64_t last_revision = -1;  // nothing yet
@@ -160,6 +162,7 @@ struct Informer::State final : WatchSink {
   }
 
   void put(const api::NamespacedName& key, ObjectPtr object) {
+    if (has_crds) object = api::Object::make(api::crd_without_schemas(object->root()));
     const auto [it, added] = objects.try_emplace(key);
     const ObjectPtr previous = std::exchange(it->second, object);
     for (Index& index : indexes) {

@@ -18,8 +18,7 @@ constexpr std::uint16_t kSubresourceVerbs = kGet | kUpdate | kPatch;
 
 // Owns the data that a CRD's resources point to. Deques keep the addresses stable.
 struct Definition {
-  Value document;  // without descriptions
-  ObjectPtr source;
+  ObjectPtr document;  // without descriptions
   std::deque<std::string> texts;
   std::deque<std::vector<std::string_view>> names;
   std::deque<std::vector<Column>> columns;
@@ -28,7 +27,7 @@ struct Definition {
   std::deque<CompiledCrd> kinds;
   std::deque<Resource> resources;
 
-  CustomResourceDefinition crd() const { return CustomResourceDefinition(document); }
+  CustomResourceDefinition crd() const { return CustomResourceDefinition(document->root()); }
   std::string_view keep(std::string text) { return texts.emplace_back(std::move(text)); }
   std::span<const std::string_view> keep_names(ListView<std::string> list) {
     std::vector<std::string_view>& out = names.emplace_back();
@@ -167,7 +166,6 @@ void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
   CompiledCrd& k = d.kinds.emplace_back();
   k.list_kind = names.list_kind();
   if (k.list_kind.empty()) k.list_kind = d.keep(names.kind() + "List");
-  k.definition = d.source;
   const auto metadata = d.crd().metadata();
   k.spec_version = fmt::format("{}/{}", metadata.uid(), metadata.generation());
   const std::string& revision = metadata.resource_version();
@@ -238,12 +236,18 @@ std::string definition_name(std::string_view group, std::string_view version,
   return out + std::string(version) + "." + std::string(kind);
 }
 
-Value schema_with_descriptions(const Resource& custom) {
-  const ObjectPtr& source = custom.custom->definition;
-  if (!source) return *custom.type->schema;
-  const auto definition = parse_json(source->json(), {.max_bytes = SIZE_MAX});
-  if (!definition) return *custom.type->schema;
-  for (const auto version : CustomResourceDefinition(*definition).spec().versions()) {
+Value crd_without_schemas(const Value& crd) {
+  const CustomResourceDefinition given(crd);
+  auto out = copy_without_field(given, given.spec());
+  out.edit().set_spec(copy_without_field(given.spec(), given.spec().versions()));
+  for (const auto version : given.spec().versions())
+    out.edit().spec().versions().add(copy_without_field(version, version.schema()));
+  return std::move(out).release();
+}
+
+Value schema_with_descriptions(const Resource& custom, std::string_view crd) {
+  const ObjectPtr definition = Object::wrap(nullptr, crd);
+  for (const auto version : CustomResourceDefinition(definition->root()).spec().versions()) {
     if (version.name() != custom.version) continue;
     const auto schema = version.schema().open_apiv3_schema();
     if (schema.is_set()) return schema.json();
@@ -251,10 +255,9 @@ Value schema_with_descriptions(const Resource& custom) {
   return *custom.type->schema;
 }
 
-std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& definition) {
+std::vector<ResourcePtr> compile_crd(const Value& crd) {
   auto d = std::make_shared<Definition>();
-  d->document = trim_definition(CustomResourceDefinition(document));
-  d->source = definition;
+  d->document = Object::make(trim_definition(CustomResourceDefinition(crd)));
   const auto versions = d->crd().spec().versions();
   const Resource* stored = nullptr;
   for (const auto v : versions) {

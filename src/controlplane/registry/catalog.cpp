@@ -6,13 +6,6 @@
 #include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::registry {
-namespace {
-
-bool is_established(const Value& definition) {
-  return api::is_condition_true(definition, "Established");
-}
-
-}  // namespace
 
 bool Catalog::serves(const api::Resource* built_in) const {
   return built_in != nullptr && !disabled_groups_.contains(built_in->group);
@@ -22,14 +15,8 @@ void Catalog::apply(const store::Item& item, bool erased) {
   const bool existed = definitions_.erase(item.key) != 0;
   std::vector<api::ResourcePtr> served;
   if (!erased) {
-    auto parsed = api::parse_json(item.value, {.max_bytes = SIZE_MAX});
-    if (parsed && is_established(*parsed)) {
-      // If a newer version exists, its event follows immediately.
-      const auto newest = store_.get(item.key);
-      api::ObjectPtr definition;
-      if (newest) definition = api::Object::wrap(*newest, (*newest)->value);
-      served = api::compile_crd(*parsed, definition);
-    }
+    const api::ObjectPtr crd = api::Object::wrap(nullptr, item.value);
+    if (api::is_condition_true(crd->root(), "Established")) served = api::compile_crd(crd->root());
   }
   if (!existed && served.empty()) return;
   ++generation_;
@@ -114,6 +101,12 @@ std::vector<api::ResourcePtr> Catalog::all() {
   std::vector<api::ResourcePtr> more = custom();
   std::move(more.begin(), more.end(), std::back_inserter(out));
   return out;
+}
+
+store::ItemPtr Catalog::definition_of(const api::Resource& resource) const {
+  if (!resource.custom) return nullptr;
+  const auto item = store_.get(fmt::format("{}{}.{}", kCrdKeys, resource.plural, resource.group));
+  return item ? *item : nullptr;
 }
 
 std::uint64_t Catalog::generation() {

@@ -64,6 +64,11 @@ std::size_t MemoryMonitor::available() {
   return monitor->available_;
 }
 
+void MemoryMonitor::set_reserved(std::size_t bytes) {
+  const std::lock_guard lock(monitor_mutex);
+  if (monitor != nullptr) monitor->reserved_ = bytes;
+}
+
 void MemoryMonitor::sample() {
   const TimePoint now = std::chrono::steady_clock::now();
   if (now < next_sample_) return;
@@ -88,13 +93,13 @@ void MemoryMonitor::sample() {
   std::size_t mappable = std::min(saturating_minus(data_limit_, data * page),
                                   saturating_minus(address_limit_, size * page));
   // The kernel counts memory that malloc holds for reuse. That matters only near the limit.
-  if (std::min(physical_left, mappable) < limit_ / 2) {
+  if (std::min(physical_left, mappable) < limit_ / 2 + reserved_) {
     if (now >= next_heap_) trim_and_measure_heap();
     // What is still resident after trimming is fragmented, and only partly usable.
     physical_left += std::min({saturating_minus(anonymous, heap_used_), heap_free_, limit_ / 8});
     mappable = std::min(mappable, limit_) + heap_free_;
   }
-  available_ = std::min({physical_left, mappable, limit_});
+  available_ = saturating_minus(std::min({physical_left, mappable, limit_}), reserved_);
   // A sample takes four system calls, and no process can fill 128 MiB in one interval.
   next_sample_ = now + kSampleInterval * std::clamp(static_cast<int>(available_ >> 27U), 1, 16);
 }

@@ -1,13 +1,49 @@
 #include "datastore.hpp"
 
+#include <linux/magic.h>
+#include <sys/vfs.h>
+
 #include "connection_threads.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/supervisor.hpp"
+#include "skiff/lib/pki/encryption.hpp"
 #include "skiff/program/membership/membership.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "tls_options.hpp"
 
 namespace skiff::server {
+namespace {
+
+// Its key exists only in the memory of this process.
+class EphemeralEncryptor final : public store::Encryptor {
+ public:
+  bool covers(std::string_view) const override { return true; }
+  std::string encrypt(std::string_view key, std::string_view value) const override {
+    return keys_.encrypt(random_, key, value);
+  }
+  Result<std::string> decrypt(std::string_view key, std::string_view encrypted) const override {
+    return keys_.decrypt(key, encrypted);
+  }
+
+ private:
+  mutable SystemRandom random_;
+  pki::EncryptionKeys keys_ = pki::EncryptionKeys::generate(random_);
+};
+
+store::PagingOptions paging_options(const std::string& data_dir) {
+  struct statfs filesystem {};
+  if (::statfs(data_dir.c_str(), &filesystem) == 0 && filesystem.f_type == TMPFS_MAGIC) return {};
+  return {.directory = data_dir, .encryptor = std::make_shared<EphemeralEncryptor>()};
+}
+
+}  // namespace
+
+Task<void> Datastore::page_out_periodically() {
+  for (;;) {
+    co_await env_.clock->sleep_for(store::kPageOutPeriod);
+    co_await store->page_out();
+  }
+}
 
 // Adds the recovery advice to an error that indicates corrupt files.
 template <class T>
@@ -42,7 +78,7 @@ Task<Result<void>> Datastore::open(daemon::ExitStack* exits) {
     SKIFF_CO_CHECK(listen());
   }
   SKIFF_CO_TRY(auto log, with_advice(membership->open_log(encryption->encryptor())));
-  const store::StoreOptions store_options;
+  const store::StoreOptions store_options{.paging = paging_options(node_.data_dir)};
   const Env store_env = critical_component_env(env_, "store");
   auto opened = co_await store::Store::open(store_env, std::move(log), store_options);
   SKIFF_CO_TRY(store, with_advice(std::move(opened)));

@@ -24,6 +24,8 @@ class Datastore {
   Task<Result<void>> open(daemon::ExitStack* exits);
   // Passes the leadership on, and then closes the port. Does nothing if that is not open.
   Task<void> disconnect();
+  // Runs until it is cancelled, which must happen before the store is closed.
+  Task<void> page_out_periodically();
   bool has_database() const { return options_.uses_sqlite(); }
 
   membership::Identity identity;

@@ -233,6 +233,7 @@ class Server {
     }
     supervise(env_, "memory-trimming", tasks_, [this](TaskGroup& group) {
       group.spawn("trim memory", daemon::trim_memory(&clock_));
+      group.spawn("page out", datastore_.page_out_periodically());
       group.spawn("huge pages", daemon::use_huge_pages(env_));
     });
     co_return Result<void>();

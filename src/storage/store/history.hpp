@@ -69,7 +69,7 @@ class History {
   std::size_t bytes() const noexcept { return bytes_; }
   static std::size_t cost(const Change& change);
   static std::size_t size_of(const Item& item) {
-    return sizeof(Item) + item.key.capacity() + item.value.capacity() + 64 * item.attributes.size();
+    return sizeof(Item) + item.key.capacity() + item.value.size() + 64 * item.attributes.size();
   }
 
  private:

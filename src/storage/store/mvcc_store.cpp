@@ -58,7 +58,8 @@ MvccStore::MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options)
       log_(std::move(log)),
       options_(options),
       metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
-      dispatcher_(std::make_shared<WatchDispatcher>(env.executor, history_)),
+      pager_(options.paging, env.metrics != nullptr ? *env.metrics : own_metrics_),
+      dispatcher_(std::make_shared<WatchDispatcher>(env.executor, history_, pager_)),
       leader_signal_(env.executor),
       accept_signal_(env.executor),
       tasks_(env.executor) {}
@@ -101,13 +102,18 @@ Task<Result<void>> MvccStore::replay() {
 void MvccStore::load_record(Record record) {
   const Slot* known = index_.find(record.item->key);
   if (known != nullptr && known->item->modified > record.item->modified) return;
-  if (known != nullptr) live_bytes_ -= History::size_of(*known->item);
+  account_for(record, known != nullptr ? known->item.get() : nullptr);
   if (record.erase) {
     index_.remove(record.item->key);
     return;
   }
-  live_bytes_ += History::size_of(*record.item);
   index_.replace(Slot{std::move(record.item), false});
+}
+
+void MvccStore::account_for(const Record& record, const Item* previous) {
+  pager_.replace(previous, record);
+  if (previous != nullptr) live_bytes_ -= History::size_of(*previous);
+  if (!record.erase) live_bytes_ += History::size_of(*record.item);
 }
 
 Error MvccStore::too_old_error(Revision at, Revision oldest) const {
@@ -131,6 +137,7 @@ Result<ItemPtr> MvccStore::get(std::string_view key, Revision at) const {
   ItemPtr item;
   if (slot != nullptr) item = history_.version_at(*slot, at == 0 ? revision_ : at);
   if (!item) return Error{Code::not_found, "\"" + std::string(key) + "\" not found"};
+  pager_.use(*item);
   return item;
 }
 
@@ -153,6 +160,7 @@ Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at
       return false;
     }
     if (is_current) {
+      pager_.use(*slot.item);
       page.items.push_back(slot.item);
     } else {
       page.items.push_back(std::move(old));
@@ -242,6 +250,7 @@ ItemPtr MvccStore::add_record(Op&& op, const Item* before, Batch& batch) {
   item->created = before != nullptr ? before->created : item->modified;
   item->key = std::move(op.key);
   if (erase && op.value.empty()) {
+    pager_.use(*before);
     item->value = before->value;
   } else {
     item->value = insert_revision(std::move(op.value), op.revision_slot, item->modified);
@@ -414,8 +423,7 @@ void MvccStore::apply(const Record& record) {
   change.time = record.time;
   change.author = record.author;
   change.replaced = index_.replace(Slot{record.item, record.erase});
-  if (const ItemPtr* previous = change.previous()) live_bytes_ -= History::size_of(**previous);
-  if (!record.erase) live_bytes_ += History::size_of(*record.item);
+  account_for(record, change.previous() != nullptr ? change.previous()->get() : nullptr);
   history_.push(std::move(change));
 }
 

@@ -12,6 +12,7 @@
 
 #include "history.hpp"
 #include "index.hpp"
+#include "pager.hpp"
 #include "skiff/storage/store/store.hpp"
 #include "skiff/storage/store/transaction.hpp"
 #include "watch_dispatcher.hpp"
@@ -66,6 +67,10 @@ class MvccStore final : public Store {
   std::optional<Error> append_error() const override { return append_error_; }
   Result<std::unique_ptr<Watch>> watch(WatchOptions options) override;
   Task<Result<void>> compact(Revision revision) override;
+  Task<void> page_out() override { return pager_.page_out(&history_); }
+  Task<void> page_in(Range range, std::size_t limit) const override {
+    return pager_.page_in(std::move(range), limit);
+  }
   Task<Result<void>> close() override;
 
  private:
@@ -114,6 +119,7 @@ class MvccStore final : public Store {
   void publish(const std::vector<Record>& records);
   void apply(const Record& record);
   void load_record(Record record);  // inserts a current version without history
+  void account_for(const Record& record, const Item* previous);  // null: the key is new
   void fail(Batch& batch, const Error& error);
   void finish(Batch& batch, std::optional<Error> error);
   void update_metrics();
@@ -162,6 +168,7 @@ class MvccStore final : public Store {
 
   Index index_;
   History history_;
+  mutable Pager pager_;
   std::shared_ptr<WatchDispatcher> dispatcher_;
   Revision revision_ = 1;
   Revision window_ = 0;         // every change after it is in `history_`

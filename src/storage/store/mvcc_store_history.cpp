@@ -81,7 +81,9 @@ void MvccStore::scan_window(const Range& range, Revision& cursor, Revision until
     const Change& change = history_[i];
     if (change.revision() > until) break;
     cursor = change.revision();
-    if (range.contains(change.item->key)) out.push_back(change.record());
+    if (!range.contains(change.item->key)) continue;
+    pager_.use(*change.item);
+    out.push_back(change.record());
   }
   cursor = until;
 }

@@ -66,6 +66,7 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
       Error{Code::expired,
             "this server's state was replaced by another server's: list again and watch "
             "from there"});
+  pager_.clear();
   history_ = History();
   index_ = Index();
   live_bytes_ = 0;
@@ -146,8 +147,9 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
 // The version made at `revision`, which is published.
 Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision) {
   const std::size_t i = history_.find(key, revision);
-  if (i < history_.size()) co_return history_[i].item;
   const Slot* slot = index_.find(key);
+  if (slot != nullptr) pager_.use(*slot->item);
+  if (i < history_.size()) co_return history_[i].item;
   if (slot != nullptr && slot->item->modified == revision) co_return slot->item;
   // The version is not in the window: it arrived in a snapshot or was already trimmed.
   const auto records = co_await log_->history(Range::key(key), revision - 1, revision, 1);

@@ -85,6 +85,7 @@ Result<SnapshotInfo> save_items(const std::string& path, const std::vector<ItemP
 
 Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::string path,
                                          SnapshotOptions options) {
+  co_await store.page_in(Range());
   const Revision revision = store.revision();
   const WallTime now = env.clock->wall();
   std::vector<ItemPtr> items;

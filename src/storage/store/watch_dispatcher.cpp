@@ -267,7 +267,9 @@ void WatchDispatcher::before_drop(const Change& change) {
   for (Watcher* watcher : lagging_.members) {
     if (watcher->awaits_backfill || watcher->cursor >= change.revision()) continue;
     if (!history_->continues_revision(1)) watcher->cursor = change.revision();
-    if (matches(*watcher, change)) offer(*watcher, change);
+    if (!matches(*watcher, change)) continue;
+    pager_->use(*change.item);
+    offer(*watcher, change);
   }
   end_batch(revision_);
 }
@@ -281,6 +283,7 @@ void WatchDispatcher::catch_up(Watcher& watcher) {
     const Change& change = (*history_)[i];
     watcher.cursor = change.revision();
     if (!matches(watcher, change)) continue;
+    pager_->use(*change.item);
     ++events_;
     watcher.pending.push_back(change.event());
   }

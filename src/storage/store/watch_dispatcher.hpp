@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "history.hpp"
+#include "pager.hpp"
 #include "skiff/storage/store/store.hpp"
 
 namespace skiff::store {
@@ -78,8 +79,8 @@ class RangeTable {
 // up, changes are pushed to it. Lives as long as the store or the longest watch.
 class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
  public:
-  WatchDispatcher(Executor executor, const History& history)
-      : executor_(executor), history_(&history) {}
+  WatchDispatcher(Executor executor, const History& history, Pager& pager)
+      : executor_(executor), history_(&history), pager_(&pager) {}
 
   // `revision` is the newest published revision. With `wait` the history does not reach back far
   // enough yet: the watch gets nothing until history_loaded().
@@ -95,7 +96,7 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
   void before_drop(const Change& change);
   // Ends every watch with `error`, because the history that they read was replaced.
   void end_all(const Error& error);
-  // The same, permanently. The history may then be destroyed.
+  // The same, permanently. The history and the pager may then be destroyed.
   void close(const Error& error);
 
   std::size_t size() const noexcept { return watchers_; }
@@ -126,6 +127,7 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
 
   Executor executor_;
   const History* history_;
+  Pager* pager_;
   Revision revision_ = 0;
   std::size_t watchers_ = 0;
   std::uint64_t events_ = 0;

@@ -4,6 +4,8 @@
 // order, after the cache is updated. Readers share ObjectPtr with the rest of the process. A broken
 // watch resumes from the last revision seen. An expired one causes a relist, whose differences from
 // the cache reach the handlers as ordinary changes.
+//
+// CustomResourceDefinitions are cached without their schemas, which can take megabytes.
 #pragma once
 
 #include <functional>

@@ -16,6 +16,8 @@
 
 namespace skiff::registry {
 
+inline constexpr std::string_view kCrdKeys = "/apiextensions.k8s.io/customresourcedefinitions/";
+
 class Catalog {
  public:
   // The built-in kinds of `disabled_groups` are not served.
@@ -33,6 +35,10 @@ class Catalog {
   // Built-in kinds first, in discovery's order; custom ones by group.
   std::vector<api::ResourcePtr> all();
   std::vector<api::ResourcePtr> custom();
+  // The stored CRD. Null for a built-in kind, or if the CRD has been deleted.
+  store::ItemPtr definition_of(const api::Resource& resource) const;
+  // Afterwards, definition_of() does not have to wait for the disk.
+  Task<void> page_in_definitions() const { return store_.page_in(store::Range::prefix(kCrdKeys)); }
   // Increases on every change. Data derived from all() is valid while it stays the same.
   std::uint64_t generation();
 
@@ -45,7 +51,7 @@ class Catalog {
 
   store::Store& store_;
   std::set<std::string, std::less<>> disabled_groups_;
-  store::Mirror mirror_{store_, "/apiextensions.k8s.io/customresourcedefinitions/"};
+  store::Mirror mirror_{store_, kCrdKeys};
   std::map<std::string, std::vector<api::ResourcePtr>> definitions_;  // by store key
   std::uint64_t generation_ = 1;
 };

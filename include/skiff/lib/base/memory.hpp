@@ -28,6 +28,8 @@ class MemoryMonitor {
   static std::size_t available();
   // Whether less than a quarter is available. Stored data must not grow then.
   static bool is_low() { return available() < limit() / 4; }
+  // Counts memory as used that the store has released, but may need again at any time.
+  static void set_reserved(std::size_t bytes);
 
  private:
   void sample();
@@ -38,7 +40,7 @@ class MemoryMonitor {
   TimePoint next_sample_{}, next_limits_{}, next_heap_{};
   std::size_t resident_limit_ = SIZE_MAX, data_limit_ = SIZE_MAX, address_limit_ = SIZE_MAX;
   std::size_t limit_ = 0;
-  std::size_t available_ = 0;
+  std::size_t available_ = 0, reserved_ = 0;
   std::size_t heap_free_ = 0, heap_used_ = 0;  // as of the last trim_and_measure_heap()
 };
 

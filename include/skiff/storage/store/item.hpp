@@ -20,6 +20,7 @@ using Revision = std::int64_t;
 using Attributes = std::vector<std::pair<std::string, std::string>>;
 
 // One version of one key. Immutable, shared by every reader; its bytes were encoded once.
+// Hold the ItemPtr for as long as any view of `value`: see Store::page_out().
 struct Item {
   std::string key;
   std::string value;

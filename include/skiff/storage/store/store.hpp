@@ -63,6 +63,17 @@ struct WatchOptions {
   std::size_t max_pending = 10'000;  // the watch fails with expired if exceeded
 };
 
+inline constexpr std::size_t kMinPagedBytes = 32U << 10U;
+inline constexpr Duration kPageOutPeriod = std::chrono::seconds(10);
+
+// For Store::page_out().
+struct PagingOptions {
+  std::string directory;  // for a file without a name, which ends with the process
+  // Encrypts and authenticates every value in that file. Null: all values stay in memory.
+  std::shared_ptr<const Encryptor> encryptor;
+  std::uint64_t min_free_bytes = 1U << 30U;  // nothing is written to a disk that has less
+};
+
 struct StoreOptions {
   std::size_t max_value_bytes = 3U << 20U;  // larger puts are refused with too_large
   // Bytes of values that may wait for the log; beyond it commits are refused with
@@ -75,6 +86,7 @@ struct StoreOptions {
   // commit.
   Duration history = std::chrono::minutes(5);
   std::size_t history_bytes = 8U << 20U;
+  PagingOptions paging;
 };
 
 class Store {
@@ -147,6 +159,13 @@ class Store {
   // event loop iteration. Running watches are not disturbed. bad_request when in the future;
   // nothing to do when already compacted.
   virtual Task<Result<void>> compact(Revision revision) = 0;
+
+  // Moves to disk the current values of at least kMinPagedBytes that nobody has read or held since
+  // the previous call. If writing fails, they stay in memory. Call every kPageOutPeriod, from one
+  // task. Any read brings a value back, blocking the loop, and aborts the process if it cannot.
+  virtual Task<void> page_out() = 0;
+  // Brings back what range() would need, without blocking the loop.
+  virtual Task<void> page_in(Range range, std::size_t limit = 0) const = 0;
 
   // Flushes pending writes, ends all watches and closes the log. Must complete before the store is
   // destroyed, unless it is idle. No call may follow.

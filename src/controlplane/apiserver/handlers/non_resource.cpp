@@ -123,6 +123,7 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
     return {};
   };
   c->exchange->cancel_on_disconnect();
+  if (c->info.path == "/openapi/v2") co_await catalog_.page_in_definitions();
   SKIFF_CO_CHECK(co_await run_offloading(registry::tenant_of(c->user->name), std::move(build)));
   co_return response;
 }

@@ -8,6 +8,7 @@
 #include "serializer/protobuf.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/lib/base/seconds.hpp"
@@ -373,6 +374,8 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   Result<void> allowed;
   if (const store::Revision past = registry::watch_revision(request.options)) {
     allowed = co_await history_access_.check_watch(c, past);
+  } else if (request.options.field_selector.find("metadata.name") == std::string::npos) {
+    co_await registry_.store().page_in(registry::key_range(target));  // for the initial events
   }
   auto watcher = allowed ? registry_.watch(target, request.options) : allowed.error();
   if (!watcher && watcher.error().code != Code::expired) co_return watcher.error();

@@ -83,8 +83,8 @@ Value group_version_kind(const api::Resource& r, std::string_view kind) {
       {Value::object({{"group", r.group}, {"kind", kind}, {"version", r.version}})});
 }
 
-Value object_schema(Dialect dialect, const api::Resource& r) {
-  Value out = api::schema_with_descriptions(r);
+Value object_schema(Dialect dialect, const api::Resource& r, std::string_view crd) {
+  Value out = api::schema_with_descriptions(r, crd);
   if (dialect == Dialect::v2 && out[kPreserveUnknown].as_bool()) {
     out = Value::object({{"type", "object"}});  // listing any property would forbid all others
   } else {
@@ -118,11 +118,9 @@ Value list_schema(Dialect dialect, const api::Resource& r) {
 
 }  // namespace
 
-void add_custom_definitions(Dialect dialect, std::span<const api::ResourcePtr> resources,
-                            Value& definitions) {
-  for (const api::ResourcePtr& r : resources) {
-    if (!r->custom) continue;
-    definitions.set(r->type->name, object_schema(dialect, *r));
+void add_custom_definitions(Dialect dialect, const CustomResources& custom, Value& definitions) {
+  for (const auto& [r, crd] : custom) {
+    definitions.set(r->type->name, object_schema(dialect, *r, crd->value));
     definitions.set(api::definition_name(r->group, r->version, r->custom->list_kind),
                     list_schema(dialect, *r));
   }

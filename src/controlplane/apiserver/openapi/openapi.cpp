@@ -49,24 +49,34 @@ std::string_view response_type(const http::Request& request) {
   return "";
 }
 
+openapi::CustomResources with_crds(const registry::Catalog& catalog,
+                                   const std::vector<api::ResourcePtr>& resources) {
+  openapi::CustomResources out;
+  for (const api::ResourcePtr& r : resources) {
+    if (store::ItemPtr crd = catalog.definition_of(*r)) out.emplace_back(r, std::move(crd));
+  }
+  return out;
+}
+
 std::string v3_document(const std::vector<api::ResourcePtr>& resources,
-                        const std::string& version) {
+                        const openapi::CustomResources& custom, const std::string& version) {
   Value doc = Value::object({{"openapi", "3.0.0"}, {"info", info(version)}});
   doc.set("paths", openapi::paths(Dialect::v3, resources));
   Value schemas = openapi::definitions(Dialect::v3, openapi::types_of(resources));
-  openapi::add_custom_definitions(Dialect::v3, resources, schemas);
+  openapi::add_custom_definitions(Dialect::v3, custom, schemas);
   Value components = Value::object({{"schemas", std::move(schemas)}});
   components.set("securitySchemes", Value::object({{"BearerToken", bearer_token()}}));
   doc.set("components", std::move(components));
   return api::to_json(doc);
 }
 
-Value v2_document(const std::vector<api::ResourcePtr>& resources, const std::string& version,
+Value v2_document(const std::vector<api::ResourcePtr>& resources,
+                  const openapi::CustomResources& custom, const std::string& version,
                   std::vector<Value> others) {
   Value doc = Value::object({{"swagger", "2.0"}, {"info", info(version)}});
   doc.set("paths", openapi::paths(Dialect::v2, resources));
   Value schemas = openapi::definitions(Dialect::v2, openapi::types_of(resources));
-  openapi::add_custom_definitions(Dialect::v2, resources, schemas);
+  openapi::add_custom_definitions(Dialect::v2, custom, schemas);
   doc.set("definitions", std::move(schemas));
   for (Value& other : others) openapi::merge(doc, std::move(other));
   doc.set("securityDefinitions", Value::object({{"BearerToken", bearer_token()}}));
@@ -133,11 +143,12 @@ std::optional<http::Response> OpenApi::group_document(const http::Request& reque
   const std::string_view path = std::string_view(request.path).substr(sizeof("/openapi/v3/") - 1);
   const auto resources = resources_below(path);
   if (resources.empty()) return std::nullopt;
+  const auto custom = with_crds(catalog_, resources);
   const std::string hash = digest();
   http::Response response;
-  const Result<void> built =
-      offload([&] { response = http::Response::json(200, v3_document(resources, version_)); },
-              StepOutput::response);
+  const Result<void> built = offload(
+      [&] { response = http::Response::json(200, v3_document(resources, custom, version_)); },
+      StepOutput::response);
   if (!built) return status_response(built.error());
   response.headers.add("ETag", "\"" + hash + "\"");
   if (request.query.get("hash") == hash) response.headers.add("Cache-Control", "public, immutable");
@@ -159,9 +170,10 @@ http::Response OpenApi::merged_document(const http::Request& request, std::vecto
                                    std::string(kProtobufV2) + "@v1.0+protobuf"});
   }
   const auto resources = resources_below("");
+  const auto custom = with_crds(catalog_, resources);
   http::Buffers body;
   const auto build = [&] {
-    const Value doc = v2_document(resources, version_, std::move(others));
+    const Value doc = v2_document(resources, custom, version_, std::move(others));
     body.emplace_back(type == "application/json" ? api::to_json(doc) : openapi::to_protobuf(doc));
   };
   const Result<void> built = offload(build, StepOutput::response);

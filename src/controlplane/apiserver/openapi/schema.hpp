@@ -5,6 +5,7 @@
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/storage/store/item.hpp"
 
 namespace skiff::apiserver::openapi {
 
@@ -20,8 +21,9 @@ api::Value definitions(Dialect dialect, const std::vector<const api::Type*>& typ
 // Returns all types used directly by `resources`.
 std::vector<const api::Type*> types_of(std::span<const api::ResourcePtr> resources);
 
-// Adds the definitions of the custom resources in `resources`.
-void add_custom_definitions(Dialect dialect, std::span<const api::ResourcePtr> resources,
+// Custom resources, each with its stored CRD.
+using CustomResources = std::vector<std::pair<api::ResourcePtr, store::ItemPtr>>;
+void add_custom_definitions(Dialect dialect, const CustomResources& custom,
                             api::Value& definitions);
 
 // The paths of `resources` with their operations.

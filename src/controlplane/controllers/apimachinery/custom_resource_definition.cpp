@@ -2,6 +2,7 @@
 // custom resources before their CRD is removed ("Extend the Kubernetes API with
 // CustomResourceDefinitions").
 #include "custom_resources.hpp"
+#include "live_read.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "writes.hpp"
 
@@ -184,7 +185,10 @@ Task<Result<Outcome>> CrdController::clean_up(Ptr<Crd> definition) {
       co_return outcome;
     }
   }
-  SKIFF_CO_CHECK(co_await definitions_.remove_finalizer(definition, kCleanupFinalizer, &outcome));
+  // An update needs the schemas, which the cache lacks. A newer version is reconciled again.
+  SKIFF_CO_TRY(const Ptr<Crd> whole, co_await get_live(definitions_, definition->key()));
+  if (!whole || whole->resource_version() != definition->resource_version()) co_return outcome;
+  SKIFF_CO_CHECK(co_await definitions_.remove_finalizer(whole, kCleanupFinalizer, &outcome));
   co_return outcome;
 }
 

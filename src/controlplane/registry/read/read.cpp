@@ -357,6 +357,7 @@ Result<Listing> read_list(const Core& core, const Target& target, const ListOpti
 
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options) {
   SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
+  co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0);
   std::size_t work = selection_work(*core, r);
   if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
   Result<bool> more = false;

@@ -1,0 +1,221 @@
+#include "pager.hpp"
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/statvfs.h>
+
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/crash_report.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory.hpp"
+
+namespace skiff::store {
+namespace {
+
+constexpr const char* kPageFileName = "the page file";
+
+// Values share no block, so that a failed write cannot damage an earlier one.
+std::uint64_t round_to_blocks(std::uint64_t bytes) { return (bytes + 4095) / 4096 * 4096; }
+
+// Authenticated with the value, so that no other version can be taken for it.
+std::string version_name(const Item& item) { return fmt::format("{}@{}", item.key, item.modified); }
+
+bool has_readers(const std::shared_ptr<Item>& item, const History& history) {
+  if (item.use_count() > 3) return true;
+  const std::size_t change = history.find(item->key, item->modified);
+  const bool in_history = change < history.size() && history[change].item == item;
+  return item.use_count() > (in_history ? 3 : 2);  // the index and the pager have one each
+}
+
+}  // namespace
+
+Pager::Pager(PagingOptions options, metrics::Registry& metrics)
+    : options_(std::move(options)),
+      gauge_(metrics.gauge("skiff_store_paged_out_bytes",
+                           "Size of the large, unused values that are not in memory, in bytes.")) {}
+
+Pager::Entry* Pager::find(const Item& item) {
+  if (!may_have_entry(item)) return nullptr;
+  const auto it = entries_.find(item.key);
+  return it != entries_.end() && it->second.item.get() == &item ? &it->second : nullptr;
+}
+
+void Pager::replace(const Item* previous, const Record& record) {
+  unsigned wait = 1;
+  if (const Entry* entry = previous != nullptr ? find(*previous) : nullptr) {
+    use_entry(*previous);
+    wait = entry->wait;
+    if (entry->extent.size != 0) has_new_gaps_ = true;
+    entries_.erase(previous->key);
+  }
+  const ItemPtr& current = record.item;
+  if (!options_.encryptor || record.erase || current->value.size() < kMinPagedBytes) return;
+  entries_[current->key] = {
+      std::const_pointer_cast<Item>(current), current->value.size(), {}, 0, wait};
+}
+
+void Pager::clear() {
+  entries_.clear();
+  has_new_gaps_ = threads_.has_value();
+  if (paged_out_ != 0) set_paged_out(0);
+}
+
+// A list, a snapshot or a restart needs the memory again, so other objects must not take it.
+void Pager::set_paged_out(std::size_t bytes) {
+  paged_out_ = bytes;
+  gauge_.set(static_cast<double>(bytes));
+  MemoryMonitor::set_reserved(bytes);
+}
+
+void Pager::use_entry(const Item& item) {
+  Entry* entry = find(item);
+  if (entry == nullptr) return;
+  entry->unused_for = 0;
+  if (item.value.empty()) restore(*entry, read(item, entry->extent));
+}
+
+Result<std::string> Pager::read(const Item& item, Extent extent) const {
+  SKIFF_TRY(const std::string encrypted,
+            files::read_at(file_.get(), extent.offset, extent.size, kPageFileName));
+  return options_.encryptor->decrypt(version_name(item), encrypted);
+}
+
+void Pager::restore(Entry& entry, Result<std::string> value) {
+  constexpr unsigned kMaxWait = 10min / kPageOutPeriod;
+  if (!value) {
+    // Admission and authorization would take an error for the absence of the object.
+    log::error("store", "failed to read a paged-out value; a restart reads it from the datastore",
+               {{"directory", options_.directory}, {"error", value.error()}});
+    abort_with_cause("failed to read the page file; check the disk");
+  }
+  entry.item->value = std::move(*value);
+  entry.unused_for = 0;
+  entry.wait = std::min(2 * entry.wait, kMaxWait);
+  set_paged_out(paged_out_ - entry.size);
+}
+
+Task<void> Pager::page_in(Range range, std::size_t limit) {
+  std::size_t left = limit == 0 ? SIZE_MAX : limit;
+  for (auto it = entries_.lower_bound(range.begin);
+       paged_out_ != 0 && left > 0 && it != entries_.end() && range.contains(it->first); --left) {
+    const ItemPtr item = it->second.item;
+    const Extent extent = it->second.extent;
+    ++it;
+    if (!item->value.empty()) continue;
+    Result<std::string> value = co_await threads_->run([&] { return read(*item, extent); });
+    // If it was superseded meanwhile, its extent may have been reused.
+    Entry* entry = find(*item);
+    if (entry != nullptr && item->value.empty()) restore(*entry, std::move(value));
+    it = entries_.upper_bound(item->key);
+  }
+}
+
+Task<void> Pager::page_out(const History* history) {
+  if (retry_in_ > 0) --retry_in_;
+  std::vector<Write> writes;
+  for (auto& [key, entry] : entries_) {
+    if (entry.item->value.empty()) continue;
+    entry.unused_for = has_readers(entry.item, *history) ? 0 : entry.unused_for + 1;
+    if (entry.unused_for > entry.wait && entry.extent.size == 0 && retry_in_ == 0)
+      writes.push_back({entry.item, {}});
+  }
+  if (!writes.empty() || has_new_gaps_) co_await write_all(std::move(writes));
+  for (auto it = entries_.begin(); it != entries_.end();) {
+    Entry& entry = (it++)->second;
+    if (entry.unused_for <= entry.wait || entry.extent.size == 0 || entry.item->value.empty() ||
+        has_readers(entry.item, *history)) {
+      continue;
+    }
+    release(entry);
+    const std::string key = entry.item->key;
+    co_await yield();
+    it = entries_.upper_bound(key);
+  }
+}
+
+void Pager::release(Entry& entry) {
+  // Unlike use_count(), dropping a reference synchronizes with the threads that dropped theirs.
+  ItemPtr(entry.item).reset();
+  std::string value;
+  value.swap(entry.item->value);
+  // malloc would keep the pages until the whole heap is trimmed.
+  const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
+  void* begin = value.data();
+  std::size_t size = value.size();
+  if (std::align(page, page, begin, size)) ::madvise(begin, size / page * page, MADV_DONTNEED);
+  set_paged_out(paged_out_ + entry.size);
+}
+
+// Also sets `end_`.
+Pager::Gaps Pager::find_gaps() {
+  std::vector<Extent> used;
+  for (const auto& [key, entry] : entries_) {
+    if (entry.extent.size != 0) used.push_back(entry.extent);
+  }
+  std::ranges::sort(used, {}, &Extent::offset);
+  Gaps gaps;
+  end_ = 0;
+  for (const Extent& extent : used) {
+    if (extent.offset > end_) gaps.emplace(extent.offset - end_, end_);
+    end_ = extent.offset + round_to_blocks(extent.size);
+  }
+  has_new_gaps_ = false;
+  return gaps;
+}
+
+Task<void> Pager::write_all(std::vector<Write> writes) {
+  constexpr std::size_t kSyncBytes = 2U << 20U;  // the log's fsync may have to wait for as much
+  if (!threads_) threads_.emplace(2);            // reads do not wait for a write
+  Gaps gaps = find_gaps();
+  std::span<Write> rest = writes;
+  do {
+    std::size_t count = 0;
+    for (std::size_t bytes = 0; count < rest.size() && bytes < kSyncBytes; ++count)
+      bytes += rest[count].item->value.size();
+    const Result<void> done =
+        co_await threads_->run([&] { return write(rest.first(count), gaps); });
+    if (!done) {
+      log::warn("store", "failed to page out large values; they stay in memory",
+                {{"directory", options_.directory}, {"error", done.error()}});
+      retry_in_ = std::chrono::hours(1) / kPageOutPeriod;
+      co_return;
+    }
+    for (Write& written : rest.first(count)) {
+      if (Entry* entry = find(*written.item)) entry->extent = written.extent;
+      written.item.reset();
+    }
+    rest = rest.subspan(count);
+  } while (!rest.empty());
+}
+
+Result<void> Pager::write(std::span<Write> writes, Gaps& gaps) {
+  if (!file_) file_.reset(::open(options_.directory.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
+  const int fd = file_.get();
+  struct statvfs disk {};
+  if (!file_ || ::ftruncate(fd, static_cast<off_t>(end_)) != 0 || ::fstatvfs(fd, &disk) != 0)
+    return errno_error(errno, "failed to prepare the page file");
+  if (writes.empty()) return {};
+  if (std::uint64_t{disk.f_bavail} * disk.f_frsize < options_.min_free_bytes)
+    return unavailable(fmt::format("less than {} MiB are free", options_.min_free_bytes >> 20U));
+  for (auto& [item, extent] : writes) {
+    const std::string encrypted = options_.encryptor->encrypt(version_name(*item), item->value);
+    const std::uint64_t needed = round_to_blocks(encrypted.size());
+    extent = {end_, encrypted.size()};
+    if (const auto gap = gaps.lower_bound(needed); gap != gaps.end()) {
+      extent.offset = gap->second;
+      gaps.emplace(gap->first - needed, gap->second + needed);
+      gaps.erase(gap);
+    } else {
+      end_ += needed;
+    }
+    if (::lseek(fd, static_cast<off_t>(extent.offset), SEEK_SET) < 0)
+      return errno_error(errno, "failed to seek in the page file");
+    SKIFF_CHECK(files::write_all(fd, encrypted, kPageFileName));
+  }
+  // A write error must be known while the values are still in memory.
+  if (::fdatasync(fd) != 0) return errno_error(errno, "failed to write the page file");
+  return {};
+}
+
+}  // namespace skiff::store
