@@ -57,7 +57,8 @@ target_sources(skiff_api PRIVATE ${time_zones})
 
 # RapidJSON and the field manager gain from more inlining.
 if(SKIFF_HOT_OPTIONS)
-  set_source_files_properties(${root}/codec/json_read.cpp ${CMAKE_CURRENT_BINARY_DIR}/unity/api.apply.cxx PROPERTIES
+  set_source_files_properties(${root}/codec/json_read.cpp ${root}/codec/json_index.cpp
+    ${CMAKE_CURRENT_BINARY_DIR}/unity/api.apply.cxx PROPERTIES
     COMPILE_OPTIONS "-mllvm=-inline-threshold=250;-mllvm=-inlinehint-threshold=325")
 endif()
-list(APPEND separate apply codec/json_read.cpp)
+list(APPEND separate apply codec/json_read.cpp codec/json_index.cpp)

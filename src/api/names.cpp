@@ -86,25 +86,24 @@ consteval std::array<Slot, kSlots> make_table() {
 static_assert(kPoolSize < UINT16_MAX);
 constexpr std::array<Slot, kSlots> kTable = make_table();
 
-const char* find_interned(std::string_view text) noexcept {
-  for (std::size_t slot = slot_of(text); kTable[slot].size != 0; slot = (slot + 1) % kSlots) {
-    const Slot& s = kTable[slot];
-    if (same_name({kPool.data() + s.offset, s.size}, text)) return kPool.data() + s.offset;
-  }
-  return nullptr;
-}
-
 }  // namespace
 
-Name::Name(std::string_view text) {
-  if (text.empty()) return;
-  const char* at = find_interned(text);
-  if (at == nullptr) {
-    char* own = new char[text.size()];
-    std::memcpy(own, text.data(), text.size());
-    at = own;
+std::string_view Name::intern(std::string_view text) noexcept {
+  if (text.empty()) return {};
+  for (std::size_t slot = slot_of(text); kTable[slot].size != 0; slot = (slot + 1) % kSlots) {
+    const std::string_view name(kPool.data() + kTable[slot].offset, kTable[slot].size);
+    if (same_name(name, text)) return name;
   }
-  static_cast<std::string_view&>(*this) = std::string_view(at, text.size());
+  return text;
+}
+
+Name::Name(std::string_view text) : std::string_view(intern(text)) { own(); }
+Name::Name(const Name& other) : std::string_view(other) { own(); }
+
+void Name::own() {
+  if (empty() || interned()) return;
+  char* characters = new char[size()];
+  static_cast<std::string_view&>(*this) = {characters, copy(characters, size())};
 }
 
 const char* const Name::pool_begin_ = kPool.data();

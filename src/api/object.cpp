@@ -1,29 +1,11 @@
-// Immutable, lazily parsed API objects.
+// Immutable, lazily indexed API objects.
 #include "skiff/api/object.hpp"
 
-#include "shared_parts.hpp"
-#include "skiff/api/null_fields.hpp"
+#include "json_index.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/log.hpp"
 
 namespace skiff::api {
-namespace {
-
-// Only pods come in large numbers of near copies. For other kinds the lookups would cost more than
-// they save.
-Result<Value> parse_stored(std::string_view json) {
-  constexpr std::size_t kMaxSharingBytes = 64 * 1024;
-  constexpr std::string_view kPodPrefix = R"({"kind":"Pod","apiVersion":"v1",)";
-  if (json.size() > kMaxSharingBytes || !json.starts_with(kPodPrefix)) {
-    SKIFF_TRY(Value doc, parse_json(json, {.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX}));
-    drop_null_fields(doc);
-    return doc;
-  }
-  thread_local SharedParts parts;
-  return parse_json_shared(json, parts);
-}
-
-}  // namespace
 
 Result<GroupVersion> GroupVersion::parse(std::string_view api_version) {
   const auto slash = api_version.find('/');
@@ -39,28 +21,35 @@ ObjectPtr Object::wrap(std::shared_ptr<const void> owner, std::string_view json)
   return ObjectPtr(new Object(std::move(owner), json));
 }
 
-ObjectPtr Object::make(Value root) {
-  auto bytes = std::make_shared<const std::string>(to_json(root));
-  const std::string_view json = *bytes;
-  std::shared_ptr<Object> object(new Object(std::move(bytes), json));
-  object->root_ = std::move(root);
-  return object;
+ObjectPtr Object::make(const Value& root) {
+  const auto json = std::make_shared<const std::string>(to_json(root));
+  return wrap(json, *json);
 }
 
-const Value& Object::root() const {
-  if (!root_) {
-    auto parsed = parse_stored(json_);
-    if (!parsed || !parsed->is_object()) {
-      // The bytes come from storage or the network, so this must not end the process.
-      log::warn("api", "failed to decode an object: not a JSON object; treating it as empty", {});
-      return root_.emplace(Value::object());
-    }
-    // managedFields is often half of an object and rarely needed. It remains available from json().
-    if (Value* metadata = parsed->find("metadata")) metadata->erase("managedFields");
-    root_ = std::move(*parsed);
-  }
-  return *root_;
+Object::~Object() {
+  if (const JsonIndex* index = index_.load(std::memory_order_acquire)) index->release();
 }
+
+// Concurrent readers may each build the index; the first to finish publishes it.
+const JsonIndex& Object::index() const {
+  const JsonIndex* present = index_.load(std::memory_order_acquire);
+  if (present != nullptr) [[likely]]
+    return *present;
+  const JsonIndex* built = JsonIndex::create(owner_, json_);
+  if (built == nullptr) {
+    // The bytes come from storage or the network, so this must not end the process.
+    log::warn("api", "failed to decode an object: not a JSON object; treating it as empty", {});
+    built = JsonIndex::create(nullptr, "{}");
+  }
+  if (index_.compare_exchange_strong(present, built)) return *built;
+  built->release();
+  return *present;
+}
+
+const Value& Object::root() const { return *index().root; }
+std::string_view Object::metadata_json() const { return index().metadata_json; }
+std::string_view Object::managed_fields() const { return index().managed_fields; }
+const Value& Object::managed_entries() const { return *index().managed_entries; }
 
 const Value* controller_of(const Value& object) {
   for (const auto owner : metav1::PartialObjectMetadata(object).metadata().owner_references()) {

@@ -7,6 +7,7 @@
 #include <set>
 #include <stdexcept>
 
+#include "json_index.hpp"
 #include "same_name.hpp"
 #include "skiff/api/sharing.hpp"
 #include "skiff/lib/base/step_limit.hpp"
@@ -21,28 +22,26 @@ constexpr unsigned kReleaseDepth = 200;
 // long computation on documents builds values, so charging them also lets it be ended in time.
 constexpr std::size_t kAllocation = 48;
 std::size_t own_bytes(std::string_view text) { return kAllocation + text.size(); }
-std::size_t own_bytes(const std::vector<Value>& items) {
+std::size_t own_bytes(std::span<const Value> items) {
   return kAllocation + items.size() * sizeof(Value);
 }
-std::size_t own_bytes(const std::vector<Member>& members) {
+std::size_t own_bytes(std::span<const Member> members) {
   std::size_t bytes = kAllocation + members.size() * sizeof(Member);
   for (const Member& m : members) bytes += m.name.size();
   return bytes;
 }
 
-const Value& shared_null() noexcept {
-  static const Value null;
-  return null;
-}
+// Constant-initialized and never destroyed, so it needs no guard.
+constinit const union SharedNull {
+  Value value;
+  ~SharedNull() {}
+} kSharedNull{};
 
 }  // namespace
 
-static Value add_owner(const Value& value);
-static bool has_owners(const Value& value);
-
 // Concurrent readers may each build the index; the first to finish publishes it. Only non-const
 // operations, which have exclusive access, change or delete a published index.
-struct Value::Members {
+struct Value::Members : std::vector<Member> {
   // Positions ordered by name. Unlike a hash table, a tree cannot be degraded by chosen keys.
   struct ByName {
     using is_transparent = void;
@@ -55,43 +54,39 @@ struct Value::Members {
   static constexpr std::size_t kMaxUnindexed = 128;
   static constexpr unsigned kScansBeforeIndex = 64;  // roughly the cost of building it
 
-  explicit Members(std::vector<Member> members) : list(std::move(members)) {}
-  ~Members() { delete index.load(std::memory_order_relaxed); }
-
-  const Value* find(std::string_view key) const {
-    if (const Index* sorted = list.size() > kMaxUnindexed ? usable_index() : nullptr) {
-      const auto it = sorted->find(key);
-      return it == sorted->end() ? nullptr : &list[*it].value;
-    }
-    for (const Member& m : list) {
-      if (same_name(m.name, key)) return &m.value;
-    }
-    return nullptr;
+  explicit Members(std::vector<Member> members) : vector(std::move(members)) {}
+  ~Members() {
+    delete index.load(std::memory_order_relaxed);
+    if (origin != nullptr) origin->release();
+  }
+  static Members& of(const Value& object) {
+    return static_cast<Members&>(*object.rep_.data.object);
   }
 
   [[gnu::noinline]] const Index* usable_index() const {
+    if (size() <= kMaxUnindexed) return nullptr;
     Index* current = index.load(std::memory_order_acquire);
     if (current == nullptr) {
       if (scans.fetch_add(1, std::memory_order_relaxed) < kScansBeforeIndex) return nullptr;
-      auto built = std::make_unique<Index>(ByName{&list});
-      for (std::size_t i = 0; i < list.size(); ++i) built->insert(built->end(), i);
+      auto built = std::make_unique<Index>(ByName{this});
+      for (std::size_t i = 0; i < size(); ++i) built->insert(built->end(), i);
       if (index.compare_exchange_strong(current, built.get())) current = built.release();
     }
     // The sizes differ if a caller kept the reference from mutable_members() for too long.
-    return current->size() == list.size() ? current : nullptr;
+    return current->size() == size() ? current : nullptr;
   }
 
   Value& append(std::string_view key) {
     StepLimit::charge(sizeof(Member) + key.size());
-    list.push_back({Name(key), Value()});
+    push_back({Name(key), Value()});
     if (Index* current = index.load(std::memory_order_relaxed)) {
-      if (current->size() + 1 == list.size()) {
-        current->insert(list.size() - 1);
+      if (current->size() + 1 == size()) {
+        current->insert(size() - 1);
       } else {
         drop_index();
       }
     }
-    return list.back().value;
+    return back().value;
   }
 
   void drop_index() {
@@ -100,60 +95,47 @@ struct Value::Members {
     scans.store(0, std::memory_order_relaxed);
   }
 
-  // Charges no StepLimit: the result is never larger than its source, and find() must not throw.
-  static Value sharing_copy(const Value& value) {
-    Value out;
-    if (value.is_string()) {
-      new (&out.string_) String(value.string_);
-    } else if (value.is_array()) {
-      auto items = std::make_unique<std::vector<Value>>();
-      items->reserve(value.size());
-      for (const Value& item : value.items()) items->push_back(sharing_copy(item));
-      out.rep_.data.array = items.release();
-    } else {
-      if (value.is_object())
-        value.rep_.data.object->other_owners.fetch_add(1, std::memory_order_relaxed);
-      out.rep_.data = value.rep_.data;
-    }
-    out.rep_.type = value.rep_.type;
-    return out;
-  }
-  static bool has_other_owners(const Value& value) noexcept {
-    return value.is_object() &&
-           value.rep_.data.object->other_owners.load(std::memory_order_acquire) != 0;
-  }
-  // Most users of Value must not share it, so these are not its members.
-  friend Value add_owner(const Value& value) { return sharing_copy(value); }
-  friend bool has_owners(const Value& value) { return has_other_owners(value); }
-
-  // Must precede every non-const access to the members of an object.
+  // Must precede every non-const access to the members of an object. Charges no StepLimit: the
+  // result is never larger than its source, and find() must not throw.
   static void unshare(Value& value) {
-    if (!has_other_owners(value)) return;
+    if (!is_shared(value)) return;
+    Members* own = sharing_copy(value);
+    own->origin = &JsonIndex::of(value);  // takes over the reference
+    value.rep_ = {.type = Type::object, .data{.object = own}};
+  }
+
+  static Members* sharing_copy(const Value& object) {
     std::vector<Member> members;
-    members.reserve(value.size());
-    for (const Member& m : value.members()) members.push_back({m.name, sharing_copy(m.value)});
-    Value own;
-    own.rep_.data.object = new Members(std::move(members));
-    own.rep_.type = Type::object;
-    value.swap(own);
+    members.reserve(object.size());
+    for (const Member& m : object.members()) members.push_back({m.name, share(m.value)});
+    return new Members(std::move(members));
   }
 
-  // Gives up the caller's ownership if there is another owner. Otherwise the caller must delete it.
-  bool release_if_shared() noexcept {
-    if (other_owners.load(std::memory_order_acquire) == 0) return false;
-    if (other_owners.fetch_sub(1, std::memory_order_acq_rel) != 0) return true;
-    other_owners.store(0, std::memory_order_relaxed);  // the last other owner left meanwhile
-    return false;
-  }
-
-  std::vector<Member> list;
   mutable std::atomic<Index*> index = nullptr;
   mutable std::atomic<unsigned> scans = 0;
-  std::atomic<unsigned> other_owners = 0;
+  const JsonIndex* origin = nullptr;  // keeps what was read before unshare() valid
 };
 
-Value share(const Value& value) { return add_owner(value); }
-bool is_shared(const Value& value) noexcept { return has_owners(value); }
+// Outside an index, a borrowed object holds a reference to it, and arrays are never borrowed.
+Value share(const Value& value) {
+  Value out;
+  if (value.is_string()) {
+    new (&out.string_) String(value.string_);
+  } else if (value.is_array()) {
+    auto items = std::make_unique<std::vector<Value>>();
+    items->reserve(value.size());
+    for (const Value& item : value.items()) items->push_back(share(item));
+    out.rep_ = {.type = Value::Type::array, .data{.array = items.release()}};
+  } else if (value.is_object() && !is_shared(value)) {
+    out.rep_ = {.type = Value::Type::object, .data{.object = Value::Members::sharing_copy(value)}};
+  } else {
+    if (value.is_object()) JsonIndex::of(value).retain();
+    out.rep_ = value.rep_;
+  }
+  return out;
+}
+
+bool is_shared(const Value& value) noexcept { return value.is_object() && value.rep_.borrowed; }
 
 Value next_version(const Value& root) {
   Value next = share(root);
@@ -185,12 +167,12 @@ Value::Value(const Value& other) : Value() {
       new (&string_) String(other.string_);
       break;
     case Type::array:
-      StepLimit::charge(own_bytes(*other.rep_.data.array));
-      rep_.data.array = new std::vector<Value>(*other.rep_.data.array);
+      StepLimit::charge(own_bytes(other.items()));
+      rep_.data.array = new std::vector<Value>(other.items().begin(), other.items().end());
       break;
     case Type::object:
-      StepLimit::charge(own_bytes(other.rep_.data.object->list));
-      rep_.data.object = new Members(other.rep_.data.object->list);
+      StepLimit::charge(own_bytes(other.members()));
+      rep_.data.object = new Members(std::vector(other.members().begin(), other.members().end()));
       break;
     default:
       rep_.data = other.rep_.data;
@@ -231,13 +213,13 @@ Value Value::object(std::initializer_list<Entry> members) {
 // Containers are released level by level here rather than by the destructors of the vectors, so
 // that depth is known and a hostile document cannot overflow the stack.
 void Value::release(unsigned level) noexcept {
+  if (is_shared(*this)) JsonIndex::of(*this).release();
   const Type type = rep_.type;
   rep_.type = Type::null;
   if (type == Type::string) {
     StepLimit::refund(own_bytes(string_));
     if (!rep_.borrowed) delete[] rep_.data.chars;
-  } else if (type == Type::array ||
-             (type == Type::object && !rep_.data.object->release_if_shared())) {
+  } else if (!rep_.borrowed) {
     if (level == kReleaseDepth) {
       rep_.type = type;
       release_deep();
@@ -250,11 +232,11 @@ void Value::release(unsigned level) noexcept {
       StepLimit::refund(own_bytes(*rep_.data.array));
       delete rep_.data.array;
     } else {
-      for (Member& m : rep_.data.object->list) {
+      for (Member& m : *rep_.data.object) {
         if (m.value.rep_.type >= Type::string) m.value.release(level + 1);
       }
-      StepLimit::refund(own_bytes(rep_.data.object->list));
-      delete rep_.data.object;
+      StepLimit::refund(own_bytes(*rep_.data.object));
+      delete &Members::of(*this);
     }
   }
 }
@@ -269,22 +251,12 @@ void Value::release_deep() noexcept {
       for (Value& child : *v.rep_.data.array) {
         if (child.rep_.type > Type::string) pending.push_back(std::move(child));
       }
-    } else if (v.rep_.type == Type::object && v.rep_.data.object->release_if_shared()) {
-      v.rep_.type = Type::null;
-    } else if (v.rep_.type == Type::object) {
-      for (Member& m : v.rep_.data.object->list) {
+    } else if (!is_shared(v)) {
+      for (Member& m : *v.rep_.data.object) {
         if (m.value.rep_.type > Type::string) pending.push_back(std::move(m.value));
       }
     }
   }
-}
-
-bool Value::as_bool(bool fallback) const noexcept {
-  return is_bool() ? rep_.data.boolean : fallback;
-}
-
-std::int64_t Value::as_int(std::int64_t fallback) const noexcept {
-  return is_int() ? rep_.data.integer : fallback;
 }
 
 double Value::as_double(double fallback) const noexcept {
@@ -292,19 +264,9 @@ double Value::as_double(double fallback) const noexcept {
   return is_int() ? static_cast<double>(rep_.data.integer) : fallback;
 }
 
-const String& Value::as_string() const noexcept {
-  static constexpr String empty;
-  return is_string() ? string_ : empty;
-}
-
 std::string_view Value::as_string_or(std::string_view fallback) const noexcept {
   // Go programs, which write most of what is read here, use the empty string for "not set".
   return is_string() && !string_.empty() ? std::string_view(string_) : fallback;
-}
-
-std::span<const Value> Value::items() const noexcept {
-  if (!is_array()) return {};
-  return *rep_.data.array;
 }
 
 std::vector<Value>& Value::mutable_items() {
@@ -318,22 +280,27 @@ Value& Value::push_back(Value v) {
   return mutable_items().emplace_back(std::move(v));
 }
 
-std::span<const Member> Value::members() const noexcept {
-  if (!is_object()) return {};
-  return rep_.data.object->list;
-}
-
 std::vector<Member>& Value::mutable_members() {
   if (is_null()) *this = object();
   SKIFF_ENSURE(is_object(), "members of a value that is not an object");
   Members::unshare(*this);
-  rep_.data.object->drop_index();
-  return rep_.data.object->list;
+  Members::of(*this).drop_index();
+  return *rep_.data.object;
 }
 
 const Value* Value::find(std::string_view key) const noexcept {
-  if (!is_object()) return nullptr;
-  return rep_.data.object->find(key);
+  const std::span<const Member> all = members();
+  if (all.size() > JsonIndex::kMaxUnsorted) [[unlikely]] {
+    if (rep_.borrowed) return JsonIndex::find_sorted(all, key);
+    if (const Members::Index* sorted = Members::of(*this).usable_index()) {
+      const auto it = sorted->find(key);
+      return it == sorted->end() ? nullptr : &all[*it].value;
+    }
+  }
+  for (const Member& m : all) {
+    if (same_name(m.name, key)) return &m.value;
+  }
+  return nullptr;
 }
 
 Value* Value::find(std::string_view key) noexcept {
@@ -343,12 +310,12 @@ Value* Value::find(std::string_view key) noexcept {
 
 const Value& Value::operator[](std::string_view key) const noexcept {
   const Value* found = find(key);
-  return found != nullptr ? *found : shared_null();
+  return found != nullptr ? *found : kSharedNull.value;
 }
 
 const Value& Value::operator[](std::size_t index) const noexcept {
-  if (!is_array() || index >= rep_.data.array->size()) return shared_null();
-  return (*rep_.data.array)[index];
+  const std::span<const Value> all = items();
+  return index < all.size() ? all[index] : kSharedNull.value;
 }
 
 Value& Value::set(std::string_view key, Value v) {
@@ -360,7 +327,7 @@ Value& Value::set(std::string_view key, Value v) {
 Value& Value::member(std::string_view key) {
   if (Value* found = find(key)) return *found;
   if (!is_object()) mutable_members();  // converts null and rejects other types
-  return rep_.data.object->append(key);
+  return Members::of(*this).append(key);
 }
 
 bool Value::erase(std::string_view key) {
@@ -368,10 +335,7 @@ bool Value::erase(std::string_view key) {
   return std::erase_if(mutable_members(), [&](const Member& m) { return m.name == key; }) > 0;
 }
 
-std::size_t Value::size() const noexcept {
-  if (is_array()) return rep_.data.array->size();
-  return is_object() ? rep_.data.object->list.size() : 0;
-}
+std::size_t Value::size() const noexcept { return is_array() ? items().size() : members().size(); }
 
 std::size_t Value::footprint() const {
   std::size_t bytes = 0;

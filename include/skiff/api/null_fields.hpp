@@ -19,6 +19,9 @@ namespace skiff::api {
 struct NullFields {
   // Those of the kind that `doc` names in apiVersion and kind. A custom resource has none.
   static const NullFields& of(const Value& doc);
+  static const NullFields& of(std::string_view api_version, std::string_view kind);
+  // Those in the field `name`; null if there are none.
+  const NullFields* inside(std::string_view name) const;
 
   // Appends the JSON of `value`, this struct's field `name`, with the null fields inside it.
   void append_value(std::string& out, std::string_view name, const Value& value) const;
@@ -30,8 +33,7 @@ struct NullFields {
   std::vector<std::pair<std::string_view, const NullFields*>> nested;
 };
 
-// Both leave a document unchanged unless its apiVersion and kind are built in.
+// Leaves a document unchanged unless its apiVersion and kind are built in.
 void add_null_fields(Value& doc);
-void drop_null_fields(Value& doc);
 
 }  // namespace skiff::api

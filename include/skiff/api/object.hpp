@@ -1,6 +1,7 @@
 // Immutable API objects: encoded once, shared by every reader.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <optional>
 #include <string>
@@ -35,17 +36,25 @@ struct NamespacedName {
 class Object;
 using ObjectPtr = std::shared_ptr<const Object>;
 
-// Holds JSON bytes (kept alive by `owner`) and the document parsed from them by the first call to
-// root(). Use only on the event loop.
+// Holds JSON bytes (kept alive by `owner`) and an index into them, which is built on first use.
+// Thread-safe.
 class Object {
  public:
-  // `json` must be a valid object document that stays alive with `owner`.
+  // `json` stays alive and unchanged with `owner`.
   static ObjectPtr wrap(std::shared_ptr<const void> owner, std::string_view json);
   // Encodes `root`.
-  static ObjectPtr make(Value root);
+  static ObjectPtr make(const Value& root);
+  ~Object();
 
   std::string_view json() const noexcept { return json_; }
+  // The document, without metadata.managedFields and null fields (null_fields.hpp). Empty unless
+  // json() is a well-formed object.
   const Value& root() const;
+  // Parts of json(); empty if absent.
+  std::string_view metadata_json() const;
+  std::string_view managed_fields() const;
+  // metadata.managedFields, or null. A fieldsV1 object is a string here, which holds its JSON.
+  const Value& managed_entries() const;
   const Value& operator[](std::string_view key) const { return root()[key]; }
 
   // Metadata accessors. They call root().
@@ -65,9 +74,11 @@ class Object {
  private:
   Object(std::shared_ptr<const void> owner, std::string_view json) noexcept
       : owner_(std::move(owner)), json_(json) {}
+  const JsonIndex& index() const;
+
   std::shared_ptr<const void> owner_;
   std::string_view json_;
-  mutable std::optional<Value> root_;
+  mutable std::atomic<const JsonIndex*> index_ = nullptr;
 };
 
 // The owner reference with controller=true, or null.

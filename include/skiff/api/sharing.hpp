@@ -6,20 +6,19 @@
 
 namespace skiff::api {
 
-// Returns a copy of `value` that shares its JSON objects by reference count, in constant time if it
-// is an object. Any non-const access to a shared object first replaces it by a copy of its own, one
-// level deep, so neither document can change the other. References and views into that object which
-// were taken before do not follow: they keep showing the original, for as long as that lives.
+// Returns a copy of `value` that shares those of its JSON objects that are parts of an
+// Object::root(), in constant time for each, and keeps that whole document alive. Any non-const
+// access to a shared object first replaces it by a copy of its own, one level deep. References and
+// views into that object which were taken before do not follow: they keep showing the original.
 //
-// Nobody may hold a non-const reference into `value`, as is the case for api::Object::root(). Any
-// thread may use and destroy the copy. Ordinary copies of it are deep.
+// Any thread may use and destroy the copy. Ordinary copies of it are deep.
 Value share(const Value& value);
 
 // Like share(), for a stored object that is about to be edited. The root and "metadata" are not
 // shared, so views of them stay valid.
 Value next_version(const Value& root);
 
-// Whether `value` is an object that has another owner.
+// Whether `value` is an object of an Object::root(), or shares one.
 bool is_shared(const Value& value) noexcept;
 
 // Whether both are the same non-empty object in memory, and so are equal.

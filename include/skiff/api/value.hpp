@@ -19,6 +19,7 @@
 
 namespace skiff::api {
 
+class JsonIndex;
 struct Member;
 
 // An object member's name: a std::string_view that owns its characters. Names that are common in
@@ -32,7 +33,7 @@ class Name : public std::string_view {
   Name(const char* text) : Name(std::string_view(text)) {}         // NOLINT
   Name(const std::string& text) : Name(std::string_view(text)) {}  // NOLINT
   Name(const String& text) : Name(text.view()) {}                  // NOLINT
-  Name(const Name& other) : Name(static_cast<std::string_view>(other)) {}
+  Name(const Name& other);
   Name(Name&& other) noexcept : std::string_view(other) { other.forget(); }
   Name& operator=(Name other) noexcept {
     swap(other);
@@ -49,10 +50,13 @@ class Name : public std::string_view {
   }
 
  private:
+  friend class JsonIndex;
   // The view must keep covering the allocation that the destructor frees.
   using std::string_view::remove_prefix;
   using std::string_view::remove_suffix;
 
+  static std::string_view intern(std::string_view text) noexcept;  // `text`, if it is not common
+  void own();
   void forget() noexcept { static_cast<std::string_view&>(*this) = std::string_view(); }
   static const char* const pool_begin_;
   static const char* const pool_end_;
@@ -66,7 +70,7 @@ class Value {
   struct Element;  // initializer list element for array() and object(); moved, not copied
   struct Entry;
 
-  Value() noexcept : rep_{} {}
+  constexpr Value() noexcept : rep_{} {}
   Value(std::nullptr_t) noexcept : Value() {}  // NOLINT
   template <std::same_as<bool> T>
   Value(T b) noexcept : rep_{.type = Type::boolean, .data{.boolean = b}} {}  // NOLINT
@@ -116,10 +120,16 @@ class Value {
 
   // Reading: the fallback is returned for a value of another type. as_double() also converts
   // integers. as_string_or() also returns the fallback for "", which Go clients write for "unset".
-  bool as_bool(bool fallback = false) const noexcept;
-  std::int64_t as_int(std::int64_t fallback = 0) const noexcept;
+  bool as_bool(bool fallback = false) const noexcept {
+    return is_bool() ? rep_.data.boolean : fallback;
+  }
+  std::int64_t as_int(std::int64_t fallback = 0) const noexcept {
+    return is_int() ? rep_.data.integer : fallback;
+  }
   double as_double(double fallback = 0) const noexcept;
-  const String& as_string() const noexcept SKIFF_LIFETIMEBOUND;  // "" for another type
+  const String& as_string() const noexcept SKIFF_LIFETIMEBOUND {
+    return is_string() ? string_ : kNoString;
+  }
   std::string_view as_string_or(std::string_view fallback SKIFF_LIFETIMEBOUND) const noexcept
       SKIFF_LIFETIMEBOUND;
 
@@ -161,21 +171,34 @@ class Value {
   bool operator==(const Value& other) const noexcept;
 
  private:
+  friend class JsonIndex;
+  friend Value share(const Value& value);
+  friend bool is_shared(const Value& value) noexcept;
   struct Members;
+  struct Deferred;
+  static constexpr String kNoString{};
+  static constexpr std::uint32_t kDeferred = UINT32_MAX;  // as a size
   union Data {
     bool boolean;
     std::int64_t integer;
     double number;
     const char* chars;
     std::vector<Value>* array;
-    Members* object;
+    std::vector<Member>* object;  // a Members
+    // If borrowed:
+    const Value* items;
+    const Member* members;
+    const Deferred* deferred;
   };
   struct Rep {
     Type type = Type::null;
-    bool borrowed = false;  // `data` is not owned
+    bool borrowed = false;  // `data` belongs to a JsonIndex, or is static
     std::uint32_t size = 0;
     Data data{.integer = 0};
   };
+  // For a borrowed array or object.
+  const Value& indexed() const noexcept { return rep_.size == kDeferred ? expanded() : *this; }
+  const Value& expanded() const noexcept;
   void release(unsigned level = 0) noexcept;
   void release_deep() noexcept;
 
@@ -191,6 +214,20 @@ struct Member {
   Name name;
   Value value;
 };
+
+inline std::span<const Value> Value::items() const noexcept SKIFF_LIFETIMEBOUND {
+  if (!is_array()) return {};
+  if (!rep_.borrowed) return *rep_.data.array;
+  const Value& v = indexed();
+  return {v.rep_.data.items, v.rep_.size};
+}
+
+inline std::span<const Member> Value::members() const noexcept SKIFF_LIFETIMEBOUND {
+  if (!is_object()) return {};
+  if (!rep_.borrowed) return *rep_.data.object;
+  const Value& v = indexed();
+  return {v.rep_.data.members, v.rep_.size};
+}
 
 struct Value::Element {
   template <class T>
@@ -220,7 +257,7 @@ noexcept : Value() {
 
 struct ParseLimits {
   std::size_t max_bytes = 3U << 20U;  // upstream's request limit
-  std::size_t max_depth = 1000;       // deeper documents are refused, never recursed into
+  std::size_t max_depth = 1000;       // deeper documents are refused; JSON always beyond 4000
 };
 
 // JSON (RFC 8259; UTF-8 is checked; integers beyond int64 become numbers; of duplicate names the

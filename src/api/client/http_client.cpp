@@ -8,7 +8,6 @@
 #include "skiff/api/client/reflector.hpp"
 #include "skiff/api/client/watch_line.hpp"
 #include "skiff/api/editors/meta.hpp"
-#include "skiff/api/null_fields.hpp"
 #include "skiff/lib/http/proxy.hpp"
 
 namespace skiff::client {
@@ -172,13 +171,12 @@ Result<WatchEvent> event_from_line(std::string_view line) {
   } else {
     return Error{Code::internal, "a watch sent an event of unknown type \"" + type + "\""};
   }
-  Value* object = doc.find("object");  // mutable, so that it can be moved
+  const Value* object = doc.find("object");
   if (object == nullptr || !object->is_object()) {
     return Error{Code::internal, "a watch sent an event without an object"};
   }
   event.revision = parse_revision(api::ObjectView(*object).resource_version());
-  api::drop_null_fields(*object);
-  event.object = api::Object::make(std::move(*object));
+  event.object = api::Object::make(*object);
   return event;
 }
 
@@ -294,9 +292,7 @@ Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
   for (const auto entry : api::edit<api::metav1::PartialObjectMetadataList>(doc).items().items()) {
     if (entry.view().api_version().empty()) entry.set_api_version(list.api_version());
     if (entry.view().kind().empty()) entry.set_kind(kind);
-    Value& item = entry.json();
-    api::drop_null_fields(item);
-    out.items.push_back(api::Object::make(std::move(item)));
+    out.items.push_back(api::Object::make(entry.json()));
   }
   co_return out;
 }

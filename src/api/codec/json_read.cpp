@@ -1,13 +1,10 @@
 // Parses JSON (RFC 8259) into a Value. Builds the document from RapidJSON's events and translates
 // its errors to those of Go's encoding/json, which name the character and its position.
-#include <rapidjson/reader.h>
-
 #include <algorithm>
 #include <charconv>
 
-#include "codec/json_text.hpp"
+#include "codec/json_reader.hpp"
 #include "field_reports.hpp"
-#include "shared_parts.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::api {
@@ -17,49 +14,11 @@ constexpr std::size_t kLinearDuplicates = 16;
 // Initial capacity, enough for the open members of most documents.
 constexpr std::size_t kTypicalMembers = 32;
 constexpr std::size_t kTypicalDepth = 8;
-constexpr std::size_t kTypicalBytes = 16 << 10;
-constexpr std::size_t kLookahead = 8;  // how far skip_plain() looks
 
-using Stream = rapidjson::InsituStringStream;
-
-// A RapidJSON encoding that validates whole runs of UTF-8 instead of single characters.
-struct Utf8 : rapidjson::UTF8<> {
-  using UTF8::Encode;
-  using UTF8::Validate;
-  static void Encode(Stream& out, unsigned codepoint) {
-    // Half a surrogate pair has no encoding: U+FFFD, as in Go.
-    UTF8::Encode(out, codepoint >= 0xD800 && codepoint < 0xE000 ? 0xFFFD : codepoint);
-  }
-  // Consumes everything up to a quote, a backslash or a control character, which includes the zero
-  // padding. False where the text is not UTF-8. Both streams are the same one.
-  static bool Validate(Stream& text, Stream& /*out*/) {
-    char* start = text.src_;
-    const char* end = skip_plain(start);
-    while (static_cast<signed char>(*end) < 0) {
-      const std::size_t n = utf8_length(end, end + 4);
-      if (n == 0) break;
-      end = skip_plain(end + n);
-    }
-    const auto size = static_cast<std::size_t>(end - start);
-    if (text.dst_ != start) std::memmove(text.dst_, start, size);
-    text.dst_ += size;
-    text.src_ += size;
-    return size != 0;
-  }
-};
-
-// Where the builder finds the objects that it need not parse again.
-struct Sharing {
-  SharedParts* parts = nullptr;  // null: nothing is shared
-  std::string_view text;         // the stream's copy of it is overwritten
-  Stream* stream = nullptr;      // at the brace, when RapidJSON reports an object's start or end
-};
-
-// Receives RapidJSON's events; false stops it.
-class Builder {
+class Builder : public JsonHandler {
  public:
-  Builder(std::size_t max_depth, std::vector<std::string>* duplicates, Sharing sharing)
-      : max_depth_(max_depth), duplicates_(duplicates), sharing_(sharing) {
+  Builder(std::size_t max_depth, std::vector<std::string>* duplicates)
+      : max_depth_(max_depth), duplicates_(duplicates) {
     members_.reserve(kTypicalMembers);
     frames_.reserve(kTypicalDepth);
   }
@@ -69,34 +28,27 @@ class Builder {
   bool String(const char* text, unsigned size, bool) {
     return add(Value(std::string_view(text, size)));
   }
-  bool RawNumber(const char* text, unsigned size, bool) { return number({text, size}); }
+  bool RawNumber(const char* text, unsigned size, bool) {
+    Value number = parse_json_number({text, size});
+    return !number.is_null() && add(std::move(number));
+  }
   bool Key(const char* text, unsigned size, bool);
   bool StartObject() { return open(true); }
   bool EndObject(unsigned) { return close(); }
   bool StartArray() { return open(false); }
   bool EndArray(unsigned) { return close(); }
-  // Never called: numbers come as text.
-  bool Int(int) { return false; }
-  bool Uint(unsigned) { return false; }
-  bool Int64(std::int64_t) { return false; }
-  bool Uint64(std::uint64_t) { return false; }
-  bool Double(double) { return false; }
 
   Value root;
 
  private:
   struct Frame {
     bool is_object;
-    std::size_t start;       // index of its first child in members_ or values_
-    std::size_t target;      // object: the member whose value is being read
-    std::size_t offset = 0;  // of an object that may be shared, which the root may not
-    const SharedParts::Part* known = nullptr;
+    std::size_t start;   // index of its first child in members_ or values_
+    std::size_t target;  // object: the member whose value is being read
   };
 
   bool open(bool is_object);
-  void skip_if_known();
   bool close();
-  bool number(std::string_view text);
   void drop_duplicates(std::size_t start);
   void report_duplicate(std::string_view name, std::size_t parents);
 
@@ -114,7 +66,6 @@ class Builder {
 
   std::size_t max_depth_;
   std::vector<std::string>* duplicates_;
-  Sharing sharing_;
   // Children of the containers still open; moved out, exactly sized, when their container closes.
   std::vector<Member> members_;
   std::vector<Value> values_;
@@ -124,18 +75,7 @@ class Builder {
 bool Builder::open(bool is_object) {
   if (frames_.size() >= max_depth_) return false;
   frames_.push_back({is_object, is_object ? members_.size() : values_.size(), 0});
-  if (is_object && sharing_.parts != nullptr && frames_.size() > 1) skip_if_known();
   return true;
-}
-
-// RapidJSON then reads an empty object, and close() puts the known one in its place.
-void Builder::skip_if_known() {
-  const bool in_root = frames_.size() == 2 && frames_[0].is_object;
-  if (in_root && members_[frames_[0].target].name == "metadata") return;
-  Frame& frame = frames_.back();
-  frame.offset = sharing_.stream->Tell();
-  frame.known = sharing_.parts->find(sharing_.text, frame.offset);
-  if (frame.known != nullptr) sharing_.stream->src_ += frame.known->text.size() - 2;
 }
 
 bool Builder::Key(const char* text, unsigned size, bool) {
@@ -167,19 +107,8 @@ bool Builder::close() {
   const Frame frame = frames_.back();
   frames_.pop_back();
   if (!frame.is_object) return add(Value::array(take_from(values_, frame.start)));
-  if (frame.known != nullptr) return add(share(frame.known->value));
   if (members_.size() - frame.start > kLinearDuplicates) drop_duplicates(frame.start);
-  if (sharing_.parts != nullptr) {
-    const auto first = members_.begin() + static_cast<std::ptrdiff_t>(frame.start);
-    const auto is_null = [](const Member& m) { return m.value.is_null(); };
-    members_.erase(std::remove_if(first, members_.end(), is_null), members_.end());
-  }
-  Value object = Value::object(take_from(members_, frame.start));
-  if (frame.offset != 0) {
-    const std::size_t size = sharing_.stream->Tell() + 1 - frame.offset;
-    sharing_.parts->remember(sharing_.text, frame.offset, size, object);
-  }
-  return add(std::move(object));
+  return add(Value::object(take_from(members_, frame.start)));
 }
 
 // Large objects: sorted once instead of compared pairwise; of equal names the last survives.
@@ -228,23 +157,6 @@ void Builder::report_duplicate(std::string_view name, std::size_t parents) {
   duplicates_->push_back(std::move(path));
 }
 
-// RapidJSON 1.1.0 can read past a number's end when it is asked for full precision, so the digits
-// are converted here.
-bool Builder::number(std::string_view text) {
-  const char* end = text.data() + text.size();
-  std::int64_t integer = 0;
-  const auto whole = std::from_chars(text.data(), end, integer);
-  if (whole.ec == std::errc() && whole.ptr == end) return add(Value(integer));
-  double value = 0;
-  if (std::from_chars(text.data(), end, value).ec == std::errc::result_out_of_range) {
-    // Too small reads as zero, too large is an error, as in Go.
-    const std::size_t e = text.find_first_of("eE");
-    if (e == std::string_view::npos || text[e + 1] != '-') return false;
-    value = 0;
-  }
-  return add(Value(value == 0 ? 0.0 : value));  // -0 would come back as the integer 0
-}
-
 // `\uXXXX` at `at` as a number; 0 where there is something else.
 unsigned utf16_escape_at(std::string_view text, std::size_t at) {
   if (at > text.size() || text.size() - at < 6 || text.substr(at, 2) != "\\u") return 0;
@@ -254,23 +166,21 @@ unsigned utf16_escape_at(std::string_view text, std::size_t at) {
 }
 
 // Replaces each unpaired high surrogate, which RapidJSON rejects, by U+FFFD, as Go does.
-std::string replace_lone_surrogates(std::string_view text) {
-  std::string out(text);
-  for (std::size_t i = out.find('\\'); i != std::string::npos; i = out.find('\\', i)) {
-    const unsigned unit = utf16_escape_at(out, i);
+void replace_lone_surrogates(std::string_view text, char* copy) {
+  for (std::size_t i = text.find('\\'); i != std::string::npos; i = text.find('\\', i)) {
+    const unsigned unit = utf16_escape_at(text, i);
     if (unit < 0xD800 || unit >= 0xDC00) {
       i += 2;
       continue;
     }
-    const unsigned second = utf16_escape_at(out, i + 6);
+    const unsigned second = utf16_escape_at(text, i + 6);
     if (second >= 0xDC00 && second < 0xE000) {
       i += 12;
     } else {
-      out.replace(i, 6, "\\ufffd");
+      std::copy_n("\\ufffd", 6, copy + i);
       i += 6;
     }
   }
-  return out;
 }
 
 // `invalid character 'x' looking for ...`, or that the input ended.
@@ -343,45 +253,40 @@ std::string rejected_token_message(std::string_view token) {
 Error error_of(const rapidjson::ParseResult& result, std::string_view text, std::size_t here) {
   const bool well_formed = result.Code() == rapidjson::kParseErrorTermination ||
                            result.Code() == rapidjson::kParseErrorNumberTooBig;
-  const std::size_t at = well_formed ? result.Offset() : here;
+  std::size_t at = well_formed ? result.Offset() : here;
+  // A container is rejected after its bracket, and a number at its start.
+  if (result.Code() == rapidjson::kParseErrorTermination && at == here) --at;
   const std::string message = well_formed ? rejected_token_message(text.substr(at))
                                           : explain(result.Code(), text, result.Offset(), here);
   return Error{Code::bad_request, fmt::format("{} (offset {})", message, at)};
 }
 
-Result<Value> read(std::string_view text, std::size_t max_depth,
-                   std::vector<std::string>* duplicates, SharedParts* parts = nullptr) {
-  constexpr unsigned kFlags = rapidjson::kParseIterativeFlag | rapidjson::kParseInsituFlag |
-                              rapidjson::kParseValidateEncodingFlag |
-                              rapidjson::kParseNumbersAsStringsFlag;
-  // RapidJSON needs a NUL terminator and decodes strings in place, so it gets a copy. The copy is
-  // on the stack, because one large allocation slows down the document's many small ones.
-  // Zeroing it would take longer than parsing a small document.
-  __attribute__((uninitialized)) char stack_buffer[kTypicalBytes];  // NOLINT: filled below
-  std::string heap_buffer;
-  char* copy = stack_buffer;
-  if (text.size() + kLookahead > kTypicalBytes) {
-    heap_buffer.resize(text.size() + kLookahead);
-    copy = heap_buffer.data();
+}  // namespace
+
+// RapidJSON 1.1.0 can read past a number's end when it is asked for full precision, so the digits
+// are converted here.
+Value parse_json_number(std::string_view text) {
+  const char* end = text.data() + text.size();
+  std::int64_t integer = 0;
+  const auto whole = std::from_chars(text.data(), end, integer);
+  if (whole.ec == std::errc() && whole.ptr == end) return integer;
+  double value = 0;
+  if (std::from_chars(text.data(), end, value).ec == std::errc::result_out_of_range) {
+    // Too small reads as zero, too large is an error, as in Go.
+    const std::size_t e = text.find_first_of("eE");
+    if (e == std::string_view::npos || text[e + 1] != '-') return {};
+    value = 0;
   }
-  std::fill_n(std::copy(text.begin(), text.end(), copy), kLookahead, '\0');
-  Stream stream(copy);
-  Builder builder(max_depth, duplicates, {parts, text, &stream});
-  rapidjson::GenericReader<Utf8, Utf8> reader;
-  rapidjson::ParseResult result = reader.Parse<kFlags>(stream, builder);
-  const std::size_t here = stream.Tell();
-  if (!result.IsError()) {
-    if (here == text.size()) return std::move(builder.root);
-    result.Set(rapidjson::kParseErrorDocumentRootNotSingular, here);  // a NUL byte
-  }
-  if (result.Code() == rapidjson::kParseErrorStringUnicodeSurrogateInvalid) {
-    if (duplicates != nullptr) duplicates->clear();
-    return read(replace_lone_surrogates(text), max_depth, duplicates);
-  }
-  return error_of(result, text, here);
+  return value == 0 ? 0.0 : value;  // -0 would come back as the integer 0
 }
 
-}  // namespace
+JsonReader::JsonReader(std::string_view text)
+    : text_(text),
+      copy_(std::make_unique_for_overwrite<char[]>(text.size() + kLookahead)),
+      stream_(copy_.get()) {
+  std::fill_n(std::copy(text.begin(), text.end(), copy_.get()), kLookahead, '\0');
+  replace_lone_surrogates(text, copy_.get());
+}
 
 bool is_utf8(std::string_view text) noexcept {
   const char* p = text.data();
@@ -400,11 +305,11 @@ Result<Value> parse_json(std::string_view text, ParseLimits limits,
     return Error{Code::too_large,
                  fmt::format("Request entity too large: limit is {}", limits.max_bytes)};
   }
-  return read(text, limits.max_depth, duplicate_fields);
-}
-
-Result<Value> parse_json_shared(std::string_view json, SharedParts& parts) {
-  return read(json, SIZE_MAX, nullptr, &parts);
+  JsonReader reader(text);
+  Builder builder(std::min(limits.max_depth, JsonReader::kMaxDepth), duplicate_fields);
+  const rapidjson::ParseResult result = reader.read(builder);
+  if (result.IsError()) return error_of(result, text, reader.offset());
+  return std::move(builder.root);
 }
 
 }  // namespace skiff::api

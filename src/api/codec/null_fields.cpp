@@ -84,16 +84,14 @@ void append_with_nulls(std::string& out, const NullFields& fields, const Value& 
   out += '}';
 }
 
-// Calls `visit(object, name)` for each null field of each struct in `value`.
-template <class Visit>
-void for_each_null_field(const NullFields& fields, Value& value, const Visit& visit) {
+void add_nulls(const NullFields& fields, Value& value) {
   if (value.is_array()) {
-    for (Value& item : value.mutable_items()) for_each_null_field(fields, item, visit);
+    for (Value& item : value.mutable_items()) add_nulls(fields, item);
   }
   if (!value.is_object()) return;
-  for (const std::string_view name : fields.names) visit(value, name);
+  for (const std::string_view name : fields.names) value.member(name);
   for (const auto& [name, inner] : fields.nested) {
-    if (Value* member = value.find(name)) for_each_null_field(*inner, *member, visit);
+    if (Value* member = value.find(name)) add_nulls(*inner, *member);
   }
 }
 
@@ -101,13 +99,22 @@ void for_each_null_field(const NullFields& fields, Value& value, const Visit& vi
 
 const NullFields& NullFields::of(const Value& doc) {
   const metav1::TypeMeta type_meta(doc);
-  return per_release<NullFieldTable>().find(type_meta.api_version(), type_meta.kind());
+  return of(type_meta.api_version(), type_meta.kind());
+}
+
+const NullFields& NullFields::of(std::string_view api_version, std::string_view kind) {
+  return per_release<NullFieldTable>().find(api_version, kind);
+}
+
+const NullFields* NullFields::inside(std::string_view name) const {
+  for (const auto& [field, inner] : nested) {
+    if (field == name) return inner;
+  }
+  return nullptr;
 }
 
 void NullFields::append_value(std::string& out, std::string_view name, const Value& value) const {
-  for (const auto& [field, inner] : nested) {
-    if (field == name) return append_with_nulls(out, *inner, value);
-  }
+  if (const NullFields* inner = inside(name)) return append_with_nulls(out, *inner, value);
   append_json(out, value);
 }
 
@@ -119,15 +126,6 @@ void NullFields::append_absent(std::string& out, const Value& object) const {
   }
 }
 
-void add_null_fields(Value& doc) {
-  for_each_null_field(NullFields::of(doc), doc,
-                      [](Value& object, std::string_view name) { object.member(name); });
-}
-
-void drop_null_fields(Value& doc) {
-  for_each_null_field(NullFields::of(doc), doc, [](Value& object, std::string_view name) {
-    if (object[name].is_null()) object.erase(name);
-  });
-}
+void add_null_fields(Value& doc) { add_nulls(NullFields::of(doc), doc); }
 
 }  // namespace skiff::api

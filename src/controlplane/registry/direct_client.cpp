@@ -3,7 +3,6 @@
 
 #include "skiff/controlplane/registry/admission.hpp"
 #include "skiff/lib/base/pacer.hpp"
-#include "storage/decode_offloaded.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -25,40 +24,17 @@ Result<ObjectPtr> to_object(Result<Written> written) {
 
 class DirectWatch final : public client::WatchStream {
  public:
-  DirectWatch(Clock& clock, std::unique_ptr<Watcher> watcher)
-      : clock_(clock), watcher_(std::move(watcher)) {}
+  explicit DirectWatch(std::unique_ptr<Watcher> watcher) : watcher_(std::move(watcher)) {}
 
   Task<Result<std::vector<client::WatchEvent>>> next() override {
     SKIFF_CO_TRY(const std::vector<WatchEvent> events, co_await watcher_->next());
     std::vector<client::WatchEvent> out;
     out.reserve(events.size());
-    bool has_worker = true;
-    for (const WatchEvent& e : events) {
-      ObjectPtr object;
-      if (has_worker && e.item->value.size() >= kLargeBytes && e.item->decoded.expired()) {
-        has_worker = co_await parse_on_worker(&e.item, &object);
-      }
-      out.push_back({e.type, object ? std::move(object) : object_of(e.item)});
-    }
+    for (const WatchEvent& e : events) out.push_back({e.type, object_of(e.item)});
     co_return out;
   }
 
  private:
-  static constexpr std::size_t kLargeBytes = 256 * 1024;
-
-  // The receiver would parse the object on the loop, and still does if the workers are busy.
-  Task<bool> parse_on_worker(const ItemPtr* item, ObjectPtr* object) {
-    constexpr Duration kMaxWait = 500ms;
-    std::function<Result<void>()> parse = [item, object] {
-      *object = decode_offloaded(*item);
-      return Result<void>();
-    };
-    const Result<void> parsed = co_await with_timeout(
-        clock_, kMaxWait, "worker", run_offloading("skiff:watches", std::move(parse)));
-    co_return parsed.has_value();
-  }
-
-  Clock& clock_;
   std::unique_ptr<Watcher> watcher_;
 };
 
@@ -172,8 +148,7 @@ Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::R
     SKIFF_CO_CHECK(co_await registry_.catch_up());
   }
   SKIFF_CO_TRY(std::unique_ptr<Watcher> watcher, registry_.watch(target, options));
-  co_return std::unique_ptr<client::WatchStream>(
-      std::make_unique<DirectWatch>(*registry_.env().clock, std::move(watcher)));
+  co_return std::unique_ptr<client::WatchStream>(std::make_unique<DirectWatch>(std::move(watcher)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,

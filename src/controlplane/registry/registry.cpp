@@ -236,12 +236,9 @@ const Options& Registry::options() const noexcept { return state_->options; }
 const Env& Registry::env() const noexcept { return state_->env; }
 
 ObjectPtr object_of(const ItemPtr& item) {
-  if (auto shared = item->decoded.lock()) {
-    return std::static_pointer_cast<const api::Object>(shared);
-  }
-  ObjectPtr object = api::Object::wrap(item, item->value);
-  item->decoded = std::static_pointer_cast<const void>(object);
-  return object;
+  std::shared_ptr<const void> object = item->decoded.lock();
+  if (!object) object = item->decoded.set_if_empty(api::Object::wrap(item, item->value));
+  return std::static_pointer_cast<const api::Object>(std::move(object));
 }
 
 Error not_found_error(const api::Resource& resource, std::string_view name) {

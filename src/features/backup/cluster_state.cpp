@@ -103,7 +103,7 @@ Result<store::SnapshotInfo> write_snapshot(const ClusterState& state, const std:
 void set_value(Record& record, std::string value) {
   auto item = std::make_shared<store::Item>(*record.item);
   item->value = std::move(value);
-  item->decoded.reset();
+  item->intact = false;
   record.item = std::move(item);
 }
 

@@ -285,7 +285,7 @@ class Registry {
   std::unique_ptr<State> state_;
 };
 
-// The object of an item, shared with every other reader in this process.
+// The object of an item, shared with every other reader in this process. Thread-safe.
 ObjectPtr object_of(const ItemPtr& item);
 
 // Turns a document of `from` into one of `to`, another version of the same kind.

@@ -10,6 +10,8 @@
 #include <utility>
 #include <vector>
 
+#include "skiff/lib/base/weak_slot.hpp"
+
 namespace skiff::store {
 
 // Numbers accepted Ops; 0 means none. A number is never given to two Ops, not even when the
@@ -28,8 +30,9 @@ struct Item {
   Revision modified = 0;  // revision of this version
   Attributes attributes;
   // The decoded `value` (an api::Object), cached so that readers share one copy. Weak, so that it
-  // is freed when unused. Use only on the event loop.
-  mutable std::weak_ptr<const void> decoded;
+  // is freed when unused.
+  mutable WeakSlot decoded;
+  mutable bool intact = false;  // `value` was decoded once; access it through std::atomic_ref
 };
 using ItemPtr = std::shared_ptr<const Item>;
 

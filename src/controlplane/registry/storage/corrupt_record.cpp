@@ -1,8 +1,5 @@
 #include "storage/corrupt_record.hpp"
 
-#include <rapidjson/memorystream.h>
-#include <rapidjson/reader.h>
-
 #include <algorithm>
 #include <set>
 
@@ -48,22 +45,12 @@ bool has_corrupt_top_level(std::string_view json) {
 }
 
 bool is_undecodable(const store::Item& item) {
-  // While Item::decoded holds no object, it refers to this to remember an intact value. Because the
-  // pointer is null, object_of() does not take it for an object.
-  static const std::shared_ptr<const void> intact(std::make_shared<char>(), nullptr);
-  if (const std::shared_ptr<const void> decoded = item.decoded.lock(); decoded.use_count() > 0) {
-    return decoded && static_cast<const api::Object*>(decoded.get())->root().empty();
-  }
-  // Several times faster than parse_json(), which confirms a rejection because it accepts more.
-  rapidjson::MemoryStream text(item.value.data(), item.value.size());
-  rapidjson::BaseReaderHandler<> ignore;
-  constexpr unsigned kFlags =
-      rapidjson::kParseIterativeFlag | rapidjson::kParseValidateEncodingFlag;
-  const bool valid = (!rapidjson::Reader().Parse<kFlags>(text, ignore).IsError() &&
-                      text.Tell() == item.value.size()) ||
-                     api::parse_json(item.value, kNoParseLimits).has_value();
-  if (!valid || !item.value.starts_with("{\"")) return true;
-  item.decoded = intact;
+  const std::atomic_ref intact(item.intact);
+  if (intact.load(std::memory_order_relaxed)) return false;
+  auto object = std::static_pointer_cast<const api::Object>(item.decoded.lock());
+  if (!object) object = api::Object::wrap(nullptr, item.value);
+  if (!item.value.starts_with("{\"") || object->root().empty()) return true;
+  intact.store(true, std::memory_order_relaxed);
   return false;
 }
 

@@ -20,7 +20,6 @@
 #include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "storage/conversion.hpp"
-#include "storage/decode_offloaded.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/managed_fields.hpp"
@@ -387,10 +386,6 @@ Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Target& t = write.target;
   plan.dry_run = context.dry_run || write.delete_options.dry_run;
-  if (is_offloading() && !t.name.empty()) {
-    const auto item = core.store.get(keys::of(*t.resource, t.ns, t.name));
-    if (item) plan.decoded = decode_offloaded(*item);
-  }
   switch (write.type) {
     case Write::Type::create:
       if (t.subresource.empty() && !is_binding(*t.resource))

@@ -1,0 +1,88 @@
+// The scanner of parse_json() and JsonIndex. See docs/decisions/0017-rapidjson-reads.md.
+#pragma once
+
+#include <rapidjson/reader.h>
+
+#include <memory>
+
+#include "codec/json_text.hpp"
+#include "skiff/api/value.hpp"
+
+namespace skiff::api {
+
+// `text` is a well-formed number. Null if it is too large.
+Value parse_json_number(std::string_view text);
+
+// The base of classes that receive RapidJSON's events. Returning false stops it.
+struct JsonHandler {
+  // Never called: numbers come as text.
+  bool Int(int) { return false; }
+  bool Uint(unsigned) { return false; }
+  bool Int64(std::int64_t) { return false; }
+  bool Uint64(std::uint64_t) { return false; }
+  bool Double(double) { return false; }
+};
+
+class JsonReader {
+ public:
+  // RapidJSON recurses, so every handler must stop at this depth.
+  static constexpr std::size_t kMaxDepth = 4000;
+
+  explicit JsonReader(std::string_view text SKIFF_LIFETIMEBOUND);
+
+  // Call once. The strings that `handler` receives live as long as the reader.
+  rapidjson::ParseResult read(auto& handler) {
+    constexpr unsigned kFlags = rapidjson::kParseInsituFlag |
+                                rapidjson::kParseValidateEncodingFlag |
+                                rapidjson::kParseNumbersAsStringsFlag;
+    const auto result = rapidjson::GenericReader<Utf8, Utf8>().Parse<kFlags>(stream_, handler);
+    if (result.IsError() || offset() == text_.size()) return result;
+    return {rapidjson::kParseErrorDocumentRootNotSingular, offset()};  // a NUL byte
+  }
+
+  std::string_view text() const { return text_; }
+  // After the bracket, while the start or end of a container is reported.
+  std::size_t offset() const { return static_cast<std::size_t>(stream_.src_ - stream_.head_); }
+  // Where a reported string is in text(). Null if it has escapes, which make it longer there.
+  const char* find_verbatim(std::string_view decoded) const {
+    const char* begin = text_.data() + (decoded.data() - stream_.head_);
+    const char* end = begin + decoded.size();
+    return end[0] == '"' && end[-1] != '\\' ? begin : nullptr;
+  }
+
+ private:
+  using Stream = rapidjson::InsituStringStream;
+  static constexpr std::size_t kLookahead = 8;  // how far skip_plain() looks
+
+  // A RapidJSON encoding that validates whole runs of UTF-8 instead of single characters.
+  struct Utf8 : rapidjson::UTF8<> {
+    using UTF8::Encode;
+    using UTF8::Validate;
+    static void Encode(Stream& out, unsigned codepoint) {
+      // Half a surrogate pair has no encoding: U+FFFD, as in Go.
+      UTF8::Encode(out, codepoint >= 0xD800 && codepoint < 0xE000 ? 0xFFFD : codepoint);
+    }
+    // Consumes everything up to a quote, a backslash or a control character, which includes the
+    // zero padding. False where the text is not UTF-8. Both streams are the same one.
+    [[gnu::always_inline]] static bool Validate(Stream& text, Stream& /*out*/) {
+      char* start = text.src_;
+      const char* end = skip_plain(start);
+      while (static_cast<signed char>(*end) < 0) {
+        const std::size_t n = utf8_length(end, end + 4);
+        if (n == 0) break;
+        end = skip_plain(end + n);
+      }
+      const auto size = static_cast<std::size_t>(end - start);
+      if (text.dst_ != start) std::memmove(text.dst_, start, size);
+      text.dst_ += size;
+      text.src_ += size;
+      return size != 0;
+    }
+  };
+
+  std::string_view text_;
+  std::unique_ptr<char[]> copy_;  // RapidJSON needs a final NUL, and decodes strings in place
+  Stream stream_;
+};
+
+}  // namespace skiff::api
