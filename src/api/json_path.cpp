@@ -30,7 +30,7 @@ struct JsonPath::Filter {
     if (a.is_number() && b.is_number()) {
       order = a.as_double() - b.as_double();
     } else if (a.is_string() && b.is_string()) {
-      order = a.as_string().compare(b.as_string());
+      order = a.as_string().view().compare(b.as_string());
     } else {
       return false;
     }

@@ -220,7 +220,7 @@ Result<Requirement> LabelSelector::requirement(const Value& expression) {
   Requirement r;
   r.key = given.key();
   SKIFF_TRY(r.op, operator_of(given.operator_()));
-  for (const std::string& value : given.values()) r.values.push_back(value);
+  for (const auto& value : given.values()) r.values.push_back(value);
   SKIFF_CHECK(check(r));
   return r;
 }
@@ -239,7 +239,7 @@ Result<LabelSelector> LabelSelector::from(const Value& selector) {
     out.requirements_.push_back(std::move(r));
   }
   for (const auto expression : given.match_expressions()) {
-    const std::string& op = expression.operator_();
+    const auto& op = expression.operator_();
     if (op == "Gt" || op == "Lt") {  // only node selectors compare
       return bad_request("\"" + op + "\" is not a valid label selector operator");
     }

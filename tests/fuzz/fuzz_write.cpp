@@ -194,8 +194,8 @@ const Value& objects() {
 
 // Also creates what the admission of `object` requires.
 api::ResourcePtr prepare(test::Cluster& cluster, const Value& object) {
-  const std::string& api_version = object["apiVersion"].as_string();
-  const std::string& kind = object["kind"].as_string();
+  const auto& api_version = object["apiVersion"].as_string();
+  const auto& kind = object["kind"].as_string();
   if (kind == "Pod") {
     cluster.send("POST", "/api/v1/namespaces/default/serviceaccounts",
                  R"({"metadata":{"name":"default"}})");

@@ -45,7 +45,7 @@ bool has_finalizers(const Value& object) {
 
 // A pod that a kubelet still has to stop.
 bool graceful(const Ref& ref, const Value& object) {
-  const std::string& phase = object["status"]["phase"].as_string();
+  const auto& phase = object["status"]["phase"].as_string();
   return ref.resource == "pods" && !object["spec"]["nodeName"].as_string().empty() &&
          phase != "Succeeded" && phase != "Failed";
 }
@@ -197,7 +197,7 @@ Result<ObjectPtr> FakeClient::create_now(const Ref& ref, Value object) {
 
 // An update of everything or of a subresource, with the API server's side effects.
 Result<ObjectPtr> FakeClient::replace(const Ref& ref, Value object, const ObjectPtr& old) {
-  const std::string& expected = object["metadata"]["resourceVersion"].as_string();
+  const auto& expected = object["metadata"]["resourceVersion"].as_string();
   if (!expected.empty() && expected != old->resource_version()) {
     return Error{Code::conflict, "Operation cannot be fulfilled on " + ref.resource + " \"" +
                                      ref.name + "\": the object has been modified"};
@@ -245,7 +245,7 @@ Result<ObjectPtr> FakeClient::patch_now(const Ref& ref, const Value& patch) {
     if (auto error = check_admission("patch", ref)) return *error;
   }
   SKIFF_TRY(ObjectPtr old, current(ref));
-  const std::string& uid = patch["metadata"]["uid"].as_string();
+  const auto& uid = patch["metadata"]["uid"].as_string();
   if (!uid.empty() && uid != old->uid()) return Error{Code::conflict, "uid mismatch"};
   Value next = old->root();
   next.member("metadata").erase("resourceVersion");

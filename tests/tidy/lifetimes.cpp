@@ -15,12 +15,12 @@ ObjectMeta views(const Value& kept) {
   const ObjectMeta whole(parse());                  // expected-error {{deleted}}
   const ObjectMeta part(parse()["metadata"]);       // expected-error {{temporary}}
   const ObjectMeta built = *build();                // expected-error {{temporary}}
-  const std::string& text = parse().as_string();    // expected-error {{temporary}}
+  const auto& text = parse().as_string();           // expected-error {{temporary}}
   const auto items = parse()["items"].items();      // expected-error {{temporary}}
   const auto trimmed = trim(std::string(" x"));     // expected-error {{temporary}}
   const auto parts = split(std::string("x"), ',');  // expected-error {{temporary}}
 
-  const std::string& through_views = ObjectMeta(kept).owner_references()[0].name();
+  const auto& through_views = ObjectMeta(kept).owner_references()[0].name();
   const std::string copied = build()->name();
 
   const Value local = parse();

@@ -79,7 +79,8 @@ class QuotaTally {
   Value spec_;
   std::set<GroupResource> group_resources_;
   ResourceList used_;
-  std::map<std::string, TerminatingPod> terminating_;  // by UID: pods that are being deleted
+  std::map<std::string, TerminatingPod, std::less<>>
+      terminating_;  // by UID: pods that are being deleted
 };
 
 }  // namespace skiff::api

@@ -51,6 +51,13 @@ class String {
   std::size_t find(const auto& part, std::size_t from = 0) const noexcept {
     return view().find(part, from);
   }
+  std::size_t rfind(const auto& part) const noexcept { return view().rfind(part); }
+  std::size_t find_first_of(std::string_view set) const noexcept {
+    return view().find_first_of(set);
+  }
+  std::size_t find_first_not_of(std::string_view set) const noexcept {
+    return view().find_first_not_of(set);
+  }
   std::string substr(std::size_t from, std::size_t count = std::string::npos) const {
     return std::string(view().substr(from, count));
   }

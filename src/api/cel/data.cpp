@@ -88,7 +88,7 @@ Data list_with_schema(std::vector<Data> items, const Value* schema) {
 
 std::shared_ptr<const Data> share(Data d) { return std::make_shared<const Data>(std::move(d)); }
 
-Data parse_formatted_string(const std::string& text, const std::string& format) {
+Data parse_formatted_string(const String& text, std::string_view format) {
   if (format == "duration") {
     if (const auto duration = parse_cel_duration(text)) return Data(*duration);
   } else if (format == "date-time" || format == "date") {
@@ -97,7 +97,7 @@ Data parse_formatted_string(const std::string& text, const std::string& format) 
   } else if (format == "byte") {
     if (auto bytes = base64_decode(text)) return Data(Bytes{std::move(*bytes)});
   }
-  return Data(text);
+  return Data(std::string(text));
 }
 
 const Value* member_schema(const Json& object, std::string_view name) {
@@ -110,7 +110,7 @@ const Value* member_schema(const Json& object, std::string_view name) {
 const Value* unordered_schema(const Data& list) {
   const Value* schema = list.is<Json>() ? list.get<Json>()->schema : list.get<List>()->schema;
   if (schema == nullptr) return nullptr;
-  const std::string& type = (*schema)["x-kubernetes-list-type"].as_string();
+  const auto& type = (*schema)["x-kubernetes-list-type"].as_string();
   return type == "set" || type == "map" ? schema : nullptr;
 }
 

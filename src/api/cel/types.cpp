@@ -33,7 +33,7 @@ std::optional<std::uint64_t> limit(const Value& schema, std::string_view name) {
 }
 
 TypePtr string_type(const Value& schema) {
-  const std::string& format = schema["format"].as_string();
+  const auto& format = schema["format"].as_string();
   const auto length = limit(schema, "maxLength");
   if (format == "byte") return bounded_type(Kind::bytes, length.value_or(kMaxRequestBytes - 2), 2);
   if (format == "duration") return bounded_type(Kind::duration, kMaxTimeBytes, 3);
@@ -221,7 +221,7 @@ TypePtr type_of_schema(const Value& schema, bool root) {
     const auto length = limit(schema, "maxLength");
     return bounded_type(Kind::dyn, length ? *length * 4 : kMaxRequestBytes - 2, 1);
   }
-  const std::string& type = schema["type"].as_string();
+  const auto& type = schema["type"].as_string();
   if (type == "array") return list_type(schema);
   if (type == "string") return string_type(schema);
   if (type == "boolean") return bounded_type(Kind::boolean, 0, 4);

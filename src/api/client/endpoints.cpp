@@ -17,7 +17,7 @@ void append_ready(api::discoveryv1::EndpointSlice slice, const std::string& name
     if (port.name() != name || !port.has_port()) continue;
     for (const auto endpoint : slice.endpoints()) {
       if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
-      for (const std::string& address : endpoint.addresses()) {
+      for (const auto& address : endpoint.addresses()) {
         out.push_back(join_host_port(address, port.port()));
       }
     }

@@ -154,7 +154,7 @@ api::Document<Event> EventRecorder::State::make(api::Document<ObjectReference> i
                                                 std::string_view type, std::string_view reason,
                                                 std::string message) {
   const WallTime now = env.clock->wall() + std::chrono::microseconds(sequence++ % 1000);
-  const std::string& ns = involved->namespace_();
+  const auto& ns = involved->namespace_();
   api::Document<Event> event;
   const auto edit = event.edit();
   edit.metadata()

@@ -157,7 +157,7 @@ class LineStream final : public WatchStream {
 Result<WatchEvent> event_from_line(std::string_view line) {
   SKIFF_TRY(Value doc, api::parse_json(line, {.max_bytes = kMaxEventBytes, .max_depth = 1000}));
   const api::metav1::WatchEvent received(doc);
-  const std::string& type = received.type();
+  const auto& type = received.type();
   if (type == "ERROR") return error_from_status(received.object());
   WatchEvent event;
   if (type == "ADDED") {

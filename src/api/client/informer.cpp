@@ -16,6 +16,10 @@ namespace {
 using Objects = std::map<api::NamespacedName, ObjectPtr>;
 using Entry = Objects::value_type;
 
+struct TextHash : std::hash<std::string_view> {
+  using is_transparent = void;
+};
+
 // Index members are the cache's own map nodes: no copies of keys, and an order that does not
 // depend on addresses, so that replays are exact.
 struct ByKey {
@@ -25,7 +29,7 @@ struct ByKey {
 struct Index {
   std::string name;
   Informer::IndexFunction function;
-  std::unordered_map<std::string, std::set<const Entry*, ByKey>> members;
+  std::unordered_map<std::string, std::set<const Entry*, ByKey>, TextHash, std::equal_to<>> members;
 
   void insert(const Entry* entry, const std::vector<std::string>& keys) {
     for (const std::string& key : keys) members[key].insert(entry);
@@ -321,14 +325,14 @@ const std::map<api::NamespacedName, ObjectPtr>& Informer::all() const noexcept {
   return state_->objects;
 }
 
-std::vector<ObjectPtr> Informer::in_namespace(const std::string& ns) const {
+std::vector<ObjectPtr> Informer::in_namespace(std::string_view ns) const {
   std::vector<ObjectPtr> out;
-  auto it = state_->objects.lower_bound(api::NamespacedName{ns, ""});
+  auto it = state_->objects.lower_bound(api::NamespacedName{std::string(ns), ""});
   for (; it != state_->objects.end() && it->first.ns == ns; ++it) out.push_back(it->second);
   return out;
 }
 
-std::vector<ObjectPtr> Informer::by_index(const std::string& name, const std::string& key) const {
+std::vector<ObjectPtr> Informer::by_index(std::string_view name, std::string_view key) const {
   std::vector<ObjectPtr> out;
   for (const Index& index : state_->indexes) {
     if (index.name != name) continue;
@@ -342,7 +346,7 @@ std::vector<ObjectPtr> Informer::by_index(const std::string& name, const std::st
   return out;
 }
 
-std::size_t Informer::count_by_index(const std::string& name, const std::string& key) const {
+std::size_t Informer::count_by_index(std::string_view name, std::string_view key) const {
   const auto index = std::ranges::find(state_->indexes, name, &Index::name);
   SKIFF_ENSURE(index != state_->indexes.end(), "an index was counted that was never added");
   const auto it = index->members.find(key);

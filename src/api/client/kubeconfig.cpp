@@ -16,8 +16,8 @@ Named find_named(api::ListView<Named> list, std::string_view name) {
 }
 
 // Returns the decoded `inline_data`, else the content of `file`, else "". `field` is for errors.
-Result<std::string> data_or_file(const std::string& field, const std::string& inline_data,
-                                 const std::string& file, const std::filesystem::path& dir) {
+Result<std::string> data_or_file(const std::string& field, std::string_view inline_data,
+                                 std::string_view file, const std::filesystem::path& dir) {
   if (!inline_data.empty()) {
     auto data = base64_decode(inline_data);
     if (!data) return Error{Code::bad_request, field + "-data: " + data.error().message};
@@ -41,9 +41,9 @@ Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::p
   SKIFF_TRY(out.tls.identity.key_pem,
             data_or_file("client-key", user.client_key_data(), user.client_key(), dir));
   out.token = user.token();
-  const std::string& token_file = user.token_file();
+  const auto& token_file = user.token_file();
   if (out.token.empty() && !token_file.empty()) {
-    SKIFF_TRY(out.token, files::read(dir / token_file));
+    SKIFF_TRY(out.token, files::read(dir / token_file.view()));
     while (!out.token.empty() && (out.token.back() == '\n' || out.token.back() == '\r')) {
       out.token.pop_back();
     }
@@ -99,7 +99,7 @@ void Kubeconfig::merge(const std::string& path, const Value& config) {
     }
     for (const Value& entry : value.items()) {
       // The entries of all three lists have their name in the same field.
-      const std::string& name = api::clientcmdv1::NamedContext(entry).name();
+      const auto& name = api::clientcmdv1::NamedContext(entry).name();
       if (files_.try_emplace({std::string(key), name}, path).second) merged.push_back(entry);
     }
   }
@@ -122,7 +122,7 @@ Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const 
   if (!context.is_set()) {
     return Error{Code::not_found, paths_ + ": there is no context \"" + out.context + "\""};
   }
-  const std::string& cluster_name = context.cluster();
+  const auto& cluster_name = context.cluster();
   const auto cluster = find_named(config.clusters(), cluster_name).cluster();
   if (!cluster.is_set()) {
     return Error{Code::not_found, paths_ + ": there is no cluster \"" + cluster_name + "\""};
@@ -139,7 +139,7 @@ Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const 
                          cluster.certificate_authority(), directory_of("clusters", cluster_name)));
   SKIFF_CHECK(read_user(find_named(config.users(), context.user()).user(),
                         directory_of("users", context.user()), out));
-  const std::string& ns = context.namespace_();
+  const auto& ns = context.namespace_();
   if (!ns.empty()) out.ns = ns;
   return out;
 }

@@ -22,7 +22,7 @@ Task<Result<ObjectPtr>> set_finalizer(Client& client, Ref collection, ObjectPtr 
   if (present) {
     finalizers.add(finalizer);
   } else {
-    finalizers.erase_if([&](const std::string& name) { return name == finalizer; });
+    finalizers.erase_if([&](std::string_view name) { return name == finalizer; });
   }
   co_return co_await client.update(collection.at(object->key()), std::move(next));
 }

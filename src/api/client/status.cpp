@@ -14,7 +14,7 @@ Code code_of(int status) {
 Error error_from_status(const Value& document) {
   const api::metav1::Status status(document);
   Error error{code_of(static_cast<int>(status.code())), status.message()};
-  const std::string& reason = status.reason();
+  const auto& reason = status.reason();
   error.code = code_of_reason(reason, error.code);
   if (reason == "Gone") error.code = Code::expired;
   if (reason == "ServerTimeout") error.code = Code::timeout;

@@ -76,7 +76,7 @@ void json_fields(JsonFields& f, char& value) {
   if (!f.reading()) {
     f.out() = std::string(1, value);
   } else if (f.in().as_string().size() == 1) {
-    value = f.in().as_string().front();
+    value = f.in().as_string().view().front();
   } else {
     f.fail("must be one character");
   }

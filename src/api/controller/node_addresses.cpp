@@ -130,7 +130,7 @@ Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
       service.spec().external_traffic_policy() == corev1::ServiceExternalTrafficPolicy::kLocal;
   for (const auto& node : nodes) {
     if (!accepts_traffic(*node) || (local && !with_endpoints.contains(node->name()))) continue;
-    for (const std::string& family : service.spec().ip_families()) {
+    for (const auto& family : service.spec().ip_families()) {
       const std::string address = external_address(*node, family);
       if (address.empty()) continue;
       ingress.add().set_ip(address).set_ip_mode(LoadBalancerIPMode::kVIP);

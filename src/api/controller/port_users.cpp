@@ -7,7 +7,7 @@
 namespace skiff::controllers {
 namespace {
 
-bool is_address_of(api::corev1::Node node, const std::string& address) {
+bool is_address_of(api::corev1::Node node, std::string_view address) {
   for (const auto entry : node.status().addresses()) {
     if (entry.address() == address) return true;
   }
@@ -36,7 +36,7 @@ PortNames balancer_ports_on(api::corev1::Service service, api::corev1::Node node
 
 PortNames direct_ports_on(api::corev1::Service service, api::corev1::Node node) {
   PortNames out;
-  for (const std::string& address : service.spec().external_ips()) {
+  for (const auto& address : service.spec().external_ips()) {
     if (is_address_of(node, address)) out = service_port_names(service);
   }
   for (const auto port : service.spec().ports()) {

@@ -31,7 +31,7 @@ struct Definition {
   std::string_view keep(std::string text) { return texts.emplace_back(std::move(text)); }
   std::span<const std::string_view> keep_names(ListView<std::string> list) {
     std::vector<std::string_view>& out = names.emplace_back();
-    for (const std::string& name : list) out.emplace_back(name);
+    for (const auto& name : list) out.emplace_back(name);
     return out;
   }
 };
@@ -108,7 +108,7 @@ std::span<const Field> type_and_object_meta_fields() {
   return fields;
 }
 
-std::vector<std::string> members_of(const std::string& path) {
+std::vector<std::string> members_of(std::string_view path) {
   const auto parsed = JsonPath::parse(path);
   return parsed ? parsed->members() : std::vector<std::string>();
 }
@@ -120,7 +120,7 @@ std::span<const Column> columns_of(Definition& d, CustomResourceDefinitionVersio
                  .format = "name",
                  .description = "Name must be unique within a namespace."});
   for (const auto c : version.additional_printer_columns()) {
-    const std::string& path = c.json_path();
+    const auto& path = c.json_path();
     std::string_view description = c.description();
     if (description.empty()) {
       description = d.keep("Custom resource definition column (in JSONPath format): " + path);
@@ -168,8 +168,8 @@ void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
   if (k.list_kind.empty()) k.list_kind = d.keep(names.kind() + "List");
   const auto metadata = d.crd().metadata();
   k.spec_version = fmt::format("{}/{}", metadata.uid(), metadata.generation());
-  const std::string& revision = metadata.resource_version();
-  std::from_chars(revision.data(), revision.data() + revision.size(), k.revision);
+  const auto& revision = metadata.resource_version();
+  std::from_chars(revision.begin(), revision.end(), k.revision);
   k.terminating = metadata.has_deletion_timestamp();
   if (version.deprecated()) {
     k.deprecation_warning = version.deprecation_warning();
@@ -183,7 +183,7 @@ void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
   k.status_replicas = members_of(scale.status_replicas_path());
   k.label_selector = members_of(scale.label_selector_path());
   for (const auto f : version.selectable_fields()) {
-    const std::string& path = f.json_path();
+    const auto& path = f.json_path();
     k.selectable.push_back({path.substr(path.starts_with('.') ? 1 : 0), members_of(path)});
   }
   if (spec.conversion().strategy() == apiextensionsv1::ConversionStrategyType::kWebhook) {
@@ -194,8 +194,8 @@ void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
 void add_version(Definition& d, CustomResourceDefinitionVersion version) {
   const auto spec = d.crd().spec();
   const auto names = spec.names();
-  const std::string& group = spec.group();
-  const std::string& kind = names.kind();
+  const auto& group = spec.group();
+  const auto& kind = names.kind();
   const auto schema = version.schema().open_apiv3_schema();
 
   Type& type = d.types.emplace_back();

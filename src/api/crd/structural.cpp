@@ -23,9 +23,9 @@ constexpr int kMaxSchemaDepth = 64;
 enum class Level : std::uint8_t { root, item, field };
 
 bool is_atomic_item(const Value& items) {
-  const std::string& type = items["type"].as_string();
+  const auto& type = items["type"].as_string();
   if (type == "array") {
-    const std::string& list = items["x-kubernetes-list-type"].as_string();
+    const auto& list = items["x-kubernetes-list-type"].as_string();
     return list.empty() || list == "atomic";
   }
   return type != "object" || items["x-kubernetes-map-type"].as_string() == "atomic";
@@ -70,7 +70,7 @@ class Checker {
  private:
   void type(const Path& path, const Value& schema, Level level) {
     const Path here = child(path, "type");
-    const std::string& type = schema["type"].as_string();
+    const auto& type = schema["type"].as_string();
     static const std::vector<std::string> kTypes = {"array",  "boolean", "integer",
                                                     "number", "object",  "string"};
     if (type == "null") {
@@ -109,7 +109,7 @@ class Checker {
       if (schema.has(name))
         errors_.forbidden(child(path, name), std::string(name) + " is not supported");
     }
-    if (const std::string& format = schema["format"].as_string();
+    if (const auto& format = schema["format"].as_string();
         !format.empty() && !is_known_openapi_format(format))
       errors_.warn("unrecognized format " + to_json(schema["format"]));
     if (schema["uniqueItems"].as_bool()) {
@@ -133,7 +133,7 @@ class Checker {
   }
 
   void pattern(const Path& path, const Value& schema) {
-    const std::string& pattern = schema["pattern"].as_string();
+    const auto& pattern = schema["pattern"].as_string();
     if (pattern.empty()) return;
     if (const std::string reason = Regex::cached(pattern, RegexUse::schema)->error();
         !reason.empty()) {
@@ -145,7 +145,7 @@ class Checker {
   void map_type(const Path& path, const Value& schema) {
     const Value& value = schema["x-kubernetes-map-type"];
     if (value.is_null()) return;
-    const std::string& type = schema["type"].as_string();
+    const auto& type = schema["type"].as_string();
     if (type != "object") {
       const char* reason = "must be object if x-kubernetes-map-type is specified";
       type.empty() ? errors_.required(child(path, "type"), reason)
@@ -158,7 +158,7 @@ class Checker {
 
   void list_type(const Path& path, const Value& schema) {
     const Value& value = schema["x-kubernetes-list-type"];
-    const std::string& list = value.as_string();
+    const auto& list = value.as_string();
     const Path here = child(path, "x-kubernetes-list-type");
     const Value& keys = schema["x-kubernetes-list-map-keys"];
     if (!keys.empty() && list != "map") {
@@ -166,7 +166,7 @@ class Checker {
       value.is_null() ? errors_.required(here, reason) : errors_.invalid(here, value, reason);
     }
     if (value.is_null()) return;
-    const std::string& type = schema["type"].as_string();
+    const auto& type = schema["type"].as_string();
     const Value& items = schema["items"];
     if (type != "array") {
       const char* reason = "must be array if x-kubernetes-list-type is specified";
@@ -211,7 +211,7 @@ class Checker {
         continue;
       }
       const Path at_property = key(child(path, "items.properties"), name.as_string());
-      const std::string& type = (*property)["type"].as_string();
+      const auto& type = (*property)["type"].as_string();
       if (type == "array" || type == "object") {
         errors_.invalid(child(at_property, "type"), type,
                         "must be a scalar type if parent array's x-kubernetes-list-type is map");

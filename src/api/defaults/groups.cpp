@@ -126,7 +126,7 @@ void default_network_policy_spec(const Type& type, Value& spec) {
 }
 
 void default_subject(const Type& type, Value& subject) {
-  const std::string& kind = rbacv1::Subject(subject).kind();
+  const auto& kind = rbacv1::Subject(subject).kind();
   if (kind == "User" || kind == "Group")
     default_field(type, subject, "apiGroup", "rbac.authorization.k8s.io");
 }

@@ -15,7 +15,7 @@ std::map<std::string, std::string, std::less<>> extended_resource_classes(
   std::map<std::string, ObjectPtr> named;
   for (const ObjectPtr& device_class : device_classes) {
     out.emplace("deviceclass.resource.kubernetes.io/" + device_class->name(), device_class->name());
-    const std::string& resource =
+    const auto& resource =
         resourcev1::DeviceClass(device_class->root()).spec().extended_resource_name();
     if (resource.empty()) continue;
     ObjectPtr& known = named[resource];

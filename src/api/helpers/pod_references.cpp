@@ -15,13 +15,13 @@ bool needs_api_objects(corev1::Volume volume) {
                               [](auto source) { return source.has_downward_api(); });
 }
 
-void add_reference(std::vector<std::string>& out, std::string_view resource, const std::string& ns,
-                   const std::string& name) {
+void add_reference(std::vector<std::string>& out, std::string_view resource, std::string_view ns,
+                   std::string_view name) {
   if (name.empty()) return;
-  out.push_back(std::string(resource) + "/" + ns + "/" + name);
+  out.push_back(fmt::format("{}/{}/{}", resource, ns, name));
 }
 
-void add_container_references(std::vector<std::string>& out, const std::string& ns,
+void add_container_references(std::vector<std::string>& out, std::string_view ns,
                               corev1::Container container) {
   for (const auto e : container.env()) {
     add_reference(out, "secrets", ns, e.value_from().secret_key_ref().name());
@@ -33,7 +33,7 @@ void add_container_references(std::vector<std::string>& out, const std::string& 
   }
 }
 
-void add_volume_references(std::vector<std::string>& out, const std::string& ns, const Value& pod,
+void add_volume_references(std::vector<std::string>& out, std::string_view ns, const Value& pod,
                            corev1::Volume volume) {
   add_reference(out, "secrets", ns, volume.secret().secret_name());
   add_reference(out, "configmaps", ns, volume.config_map().name());
@@ -56,7 +56,7 @@ void add_volume_references(std::vector<std::string>& out, const std::string& ns,
 
 std::vector<std::string> referenced_objects(const Value& pod) {
   std::vector<std::string> out;
-  const std::string& ns = object_meta(pod).namespace_();
+  const auto& ns = object_meta(pod).namespace_();
   const auto spec = corev1::Pod(pod).spec();
   add_reference(out, "serviceaccounts", ns, spec.service_account_name());
   for (const auto s : spec.image_pull_secrets()) add_reference(out, "secrets", ns, s.name());

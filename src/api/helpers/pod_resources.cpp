@@ -95,7 +95,8 @@ class ContainerSum {
 
 std::optional<Quantity> read_quantity(const Value& value) {
   if (value.is_null()) return std::nullopt;
-  const auto parsed = Quantity::parse(value.is_string() ? value.as_string() : to_json(value));
+  const auto parsed =
+      value.is_string() ? Quantity::parse(value.as_string()) : Quantity::parse(to_json(value));
   if (!parsed) return std::nullopt;
   return *parsed;
 }

@@ -94,7 +94,7 @@ void app_armor(ObjectMeta metadata, PodSpec spec, Violations& found) {
   Names values(violators.values.begin(), violators.values.end());
   std::set<std::string> annotations;
   for (const Member& m : metadata.annotations().members()) {
-    const std::string& value = m.value.as_string();
+    const auto& value = m.value.as_string();
     if (m.name.starts_with("container.apparmor.security.beta.kubernetes.io/") && !value.empty() &&
         value != "runtime/default" && !value.starts_with("localhost/")) {
       annotations.insert(std::string(m.name) + "=\"" + value + '"');
@@ -113,7 +113,7 @@ void app_armor(ObjectMeta metadata, PodSpec spec, Violations& found) {
 Violators adding_other_than(PodSpec spec, const std::set<std::string>& allowed) {
   return containers_where(spec, [&](Container container, auto& values) {
     bool bad = false;
-    for (const std::string& c : container.security_context().capabilities().add()) {
+    for (const auto& c : container.security_context().capabilities().add()) {
       if (allowed.contains(c)) continue;
       values.insert(c);
       bad = true;
@@ -176,7 +176,7 @@ void probed_hosts(ObjectMeta, PodSpec spec, Violations& found) {
   Violators violators = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     const auto check = [&](auto handler) {
-      for (const std::string& host : {handler.http_get().host(), handler.tcp_socket().host()}) {
+      for (const auto& host : {handler.http_get().host(), handler.tcp_socket().host()}) {
         if (host.empty()) continue;
         values.insert(host);
         bad = true;
@@ -223,7 +223,7 @@ void se_linux(ObjectMeta, PodSpec spec, Violations& found) {
   bool role = false;
   const Violators violators = contexts_where(spec, [&](auto context, auto& values) {
     const auto options = context.se_linux_options();
-    const std::string& type = options.type();
+    const auto& type = options.type();
     const bool allowed = type.empty() || type == "container_t" || type == "container_init_t" ||
                          type == "container_kvm_t" ||
                          (engine_allowed && type == "container_engine_t");
@@ -249,7 +249,7 @@ void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Violations& found) {
   std::set<std::string> bad;
   const auto visit = [&](const std::string& name) {
     const Value& value = metadata.annotations().json()[name];
-    const std::string& profile = value.as_string();
+    const auto& profile = value.as_string();
     if (value.is_null() || profile == "runtime/default" || profile == "docker/default" ||
         profile.starts_with("localhost/")) {
       return;
@@ -300,7 +300,7 @@ template <int minor>
 void sysctls_of(ObjectMeta, PodSpec spec, Violations& found) {
   std::string bad;
   for (const auto sysctl : spec.security_context().sysctls()) {
-    const std::string& name = sysctl.name();
+    const auto& name = sysctl.name();
     if (!is_safe_sysctl(name, minor)) bad += (bad.empty() ? "" : ", ") + name;
   }
   if (!bad.empty()) found.push_back({"forbidden sysctls", bad});
@@ -478,7 +478,7 @@ bool read_level(const Value& labels, std::string_view mode, Level& level, FieldE
   const std::string label = std::string(kLabelPrefix) + std::string(mode);
   const Value& value = labels[label];
   if (value.is_null()) return false;
-  const std::string& text = value.as_string();
+  const auto& text = value.as_string();
   if (text == "privileged") {
     level = Level::privileged;
   } else if (text == "baseline") {

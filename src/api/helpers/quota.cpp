@@ -51,7 +51,7 @@ bool is_compute(std::string_view name) {
 // Requests and limits have separate quotas; a bare "cpu" means requests. Extended resources have a
 // quota only for requests.
 void add_pod(const Value& pod, ResourceList& out) {
-  const std::string& phase = corev1::Pod(pod).status().phase();
+  const auto& phase = corev1::Pod(pod).status().phase();
   if (is_terminal_phase(phase)) return;
   out.emplace("pods", kOne);
   for (const auto& [name, quantity] : pod_requests(pod)) {
@@ -140,7 +140,7 @@ bool scope_selects(const Value& scope, std::string_view name,
 
 std::vector<std::string> attribute_classes(corev1::PersistentVolumeClaim claim) {
   std::vector<std::string> out;
-  for (const std::string* name :
+  for (const String* name :
        {&claim.spec().volume_attributes_class_name(),
         &claim.status().current_volume_attributes_class_name(),
         &claim.status().modify_volume_status().target_volume_attributes_class_name()}) {
@@ -169,9 +169,10 @@ bool in_scope(const GroupResource& group_resource, const Value& object, const Va
   if (name == Scope::kNotBestEffort) return !best_effort;
   if (name == Scope::kCrossNamespacePodAffinity) return crosses_namespaces(object);
   if (name != Scope::kPriorityClass) return false;
-  const std::string& priority = pod.spec().priority_class_name();
-  return scope_selects(scope, name.str(),
-                       priority.empty() ? std::vector<std::string>() : std::vector{priority});
+  const auto& priority = pod.spec().priority_class_name();
+  return scope_selects(
+      scope, name.str(),
+      priority.empty() ? std::vector<std::string>() : std::vector<std::string>{priority});
 }
 
 bool in_all_scopes(const GroupResource& group_resource, const Value& object,

@@ -21,7 +21,7 @@ NodeSelectorTerm parse_term(corev1::NodeSelectorTerm term) {
     if (!in && field.operator_() != "NotIn") return {};
     out.fields.push_back(
         {field.key(), in ? LabelSelector::Operator::in : LabelSelector::Operator::not_in, {}});
-    for (const std::string& name : field.values()) out.fields.back().values.push_back(name);
+    for (const auto& name : field.values()) out.fields.back().values.push_back(name);
   }
   return out;
 }
@@ -60,7 +60,7 @@ bool any_tolerates(const Value& tolerations, const Taint& taint) {
   });
 }
 
-bool NodeSelectorTerm::matches(const Value& node_labels, const std::string& node_name) const {
+bool NodeSelectorTerm::matches(const Value& node_labels, std::string_view node_name) const {
   if (labels.empty() && fields.empty()) return false;
   if (!matches_all(labels, node_labels)) return false;
   return fields.empty() || matches_all(fields, Value::object({{"metadata.name", node_name}}));
@@ -86,14 +86,14 @@ NodeAffinityTerms NodeAffinityTerms::parse(const Value& affinity) {
   return out;
 }
 
-bool NodeAffinityTerms::allows(const Value& node_labels, const std::string& node_name) const {
+bool NodeAffinityTerms::allows(const Value& node_labels, std::string_view node_name) const {
   return !required || std::ranges::any_of(*required, [&](const NodeSelectorTerm& term) {
     return term.matches(node_labels, node_name);
   });
 }
 
 std::int64_t NodeAffinityTerms::weight_of(const Value& node_labels,
-                                          const std::string& node_name) const {
+                                          std::string_view node_name) const {
   std::int64_t sum = 0;
   for (const auto& [weight, term] : preferred) {
     // Unlike a required term, an empty preferred term matches every node.
@@ -109,12 +109,11 @@ PodNodeAffinity PodNodeAffinity::parse(const Value& pod_spec) {
           NodeAffinityTerms::parse(spec.affinity().node_affinity().json())};
 }
 
-bool PodNodeAffinity::allows(const Value& node_labels, const std::string& node_name) const {
+bool PodNodeAffinity::allows(const Value& node_labels, std::string_view node_name) const {
   return node_selector.matches(node_labels) && terms.allows(node_labels, node_name);
 }
 
-bool volume_allows_node(const Value& volume, const Value& node_labels,
-                        const std::string& node_name) {
+bool volume_allows_node(const Value& volume, const Value& node_labels, std::string_view node_name) {
   const auto required = corev1::PersistentVolume(volume).spec().node_affinity().required();
   return NodeAffinityTerms::require(required.json()).allows(node_labels, node_name);
 }

@@ -240,7 +240,7 @@ Result<void> JsonPatch::copy(const Pointer& from, const Pointer& path) {
 }
 
 Result<void> JsonPatch::apply(const Value& operation) {
-  const std::string& op = operation["op"].as_string();
+  const auto& op = operation["op"].as_string();
   SKIFF_TRY(const Pointer path, pointer_of(operation, "path", op));
   if (op == "remove") {
     SKIFF_CHECK(remove(path, op));

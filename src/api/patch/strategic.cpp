@@ -147,7 +147,7 @@ Order effective_live_order(const Value* live, const Value* added, std::string_vi
 
 Result<Value> Merger::object(Value original, Value patch, const Type* type) {
   if (const Value* directive = patch.find(kPatch)) {
-    const std::string& kind = directive->as_string();
+    const auto& kind = directive->as_string();
     if (kind == "replace") {
       patch.erase(kPatch);
       return patch;
@@ -345,7 +345,7 @@ Result<void> Merger::apply_list_directives(List& original, List& patch,
   for (const Value& element : patch) {
     const Value* directive = element.find(kPatch);
     if (directive == nullptr) continue;
-    const std::string& kind = directive->as_string();
+    const auto& kind = directive->as_string();
     if (kind == "delete") {
       if (!element.has(merge_key)) return missing_merge_key(element, merge_key);
       deleted.insert(identity(element, merge_key));

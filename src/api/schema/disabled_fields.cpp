@@ -16,7 +16,7 @@ bool has_image_volume(const Value& spec) {
 // Removes the whole volumes, and their mounts.
 void drop_image_volumes(Value& value) {
   const Editor<corev1::PodSpec> spec(value);
-  std::set<std::string> names;
+  std::set<std::string, std::less<>> names;
   for (const corev1::Volume volume : spec.view().volumes())
     if (volume.has_image()) names.insert(volume.name());
   const auto is_dropped = [&](auto item) { return names.contains(item.name()); };

@@ -156,7 +156,9 @@ class ViewGenerator {
       const std::string member = "json()[\"" + field.name + "\"]";
       const std::string cpp = names_.cpp_type(field, field.type);
       const bool by_reference = cpp == "Value" || cpp == "std::string";
-      const std::string result = by_reference ? "const " + cpp + "&" : cpp;
+      const std::string result = !by_reference    ? cpp
+                                 : cpp == "Value" ? "const Value&"
+                                                  : "const String&";
       const std::string read =
           by_reference || kScalars.contains(field.type) ? "read_as<" + cpp + ">" : cpp;
       classes_ += "  " + result + " " + accessor + ";\n";

@@ -18,7 +18,7 @@ void validate_webhook_client(FieldErrors& errors, const Path& path, Config confi
   constexpr std::string_view kScheme = "https://";
   if (config.has_url() == config.has_service())
     return errors.required(path, "exactly one of url or service is required");
-  const std::string& url = config.url();
+  const auto& url = config.url();
   if (config.has_url() && !lower(url).starts_with(kScheme))
     errors.invalid(child(path, "url"), url,
                    "'https' is the only allowed URL scheme; desired format: https://host[/path]");
@@ -28,7 +28,7 @@ void validate_webhook_client(FieldErrors& errors, const Path& path, Config confi
                    "a user, a query or a fragment are not permitted in the URL");
   if (config.has_url() && std::min(host_end, url.size()) == kScheme.size())
     errors.invalid(child(path, "url"), url, "host must be specified");
-  const std::string& url_path = config.service().path();
+  const auto& url_path = config.service().path();
   if (url_path.empty()) return;
   const Path here = child(path, "service.path");
   if (!url_path.starts_with('/')) return errors.invalid(here, url_path, "must start with a '/'");
@@ -41,7 +41,7 @@ void check_rule_resources(FieldErrors& errors, const Path& path, ListView<std::s
   std::set<std::string> earlier;
   bool last_is_named = false;  // as upstream, only the last resource without a slash counts
   for (std::size_t i = 0; i < resources.size(); ++i) {
-    const std::string& name = resources[i];
+    const auto& name = resources[i];
     const std::size_t slash = name.find('/');
     if (slash == std::string::npos)
       last_is_named = name != "*";
@@ -121,7 +121,7 @@ template <class Configuration>
 void check_webhooks(const Subject& s) {
   std::set<std::string_view> names;
   for (const auto& [here, webhook] : elements("webhooks", Configuration(s.doc).webhooks())) {
-    if (const std::string& name = webhook.name(); !name.empty()) {
+    if (const auto& name = webhook.name(); !name.empty()) {
       check_text(s.errors, child(here, "name"), name, dns1123_subdomain_errors);
       if (name.find('.') == name.rfind('.'))
         s.errors.invalid(child(here, "name"), name,
@@ -160,7 +160,7 @@ class PolicyExpressions {
   }
 
   void declare(const Path& path, admissionregistrationv1::Variable variable) {
-    const std::string& name = variable.name();
+    const auto& name = variable.name();
     if (!name.empty() && !matches_regex("^[_a-zA-Z][_a-zA-Z0-9]*$", name))
       errors_.invalid(child(path, "name"), name, "must be a valid CEL identifier");
     check(child(path, "expression"), variable.expression());
@@ -202,9 +202,9 @@ void check_validating_policy(const Subject& s) {
   for (std::size_t i = 0; i < validations.size(); ++i) {
     const Path here = at("spec.validations", i);
     expressions.check(child(here, "expression"), validations[i].expression(), ResultKind::boolean);
-    if (const std::string& text = validations[i].message_expression(); !text.empty())
+    if (const auto& text = validations[i].message_expression(); !text.empty())
       expressions.check(child(here, "messageExpression"), text, ResultKind::string);
-    const std::string& message = validations[i].message();
+    const auto& message = validations[i].message();
     const std::string_view line = trim(message);
     if (line.empty() != message.empty() || line.find_first_of("\r\n") != std::string_view::npos)
       s.errors.invalid(child(here, "message"), message, "must be one line that is not blank");
@@ -217,7 +217,7 @@ void check_validating_policy(const Subject& s) {
     // The audit log has the key after the policy's name.
     add_errors(s.errors, child(here, "key"), annotations[i].key(),
                label_key_errors(policy.metadata().name() + "/" + annotations[i].key()));
-    const std::string& text = annotations[i].value_expression();
+    const auto& text = annotations[i].value_expression();
     check_max_bytes(s.errors, child(here, "valueExpression"), trim(text), kMaxValueExpression);
     expressions.check(child(here, "valueExpression"), text, ResultKind::string);
   }
@@ -260,7 +260,7 @@ void check_param_kind(FieldErrors& errors, const Path& path,
   if (!param.kind().empty())
     add_errors(errors, child(path, "kind"), param.kind(),
                dns1035_label_errors(lower(param.kind())));
-  const std::string& text = param.api_version();
+  const auto& text = param.api_version();
   if (text.empty()) return;
   const std::size_t version = text.find('/') + 1;  // 0 without a group
   add_errors(errors, child(path, "apiVersion"), text, dns1035_label_errors(text.substr(version)));

@@ -11,7 +11,7 @@ namespace {
 
 void check_target_version(FieldErrors& errors, const Path& path,
                           autoscalingv2::CrossVersionObjectReference target, bool needs_group) {
-  const std::string& version = target.api_version();
+  const auto& version = target.api_version();
   const std::size_t slash = version.find('/');
   if (slash != version.rfind('/'))
     errors.invalid(child(path, "apiVersion"), version, "must be VERSION or GROUP/VERSION");
@@ -34,7 +34,7 @@ void check_autoscaler(const Subject& s) {
   if (spec.max_replicas() < spec.min_replicas())
     s.errors.invalid("spec.maxReplicas", spec.max_replicas(),
                      "must be greater than or equal to `minReplicas`");
-  const std::string& kind = spec.scale_target_ref().kind();
+  const auto& kind = spec.scale_target_ref().kind();
   check_target_version(s.errors, "spec.scaleTargetRef", spec.scale_target_ref(),
                        !kind.empty() && kind != "ReplicationController");
 }
@@ -91,7 +91,7 @@ void check_metric(FieldErrors& errors, const Path& path, autoscalingv2::MetricSp
   if (metric.has_object())
     check_target_version(errors, child(path, "object.describedObject"),
                          metric.object().described_object(), false);
-  if (const std::string& name = metric.container_resource().name(); !name.empty())
+  if (const auto& name = metric.container_resource().name(); !name.empty())
     validate_resource_name(errors, child(path, "containerResource.name"), name);
 }
 

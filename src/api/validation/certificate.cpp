@@ -9,7 +9,7 @@
 namespace skiff::api {
 namespace {
 
-bool has_pem_block(const std::string& encoded, const std::string& type) {
+bool has_pem_block(std::string_view encoded, const std::string& type) {
   const auto text = base64_decode(encoded);
   return text && text->find("-----BEGIN " + type + "-----") != std::string::npos;
 }
@@ -34,7 +34,7 @@ void check_signing_request(const Subject& s) {
   if (spec.has_expiration_seconds() && spec.expiration_seconds() < 600)
     s.errors.invalid("spec.expirationSeconds", spec.expiration_seconds(),
                      "may not specify a duration less than 600 seconds (10 minutes)");
-  const std::string& signer = spec.signer_name();
+  const auto& signer = spec.signer_name();
   if (signer == "kubernetes.io/legacy-unknown")
     s.errors.invalid("spec.signerName", signer, "the legacy signerName is not allowed");
   else if (!signer.empty())
@@ -82,7 +82,7 @@ void check_signing_request_status(const Subject& s) {
 void check_trust_bundle(const Subject& s) {
   constexpr std::size_t kMaxBundleBytes = 1U << 20U;
   const certificatesv1::ClusterTrustBundle bundle(s.doc), old(s.before());
-  const std::string& signer = bundle.spec().signer_name();
+  const auto& signer = bundle.spec().signer_name();
   add_errors(s.errors, "metadata.name", bundle.name(),
              trust_bundle_name_errors(bundle.name(), signer));
   if (!signer.empty()) check_signer_name(s.errors, "spec.signerName", signer);
@@ -101,8 +101,8 @@ void check_pod_certificate_request(const Subject& s) {
   check_signer_name(s.errors, "spec.signerName", spec.signer_name());
   check_user_annotations(s.errors, "spec.unverifiedUserAnnotations",
                          spec.unverified_user_annotations());
-  const auto check_reference = [&](const std::string& field, const std::string& name,
-                                   const std::string& uid) {
+  const auto check_reference = [&](const std::string& field, std::string_view name,
+                                   std::string_view uid) {
     check_text(s.errors, field + "Name", name, dns1123_subdomain_errors);
     if (uid.empty()) s.errors.invalid(field + "UID", uid, "must not be empty");
     check_max_bytes(s.errors, field + "UID", uid, kMaxUid);

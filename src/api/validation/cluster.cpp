@@ -90,7 +90,7 @@ void check_namespace(const Subject& s) {
 
 void check_namespace_status(const Subject& s) {
   const corev1::Namespace ns(s.doc);
-  const std::string& phase = ns.status().phase();
+  const auto& phase = ns.status().phase();
   if (!ns.deleting() && phase != "Active")
     s.errors.invalid("status.Phase", phase, "may only be 'Active' if `deletionTimestamp` is empty");
   if (ns.deleting() && phase != "Terminating")
@@ -109,7 +109,7 @@ void check_lease(const Subject& s) {
 
 void check_priority_class(const Subject& s) {
   const schedulingv1::PriorityClass priority(s.doc);
-  const std::string& name = priority.name();
+  const auto& name = priority.name();
   if (name.starts_with("system-")) {
     if (name != "system-node-critical" && name != "system-cluster-critical")
       s.errors.forbidden("metadata.name",
@@ -193,7 +193,7 @@ void check_budget_value(FieldErrors& errors, const Path& path, const Value& v) {
   if (v.is_string()) {
     ErrorMessages messages = percent_errors(v.as_string());
     add_errors(errors, path, v, messages);
-    if (messages.empty() && std::strtoll(v.as_string().c_str(), nullptr, 10) > 100)
+    if (messages.empty() && std::strtoll(std::string(v.as_string()).c_str(), nullptr, 10) > 100)
       errors.invalid(path, v, "must not be greater than 100%");
   } else if (v.as_int() < 0) {
     errors.invalid(path, v, std::string(kNotNegative));

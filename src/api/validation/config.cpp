@@ -54,7 +54,7 @@ void require_json_object(FieldErrors& errors, corev1::Secret secret, std::string
 }
 
 void check_secret_type(FieldErrors& errors, corev1::Secret secret) {
-  const std::string& type = secret.type();
+  const auto& type = secret.type();
   const auto data = secret.data();
   if (type == "kubernetes.io/service-account-token") {
     constexpr const char* kName = "kubernetes.io/service-account.name";
@@ -156,7 +156,7 @@ void check_limit_item(FieldErrors& errors, const Path& path, corev1::LimitRangeI
         std::pair(request, limit), std::pair(request, max), std::pair(limit, max)}) {
     for (const auto [name, amount] : low.amounts) {
       if (!high.amounts.contains(name)) continue;
-      const std::string& high_text = high.amounts[name].as_string();
+      const auto& high_text = high.amounts[name].as_string();
       const auto low_value = Quantity::parse(amount.as_string());
       const auto high_value = Quantity::parse(high_text);
       if (!low_value || !high_value || *low_value <= *high_value) continue;
@@ -176,7 +176,7 @@ void check_limit_range(const Subject& s) {
   std::vector<std::string_view> seen;
   for (const auto& [here, item] :
        elements("spec.limits", corev1::LimitRange(s.doc).spec().limits())) {
-    const std::string& type = item.type();
+    const auto& type = item.type();
     for (const std::string_view earlier : seen)
       if (earlier == type) s.errors.duplicate(child(here, "type"), type);
     seen.push_back(type);

@@ -19,7 +19,7 @@ bool uses_host_users(corev1::PodSpec pod) { return !pod.has_host_users() || pod.
 void validate_ports(FieldErrors& errors, const Path& path, corev1::Container container) {
   std::set<std::string_view> names;
   for (const auto& [here, port] : elements(path, "ports", container.ports())) {
-    if (const std::string& name = port.name(); !name.empty()) {
+    if (const auto& name = port.name(); !name.empty()) {
       check_text(errors, child(here, "name"), name, port_name_errors);
       if (!names.insert(name).second) errors.duplicate(child(here, "name"), name);
     }
@@ -32,7 +32,7 @@ void validate_ports(FieldErrors& errors, const Path& path, corev1::Container con
 }
 
 template <class T>
-T find_by_name(ListView<T> list, const std::string& name) {
+T find_by_name(ListView<T> list, std::string_view name) {
   StepLimit::check_time();  // validation goes on after it has found the list too long
   return list.find_if([&](T item) { return item.name() == name; });
 }
@@ -76,7 +76,7 @@ void validate_mounts(FieldErrors& errors, const Path& path, corev1::Container co
   }
   std::set<std::string_view> mount_paths;
   for (const auto& [here, mount] : elements(path, "volumeMounts", container.volume_mounts())) {
-    const std::string& mount_path = mount.mount_path();
+    const auto& mount_path = mount.mount_path();
     if (!mount_path.empty() && !mount_paths.insert(mount_path).second)
       errors.invalid(child(here, "mountPath"), mount_path, "must be unique");
     if (!mount.name().empty() && device_names.contains(mount.name()))
@@ -177,7 +177,7 @@ void validate_security(FieldErrors& errors, const Path& path, corev1::SecurityCo
   if (context.privileged())
     errors.invalid(path, context.json(),
                    "cannot set `allowPrivilegeEscalation` to false and `privileged` to true");
-  for (const std::string& capability : context.capabilities().add())
+  for (const auto& capability : context.capabilities().add())
     if (capability == "CAP_SYS_ADMIN")
       errors.invalid(path, context.json(),
                      "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` "
@@ -204,7 +204,7 @@ void validate_against_pod(FieldErrors& errors, const Path& path, corev1::Contain
   const auto env = container.env();
   for (std::size_t i = 0; i < env.size(); ++i) {
     if (!env[i].value_from().has_file_key_ref()) continue;
-    const std::string& name = env[i].value_from().file_key_ref().volume_name();
+    const auto& name = env[i].value_from().file_key_ref().volume_name();
     const Path here = at(child(path, "env"), i) + ".valueFrom.fileKeyRef.volumeName";
     const corev1::Volume volume = find_by_name(pod.volumes(), name);
     if (!volume.is_set())
@@ -297,7 +297,7 @@ void validate_init_container(FieldErrors& errors, const Path& path, corev1::Cont
 // The additional rules for an ephemeral container.
 void validate_ephemeral_container(FieldErrors& errors, const Path& path,
                                   corev1::EphemeralContainer container, corev1::PodSpec pod) {
-  const std::string& target = container.target_container_name();
+  const auto& target = container.target_container_name();
   if (!target.empty() && !find_by_name(pod.containers(), target).is_set() &&
       !find_by_name(pod.init_containers(), target).is_set())
     errors.not_found(child(path, "targetContainerName"), target);

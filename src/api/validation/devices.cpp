@@ -30,7 +30,7 @@ void check_selectors(FieldErrors& errors, const Path& path,
       errors.required(here);
       continue;
     }
-    const std::string& expression = selector.cel().expression();
+    const auto& expression = selector.cel().expression();
     if (expression.empty()) continue;  // reported by schema validation
     if (expression.size() > kMaxExpressionLength) {
       errors.too_long(child(here, "expression"), kMaxExpressionLength);
@@ -114,7 +114,7 @@ std::set<std::string> request_names(resourcev1::DeviceClaim devices) {
 void check_request_refs(FieldErrors& errors, const Path& path, ListView<std::string> refs,
                         const std::set<std::string>& known) {
   validate_set(errors, path, refs, kMaxClaimListItems, std::identity(),
-               [&](const Path& here, const std::string& ref) {
+               [&](const Path& here, const String& ref) {
                  if (!known.contains(ref)) errors.invalid(here, ref, kRequestRef);
                });
 }
@@ -128,8 +128,7 @@ void check_constraint(FieldErrors& errors, const Path& path,
         path, "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required");
   }
   const Path here = child(path, is_match ? "matchAttribute" : "distinctAttribute");
-  const std::string& name =
-      is_match ? constraint.match_attribute() : constraint.distinct_attribute();
+  const auto& name = is_match ? constraint.match_attribute() : constraint.distinct_attribute();
   check_attribute_name(errors, here, name);
   if (name.find('/') == std::string::npos) {
     errors.invalid(here, name,
@@ -274,7 +273,7 @@ void check_device_class(const Subject& s) {
       check_opaque(s.errors, here, config.opaque());
   }
   if (!spec.has_extended_resource_name()) return;
-  const std::string& name = spec.extended_resource_name();
+  const auto& name = spec.extended_resource_name();
   const bool extended = !is_native_resource(name) && !name.starts_with("requests.") &&
                         label_key_errors("requests." + name).empty();
   if (!extended) {
@@ -294,9 +293,9 @@ void check_container_claims(FieldErrors& errors, Elements<corev1::ResourceClaim>
                             const std::set<std::string>& known) {
   std::set<std::string> seen;
   for (const auto& [here, claim] : claims) {
-    const std::string& name = claim.name();
+    const auto& name = claim.name();
     if (name.empty()) continue;  // reported by schema validation
-    const std::string& request = claim.request();
+    const auto& request = claim.request();
     if (!request.empty()) check_text(errors, child(here, "request"), request, dns1123_label_errors);
     const std::string reference = request.empty() ? name : name + "/" + request;
     const auto next = seen.lower_bound(name + "/");
@@ -401,10 +400,10 @@ void check_binding_conditions(FieldErrors& errors, const Path& path,
                               ListView<std::string> failure_conditions) {
   const Path conditions_path = child(path, "bindingConditions");
   const Path failures_path = child(path, "bindingFailureConditions");
-  const auto check_type = [&](const Path& here, const std::string& type) {
+  const auto check_type = [&](const Path& here, std::string_view type) {
     check_text(errors, here, type, label_key_errors);
   };
-  const auto check_failure_type = [&](const Path& here, const std::string& type) {
+  const auto check_failure_type = [&](const Path& here, const String& type) {
     check_type(here, type);
     if (conditions.contains(type)) {
       errors.invalid(here, type,

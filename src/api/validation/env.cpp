@@ -47,7 +47,7 @@ void validate_divisor(FieldErrors& errors, const Path& path, corev1::ResourceFie
                {"1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"});
 }
 
-void validate_key_ref(FieldErrors& errors, const Path& path, const std::string& data_key) {
+void validate_key_ref(FieldErrors& errors, const Path& path, std::string_view data_key) {
   if (data_key.empty()) return;  // the schema requires it
   check_text(errors, child(path, "key"), data_key, config_key_errors);
 }
@@ -80,7 +80,7 @@ void validate_value_from(FieldErrors& errors, const Path& path, corev1::EnvVar v
 
 void validate_field_ref(FieldErrors& errors, const Path& path, corev1::ObjectFieldSelector ref,
                         bool in_volume) {
-  const std::string& field = ref.field_path();
+  const auto& field = ref.field_path();
   const Path here = child(path, "fieldPath");
   if (field.empty()) return;  // the schema requires it
   if (ref.api_version() != "v1")
@@ -111,7 +111,7 @@ void validate_field_ref(FieldErrors& errors, const Path& path, corev1::ObjectFie
 void validate_resource_field_ref(FieldErrors& errors, const Path& path,
                                  corev1::ResourceFieldSelector ref, bool in_volume) {
   if (in_volume && ref.container_name().empty()) errors.required(child(path, "containerName"));
-  const std::string& name = ref.resource();
+  const auto& name = ref.resource();
   if (name.empty()) return;
   validate_divisor(errors, child(path, "divisor"), ref);
   for (std::string_view known : kContainerResources)

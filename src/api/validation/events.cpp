@@ -9,8 +9,8 @@ namespace {
 void check_core_event(const Subject& s) {
   constexpr std::size_t kMaxShortText = 128, kMaxMessage = 1024;
   const corev1::Event event(s.doc);
-  const std::string& object_namespace = event.involved_object().namespace_();
-  const std::string& event_namespace = event.metadata().namespace_();
+  const auto& object_namespace = event.involved_object().namespace_();
+  const auto& event_namespace = event.metadata().namespace_();
   const bool has_event_time = !event.event_time().empty();
   // Events about objects without a namespace are kept in `default`.
   const bool namespaces_match = object_namespace.empty()
@@ -23,7 +23,7 @@ void check_core_event(const Subject& s) {
   if (!has_event_time) return;
   check_required_text(s.errors, "reportingComponent", event.reporting_component(),
                       label_key_errors);
-  const auto check_short_text = [&](const Path& path, const std::string& text) {
+  const auto check_short_text = [&](const Path& path, std::string_view text) {
     if (text.empty()) s.errors.required(path);
     check_max_bytes(s.errors, path, text, kMaxShortText);
   };

@@ -25,7 +25,7 @@ void validate_crd_columns(FieldErrors& errors,
     if (!column.format().empty() && std::ranges::count(kFormats, column.format()) == 0)
       errors.invalid(child(here, "format"), column.format(),
                      "must be one of " + join(kFormats, ","));
-    if (!column.json_path().empty() && column.json_path().front() != '.')
+    if (!column.json_path().empty() && !column.json_path().starts_with('.'))
       errors.invalid(child(here, "JSONPath"), column.json_path(),
                      "must be a simple json path starting with .");
   }
@@ -33,7 +33,7 @@ void validate_crd_columns(FieldErrors& errors,
 
 void validate_crd_scale(FieldErrors& errors, const Path& path,
                         apiextensionsv1::CustomResourceSubresourceScale scale) {
-  const auto check_under = [&](std::string_view field, const std::string& json_path,
+  const auto check_under = [&](std::string_view field, std::string_view json_path,
                                const std::string& parent) {
     if (!json_path.empty() && !json_path.starts_with(parent + "."))
       errors.invalid(child(path, field), json_path, "should be a json path under " + parent);
@@ -54,7 +54,7 @@ void validate_selectable_fields(FieldErrors& errors, const Path& path,
         next_token(rest, '.').empty() ? &version.schema().open_apiv3_schema().json() : nullptr;
     while (schema && !rest.empty())
       schema = custom::schema_of_member(*schema, next_token(rest, '.'));
-    const std::string& type = view_or_null<apiextensionsv1::JSONSchemaProps>(schema).type();
+    const auto& type = view_or_null<apiextensionsv1::JSONSchemaProps>(schema).type();
     if (type != "string" && type != "boolean" && type != "integer")
       errors.invalid(child(at(path, i), "jsonPath"), fields[i].json_path(),
                      "must point to a field of type string, boolean or integer");
@@ -140,7 +140,7 @@ void validate_crd_names(FieldErrors& errors, const Path& path,
     check_text(errors, child(path, "plural"), names.plural(), dns1035_label_errors);
   if (!names.singular().empty())
     check_text(errors, child(path, "singular"), names.singular(), dns1035_label_errors);
-  const auto check_kind = [&](std::string_view field, const std::string& kind) {
+  const auto check_kind = [&](std::string_view field, std::string_view kind) {
     if (!kind.empty())
       add_errors(errors, child(path, field), kind, dns1035_label_errors(lower(kind)));
   };
@@ -160,7 +160,7 @@ void check_api_approval(const Subject& s) {
   constexpr std::string_view kApproved = "api-approved.kubernetes.io";
   const std::string group = "." + apiextensionsv1::CustomResourceDefinition(s.doc).spec().group();
   if (!group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io")) return;
-  const std::string& approval = object_meta(s.doc).annotations()[kApproved];
+  const auto& approval = object_meta(s.doc).annotations()[kApproved];
   const Path path = key("metadata.annotations", kApproved);
   if (approval.empty())
     s.errors.required(path, "is needed in the groups k8s.io and kubernetes.io");
@@ -243,7 +243,7 @@ void check_migration(const Subject& s) {
   const auto spec = storagemigrationv1::StorageVersionMigration(s.doc).spec();
   check_required_text(s.errors, "spec.resource.resource", spec.resource().resource(),
                       dns1035_label_errors);
-  if (const std::string& group = spec.resource().group(); !group.empty())
+  if (const auto& group = spec.resource().group(); !group.empty())
     check_text(s.errors, "spec.resource.group", group, dns1123_subdomain_errors);
   if (s.old) {
     check_immutable(s.errors, "spec", spec.json(),
@@ -254,7 +254,7 @@ void check_migration(const Subject& s) {
 void check_migration_status(const Subject& s) {
   const auto status = storagemigrationv1::StorageVersionMigration(s.doc).status();
   const auto old = storagemigrationv1::StorageVersionMigration(s.before()).status();
-  const std::string& version = status.resource_version();
+  const auto& version = status.resource_version();
   if (!old.resource_version().empty() && version != old.resource_version())
     s.errors.invalid("status.resourceVersion", version, std::string(kImmutable));
   else if (version.starts_with('0') || version.find_first_not_of("0123456789") != std::string::npos)

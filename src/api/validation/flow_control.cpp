@@ -55,13 +55,13 @@ void check_flow_subject(FieldErrors& errors, const Path& path, flowcontrolv1::Su
   check_member(SubjectKind::kUser, "user", subject.has_user());
   check_member(SubjectKind::kGroup, "group", subject.has_group());
   check_member(SubjectKind::kServiceAccount, "serviceAccount", subject.has_service_account());
-  if (const std::string& name = subject.service_account().name(); !name.empty() && name != "*")
+  if (const auto& name = subject.service_account().name(); !name.empty() && name != "*")
     check_text(errors, child(path, "serviceAccount.name"), name, dns1123_subdomain_errors);
 }
 
 void check_flow_verbs(FieldErrors& errors, const Path& path, ListView<std::string> verbs) {
   check_lone_wildcard(errors, path, verbs, "verbs");
-  for (const std::string& verb : verbs)
+  for (const auto& verb : verbs)
     check_one_of(errors, path, verb,
                  {"*", "create", "delete", "deletecollection", "get", "list", "patch", "proxy",
                   "update", "watch"});

@@ -289,7 +289,7 @@ void check_status_indexes(FieldErrors& errors, batchv1::JobSpec spec, batchv1::J
     errors.invalid("status.failedIndexes", status.failed_indexes(), kDetail);
 }
 
-void check_schedule(FieldErrors& errors, const Path& path, const std::string& schedule) {
+void check_schedule(FieldErrors& errors, const Path& path, std::string_view schedule) {
   if (schedule.empty()) return;
   if (schedule.find("TZ") != std::string::npos)
     return errors.invalid(path, schedule,
@@ -363,7 +363,7 @@ void check_cron_job(const Subject& s) {
   if (job.manual_selector())
     s.errors.not_supported(child(path, "manualSelector"), true, {"nil", "false"});
   if (!spec.has_time_zone()) return;
-  const std::string& zone = spec.time_zone();
+  const auto& zone = spec.time_zone();
   if (zone.empty())
     s.errors.invalid("spec.timeZone", zone, "timeZone must be nil or non-empty string");
   else if (zone == "Local")

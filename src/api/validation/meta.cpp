@@ -35,7 +35,7 @@ NameRule name_rule(const Resource& r) {
 // False for kinds such as TokenReview, which are never stored and may have empty metadata.
 bool is_stored(const Resource& r) { return r.allows(kGet) || r.allows(kList); }
 
-void validate_generate_name(const Resource& r, const std::string& generate_name, bool update,
+void validate_generate_name(const Resource& r, const String& generate_name, bool update,
                             FieldErrors& errors) {
   if (generate_name.empty()) return;
   if (r.is("networking.k8s.io", "ipaddresses") || r.is("apiregistration.k8s.io", "apiservices"))
@@ -54,21 +54,21 @@ void validate_generate_name(const Resource& r, const std::string& generate_name,
              only_path ? path_segment_errors(prefix + "a") : name_rule(r)(prefix));
 }
 
-void validate_name(const Resource& r, const std::string& name, FieldErrors& errors) {
+void validate_name(const Resource& r, std::string_view name, FieldErrors& errors) {
   if (name.empty()) return errors.required("metadata.name", "name or generateName is required");
   add_errors(errors, "metadata.name", name, name_rule(r)(name));
   if (r.is("batch", "cronjobs") && name.size() > kMaxCronJobNameLength)
     errors.invalid("metadata.name", name, "must be no more than 52 characters");
 }
 
-void validate_namespace(const Resource& r, const std::string& ns, FieldErrors& errors) {
+void validate_namespace(const Resource& r, std::string_view ns, FieldErrors& errors) {
   if (r.namespaced)
     return check_required_text(errors, "metadata.namespace", ns, dns1123_label_errors);
   if (!ns.empty()) errors.forbidden("metadata.namespace", "not allowed on this type");
 }
 
 void validate_owner(FieldErrors& errors, const Path& path, metav1::OwnerReference owner) {
-  const std::string& version = owner.api_version();
+  const auto& version = owner.api_version();
   auto slash = version.find('/');
   const bool no_version =
       version.empty() || slash == version.size() - 1 || slash != version.rfind('/');
@@ -116,10 +116,10 @@ void validate_finalizers(const Resource& r, ListView<std::string> finalizers,
   if (finalizers.empty()) return;
   const bool needs_domain = needs_qualified_finalizers(r);
   std::set<std::string_view> before;
-  for (const std::string& name : old.finalizers()) before.insert(name);
+  for (const auto& name : old.finalizers()) before.insert(name);
   const Path path = "metadata.finalizers";
   for (std::size_t i = 0; i < finalizers.size(); ++i) {
-    const std::string& name = finalizers[i];
+    const auto& name = finalizers[i];
     check_text(errors, path, name, label_key_errors);
     const bool standard = name == "kubernetes" || name == "orphan" || name == "foregroundDeletion";
     if (standard || name.find('/') != std::string::npos) continue;
@@ -135,7 +135,7 @@ void validate_finalizers(const Resource& r, ListView<std::string> finalizers,
                    "finalizer orphan and foregroundDeletion cannot be both set");
   if (!old.has_deletion_timestamp()) return;
   std::string added;
-  for (const std::string& name : finalizers)
+  for (const auto& name : finalizers)
     if (!before.contains(name)) added += (added.empty() ? "" : ", ") + to_json(name);
   if (!added.empty())
     errors.forbidden(path,

@@ -38,7 +38,7 @@ void validate_ingress_path(FieldErrors& errors, const Path& path,
                            networkingv1::HTTPIngressPath entry) {
   using networkingv1::PathType;
   const PathType type = entry.path_type();
-  const std::string& text = entry.path();
+  const auto& text = entry.path();
   const auto reject = [&](std::string_view detail) {
     errors.invalid(child(path, "path"), as_encoded(entry, entry.path()), std::string(detail));
   };
@@ -63,7 +63,7 @@ ErrorMessages host_pattern_errors(std::string_view text) {
                                                   : wildcard_subdomain_errors(text);
 }
 
-void validate_host(FieldErrors& errors, const Path& path, const std::string& host) {
+void validate_host(FieldErrors& errors, const Path& path, std::string_view host) {
   if (host.empty()) return;
   const bool wildcard = host.find('*') != std::string::npos;
   check_text(errors, path, host, wildcard ? wildcard_subdomain_errors : host_name_errors);

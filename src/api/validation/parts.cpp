@@ -30,7 +30,7 @@ void check_label_keys(FieldErrors& errors, const Path& path, metav1::LabelSelect
   for (const metav1::LabelSelectorRequirement requirement : selector.match_expressions())
     selected.insert(requirement.key());
   std::set<std::string_view> mismatched;
-  for (const std::string& name : mismatch_keys) mismatched.insert(name);
+  for (const auto& name : mismatch_keys) mismatched.insert(name);
   for (const auto& [here, name] : elements(path, "matchLabelKeys", match_keys)) {
     if (selected.count(name) + (selector.match_labels().contains(name) ? 1 : 0) > 1)
       errors.invalid(here, name, "exists in both matchLabelKeys and labelSelector");
@@ -82,7 +82,7 @@ void check_seccomp(FieldErrors& errors, const Path& path, corev1::SeccompProfile
 void check_apparmor(FieldErrors& errors, const Path& path, corev1::AppArmorProfile profile) {
   constexpr std::size_t kMaxName = 4095;
   check_profile(errors, path, profile, "AppArmor");
-  const std::string& name = profile.localhost_profile();
+  const auto& name = profile.localhost_profile();
   check_max_bytes(errors, child(path, "localhostProfile"), name, kMaxName);
   if (trim(name) != name)
     errors.invalid(child(path, "localhostProfile"), name, "must not be padded with whitespace");
@@ -112,7 +112,7 @@ void check_csi_source(FieldErrors& errors, const Path& path, corev1::CSIVolumeSo
 void check_scope(FieldErrors& errors, const Path& path,
                  corev1::ScopedResourceSelectorRequirement requirement) {
   using Scope = corev1::ResourceQuotaScope;
-  const std::string& op = requirement.operator_();
+  const auto& op = requirement.operator_();
   if (requirement.scope_name() != Scope::kPriorityClass &&
       requirement.scope_name() != Scope::kVolumeAttributesClass)
     check_one_of(errors, child(path, "operator"), op, {"Exists"});

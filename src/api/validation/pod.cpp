@@ -138,7 +138,7 @@ void validate_pod_security_context(FieldErrors& errors, const Path& path, corev1
   std::set<std::string_view> names;
   for (const auto& [sysctl_path, sysctl] : elements(here, "sysctls", context.sysctls())) {
     const Path name_path = child(sysctl_path, "name");
-    const std::string& name = sysctl.name();
+    const auto& name = sysctl.name();
     if (!name.empty() && !names.insert(name).second) errors.duplicate(name_path, name);
     validate_shared_sysctl(errors, name_path, name, spec);
     if (!name.empty() && !is_sysctl_name(name))
@@ -439,7 +439,7 @@ void check_pod_only(FieldErrors& errors, corev1::Pod pod) {
       errors.required(path("image.reference"));
     if (volume.has_ephemeral() && !pod.metadata().name().empty())
       check_text(errors, path("name"), pvc_name(pod, volume), dns1123_subdomain_errors);
-    const std::string& claim = volume.persistent_volume_claim().claim_name();
+    const auto& claim = volume.persistent_volume_claim().claim_name();
     if (generated_claims.contains(claim))
       errors.invalid(path("persistentVolumeClaim.claimName"), claim,
                      "must not be the claim of an ephemeral volume");

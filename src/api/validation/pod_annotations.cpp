@@ -32,12 +32,12 @@ template <class Profile>
 void check_profile_matches(FieldErrors& errors, const Path& path, Profile profile,
                            MapView<std::string> annotations, std::string_view annotation) {
   if (!profile.is_set() || !annotations.contains(annotation)) return;
-  const std::string& type = profile.type().str();
+  const auto& type = profile.type().str();
   const std::string expected = type == "Unconfined" ? "unconfined"
                                : type == "Localhost"
                                    ? std::string(kLocalProfile) + profile.localhost_profile()
                                    : "runtime/default";
-  const std::string& actual = annotations[annotation];
+  const auto& actual = annotations[annotation];
   if (actual != expected && !(actual == "docker/default" && type == "RuntimeDefault"))
     errors.forbidden(path, "must name the same profile as the annotation");
 }
@@ -48,7 +48,7 @@ void validate_pod_annotations(FieldErrors& errors, const Path& path, corev1::Pod
   using namespace pod_annotations;
   std::set<std::string_view> containers;
   for (const Member& m : pod.metadata().annotations().members()) {
-    const std::string& value = m.value.as_string();
+    const auto& value = m.value.as_string();
     if (m.name == kMirror && pod.spec().node_name().empty())
       errors.invalid(key(path, m.name), value, "a mirror pod must have spec.nodeName");
     if (m.name == kDeletionCost && !is_deletion_cost(value))

@@ -73,7 +73,7 @@ void validate_host_process(FieldErrors& errors, const Path& path, corev1::PodSpe
 }
 
 // USER or DOMAIN\USER, where the domain is a NetBIOS or DNS name.
-bool is_windows_user_name(const std::string& name) {
+bool is_windows_user_name(std::string_view name) {
   static const std::string kDomain =
       R"(([^\\/:*?"<>|.[:cntrl:]][^\\/:*?"<>|[:cntrl:]]{0,14}|[a-zA-Z0-9][a-zA-Z0-9.-]{0,254}))";
   static const std::string kUser = R"([^"/\\:;|=,+*?<>@\[\][:cntrl:]]{1,104})";

@@ -46,8 +46,7 @@ constexpr Deprecation kRemovedVolumes[] = {
 
 // Calls `warn(index)` for each element that has the same `key_of` as an earlier one.
 template <class T, class Warn>
-void for_each_duplicate(ListView<T> list, const std::string& (T::*key_of)() const,
-                        const Warn& warn) {
+void for_each_duplicate(ListView<T> list, const String& (T::*key_of)() const, const Warn& warn) {
   if (list.size() < 2) return;
   std::set<std::string_view> seen;
   for (std::size_t i = 0; i < list.size(); ++i)
@@ -59,9 +58,10 @@ void warn_about_hidden_variables(FieldErrors& errors, const Path& path,
                                  ListView<corev1::EnvVar> env) {
   for_each_duplicate(env, &corev1::EnvVar::name, [&](std::size_t i) {
     // Unlike std::string::find, memmem takes linear time.
-    const std::string& value = env[i].value();
+    const auto& value = env[i].value();
     const std::string reference = "$(" + env[i].name() + ")";
-    if (::memmem(value.data(), value.size(), reference.data(), reference.size()) != nullptr) return;
+    if (::memmem(value.begin(), value.size(), reference.data(), reference.size()) != nullptr)
+      return;
     errors.warn(fmt::format(R"({}.env[{}]: hides previous definition of "{}", )"
                             R"(which may be dropped when using apply)",
                             path, i, env[i].name()));
@@ -231,7 +231,7 @@ void warn_about_fractional_bytes(FieldErrors& errors, const Path& path, MapView<
                                  MapView<Value> requests) {
   for (const auto& [field, list] : {std::pair("limits", limits), std::pair("requests", requests)}) {
     for (const char* name : {"memory", "ephemeral-storage", "storage"}) {
-      const std::string& text = list[name].as_string();
+      const auto& text = list[name].as_string();
       if (!text.ends_with('m')) continue;  // as quantities are written after decoding
       errors.warn(fmt::format(
           R"({}.resources.{}[{}]: fractional byte value "{}" is invalid, must be an integer)", path,

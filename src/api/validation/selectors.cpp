@@ -8,7 +8,7 @@ namespace {
 
 void validate_pod_affinity_term(FieldErrors& errors, const Path& path,
                                 corev1::PodAffinityTerm term) {
-  for (const std::string& ns : term.namespaces())
+  for (const auto& ns : term.namespaces())
     check_text(errors, child(path, "namespace"), ns, dns1123_label_errors);
   const Path key_path = child(path, "topologyKey");
   if (term.topology_key().empty()) return errors.required(key_path, "can not be empty");
@@ -39,7 +39,7 @@ enum class SelectorOf : std::uint8_t { labels, node_labels, node_fields };
 void validate_selector_term(FieldErrors& errors, const Path& path,
                             corev1::NodeSelectorRequirement requirement, SelectorOf subject) {
   const bool is_field_selector = subject == SelectorOf::node_fields;
-  const std::string& op = requirement.operator_();
+  const auto& op = requirement.operator_();
   const auto values = requirement.values();
   const Path values_path = child(path, "values");
   if (op == "In" || op == "NotIn") {

@@ -40,7 +40,7 @@ void validate_service_ports(FieldErrors& errors, corev1::ServiceSpec spec) {
   std::set<std::string> used, node_ports;
   for (const auto& [here, port] : elements("spec.ports", ports)) {
     validate_service_port(errors, here, port, ports.size() > 1, names);
-    const std::string& protocol = port.protocol().str();
+    const auto& protocol = port.protocol().str();
     if (spec.type() == ServiceType::kClusterIP && port.node_port() != 0)
       errors.forbidden(child(here, "nodePort"), "may not be used when `type` is 'ClusterIP'");
     if (!used.insert(fmt::format("{}/{}", protocol, port.port())).second) {
@@ -57,7 +57,7 @@ void validate_service_ports(FieldErrors& errors, corev1::ServiceSpec spec) {
 void validate_cluster_ip_families(FieldErrors& errors, ListView<std::string> ips,
                                   ListView<std::string> families) {
   std::vector<AddressFamily> seen;
-  for (const std::string& ip : ips) {
+  for (const auto& ip : ips) {
     const AddressFamily family = address_family(ip);
     if (family == AddressFamily::none) return;  // "None", or already reported
     const std::size_t index = seen.size();
@@ -77,7 +77,7 @@ void validate_cluster_ip_families(FieldErrors& errors, ListView<std::string> ips
 void validate_cluster_ips(FieldErrors& errors, corev1::ServiceSpec spec) {
   const auto ips = spec.cluster_ips();
   const ServiceType type = spec.type();
-  const std::string& primary = spec.cluster_ip();
+  const auto& primary = spec.cluster_ip();
   if (type == ServiceType::kExternalName)
     return forbid_fields(errors, "spec", "may not be set for ExternalName services",
                          {{"clusterIPs", !ips.empty() || !primary.empty()},
@@ -266,7 +266,7 @@ void check_endpoints(const Subject& s) {
   }
 }
 
-void validate_slice_address(FieldErrors& errors, const Path& path, const std::string& address,
+void validate_slice_address(FieldErrors& errors, const Path& path, const String& address,
                             discoveryv1::AddressType type) {
   if (type == discoveryv1::AddressType::kFQDN) {
     std::string_view name = address;

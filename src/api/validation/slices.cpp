@@ -40,7 +40,7 @@ void check_attribute(FieldErrors& errors, const Path& path, resourcev1::DeviceAt
   if (attribute.version().size() > kMaxValueLength)
     errors.too_long(child(path, "version"), kMaxValueLength);
   static const re2::RE2 pattern(kSemverPattern);
-  if (attribute.has_version() && !re2::RE2::PartialMatch(attribute.version(), pattern)) {
+  if (attribute.has_version() && !re2::RE2::PartialMatch(attribute.version().view(), pattern)) {
     errors.invalid(child(path, "version"), attribute.version(),
                    "must be a string compatible with semver.org spec 2.0.0");
   }

@@ -36,7 +36,7 @@ bool check_claim_class_update(FieldErrors& errors, corev1::PersistentVolumeClaim
   const bool had_field = old.spec().has_storage_class_name();
   const bool had_annotation = old.annotations().contains(kBetaClassAnnotation);
   const bool has_annotation = claim.annotations().contains(kBetaClassAnnotation);
-  const std::string& old_class = old.annotations()[kBetaClassAnnotation];
+  const auto& old_class = old.annotations()[kBetaClassAnnotation];
   const bool moved = !had_field && had_annotation && claim.spec().has_storage_class_name() &&
                      claim.spec().storage_class_name() == old_class;
   if (claim.annotations()[kBetaClassAnnotation] != old_class && !(moved && !has_annotation))
@@ -157,7 +157,7 @@ void check_volume(const Subject& s) {
     s.errors.required("spec.nodeAffinity", "Local volume requires node affinity");
   if (affinity.has_required())
     validate_node_selector(s.errors, "spec.nodeAffinity.required", affinity.required());
-  const std::string& directory = spec.host_path().path();
+  const auto& directory = spec.host_path().path();
   if (directory.starts_with('/') && directory.find_first_not_of("/.") == std::string::npos &&
       spec.persistent_volume_reclaim_policy() == corev1::PersistentVolumeReclaimPolicy::kRecycle)
     s.errors.forbidden("spec.persistentVolumeReclaimPolicy",
@@ -173,7 +173,7 @@ void report_forbidden_update(FieldErrors& errors, const Path& field) {
 }
 
 // The driver and the parameters of a StorageClass or a VolumeAttributesClass.
-void validate_class(FieldErrors& errors, const Path& driver_path, const std::string& driver,
+void validate_class(FieldErrors& errors, const Path& driver_path, std::string_view driver,
                     MapView<std::string> parameters) {
   constexpr std::size_t kMaxParameters = 512, kMaxParameterBytes = 256 * 1024;
   if (!driver.empty()) add_errors(errors, driver_path, driver, label_key_errors(lower(driver)));
@@ -192,8 +192,7 @@ void validate_allowed_topologies(FieldErrors& errors,
   for (std::size_t i = 0; i < terms.size(); ++i) {
     std::set<std::pair<std::string_view, std::string_view>> labels;
     for (const auto requirement : terms[i].match_label_expressions())
-      for (const std::string& value : requirement.values())
-        labels.emplace(requirement.key(), value);
+      for (const auto& value : requirement.values()) labels.emplace(requirement.key(), value);
     // As upstream, a term without expressions counts as a duplicate.
     if (labels.empty() || !seen.insert(std::move(labels)).second)
       errors.duplicate(child(at("allowedTopologies", i), "matchLabelExpressions"), "");
@@ -293,9 +292,9 @@ void validate_claim_spec(FieldErrors& errors, const Path& path,
     errors.required(storage);
   else
     validate_positive(errors, storage, amount);
-  if (const std::string& name = spec.storage_class_name(); !name.empty())
+  if (const auto& name = spec.storage_class_name(); !name.empty())
     check_text(errors, child(path, "storageClassName"), name, dns1123_subdomain_errors);
-  if (const std::string& name = spec.volume_attributes_class_name(); !name.empty())
+  if (const auto& name = spec.volume_attributes_class_name(); !name.empty())
     check_text(errors, child(path, "volumeAttributesClassName"), name, dns1123_subdomain_errors);
 }
 

@@ -177,7 +177,7 @@ class SchemaValidator {
 
   void scalar(const Field& f, Kind kind, const Value& v, const PathFrame& frame) {
     if (kind == Kind::string) {
-      const std::string& text = v.as_string();
+      const auto& text = v.as_string();
       if (!f.enums.empty()) enumeration(f, text, v, frame);
       if (f.format.empty() || (text.empty() && !f.has_pointer)) return;
       const auto problems = format_errors(f.format, text);
@@ -187,8 +187,7 @@ class SchemaValidator {
     }
   }
 
-  void enumeration(const Field& f, const std::string& text, const Value& v,
-                   const PathFrame& frame) {
+  void enumeration(const Field& f, std::string_view text, const Value& v, const PathFrame& frame) {
     // An empty string counts as absent, which the `required` check covers.
     if (text.empty() && !f.has_pointer && f.kind != Kind::list) return;
     if (std::find(f.enums.begin(), f.enums.end(), text) != f.enums.end()) return;
@@ -295,12 +294,12 @@ void validate_update(const Subject& s) {
     if (std::ranges::none_of(existing.causes(), same))
       s.errors.add(cause.reason, cause.field, cause.message);
   }
-  for (const std::string& warning : found.warnings()) s.errors.warn(warning);
+  for (const auto& warning : found.warnings()) s.errors.warn(warning);
 }
 
 }  // namespace
 
-Value as_encoded(View parent, const std::string& field) {
+Value as_encoded(View parent, const String& field) {
   for (const Member& member : parent.json().members())
     if (is_field(member, field)) return member.value;
   return Value();

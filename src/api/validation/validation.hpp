@@ -59,7 +59,7 @@ void elements(Temporary&&, Rest...) = delete;
 
 // Whether `member` of a struct is `field`, which an accessor of that struct returned.
 inline bool is_field(const Member& member, View field) { return &member.value == &field.json(); }
-inline bool is_field(const Member& member, const std::string& field) {
+inline bool is_field(const Member& member, const String& field) {
   return member.value.is_string() && &member.value.as_string() == &field;
 }
 
@@ -76,7 +76,7 @@ void add_errors(FieldErrors& errors, const Path& path, const T& value,
   for (const std::string& message : messages) errors.invalid(path, value, message);
 }
 // A string `field`, which an accessor of `parent` returned, for a message: null if it is omitted.
-Value as_encoded(View parent, const std::string& field);
+Value as_encoded(View parent, const String& field);
 struct FieldCondition {
   std::string_view field;
   bool forbidden;
@@ -110,7 +110,7 @@ void check_unique(FieldErrors& errors, const Path& path, ListView<T> list) {
 // Reports Duplicate for each repeated value of the string field that `get` reads and `field` names.
 template <class T>
 void check_unique(FieldErrors& errors, const Path& path, ListView<T> list, std::string_view field,
-                  const std::string& (T::*get)() const) {
+                  const String& (T::*get)() const) {
   std::set<std::string_view> seen;
   for (std::size_t i = 0; i < list.size(); ++i)
     if (!seen.insert((list[i].*get)()).second)

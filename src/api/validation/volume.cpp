@@ -19,7 +19,7 @@ void validate_mode(FieldErrors& errors, const Path& path, std::int64_t mode) {
 }
 
 // The kubelet keeps a volume's files in directories whose names start with "..".
-void validate_file_path(FieldErrors& errors, const Path& path, const std::string& file) {
+void validate_file_path(FieldErrors& errors, const Path& path, std::string_view file) {
   check_relative_path(errors, path, file);
   if (file.starts_with("..") && !file.starts_with("../"))
     errors.invalid(path, file, "must not start with '..'");
@@ -68,7 +68,7 @@ void validate_trust_bundle(FieldErrors& errors, const Path& path,
   if (bundle.has_name() && bundle.has_signer_name()) {
     errors.invalid(path, bundle.json(), "only one of name and signerName may be set");
   } else if (bundle.has_name()) {
-    const std::string& name = bundle.name();
+    const auto& name = bundle.name();
     std::string signer = name.find(':') == std::string::npos ? "" : name.substr(0, name.rfind(':'));
     std::ranges::replace(signer, ':', '/');
     add_errors(errors, child(path, "name"), name, trust_bundle_name_errors(name, signer));
@@ -94,7 +94,7 @@ std::vector<std::string_view> validate_pod_certificate(FieldErrors& errors, cons
     check_max_expiration(errors, child(path, "maxExpirationSeconds"),
                          source.max_expiration_seconds(), source.signer_name());
   std::vector<std::string_view> files;
-  const auto add_file = [&](std::string_view field, const std::string& file) {
+  const auto add_file = [&](std::string_view field, std::string_view file) {
     if (file.empty()) return;
     validate_file_path(errors, child(path, field), file);
     files.emplace_back(file);

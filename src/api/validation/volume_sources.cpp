@@ -36,7 +36,7 @@ void check_secret_reference(FieldErrors& errors, const Path& path, Source source
 }
 
 // RFC 3720, section 3.2.6.3, and RFC 3980.
-void check_iscsi_name(FieldErrors& errors, const Path& path, const std::string& name) {
+void check_iscsi_name(FieldErrors& errors, const Path& path, std::string_view name) {
   static const std::string kForms = R"(^(iqn\.\d{4}-\d{2}\.[[:alnum:].-]+:[^,;*&$|\s]+|)"
                                     R"(eui.[[:alnum:]]{16}|naa.[[:alnum:]]{32})$)";
   if (!matches_regex(kForms, name))

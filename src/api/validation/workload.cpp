@@ -32,7 +32,7 @@ std::optional<IntOrPercent> check_int_or_percent(FieldErrors& errors, const Path
     ErrorMessages messages = percent_errors(v.as_string());
     add_errors(errors, path, v, messages);
     if (!messages.empty()) return std::nullopt;
-    return IntOrPercent{std::strtoll(v.as_string().c_str(), nullptr, 10), true};
+    return IntOrPercent{std::strtoll(std::string(v.as_string()).c_str(), nullptr, 10), true};
   }
   if (v.as_int() < 0) {
     errors.invalid(path, v, std::string(kNotNegative));
@@ -199,7 +199,7 @@ Document<corev1::PodTemplateSpec> with_claim_volumes(appsv1::StatefulSetSpec spe
   pod.clear_hostname();
   pod.clear_subdomain();
   for (const corev1::PersistentVolumeClaim claim : spec.volume_claim_templates()) {
-    const std::string& name = claim.name();
+    const auto& name = claim.name();
     if (!name.empty()) pod.volumes().erase_if([&](corev1::Volume v) { return v.name() == name; });
     pod.volumes().add().set_name(name).persistent_volume_claim().set_claim_name(name);
   }

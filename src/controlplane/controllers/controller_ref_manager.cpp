@@ -148,7 +148,7 @@ Write BaseControllerRefManager::ownership_change(api::ObjectView owner,
   const auto metadata = next.edit().metadata();
   // Even an orphan may name this owner, though not as its controller.
   metadata.owner_references().erase_if([&](auto other) { return other.uid() == owner.uid(); });
-  metadata.finalizers().erase_if([&](const std::string& name) { return name == finalizer_; });
+  metadata.finalizers().erase_if([&](std::string_view name) { return name == finalizer_; });
   if (adopts) metadata.owner_references().add(controller_reference(owner));
   if (adopts && !finalizer_.empty()) metadata.finalizers().add(finalizer_);
   return update_write(children_->ref(), std::move(next));

@@ -7,7 +7,7 @@ namespace skiff::controllers {
 std::optional<CustomResource> custom_resource(Crd definition) {
   if (!api::is_condition_true(definition, "Established")) return std::nullopt;
   const auto spec = definition.spec();
-  const std::string* version = nullptr;
+  const api::String* version = nullptr;
   for (const auto v : spec.versions()) {
     if (v.served() && (!version || v.storage())) version = &v.name();
   }

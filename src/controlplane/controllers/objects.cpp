@@ -9,7 +9,7 @@
 
 namespace skiff::controllers {
 
-std::optional<WallTime> time_of(const std::string& text) {
+std::optional<WallTime> time_of(std::string_view text) {
   if (text.empty()) return std::nullopt;
   const auto parsed = parse_clamped_time(text);
   if (!parsed) return std::nullopt;
@@ -63,7 +63,7 @@ std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_u
                             std::int64_t fallback) {
   if (value.is_null()) return fallback;
   if (value.is_int()) return value.as_int();
-  const std::string& text = value.as_string();
+  const auto& text = value.as_string();
   if (!text.ends_with('%')) return parse_integer(text).value_or(0);
   const std::int64_t percent =
       parse_integer(std::string_view(text).substr(0, text.size() - 1)).value_or(0);

@@ -57,7 +57,7 @@ void set_observed_condition(auto status, const api::ConditionUpdate& update,
 }
 
 // Nullopt if `text` is empty or not a timestamp.
-std::optional<WallTime> time_of(const std::string& text);
+std::optional<WallTime> time_of(std::string_view text);
 WallTime created_at(api::ObjectView object);  // the epoch if it is unknown
 
 bool pod_active(corev1::Pod pod);       // neither finished nor being deleted

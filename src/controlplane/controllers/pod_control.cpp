@@ -39,7 +39,7 @@ Task<Result<void>> PodControl::remove(api::ObjectView owner, std::vector<PodPtr>
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   std::optional<Error> first_error;
   for (std::size_t i = 0; i < results.size(); ++i) {
-    const std::string& pod = pods[i]->name();
+    const auto& pod = pods[i]->name();
     if (results[i]) {
       outcome->removed(*pods_, *pods[i].object());
       context_.events->event(owner, "Normal", "SuccessfulDelete", "Deleted pod: " + pod);

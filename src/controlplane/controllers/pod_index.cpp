@@ -5,8 +5,8 @@ namespace {
 
 using Requirement = api::LabelSelector::Requirement;
 
-std::string label_key(const std::string& ns, std::string_view name, const std::string& value) {
-  return ns + " " + std::string(name) + "=" + value;
+std::string label_key(std::string_view ns, std::string_view name, std::string_view value) {
+  return fmt::format("{} {}={}", ns, name, value);
 }
 
 // The keys of which a matching pod has one. Empty if the operator does not name them.
@@ -25,12 +25,12 @@ std::vector<std::string> required_keys(const std::string& ns, const Requirement&
 
 void index_by_node(PodInformer pods) {
   pods.add_index(kPodsByNode, [](corev1::Pod pod) {
-    const std::string& node = pod.spec().node_name();
-    return node.empty() ? std::vector<std::string>() : std::vector{node};
+    const auto& node = pod.spec().node_name();
+    return node.empty() ? std::vector<std::string>() : std::vector<std::string>{node};
   });
 }
 
-std::vector<std::string> label_keys(const std::string& ns, api::MapView<std::string> labels) {
+std::vector<std::string> label_keys(std::string_view ns, api::MapView<std::string> labels) {
   std::vector<std::string> keys;
   for (const auto [name, value] : labels) {
     keys.push_back(label_key(ns, name, value));

@@ -21,7 +21,7 @@ void index_by_node(PodInformer pods);
 inline constexpr const char* kByLabel = "label";
 
 // Returns one index key for each label.
-std::vector<std::string> label_keys(const std::string& ns, api::MapView<std::string> labels);
+std::vector<std::string> label_keys(std::string_view ns, api::MapView<std::string> labels);
 void index_by_label(PodInformer pods);
 // Returns a superset of the pods that `selector` matches. `pods` needs index_by_label().
 std::vector<PodPtr> pod_candidates(PodInformer pods, const std::string& ns,

@@ -41,8 +41,8 @@ class PodTally {
   virtual ~PodTally() = default;
 
   // `pod` is null if the pod was deleted.
-  void record(const std::string& name, PodPtr pod) {
-    changed_.insert_or_assign(name, std::move(pod));
+  void record(std::string name, PodPtr pod) {
+    changed_.insert_or_assign(std::move(name), std::move(pod));
   }
   // Returns when the totals reflect the cache. Several tasks may call it at once; each must keep
   // the tally alive.

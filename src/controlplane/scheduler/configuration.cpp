@@ -79,7 +79,7 @@ Result<void> check_types(const Value& value, const std::string& path) {
 
 void remove(std::vector<PluginRef>& from, api::ListView<kubeschedulerv1::Plugin> disabled) {
   for (const auto item : disabled) {
-    const std::string& name = item.name();
+    const auto& name = item.name();
     std::erase_if(from, [&](const PluginRef& ref) { return name == "*" || ref.name == name; });
   }
 }
@@ -160,7 +160,7 @@ Result<Profile> read_profile(kubeschedulerv1::KubeSchedulerProfile v, const std:
   SKIFF_CHECK(read_plugins(v.plugins(), path + ".plugins", out));
   for (const auto config : v.plugin_config()) {
     SKIFF_CHECK(check_fields(config, path + ".pluginConfig", {"name", "args"}));
-    const std::string& name = config.name();
+    const auto& name = config.name();
     if (std::ranges::count(plugins::defaults(), name, &PluginRef::name) != 0) {
       SKIFF_CHECK(check_types(config.args(), name));
     }

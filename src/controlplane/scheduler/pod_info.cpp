@@ -76,7 +76,7 @@ void collect_host_ports(corev1::PodSpec spec, std::vector<HostPort>& out) {
 }
 
 // Normalizes an image name to the form in the node status.
-std::string with_tag(const std::string& image) {
+std::string with_tag(const api::String& image) {
   const std::size_t slash = image.rfind('/');
   const std::size_t colon = image.rfind(':');
   const bool tagged = colon != std::string::npos && (slash == std::string::npos || colon > slash);
@@ -187,7 +187,7 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
                       preferred_anti_affinity_terms);
   for (const auto c : spec.topology_spread_constraints()) {
     spread_constraints.push_back(SpreadConstraint::parse(c));
-    for (const std::string& name : c.match_label_keys()) {
+    for (const auto& name : c.match_label_keys()) {
       if (const Value* value = labels.find(name))
         spread_constraints.back().selector.add(
             {name, LabelSelector::Operator::in, {value->as_string()}});

@@ -15,7 +15,7 @@ void add_to(Counts& counts, const typename Counts::key_type& key, int delta) {
 }
 }  // namespace
 
-const std::string* NodeInfo::label(const std::string& key) const {
+const api::String* NodeInfo::label(std::string_view key) const {
   const Value* value = labels.find(key);
   return value != nullptr ? &value->as_string() : nullptr;
 }
@@ -36,7 +36,7 @@ void NodeInfo::set_node(corev1::Node node) {
   }
   images.clear();
   for (const corev1::ContainerImage image : node.status().images()) {
-    for (const std::string& image_name : image.names()) images[image_name] = image.size_bytes();
+    for (const auto& image_name : image.names()) images[image_name] = image.size_bytes();
   }
 }
 
@@ -60,7 +60,7 @@ PodInfoPtr NodeInfo::remove_pod(const std::string& uid) {
   return removed;
 }
 
-void Topology::set(const NodeInfo& node, const std::string* value) {
+void Topology::set(const NodeInfo& node, const api::String* value) {
   if (node.position >= domains_.size()) domains_.resize(node.position + 1);
   const auto next = static_cast<std::uint32_t>(numbers_.size());
   domains_[node.position] = value ? numbers_.try_emplace(*value, next).first->second : kNone;

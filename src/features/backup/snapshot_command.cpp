@@ -357,7 +357,7 @@ Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
   const bool is_running = target.local->supervisor() != 0;
   if (is_running && !restores) return target.local->require_running();
   if (is_running) {
-    const std::string& name = target.local->name();
+    const auto& name = target.local->name();
     return Error{Code::conflict, "the cluster \"" + name + "\" is running; run skiff stop " + name +
                                      ", restore, and run skiff start " + name};
   }

@@ -127,7 +127,7 @@ std::string no_endpoints_reason(const Cluster& cluster, corev1::Service service)
 void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, CheckResults& results) {
   std::string failure;
   const auto check_backend = [&](networkingv1::IngressBackend backend) {
-    const std::string& name = backend.service().name();
+    const auto& name = backend.service().name();
     const auto service = find_object(cluster.services, ingress.ns(), name);
     if (backend.has_resource()) {
       failure = "its resource backend is not a Service";
@@ -143,7 +143,7 @@ void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, Check
     for (const auto path : rule.http().paths()) check_backend(path.backend());
   }
   for (const auto tls : ingress.spec().tls()) {
-    const std::string& name = tls.secret_name();
+    const auto& name = tls.secret_name();
     if (!name.empty() && !find_object(cluster.secrets, ingress.ns(), name)) {
       failure = "there is no Secret " + name + " with its certificate";
     }
@@ -201,7 +201,7 @@ void report_name_resolution(const Cluster& cluster, const Ptr<corev1::Pod>& pod,
 void report_cluster(const Cluster& cluster, CheckResults& results) {
   for (const auto& node : cluster.nodes) {
     if (wellknown::is_virtual(node->json())) continue;
-    const std::string& range = node->spec().pod_cidr();
+    const auto& range = node->spec().pod_cidr();
     results.report(
         !range.empty(),
         "node " + node->name() + (range.empty() ? " has no pod CIDR" : " has pod CIDR " + range));

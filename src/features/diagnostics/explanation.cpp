@@ -115,7 +115,7 @@ class StatusCheck {
   }
 
   void check_pod_phase(corev1::Pod pod) {
-    const std::string& phase = pod.status().phase();
+    const auto& phase = pod.status().phase();
     if (api::is_ready(pod) || phase == "Succeeded") return;
     add(phase == "Failed" ? "has failed" : "is not ready");
   }
@@ -222,8 +222,7 @@ class StatusCheck {
       const std::span<const std::string_view> healthy = kHealthyConditions;
       const auto problem_types = condition.status() == "True" ? unhealthy : healthy;
       if (std::ranges::find(problem_types, condition.type()) == problem_types.end()) continue;
-      const std::string& cause =
-          condition.message().empty() ? condition.reason() : condition.message();
+      const auto& cause = condition.message().empty() ? condition.reason() : condition.message();
       add(fmt::format("has the condition {}={}{}{}", condition.type(), condition.status(),
                       cause.empty() ? "" : ": ", cause));
     }

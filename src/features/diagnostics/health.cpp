@@ -37,9 +37,9 @@ constexpr std::pair<const char*, const char*> kPressureAdvice[] = {
     {"PIDPressure", "find the pod that starts too many processes, or raise kernel.pid_max"}};
 
 void check_node(Node node, Health& out) {
-  const std::string& name = node.name();
+  const auto& name = node.name();
   const auto ready = api::find_condition(node.status(), "Ready");
-  const std::string& local_cluster = node.labels()[wellknown::kLocalCluster];
+  const auto& local_cluster = node.labels()[wellknown::kLocalCluster];
   if (ready.status() != "True" && !local_cluster.empty()) {
     out.warnings.push_back(
         {"node " + name + " is not ready: " + ready.message(),

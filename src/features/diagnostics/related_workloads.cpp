@@ -48,7 +48,7 @@ class RelatedObjects {
     std::string last_success;
     for (const auto job : api::batchv1::JobList(jobs).items()) {
       if (!api::is_condition_true(job, "Complete")) continue;
-      last_success = std::max(last_success, job.metadata().creation_timestamp());
+      last_success = std::max<std::string>(last_success, job.metadata().creation_timestamp());
     }
     api::Value current = api::Value::array();
     for (const auto job : api::batchv1::JobList(jobs).items()) {

@@ -175,8 +175,7 @@ Task<std::string> last_event_of(client::HttpClient* client, const Subject* subje
   std::string time;
   std::string message;
   for (const auto event : api::corev1::EventList(*events).items()) {
-    const std::string& seen =
-        event.last_timestamp().empty() ? event.event_time() : event.last_timestamp();
+    const auto& seen = event.last_timestamp().empty() ? event.event_time() : event.last_timestamp();
     if (seen < time) continue;
     time = seen;
     message = only_if_warning && event.type() != "Warning" ? "" : event.message();

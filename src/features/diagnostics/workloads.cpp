@@ -102,7 +102,7 @@ class Diagnosis {
             {wellknown::local_path::kDataMissing, "has no data: " + missing.message(),
              "put the directory back, or create it to start with an empty volume"});
       }
-      const std::string& phase = claim.status().phase();
+      const auto& phase = claim.status().phase();
       const corev1::Event event = warning_of(claim.metadata());
       if (phase != "Lost" && (phase != "Pending" || !event.is_set())) continue;
       add("", "persistentvolumeclaims", "pvc", claim.metadata(),
@@ -154,7 +154,7 @@ class Diagnosis {
   std::optional<Symptom> check_container(corev1::Pod pod, corev1::ContainerStatus c,
                                          bool init) const {
     const auto waiting = c.state().waiting();
-    const std::string& reason = waiting.reason();
+    const auto& reason = waiting.reason();
     const bool terminated = c.state().has_terminated();
     const auto exit = terminated ? c.state().terminated() : c.last_state().terminated();
     // A container that ended with its node, as in `skiff stop` or a reboot, did not crash.
@@ -222,7 +222,7 @@ class Diagnosis {
     }
     const auto scheduled = api::find_condition(status, "PodScheduled");
     if (scheduled.reason() == "Unschedulable" || scheduled.reason() == "SchedulerError") {
-      const std::string& message = scheduled.message();
+      const auto& message = scheduled.message();
       return Symptom{"Unschedulable",
                      "is unschedulable: " + message.substr(0, message.find(" preemption: ")),
                      "skiff why " + kubectl_arguments(pod.metadata())};

@@ -200,7 +200,7 @@ Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmJobPlan plan,
   options.force = true;
   for (Value& object : plan.dependencies) {
     const api::metav1::PartialObjectMetadata header(object);
-    const std::string& kind = header.kind();
+    const auto& kind = header.kind();
     const Ref* collection = kind == "ServiceAccount" ? &resources::kServiceAccounts
                             : kind == "Secret"       ? &resources::kSecrets
                             : kind == "ConfigMap"    ? &resources::kConfigMaps

@@ -195,10 +195,10 @@ Editor<corev1::Volume> add_volume(Editor<corev1::PodSpec> pod, const char* name,
 
 // Mounts the credentials and CAs that the chart's repository needs.
 void add_credentials(Editor<corev1::PodSpec> pod, HelmChartSpec spec) {
-  if (const std::string& auth = spec.auth_secret().name(); !auth.empty()) {
+  if (const auto& auth = spec.auth_secret().name(); !auth.empty()) {
     add_volume(pod, "auth", "/auth").secret().set_secret_name(auth);
   }
-  if (const std::string& docker = spec.docker_registry_secret().name(); !docker.empty()) {
+  if (const auto& docker = spec.docker_registry_secret().name(); !docker.empty()) {
     const auto secret = add_volume(pod, "dockerconfig", "/home/klipper-helm/.docker").secret();
     secret.set_secret_name(docker)
         .items()
@@ -206,7 +206,7 @@ void add_credentials(Editor<corev1::PodSpec> pod, HelmChartSpec spec) {
         .set_key(".dockerconfigjson")
         .set_path("config.json");
   }
-  if (const std::string& ca = spec.repo_ca_config_map().name(); !ca.empty()) {
+  if (const auto& ca = spec.repo_ca_config_map().name(); !ca.empty()) {
     add_volume(pod, "ca-files", "/ca-files").config_map().set_name(ca);
   }
 }
@@ -239,7 +239,7 @@ class Values {
     for (const auto secret : spec.values_secrets()) {
       if (secret.keys().empty() || secret.name() == secret_->name()) continue;
       const auto source = volume_.edit().sources().add().secret().set_name(secret.name());
-      for (const std::string& key : secret.keys()) {
+      for (const auto& key : secret.keys()) {
         std::string index = fmt::to_string(++number);
         index.insert(0, 3 - std::min<std::size_t>(index.size(), 3), '0');
         source.items().add().set_key(key).set_path(prefix + index + "-" + owner +
@@ -367,7 +367,7 @@ std::string unmanaged_reason(HelmChart chart) {
   const HelmChartSpec spec = chart.spec();
   const auto annotations = chart.annotations();
   if (annotations.contains(kUnmanaged)) return "it is annotated as unmanaged";
-  const std::string& manager = annotations[kManagedBy];
+  const auto& manager = annotations[kManagedBy];
   if (!manager.empty() && manager != kHelmController) return manager + " manages it";
   if (spec.chart().empty() && spec.chart_content().empty()) {
     return "it specifies no chart";
@@ -379,7 +379,7 @@ std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig c
   std::vector<std::string> out;
   for (const auto secrets : {chart.spec().values_secrets(), config.spec().values_secrets()}) {
     for (const auto secret : secrets) {
-      const std::string& name = secret.name();
+      const auto& name = secret.name();
       if (!secret.ignore_updates() && !name.empty()) out.push_back(name);
     }
   }
@@ -400,7 +400,7 @@ std::string input_hash(HelmChart chart, HelmChartConfig config, const HelmSecret
     add(source.values_content());
     if (!source.values().empty()) append_values(text, source.values());
     for (const auto secret : source.values_secrets()) {
-      for (const std::string& key : secret.keys()) add(secret.name() + "/" + key);
+      for (const auto& key : secret.keys()) add(secret.name() + "/" + key);
     }
   };
   add_values(spec);
@@ -437,7 +437,7 @@ HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
   if (!spec.repo_ca().empty()) values.put("RepoCA", "ca-file.pem", spec.repo_ca());
 
   auto content = object_for_chart<corev1::ConfigMap>(chart, content_name(view));
-  if (const std::string& archive = spec.chart_content(); !archive.empty()) {
+  if (const auto& archive = spec.chart_content(); !archive.empty()) {
     content.edit().data().set(chart.name() + ".tgz.base64", archive);
   }
   Document<corev1::PodTemplateSpec> pod = pod_template(view, settings);

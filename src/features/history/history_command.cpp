@@ -86,7 +86,7 @@ std::optional<std::string> changes_text(const Change& c, bool show_all) {
 std::string name_of(const Change& c, bool with_namespace) {
   const api::ObjectView object(c.object);
   std::string name = display_name(*c.resource, object.name());
-  const std::string& ns = object.ns();
+  const auto& ns = object.ns();
   if (with_namespace && !ns.empty()) name += " in " + ns;
   return name;
 }

@@ -247,8 +247,8 @@ class StatefulClaims {
   }
   bool contains(const ResourceObject& d) const {
     if (!d.resource->is("", "persistentvolumeclaims")) return false;
-    const std::string& name = ObjectView(d.object).name();
-    return prefixes_.contains(name.substr(0, name.find_last_not_of("0123456789") + 1));
+    const auto& name = ObjectView(d.object).name();
+    return prefixes_.contains(name.substr(0, name.view().find_last_not_of("0123456789") + 1));
   }
 
  private:
@@ -347,7 +347,7 @@ std::vector<ResourceObject> dependents_of(const std::string& uid,
     const auto [begin, end] = by_owner.equal_range(owners.back());
     owners.pop_back();
     for (auto it = begin; it != end; ++it) {
-      const std::string& dependent = api::object_meta(it->second->object).uid();
+      const auto& dependent = api::object_meta(it->second->object).uid();
       if (!seen.insert(dependent).second) continue;
       owners.push_back(dependent);
       out.push_back(*it->second);
@@ -366,7 +366,7 @@ Omissions find_omissions(const std::vector<ResourceObject>& earlier,
     const ResourceObject* counterpart = comparison.current(d);
     if (counterpart == nullptr || !is_bound_claim(d)) continue;
     const api::corev1::PersistentVolumeClaim claim(counterpart->object);
-    const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
+    const auto& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
     if (claim.spec().volume_name() == volume) continue;
     if (claim.metadata().annotations()[wellknown::local_path::kRestoreFrom] == volume) continue;
     out.replaced_claims.push_back(claim.metadata().name());

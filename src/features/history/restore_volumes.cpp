@@ -37,9 +37,9 @@ Task<Result<client::ObjectPtr>> wait_for_reclaim(Session* s, std::string name) {
 
 Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   const PersistentVolumeClaim claim(step->before);
-  const std::string& volume = claim.spec().volume_name();
-  const std::string& node = claim.metadata().annotations()[api::kSelectedNode];
-  const std::string& provisioner = claim.metadata().annotations()[kStorageProvisioner];
+  const auto& volume = claim.spec().volume_name();
+  const auto& node = claim.metadata().annotations()[api::kSelectedNode];
+  const auto& provisioner = claim.metadata().annotations()[kStorageProvisioner];
   if (provisioner != wellknown::local_path::kProvisioner &&
       provisioner != wellknown::local_path::kRancherProvisioner) {
     co_return "volume " + volume + " was deleted";

@@ -24,7 +24,7 @@ std::vector<std::string> prerequisites(const RegistryWrite& write) {
   const registry::Target& target = write.target;
   if (write.type != RegistryWrite::Type::create || target.ns.empty()) return {};
   std::vector<std::string> keys{core_key("namespaces", "", target.ns)};
-  const std::string& account = api::corev1::Pod(write.object).spec().service_account_name();
+  const auto& account = api::corev1::Pod(write.object).spec().service_account_name();
   if (target.resource->is("", "pods") && !account.empty()) {
     keys.push_back(core_key("serviceaccounts", target.ns, account));
   }

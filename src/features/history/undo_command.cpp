@@ -98,7 +98,7 @@ Task<std::string> deleted_crd_warnings(Session* s, std::int64_t revision) {
   if (!earlier || !live) co_return out;  // read_objects() reports this
   using api::apiextensionsv1::CustomResourceDefinitionList;
   for (const auto crd : CustomResourceDefinitionList(*earlier).items()) {
-    const std::string& name = crd.name();
+    const auto& name = crd.name();
     const auto same = [&](ObjectView other) { return other.name() == name; };
     if (crd.spec().scope() != api::apiextensionsv1::ResourceScope::kNamespaced) continue;
     if (std::ranges::any_of(CustomResourceDefinitionList(*live).items(), same)) continue;

@@ -58,7 +58,7 @@ Result<HardenedSettings> divide_settings(const api::Value& given, const Hardened
     if (!to.has(name) && !old.has(name)) to.set(name, std::move(value));
   };
   // A server's name is reserved, so the node cannot share it.
-  const std::string& node = given.has("node-name") ? given["node-name"].as_string() : node_name;
+  const std::string node = given.has("node-name") ? given["node-name"].as_string() : node_name;
   add_default(out.control_plane, saved.control_plane, "node-name", node + "-control-plane");
   add_default(out.control_plane, saved.control_plane, "disable", "kubelet");
   add_default(out.agent, saved.agent, "seccomp-default", true);

@@ -37,7 +37,7 @@ bool minify(Value& config, std::string name) {
 }
 
 Result<int> print_contexts(const Value& config, const Request& r) {
-  const std::string& current = clientcmdv1::Config(config).current_context();
+  const auto& current = clientcmdv1::Config(config).current_context();
   const std::vector<std::string> names(r.arguments.begin() + 1, r.arguments.end());
   for (const std::string& name : names) {
     if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr)
@@ -48,7 +48,7 @@ Result<int> print_contexts(const Value& config, const Request& r) {
     rows.push_back({"CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"});
   }
   for (const auto c : clientcmdv1::Config(config).contexts()) {
-    const std::string& name = c.name();
+    const auto& name = c.name();
     if (!names.empty() && std::ranges::count(names, name) == 0) continue;
     if (r.output == "name") {
       rows.push_back({name});
@@ -121,7 +121,7 @@ Result<int> config_main(const Request& request, bool namespace_given) {
   const std::string subcommand = request.arguments.empty() ? "" : request.arguments[0];
   if (subcommand == "get-contexts") return print_contexts(config, request);
   if (subcommand == "current-context") {
-    const std::string& current = clientcmdv1::Config(config).current_context();
+    const auto& current = clientcmdv1::Config(config).current_context();
     if (current.empty()) return bad_request("current-context is not set");
     print_out("{}\n", current);
     return 0;

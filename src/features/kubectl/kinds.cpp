@@ -20,7 +20,7 @@ struct StringPool {
   std::string_view intern(const std::string& text) { return texts.emplace_back(text); }
   std::span<const std::string_view> intern_list(api::ListView<std::string> list) {
     auto& out = lists.emplace_back();
-    for (const std::string& item : list) out.push_back(intern(item));
+    for (const auto& item : list) out.push_back(intern(item));
     return out;
   }
 };
@@ -120,7 +120,7 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
     if (resource_of(*s, document) == nullptr) SKIFF_CO_CHECK(co_await discover_resources(s));
     const Resource* resource = resource_of(*s, document);
     const api::metav1::PartialObjectMetadata object(document);
-    const std::string& ns = object.ns();
+    const auto& ns = object.ns();
     if (resource == nullptr) {
       // The others may include its CRD, so that a second attempt succeeds.
       s->report_error(bad_request(fmt::format(

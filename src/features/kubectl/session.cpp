@@ -199,7 +199,7 @@ std::string display_name(const Resource& r, std::string_view name) {
 const Resource* resource_of(const Session& s, const Value& object) {
   const auto gv = api::GroupVersion::parse(TypeMeta(object).api_version());
   if (!gv) return nullptr;
-  const std::string& kind = TypeMeta(object).kind();
+  const auto& kind = TypeMeta(object).kind();
   for (const Resource& r : s.discovered_resources) {
     if (r.group == gv->group && r.version == gv->version && r.kind == kind) return &r;
   }

@@ -24,7 +24,7 @@ const char* dry_run_suffix(const Request& r) {
 
 client::Ref ref_for(const Session& s, const api::Resource& r, const Value& object) {
   client::Ref ref = s.ref_of(r, api::ObjectView(object).name());
-  const std::string& ns = api::ObjectView(object).ns();
+  const auto& ns = api::ObjectView(object).ns();
   if (r.namespaced) ref.ns = ns.empty() ? s.ns : ns;
   return ref;
 }

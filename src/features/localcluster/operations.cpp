@@ -70,7 +70,7 @@ Result<void> stop_supervisor(const cmdutil::LocalCluster& cluster, int signal) {
 }
 
 Result<ClusterLock> ClusterLock::acquire(const cmdutil::LocalCluster& cluster) {
-  const std::string& directory = cluster.directory();
+  const auto& directory = cluster.directory();
   constexpr int kTries = 1000;  // each time, another command has removed a directory
   for (int i = 0; i < kTries; ++i) {
     fs::path partial;

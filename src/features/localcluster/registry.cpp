@@ -137,7 +137,7 @@ Result<void> check_references(const api::Value& manifest, const std::string& blo
     for (const api::Value& item : manifest[list].items()) references.push_back(&item);
   }
   for (const api::Value* reference : references) {
-    const std::string& digest = (*reference)["digest"].as_string();
+    const auto& digest = (*reference)["digest"].as_string();
     std::error_code ec;
     if (reference->has("urls") || fs::is_regular_file(blobs + digest_digits(digest), ec)) continue;
     return bad_request("the manifest refers to the missing blob \"" + digest + "\"");

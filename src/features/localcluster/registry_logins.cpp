@@ -69,8 +69,8 @@ Result<runtime::RegistryAuth> run_credential_helper(const std::string& helper,
   if (result.status != 0 || !login || (*login)["Secret"].as_string().empty()) {
     return Error{Code::not_found, name + " has no login for " + server};
   }
-  const std::string& user = (*login)["Username"].as_string();
-  const std::string& secret = (*login)["Secret"].as_string();
+  const auto& user = (*login)["Username"].as_string();
+  const auto& secret = (*login)["Secret"].as_string();
   if (user == "<token>") return runtime::RegistryAuth{"", "", secret};
   return runtime::RegistryAuth{user, secret, ""};
 }

@@ -56,9 +56,9 @@ Result<tcp::endpoint> endpoint_of_service(api::corev1::Service service, const st
     const bool matches =
         wanted.empty() || wanted == port.name() || wanted == fmt::to_string(port.port());
     if (!matches || port.protocol().str() != "TCP") continue;
-    for (const std::string& text : service.spec().cluster_ips()) {
+    for (const auto& text : service.spec().cluster_ips()) {
       boost::system::error_code ec;
-      const auto address = asio::ip::make_address_v4(text, ec);
+      const auto address = asio::ip::make_address_v4(std::string(text), ec);
       if (!ec) return tcp::endpoint(address, static_cast<std::uint16_t>(port.port()));
     }
     return unavailable("the Service has no IPv4 cluster IP; use skiff connect");

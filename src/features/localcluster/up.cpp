@@ -104,14 +104,14 @@ Task<Result<void>> apply_settings(Env env, cmdutil::LocalCluster cluster,
 // The name of a node above `nodes` that holds data of the volume, or "".
 std::string removed_node_with_data(const cmdutil::LocalCluster& cluster, std::int64_t nodes,
                                    api::corev1::PersistentVolume object) {
-  const std::string& owner = object.labels()[wellknown::local_path::kNode];
+  const auto& owner = object.labels()[wellknown::local_path::kNode];
   if (cmdutil::node_number(owner) > nodes) return owner;
   const auto spec = object.spec();
   const auto terms = spec.node_affinity().required().node_selector_terms();
-  const std::string& named = terms[0].match_expressions()[0].values()[0];
+  const auto& named = terms[0].match_expressions()[0].values()[0];
   if (cmdutil::node_number(named) > nodes) return named;
   // Other volumes are wherever their pods have run.
-  const std::string& path = wellknown::volume_path(spec);
+  const auto& path = wellknown::volume_path(spec);
   for (std::int64_t number = nodes + 1; !path.empty() && number <= kMaxMachines; ++number) {
     std::error_code ec;
     const bool empty = fs::is_empty(cluster.file(cmdutil::node_name(number)) + "/root/" + path, ec);

@@ -82,14 +82,14 @@ ManifestFile read_one(const fs::path& path) {
 
 // Namespaces and CRDs are applied first, because other objects may depend on them.
 int apply_order(const Value& document) {
-  const std::string& kind = PartialObjectMetadata(document).kind();
+  const auto& kind = PartialObjectMetadata(document).kind();
   if (kind == "Namespace") return 0;
   return kind == "CustomResourceDefinition" ? 1 : 2;
 }
 
 Result<void> add_objects(Value document, std::size_t number, std::vector<Value>& out) {
   const PartialObjectMetadata object(document);
-  const std::string& kind = object.kind();
+  const auto& kind = object.kind();
   const auto items = api::metav1::PartialObjectMetadataList(document).items();
   if (kind.ends_with("List") && items.json().is_array()) {
     for (const auto item : items) SKIFF_CHECK(add_objects(item.json(), number, out));

@@ -81,7 +81,7 @@ bool is_recreated_for_chart(const Object& object) {
 
 // k3s' schema of an Addon would prune the status that skiff writes.
 bool is_k3s_crd(const Object& object) {
-  const std::string& name = object.view().name();
+  const auto& name = object.view().name();
   return object.group == "apiextensions.k8s.io" &&
          name.substr(name.find('.') + 1) == "k3s.cattle.io";
 }
@@ -89,7 +89,7 @@ bool is_k3s_crd(const Object& object) {
 // What k3s and the upstream components in it generate, and skiff creates again or does not need.
 bool is_generated(const Object& object) {
   const auto view = object.view();
-  const std::string& name = view.name();
+  const auto& name = view.name();
   if (object.group == "k3s.cattle.io" || is_k3s_crd(object)) return true;
   if (!chart_of(object).name.empty()) return is_recreated_for_chart(object);
   if (object.is("apps", "daemonsets")) {
@@ -167,7 +167,7 @@ bool remove_k3s_finalizers(Object& object, bool k3s_cloud_controller) {
 bool has_k3s_cloud_controller(const std::vector<Object>& objects) {
   return std::ranges::none_of(objects, [](const Object& object) {
     if (!object.is<corev1::Node>()) return false;
-    const std::string& provider = corev1::Node(object.document).spec().provider_id();
+    const auto& provider = corev1::Node(object.document).spec().provider_id();
     return !provider.empty() && !provider.starts_with("k3s://");
   });
 }

@@ -97,7 +97,7 @@ Result<Decryption> Decryption::from_configuration(const api::Value& configuratio
           {"secretbox", Cipher::secretbox, provider.secretbox()}};
       for (const auto& [name, cipher, settings] : ciphers) {
         for (const auto key : settings.keys()) {
-          const std::string& key_name = key.name();
+          const auto& key_name = key.name();
           Result<std::string> secret = base64_decode(key.secret());
           if (!secret) return annotate(secret.error(), "key " + key_name);
           std::string prefix = std::string(kEncryptedPrefix) + name + ":v1:" + key_name + ":";

@@ -160,7 +160,7 @@ void use_storage_version(Crd crd, Object& object) {
 api::NamespacedName Object::applied_for(std::string_view group_version_kind) const {
   const auto annotations = view().annotations();
   if (annotations["objectset.rio.cattle.io/owner-gvk"] != group_version_kind) return {};
-  const std::string& ns = annotations["objectset.rio.cattle.io/owner-namespace"];
+  const auto& ns = annotations["objectset.rio.cattle.io/owner-namespace"];
   return {ns.empty() ? view().ns() : ns, annotations["objectset.rio.cattle.io/owner-name"]};
 }
 

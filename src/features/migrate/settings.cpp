@@ -84,7 +84,7 @@ K3sFlags k3s_flags_of(api::corev1::Node node) {
   // ["server", "--disable", "traefik", "--cluster-init"]
   if (const auto arguments = api::parse_json(node.annotations()["k3s.io/node-args"])) {
     for (std::size_t i = 0; i < arguments->items().size(); ++i) {
-      const std::string& argument_text = (*arguments)[i].as_string();
+      const auto& argument_text = (*arguments)[i].as_string();
       if (!argument_text.starts_with('-')) continue;
       std::string name(trim(argument_text, "-"));
       if (name == "d") name = "data-dir";

@@ -51,7 +51,7 @@ void adopt_volume(Object& object, const StorageNodes& nodes, const std::string& 
   const corev1::PersistentVolume volume(object.document);
   const std::string name = volume.name();
   const bool local = volume.spec().has_local();
-  const std::filesystem::path path = wellknown::volume_path(volume.spec());
+  const std::filesystem::path path = wellknown::volume_path(volume.spec()).view();
   const StorageNode* node = node_of(volume, nodes);
   if (!node || path.parent_path() != node->storage ||
       volume_of_directory(path.filename().string()) != name) {

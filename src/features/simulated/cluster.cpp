@@ -122,7 +122,7 @@ struct Cluster::State {
   Task<Result<void>> apply_one(api::Value document) {
     const api::metav1::PartialObjectMetadata object(document);
     const auto gv = api::GroupVersion::parse(object.api_version());
-    const std::string& kind = object.kind();
+    const auto& kind = object.kind();
     const std::string what = kind + " " + object.name();
     if (!gv) co_return annotate(gv.error(), what);
     const TimePoint end = env.clock->now() + kKindTimeout;

@@ -86,7 +86,7 @@ struct Nodes::State {
         pods(informers),
         work_added(env_.executor) {
     pods.add_index(kPodsByNode, [](Pod pod) {
-      const std::string& node = pod.spec().node_name();
+      const auto& node = pod.spec().node_name();
       return node.empty() ? std::vector<std::string>() : std::vector<std::string>{node};
     });
     nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& current) {
@@ -113,7 +113,7 @@ struct Nodes::State {
 
   void pod_changed(const Ptr<Pod>& before, const Ptr<Pod>& current) {
     const Pod pod = current ? *current : *before;
-    const std::string& address = pod.status().pod_ip();
+    const auto& address = pod.status().pod_ip();
     if (!address.empty()) addresses.set(address, current && !api::is_pod_terminal(*current));
     if (current && simulates(pod.spec().node_name())) plan(pod);
   }

@@ -136,7 +136,7 @@ Document<PodStatus> running_status(Pod pod, const std::string& address, std::int
 
 // The status of a pod whose containers have just exited.
 Document<PodStatus> exited_status(Pod pod, int code, const std::string& now) {
-  const std::string& since = first_container(pod).state().running().started_at();
+  const auto& since = first_container(pod).state().running().started_at();
   const Document<ContainerState> terminated =
       terminated_state(code, since.empty() ? now : since, now);
   const std::int64_t restarts = first_container(pod).restart_count();

@@ -21,7 +21,7 @@ Result<DurationRange> parse_duration_range(const std::string& text) {
 
 // "10%"
 Result<double> parse_percentage(const Value& value) {
-  const std::string& text = value.as_string();
+  const auto& text = value.as_string();
   const int percent = parse_integer<int>(text.substr(0, text.size() - 1)).value_or(-1);
   if (!text.ends_with('%') || percent < 0 || percent > 100)
     return bad_request("fails: expected a percentage, such as 10%");

@@ -16,7 +16,7 @@ using Kind = SimEvent::Kind;
 
 Result<std::string> read_manifest(const std::filesystem::path& directory, const Value& name) {
   if (name.as_string().empty()) return bad_request("expected the name of a file with manifests");
-  return files::read(directory / name.as_string());
+  return files::read(directory / name.as_string().view());
 }
 
 Result<SimEvent> parse_event(const Value& document, const std::filesystem::path& directory) {

@@ -47,7 +47,7 @@ std::vector<api::Ptr<T>> list_all(Cluster& cluster) {
 }
 
 void count_pod(Pod pod, const std::set<std::string>& ready_nodes, SimSample& out) {
-  const std::string& phase = pod.status().phase();
+  const auto& phase = pod.status().phase();
   if (phase == "Succeeded") {
     ++out.succeeded;
   } else if (phase == "Failed") {

@@ -27,7 +27,7 @@ bool is_headless(Service service) { return service.spec().cluster_ip() == "None"
 
 std::vector<IpAddress> cluster_ips(Service service) {
   std::vector<IpAddress> ips;
-  for (const std::string& text : service.spec().cluster_ips()) {
+  for (const auto& text : service.spec().cluster_ips()) {
     if (const auto ip = IpAddress::parse(text)) ips.push_back(*ip);
   }
   if (!ips.empty()) return ips;
@@ -91,7 +91,7 @@ std::vector<std::string> addresses_of_headless(EndpointSlice slice) {
   std::vector<std::string> keys;
   if (!slice.labels().contains(kHeadlessLabel)) return keys;
   for (const auto endpoint : slice.endpoints()) {
-    for (const std::string& ip : endpoint.addresses()) keys.push_back(ip);
+    for (const auto& ip : endpoint.addresses()) keys.push_back(ip);
   }
   return keys;
 }
@@ -153,7 +153,7 @@ class Zone::Lookup {
     for (const auto endpoint : slice.endpoints()) {
       // Absent means ready. Services that publish unready addresses have them as ready here.
       if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
-      for (const std::string& text : endpoint.addresses()) {
+      for (const auto& text : endpoint.addresses()) {
         const auto ip = IpAddress::parse(text);
         if (ip) visit(*ip, endpoint.hostname().empty() ? dashed(*ip) : endpoint.hostname());
       }

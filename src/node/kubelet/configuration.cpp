@@ -135,7 +135,7 @@ constexpr Field kFields[] = {
      }},
     {"clusterDomain",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       const std::string& domain = v.as_string();
+       const auto& domain = v.as_string();
        if (domain.empty() || domain.find_first_of(" \t\n") != std::string::npos) {
          return field_error(f, "expected a domain such as cluster.local");
        }

@@ -80,7 +80,7 @@ std::string dns_denial_reason(const PodPtr& pod, const std::string& address, Pol
   const PolicyPod target = dns_server(IpAddress());
   std::string names;
   // An IP block with the pod CIDR also allows DNS. The pod's address stands for that range.
-  for (const std::string& at : {address, pod->status().pod_ip()}) {
+  for (const std::string& at : {address, std::string(pod->status().pod_ip())}) {
     const PodPtr dns = component_pod_at(at, wellknown::dns_labels());
     names = denied_by(*pod, dns, &target, false, {pod, dns, 53, IPPROTO_UDP}, policies, labels_of);
     if (names.empty()) return "";

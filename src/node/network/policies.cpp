@@ -27,7 +27,7 @@ constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min, kPolicySyncTimeout = 10
 // Includes the UID, because a deleted pod can still run beside its successor. A mirror pod has the
 // key of its static pod.
 NamespacedName local_key(Pod pod) {
-  const std::string& mirrored = pod.annotations()["kubernetes.io/config.mirror"];
+  const auto& mirrored = pod.annotations()["kubernetes.io/config.mirror"];
   return {pod.ns(), pod.name() + "/local/" + (mirrored.empty() ? pod.uid() : mirrored)};
 }
 
@@ -151,7 +151,7 @@ struct PolicyController::State {
     const auto previous = node_source_addresses(*before);
     const auto current = node_source_addresses(*now);
     if (previous == current) return;
-    const std::string& name = (now ? now : before)->name();
+    const auto& name = (now ? now : before)->name();
     for (std::size_t i = 0; i < std::max(previous.size(), current.size()); ++i) {
       const NamespacedName key{"kube-system", fmt::format("the proxy of {} {}", name, i)};
       for (PolicyTable& table : tables) table.set_pod(key, std::nullopt, false);

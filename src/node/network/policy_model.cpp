@@ -53,7 +53,7 @@ void add_peer(networkingv1::NetworkPolicyPeer peer, const std::string& ns, Polic
     const auto cidr = Prefix::parse(peer.ip_block().cidr());
     if (!cidr) return;
     PolicyBlock block{*cidr, {}};
-    for (const std::string& text : peer.ip_block().except()) {
+    for (const auto& text : peer.ip_block().except()) {
       const auto except = Prefix::parse(text);
       if (!except) return;  // skipping only the exception would allow its addresses
       if (except->address.v6 == cidr->address.v6) block.except.push_back(*except);
@@ -156,7 +156,7 @@ std::vector<IpAddress> node_source_addresses(api::corev1::Node node) {
   for (const auto entry : node.status().addresses()) {
     if (const auto address = IpAddress::parse(entry.address())) out.push_back(*address);
   }
-  for (const std::string& cidr : node.spec().pod_cidrs()) {
+  for (const auto& cidr : node.spec().pod_cidrs()) {
     const auto range = Prefix::parse(cidr);
     if (range) out.push_back(netlink::nth_address(*range, 1));
   }

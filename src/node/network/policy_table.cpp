@@ -246,7 +246,7 @@ void PolicyTable::set_policy(const NamespacedName& key, api::networkingv1::Netwo
   if (document.is_set()) {
     CompiledPolicy& next = policies_[key];
     bool compiled = false;
-    const std::string& uid = document.uid();
+    const auto& uid = document.uid();
     isolate({"rules", "networking.k8s.io/v1/networkpolicies", key.ns, key.name, uid}, [&] {
       next.policy = parse_policy(document);
       count_references(next.policy, true);

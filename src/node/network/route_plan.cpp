@@ -21,7 +21,7 @@ bool overlap(const Prefix& a, const Prefix& b) {
 
 netlink::Ranges pod_cidrs_of(Node node) {
   netlink::Ranges out;
-  for (const std::string& text : node.spec().pod_cidrs()) {
+  for (const auto& text : node.spec().pod_cidrs()) {
     const auto range = Prefix::parse(text);
     if (range && out.of(range->address.v6) == nullptr) {
       out.list.push_back(network_of(*range));

@@ -29,7 +29,7 @@ bool has_external_address(corev1::Service service) {
 std::vector<std::string> frontend_keys(corev1::Service service) {
   std::vector<std::string> keys;
   if (has_external_address(service)) keys.emplace_back(kHasExternalAddress);
-  for (const std::string& text : service.spec().cluster_ips()) {
+  for (const auto& text : service.spec().cluster_ips()) {
     if (const auto address = IpAddress::parse(text)) keys.push_back(address->to_string());
   }
   for (const auto port : service.spec().ports()) {
@@ -148,12 +148,12 @@ LocalNode OwnerTracker::apply(LocalNode node) const {
   for (const IpAddress& a : addresses_) check_address(a);
   for (const auto& service : services_.by_index(kByFrontend, kHasExternalAddress)) {
     std::set<IpAddress> on_host;
-    const auto add = [&](const std::string& text) {
+    const auto add = [&](std::string_view text) {
       const auto address = IpAddress::parse(text);
       if (address) check_address(*address);
       if (address && addresses_.contains(*address)) on_host.insert(*address);
     };
-    for (const std::string& text : service->spec().external_ips()) add(text);
+    for (const auto& text : service->spec().external_ips()) add(text);
     for (const auto entry : service->status().load_balancer().ingress()) add(entry.ip());
     // A change of `owned` recomputes all Services, and most load balancers have these.
     for (const IpAddress& a : node.internal_ips) on_host.erase(a);

@@ -7,7 +7,7 @@ namespace {
 
 constexpr std::size_t kMaxTriggers = 10000;  // syncs can keep failing
 
-const std::string& trigger_time(api::discoveryv1::EndpointSlice slice) {
+const api::String& trigger_time(api::discoveryv1::EndpointSlice slice) {
   return slice.annotations()["endpoints.kubernetes.io/last-change-trigger-time"];
 }
 
@@ -25,7 +25,7 @@ void ProgrammingLatency::slice_changed(api::discoveryv1::EndpointSlice before,
                                        api::discoveryv1::EndpointSlice now) {
   if (seconds_ == nullptr || triggers_.size() >= kMaxTriggers) return;
   if (now.labels().contains("service.kubernetes.io/headless")) return;  // it has no rules
-  const std::string& text = trigger_time(now);
+  const auto& text = trigger_time(now);
   if (text.empty() || trigger_time(before) == text) return;
   // The first list contains changes from long before this process started.
   const Result<WallTime> time = parse_clamped_time(text);

@@ -184,7 +184,7 @@ struct Proxy::State {
       if (!now) return;
       healthz.set_node(*now);
       set_local_node(local_node.with(*now));
-      const std::string& label = now->labels()[kZoneLabel];
+      const auto& label = now->labels()[kZoneLabel];
       if (std::exchange(zone, label) == label) return;
       for (const Ptr<Service>& service : services.all()) mark_dirty(service->key());
     });

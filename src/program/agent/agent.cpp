@@ -39,7 +39,7 @@ Task<Result<api::Release>> request_release(client::HttpClient* client) {
   SKIFF_CO_TRY(const api::Value document, api::parse_json(response.body));
   const api::diagnosticsv1::VersionInfo version(document);
   // The gitVersion of a kube-apiserver is that of its binary, whatever it emulates.
-  const std::string& emulated = version.emulation_minor();
+  const auto& emulated = version.emulation_minor();
   co_return api::release_of(emulated.empty() ? version.git_version() : "1." + emulated);
 }
 

@@ -38,9 +38,9 @@ void apply_pod_status(api::Editor<api::discoveryv1::Endpoint> endpoint,
                       api::corev1::PodStatus status, bool v6) {
   bool ready = false;
   for (const auto entry : status.pod_ips()) {
-    const std::string& ip = entry.ip();
+    const auto& ip = entry.ip();
     if (ip.empty() || (ip.find(':') != std::string::npos) != v6) continue;
-    endpoint.set_addresses(std::vector{ip});
+    endpoint.set_addresses(std::vector<std::string>{ip});
     ready = api::find_condition(status, "Ready").status() == "True";
   }
   const auto conditions = endpoint.conditions();

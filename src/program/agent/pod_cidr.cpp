@@ -17,7 +17,7 @@ constexpr Duration kPodCidrRetry = 5s;
 
 Ranges pod_cidrs_of(api::corev1::Node node) {
   Ranges out;
-  for (const std::string& text : node.spec().pod_cidrs()) {
+  for (const auto& text : node.spec().pod_cidrs()) {
     const auto range = netlink::Prefix::parse(text);
     if (range && out.of(range->address.v6) == nullptr) out.list.push_back(*range);
   }

@@ -59,7 +59,7 @@ const Value& first_entry(const Value& config, const std::string& kind) {
 bool owns_cluster(const Value& server_config, const Value& cluster) {
   // The port can change at a restart. The CA alone is not enough: a restored snapshot shares it.
   const auto host = [](const Value& c) {
-    const std::string& server = clientcmdv1::Cluster(c).server();
+    const auto& server = clientcmdv1::Cluster(c).server();
     return server.substr(0, server.rfind(':'));
   };
   const Value& ours = first_entry(server_config, "cluster");
@@ -87,7 +87,7 @@ struct ForeignEntries {
       : user_name(name) {
     const Value context_entry = named_entry(config, "context", name);
     // A file that began as a copy of `server_config` has that file's user name.
-    const std::string& copied = clientcmdv1::Config(server_config).contexts()[0].context().user();
+    const auto& copied = clientcmdv1::Config(server_config).contexts()[0].context().user();
     if (clientcmdv1::Context(context_entry).user() == copied) user_name = copied;
     const Value cluster_entry = named_entry(config, "cluster", name);
     const Value user_entry = named_entry(config, "user", user_name);

@@ -28,7 +28,7 @@ void mark_as_root_cluster(Value& server_config, const std::string& name) {
 
 // Returns the context that was current in the file `path` before skiff added its own.
 std::string context_before(const std::string& path, const Value& config) {
-  const std::string& current = clientcmdv1::Config(config).current_context();
+  const auto& current = clientcmdv1::Config(config).current_context();
   const std::optional<LocalCluster> cluster = LocalCluster::current(config);
   if (!cluster) return current;
   const auto settings = cluster->settings();

@@ -112,7 +112,7 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
     for (const auto c : status.conditions()) {
       if (c.type() == "Failed") co_return Error{Code::forbidden, c.message()};
     }
-    const std::string& certificate = status.certificate();
+    const auto& certificate = status.certificate();
     if (!certificate.empty()) {
       SKIFF_CO_TRY(std::string pem, base64_decode(certificate));
       co_return pki::KeyPair{std::move(pem), key.to_pem()};

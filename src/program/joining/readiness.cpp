@@ -57,7 +57,7 @@ std::vector<std::string> endpoint_urls(const api::Object& slice) {
   std::vector<std::string> out;
   for (const auto port : view.ports()) {
     for (const auto endpoint : view.endpoints()) {
-      for (const std::string& a : endpoint.addresses()) {
+      for (const auto& a : endpoint.addresses()) {
         out.push_back("https://" + join_host_port(a, port.port()));
       }
     }

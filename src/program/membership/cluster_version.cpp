@@ -39,7 +39,7 @@ Task<Result<void>> add_agent_versions(registry::Registry* registry,
   SKIFF_CO_TRY(const auto list, co_await nodes.list(all_namespaces));
   const std::vector<MemberVersion> servers = *members;
   for (const auto& node : list.items) {
-    const std::string& release = node->status().node_info().kubelet_version();
+    const auto& release = node->status().node_info().kubelet_version();
     if (release.find(wellknown::kSkiffVersionMark) == std::string::npos ||
         wellknown::is_virtual(node->json()) ||
         std::ranges::count(servers, node->name(), &MemberVersion::name) > 0) {

@@ -69,7 +69,7 @@ Result<void> save_keys(const std::string& data_dir, const JoinResponse& response
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
   for (const api::Member& m : cluster.members()) {
     const std::string flag{std::string_view(m.name)};
-    const std::string& here = mine[flag].as_string();
+    const auto& here = mine[flag].as_string();
     if (here == m.value.as_string()) continue;
     // An IPv6 range has several spellings.
     const auto ranges = netlink::Ranges::parse(here);

@@ -92,7 +92,7 @@ Result<api::Value> export_trust_files(const std::string& pki_directory) {
 
 Result<void> import_trust_files(const std::string& pki_directory, const api::Value& contents) {
   for (const char* name : kOptionalPkiFiles) {
-    const std::string& text = contents[name].as_string();
+    const auto& text = contents[name].as_string();
     if (!text.empty()) SKIFF_CHECK(files::write_private(pki_directory + "/" + name, text));
   }
   return {};

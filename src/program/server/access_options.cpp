@@ -118,9 +118,9 @@ Result<Value> read_admission_config(const std::filesystem::path& file) {
   if (!document.is_object()) return document;
   for (const auto plugin :
        api::edit<api::configv1::AdmissionConfiguration>(document).plugins().items()) {
-    const std::string& path = plugin.view().path();
+    const auto& path = plugin.view().path();
     if (path.empty()) continue;
-    SKIFF_TRY(const Value configuration, cmdutil::read_yaml_file(file.parent_path() / path));
+    SKIFF_TRY(const Value configuration, cmdutil::read_yaml_file(file.parent_path() / path.view()));
     plugin.set_configuration(configuration);
   }
   return document;

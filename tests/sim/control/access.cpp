@@ -16,7 +16,7 @@ void AccessChecker::check_credentials() {
   check_certificate("the API server's client certificate", server.kubelet_client);
   check_certificate("the administrator's certificate", server.admin);
   for (const auto& machine : cluster_.machines) {
-    const std::string& name = machine->clock.name();
+    const auto& name = machine->clock.name();
     const agent::NodeIdentity* identity = machine->identity();
     if (identity == nullptr) abandon_run("credentials: " + name + " has not started");
     check_certificate("the client certificate of " + name, identity->client);
@@ -93,7 +93,7 @@ void AccessChecker::expect(const std::string& url, const std::string& body) {
 
 void AccessChecker::check_nodes_respond() {
   for (const auto& machine : cluster_.machines) {
-    const std::string& name = machine->clock.name();
+    const auto& name = machine->clock.name();
     expect("/api/v1/nodes/" + name + "/proxy/healthz", "ok");
     const std::string pod = pod_url(*machine);
     if (!pod.empty()) expect(pod + std::to_string(kPodPort) + "/proxy/", name);

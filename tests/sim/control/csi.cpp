@@ -31,7 +31,7 @@ Value with_finalizers(const api::Object& object, Value finalizers) {
 Task<void> advance(client::Client* client, api::ObjectPtr attachment, Disks* disks,
                    Monitor* monitor) {
   const Value& spec = (*attachment)["spec"];
-  const std::string& node = spec["nodeName"].as_string();
+  const auto& node = spec["nodeName"].as_string();
   Disk& disk = (*disks)[spec["source"]["persistentVolumeName"].as_string()];
   client::Ref ref = kAttachments.at(attachment->key());
   Value change;

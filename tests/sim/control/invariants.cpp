@@ -180,13 +180,13 @@ void check_daemons_and_jobs(State& state) {
 void check_claims(State& state) {
   std::map<std::string, int> volumes_by_claim;
   for (const ObjectPtr& volume : state.of("persistentvolumes")) {
-    const std::string& uid = (*volume)["spec"]["claimRef"]["uid"].as_string();
+    const auto& uid = (*volume)["spec"]["claimRef"]["uid"].as_string();
     if (uid.empty()) continue;
     ++volumes_by_claim[uid];
     if (!state.by_uid.contains(uid)) state.report_error(*volume, "its claim is gone");
   }
   for (const ObjectPtr& claim : state.of("persistentvolumeclaims")) {
-    const std::string& phase = (*claim)["status"]["phase"].as_string();
+    const auto& phase = (*claim)["status"]["phase"].as_string();
     state.compare(*claim, "volumes for it", volumes_by_claim[claim->uid()],
                   phase == "Bound" ? 1 : 0);
   }
@@ -221,7 +221,7 @@ void check_endpoints(State& state) {
     }
     std::multiset<std::string> found;
     for (const ObjectPtr& slice : state.of("endpointslices")) {
-      const std::string& of = slice->labels()["kubernetes.io/service-name"].as_string();
+      const auto& of = slice->labels()["kubernetes.io/service-name"].as_string();
       if (slice->ns() != service->ns() || of != service->name()) continue;
       for (const Value& e : (*slice)["endpoints"].items()) {
         if (e["conditions"]["ready"].as_bool())

@@ -39,7 +39,7 @@ void Monitor::poll() {
     if (is("/jobs/")) job_changed(*registry::object_of(event.item));
     if (is("/nodes/") || is("/volumeattachments/")) {
       const api::ObjectPtr object = registry::object_of(event.item);
-      const std::string& node = (*object)["spec"]["nodeName"].as_string();
+      const auto& node = (*object)["spec"]["nodeName"].as_string();
       if (node.empty()) ready_[object->name()] = api::is_ready(object->root());
       if (object->deleting()) detaches_.try_emplace(object->uid(), !ready_[node]);
     }

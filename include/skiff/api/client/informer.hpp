@@ -62,9 +62,9 @@ class Informer {
     return get({std::move(ns), std::move(name)});
   }
   const std::map<api::NamespacedName, ObjectPtr>& all() const noexcept;
-  std::vector<ObjectPtr> in_namespace(const std::string& ns) const;
-  std::vector<ObjectPtr> by_index(const std::string& name, const std::string& key) const;
-  std::size_t count_by_index(const std::string& name, const std::string& key) const;
+  std::vector<ObjectPtr> in_namespace(std::string_view ns) const;
+  std::vector<ObjectPtr> by_index(std::string_view name, std::string_view key) const;
+  std::size_t count_by_index(std::string_view name, std::string_view key) const;
 
  private:
   struct State;

@@ -55,13 +55,13 @@ class TypedInformer {
     for (const auto& entry : informer_->all()) out.emplace_back(entry.second);
     return out;
   }
-  std::vector<Ptr<T>> in_namespace(const std::string& ns) const {
+  std::vector<Ptr<T>> in_namespace(std::string_view ns) const {
     return typed(informer_->in_namespace(ns));
   }
-  std::vector<Ptr<T>> by_index(const std::string& name, const std::string& key) const {
+  std::vector<Ptr<T>> by_index(std::string_view name, std::string_view key) const {
     return typed(informer_->by_index(name, key));
   }
-  std::size_t count_by_index(const std::string& name, const std::string& key) const {
+  std::size_t count_by_index(std::string_view name, std::string_view key) const {
     return informer_->count_by_index(name, key);
   }
 

@@ -37,7 +37,7 @@ bool any_tolerates(const Value& tolerations, const Taint& taint);
 struct NodeSelectorTerm {
   std::vector<LabelSelector::Requirement> labels;
   std::vector<LabelSelector::Requirement> fields;  // on metadata.name
-  bool matches(const Value& node_labels, const std::string& node_name) const;
+  bool matches(const Value& node_labels, std::string_view node_name) const;
 };
 
 struct PreferredNodeTerm {
@@ -51,9 +51,9 @@ struct NodeAffinityTerms {
   // From a NodeAffinity, or from a NodeSelector that is required. Null allows every node.
   static NodeAffinityTerms parse(const Value& affinity);
   static NodeAffinityTerms require(const Value& selector);
-  bool allows(const Value& node_labels, const std::string& node_name) const;
+  bool allows(const Value& node_labels, std::string_view node_name) const;
   // The sum of the weights of the preferred terms that match.
-  std::int64_t weight_of(const Value& node_labels, const std::string& node_name) const;
+  std::int64_t weight_of(const Value& node_labels, std::string_view node_name) const;
 };
 
 // A PodSpec's node constraints: nodeSelector and affinity.nodeAffinity.
@@ -61,11 +61,10 @@ struct PodNodeAffinity {
   LabelSelector node_selector;
   NodeAffinityTerms terms;
   static PodNodeAffinity parse(const Value& pod_spec);
-  bool allows(const Value& node_labels, const std::string& node_name) const;
+  bool allows(const Value& node_labels, std::string_view node_name) const;
 };
 
 // Whether a PersistentVolume's node affinity allows the node.
-bool volume_allows_node(const Value& volume, const Value& node_labels,
-                        const std::string& node_name);
+bool volume_allows_node(const Value& volume, const Value& node_labels, std::string_view node_name);
 
 }  // namespace skiff::api

@@ -40,7 +40,7 @@ inline std::array<ListView<corev1::Container>, 3> container_lists(corev1::PodSpe
 
 inline std::vector<std::string> to_vector(ListView<std::string> list) {
   std::vector<std::string> out;
-  for (const std::string& item : list) out.push_back(item);
+  for (const String& item : list) out.push_back(item);
   return out;
 }
 

@@ -8,7 +8,7 @@
 namespace skiff::wellknown {
 
 // The path of a `local` or `hostPath` volume; "" for other kinds.
-inline const std::string& volume_path(api::corev1::PersistentVolumeSpec spec) {
+inline const api::String& volume_path(api::corev1::PersistentVolumeSpec spec) {
   return spec.has_local() ? spec.local().path() : spec.host_path().path();
 }
 

@@ -28,8 +28,8 @@ struct AdmissionRequest {
   const DeleteOptions* delete_options = nullptr;  // set on remove
   Dependencies* dependencies = nullptr;           // for the registry's own plugins
 
-  const std::string& name() const {
-    return target->name.empty() && object ? api::object_meta(object).name() : target->name;
+  std::string_view name() const {
+    return target->name.empty() && object ? api::object_meta(object).name().view() : target->name;
   }
   bool dry_run() const { return context->dry_run || (delete_options && delete_options->dry_run); }
 };

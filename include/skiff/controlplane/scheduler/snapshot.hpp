@@ -37,7 +37,7 @@ struct NodeInfo {
   std::vector<PodInfoPtr> nominated_pods;  // waiting for their preemption victims
 
   bool exists() const noexcept { return position != kNoPosition; }
-  const std::string* label(const std::string& key) const;  // null if absent
+  const api::String* label(std::string_view key) const;  // null if absent
   void set_node(corev1::Node node);
   void add_pod(PodInfoPtr pod);
   PodInfoPtr remove_pod(const std::string& uid);  // null if it is not on this node
@@ -52,7 +52,7 @@ class Topology {
   static constexpr std::uint32_t kNone = UINT32_MAX;  // the node lacks the label
   std::uint32_t domain_of(const NodeInfo& node) const { return domains_[node.position]; }
   std::size_t size() const noexcept { return numbers_.size(); }
-  void set(const NodeInfo& node, const std::string* value);
+  void set(const NodeInfo& node, const api::String* value);
 
  private:
   std::vector<std::uint32_t> domains_;  // by NodeInfo::position

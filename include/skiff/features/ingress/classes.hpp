@@ -16,8 +16,8 @@ inline constexpr const char* kGatewayController = "skiff.io/gateway";
 inline constexpr const char* kGatewayClass = "skiff";
 
 // spec.ingressClassName, or else the legacy class annotation.
-inline const std::string& ingress_class_of(networkingv1::Ingress ingress) {
-  const std::string& name = ingress.spec().ingress_class_name();
+inline const api::String& ingress_class_of(networkingv1::Ingress ingress) {
+  const auto& name = ingress.spec().ingress_class_name();
   return name.empty() ? ingress.annotations()["kubernetes.io/ingress.class"] : name;
 }
 
@@ -28,7 +28,7 @@ using ControllerOf = std::function<std::string(const std::string& name)>;
 // and "nginx" (most tutorials) are also served, unless an IngressClass of that name exists for
 // another controller.
 inline bool is_builtin_ingress(networkingv1::Ingress ingress, const ControllerOf& controller_of) {
-  const std::string& name = ingress_class_of(ingress);
+  const auto& name = ingress_class_of(ingress);
   if (name.empty()) return false;
   const std::string controller = controller_of(name);
   if (!controller.empty()) return controller == kIngressController;

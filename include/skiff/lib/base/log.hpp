@@ -20,8 +20,9 @@ struct Field {
   std::string_view key;
   std::string value;
   Field(std::string_view k, std::string v) : key(k), value(std::move(v)) {}
-  Field(std::string_view k, std::string_view v) : key(k), value(v) {}
   Field(std::string_view k, const char* v) : key(k), value(v) {}
+  template <std::convertible_to<std::string_view> T>
+  Field(std::string_view k, const T& v) : key(k), value(std::string_view(v)) {}
   Field(std::string_view k, const Error& e) : key(k), value(e.message) {}
   template <class T>
   requires std::is_arithmetic_v<T> Field(std::string_view k, T v)

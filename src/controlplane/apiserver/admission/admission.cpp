@@ -30,10 +30,10 @@ using registry::Plugin;
 std::vector<RequiredPermission> volume_restore_permissions(
     const registry::AdmissionRequest& request) {
   if (!request.resource->is("", "persistentvolumeclaims")) return {};
-  const auto source = [](const api::Value* claim) -> const std::string& {
+  const auto source = [](const api::Value* claim) -> const api::String& {
     return api::object_meta(claim).annotations()[wellknown::local_path::kRestoreFrom];
   };
-  const std::string& volume = source(request.object);
+  const auto& volume = source(request.object);
   if (volume.empty() || volume == source(request.old)) return {};
   const Attributes a{
       .verb = "get", .resource = "persistentvolumes", .subresource = "history", .name = volume};
@@ -92,7 +92,7 @@ Result<void> admit_csr_subject(AccessChecks&, const AdmissionRequest& request) {
 
 Result<void> require_signer(AccessChecks& checks, const AdmissionRequest& request,
                             std::string_view verb) {
-  const std::string& signer = CertificateSigningRequest(*request.old).spec().signer_name();
+  const auto& signer = CertificateSigningRequest(*request.old).spec().signer_name();
   if (may_use_signer(checks, *request.context->user, verb, signer)) return {};
   return Error{Code::forbidden, "certificatesigningrequests.certificates.k8s.io \"" +
                                     request.target->name +
@@ -164,7 +164,7 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
     }
   }
   for (const auto owner : newly_blocked(request)) {
-    const std::string& version = owner.api_version();
+    const auto& version = owner.api_version();
     const std::size_t slash = version.find('/');
     const std::string group = slash == std::string::npos ? "" : version.substr(0, slash);
     const api::ResourcePtr resource = catalog.find_kind(

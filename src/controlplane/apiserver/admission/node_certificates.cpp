@@ -47,7 +47,7 @@ Task<Result<void>> admit_node_certificate(registry::Registry* registry, const st
 
   registry::User requester;
   requester.name = csr.spec().username();
-  for (const std::string& group : csr.spec().groups()) requester.groups.push_back(group);
+  for (const auto& group : csr.spec().groups()) requester.groups.push_back(group);
   const std::string requesting_node = NodeAuthorizer::node_of(requester);
   const bool creates = request->old == nullptr;
   if (creates && for_nodes && !requesting_node.empty() && requesting_node != name) {

@@ -152,7 +152,8 @@ Result<void> admit_pod(const store::Store& store, const std::string& node,
   if (subresource.empty() && !r.old) return admit_new_pod(store, node, r);
   api::Ptr<corev1::Pod> evicted;
   if (subresource == "eviction") {
-    evicted = find_core_object<corev1::Pod>(store, "pods/" + r.target->ns + "/" + r.name());
+    evicted =
+        find_core_object<corev1::Pod>(store, fmt::format("pods/{}/{}", r.target->ns, r.name()));
   } else if (r.object && subresource != "status") {
     return forbidden(r, "a node may only change the status of a pod");
   }
@@ -211,7 +212,7 @@ std::string csi_driver_of(store::Store& store, corev1::Pod pod, corev1::Volume v
 }
 
 // Whether a projected token or a CSI driver of `pod` needs `audience`; "" is the API server's.
-bool needs_audience(store::Store& store, corev1::Pod pod, const std::string& audience) {
+bool needs_audience(store::Store& store, corev1::Pod pod, std::string_view audience) {
   for (const auto volume : pod.spec().volumes()) {
     for (const auto source : volume.projected().sources()) {
       const auto token = source.service_account_token();
@@ -240,7 +241,7 @@ Result<void> admit_token(store::Store& store, AccessChecks& checks, const std::s
         r, "a node may only request tokens that are bound to one of its pods by name and UID");
   }
   if (spec.audiences().size() > 1) return forbidden(r, "a node may request at most one audience");
-  const std::string& audience = spec.audiences()[0];
+  const auto& audience = spec.audiences()[0];
   if (needs_audience(store, *pod, audience)) return {};
   const Attributes a{.verb = "request-serviceaccounts-token-audience",
                      .resource = audience,
@@ -256,7 +257,7 @@ Result<void> admit_certificate_of_pod(store::Store& store, AccessChecks& checks,
                                       const std::string& node, const AdmissionRequest& r) {
   if (!r.object || r.old) return forbidden(r, "a node may only create PodCertificateRequests");
   const auto spec = api::certificatesv1::PodCertificateRequest(*r.object).spec();
-  const auto find = [&](const std::string& key, const std::string& uid) -> api::ObjectPtr {
+  const auto find = [&](const std::string& key, std::string_view uid) -> api::ObjectPtr {
     const auto item = store.get("/core/" + key);
     api::ObjectPtr object = item ? registry::object_of(*item) : nullptr;
     return object && object->uid() == uid ? object : nullptr;
@@ -269,7 +270,7 @@ Result<void> admit_certificate_of_pod(store::Store& store, AccessChecks& checks,
     return forbidden(r,
                      "a node may only request certificates for its own pods, and no mirror pods");
   }
-  const std::string& account = spec.service_account_name();
+  const auto& account = spec.service_account_name();
   if (account != pod.spec().service_account_name() ||
       !find("serviceaccounts/" + r.target->ns + "/" + account, spec.service_account_uid())) {
     return forbidden(r, "the ServiceAccount is not that of the pod");

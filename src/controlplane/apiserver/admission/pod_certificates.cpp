@@ -39,7 +39,7 @@ Result<void> admit_trust_bundle(AccessChecks& checks, const registry::AdmissionR
   const ClusterTrustBundle bundle(*request.object);
   const auto old =
       request.old ? ClusterTrustBundle(*request.old) : api::absent<ClusterTrustBundle>();
-  const std::string& pem = bundle.spec().trust_bundle();
+  const auto& pem = bundle.spec().trust_bundle();
   if (!request.old || pem != old.spec().trust_bundle()) {
     const Result<void> valid = check_trust_anchors(pem);
     if (!valid) return invalid_content(request, "spec.trustBundle", valid.error().message);
@@ -47,7 +47,7 @@ Result<void> admit_trust_bundle(AccessChecks& checks, const registry::AdmissionR
   // Labels count, because pods select bundles by them. The garbage collector's fields do not.
   const bool same = request.old && bundle.spec() == old.spec() && bundle.labels() == old.labels() &&
                     bundle.annotations() == old.annotations();
-  const std::string& signer = bundle.spec().signer_name();
+  const auto& signer = bundle.spec().signer_name();
   if (same || signer.empty() || may_use_signer(checks, *request.context->user, "attest", signer))
     return {};
   return rejection(request, Code::forbidden,
@@ -75,7 +75,7 @@ Result<void> check_issued(const registry::AdmissionRequest& request, WallTime no
   const auto key = requested_key(object);
   if (!key || key->to_pem() != leaf.public_key().to_pem())
     return invalid_content(request, kChain, "the certificate is not for the requested key");
-  const auto time = [](const std::string& text) {
+  const auto time = [](std::string_view text) {
     const Result<WallTime> parsed = parse_time(text);
     return parsed ? *parsed : WallTime();
   };
@@ -108,7 +108,7 @@ Result<void> admit_certificate_request(const Clock& clock, AccessChecks& checks,
   if (object.status() == PodCertificateRequest(*request.old).status()) return {};
   if (api::has_true_condition(object.status(), "Issued"))
     SKIFF_CHECK(check_issued(request, clock.wall()));
-  const std::string& signer = object.spec().signer_name();
+  const auto& signer = object.spec().signer_name();
   if (may_use_signer(checks, *request.context->user, "sign", signer)) return {};
   api::FieldErrors errors;
   errors.forbidden("spec.signerName", "user not permitted to sign for \"" + signer + "\"");

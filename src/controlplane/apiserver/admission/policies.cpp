@@ -102,7 +102,7 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   const auto spec = admissionregistrationv1::ValidatingAdmissionPolicy(doc).spec();
   const auto mutating_spec = admissionregistrationv1::MutatingAdmissionPolicy(doc).spec();
   const std::set<std::string> variables = variables_of(spec);
-  const auto program = [&](const std::string& text) {
+  const auto program = [&](std::string_view text) {
     auto compiled = Program::compile(text, variables);
     return compiled ? std::optional<Program>(std::move(*compiled)) : std::nullopt;
   };
@@ -224,7 +224,7 @@ Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
                    : "paramRef.namespace must not be provided for a cluster-scoped `paramKind`";
     return Error{Code::internal, "failed to configure binding: " + reason};
   }
-  if (const std::string& name = ref.name(); !name.empty()) {
+  if (const auto& name = ref.name(); !name.empty()) {
     const auto item = registry_.get({resource, ns, name, ""});
     if (item) out.push_back(registry::object_of(*item));
   } else if (ref.has_selector()) {

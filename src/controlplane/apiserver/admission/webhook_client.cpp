@@ -21,7 +21,7 @@ Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig con
                                                          Duration timeout) const {
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(timeout).count();
   const std::string query = fmt::format("?timeout={}s", seconds);
-  if (const std::string& url = config.url(); !url.empty()) {
+  if (const auto& url = config.url(); !url.empty()) {
     const WebhookUrl parts = WebhookUrl::split(url);
     return Address{parts.origin, parts.origin, parts.path + query, ""};
   }

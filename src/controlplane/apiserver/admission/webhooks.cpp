@@ -41,8 +41,8 @@ std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
 }
 
 Error webhook_denial(const Webhook& hook, metav1::Status status) {
-  const std::string& message = status.message();
-  const std::string& reason = status.reason();
+  const auto& message = status.message();
+  const auto& reason = status.reason();
   std::string text = "admission webhook \"" + hook.name + "\" denied the request";
   if (!message.empty()) {
     text += ": " + message;
@@ -72,7 +72,7 @@ Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std
     return invalid_response(
         fmt::format(R"(expected response.uid="{}", got "{}")", uid, response.uid()));
   }
-  const std::string &kind = review.kind(), &version = review.api_version();
+  const auto &kind = review.kind(), &version = review.api_version();
   if (kind != kReview || version != "admission.k8s.io/v1") {
     return invalid_response(
         "expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got " + version +
@@ -175,7 +175,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   }
   call->response = std::move(*response);
   const AdmissionResponse reply(call->response);
-  for (const std::string& warning : reply.warnings()) request.context->warn(warning);
+  for (const auto& warning : reply.warnings()) request.context->warn(warning);
   for (const api::Member& m : reply.audit_annotations().members()) {
     request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
   }
@@ -184,7 +184,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
 }
 
 Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* call) {
-  const std::string& encoded = AdmissionResponse(call->response).patch();
+  const auto& encoded = AdmissionResponse(call->response).patch();
   if (encoded.empty()) co_return Result<void>();
   SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
   SKIFF_CO_TRY(const Value patch, api::parse_json(text));

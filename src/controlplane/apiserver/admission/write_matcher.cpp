@@ -71,7 +71,7 @@ std::vector<WriteRule> WriteRule::parse(
 }
 
 bool WriteRule::matches(Operation operation, const api::Resource& resource,
-                        std::string_view subresource, const std::string* name) const {
+                        std::string_view subresource, std::optional<std::string_view> name) const {
   if (!rule_lists(operations, name_of(operation))) return false;
   if (!rule_lists(groups, resource.group) || !rule_lists(versions, resource.version)) return false;
   if (scope == "Cluster" && resource.namespaced) return false;
@@ -95,7 +95,8 @@ void WriteMatcher::set_match_criteria(admissionregistrationv1::MatchPolicyType m
 }
 
 api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, Operation operation,
-                                           const registry::Target& target, const std::string* name,
+                                           const registry::Target& target,
+                                           std::optional<std::string_view> name,
                                            registry::Catalog& catalog) const {
   const auto any = [&](const api::Resource& r) {
     return std::ranges::any_of(list, [&](const WriteRule& rule) {
@@ -112,13 +113,13 @@ api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, O
 
 bool WriteMatcher::may_match(Operation operation, const registry::Target& target,
                              registry::Catalog& catalog) const {
-  return bool(first_match(rules, operation, target, nullptr, catalog));
+  return bool(first_match(rules, operation, target, std::nullopt, catalog));
 }
 
 api::ResourcePtr WriteMatcher::matched_resource(registry::Registry& registry,
                                                 const registry::AdmissionRequest& request) const {
   const auto match = [&](const std::vector<WriteRule>& list) {
-    return first_match(list, request.operation, *request.target, &request.name(),
+    return first_match(list, request.operation, *request.target, request.name(),
                        registry.catalog());
   };
   api::ResourcePtr matched = match(rules);

@@ -27,7 +27,7 @@ struct WriteRule {
   static std::vector<WriteRule> parse(
       api::ListView<api::admissionregistrationv1::NamedRuleWithOperations> rules);
   bool matches(registry::Operation operation, const api::Resource& resource,
-               std::string_view subresource, const std::string* name) const;
+               std::string_view subresource, std::optional<std::string_view> name) const;
 };
 
 struct WriteMatcher {
@@ -50,9 +50,9 @@ struct WriteMatcher {
                                     const registry::AdmissionRequest& request) const;
 
  private:
-  // Returns the version that a rule names. A null `name` matches any object.
+  // Returns the version that a rule names. An absent `name` matches any object.
   api::ResourcePtr first_match(const std::vector<WriteRule>& list, registry::Operation operation,
-                               const registry::Target& target, const std::string* name,
+                               const registry::Target& target, std::optional<std::string_view> name,
                                registry::Catalog& catalog) const;
   // Whether the labels of the object and of its namespace match.
   bool selects(registry::Registry& registry, const registry::AdmissionRequest& request) const;

@@ -47,7 +47,7 @@ void set_response_kind(api::Editor<apidiscoveryv2::GroupVersionKind> out,
 Value to_aggregated(const Value& list, std::string_view group, std::string_view version) {
   Value out = Value::array();
   for (const auto r : api::ListView<api::metav1::APIResource>(list)) {
-    const std::string& name = r.name();
+    const auto& name = r.name();
     const std::size_t slash = name.find('/');
     if (slash != std::string::npos) {
       for (Value& item : out.mutable_items()) {
@@ -117,7 +117,7 @@ Task<std::string> RemoteDiscovery::fetch_openapi_hash(ApiServicePtr service) {
   const auto index = api::parse_json(response->body);
   if (!index) co_return "";
   const std::string path = "apis/" + service->group + "/" + service->version;
-  const std::string& url = (*index)["paths"][path]["serverRelativeURL"].as_string();
+  const auto& url = (*index)["paths"][path]["serverRelativeURL"].as_string();
   if (url.empty()) co_return "";
   const std::size_t at = url.find(kHash);
   const std::string hash = at == std::string::npos ? url : url.substr(at + kHash.size());

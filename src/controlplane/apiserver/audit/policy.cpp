@@ -24,7 +24,7 @@ Error invalid_policy(const std::string& what) {
 
 Result<std::uint8_t> read_stages(api::ListView<std::string> list) {
   unsigned out = 0;
-  for (const std::string& stage : list) {
+  for (const auto& stage : list) {
     const auto at = std::find(kStages.begin(), kStages.end(), stage);
     if (at == kStages.end()) return invalid_policy("unknown stage \"" + stage + "\"");
     out |= 1U << static_cast<unsigned>(at - kStages.begin());

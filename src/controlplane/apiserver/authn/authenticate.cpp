@@ -193,7 +193,7 @@ Result<UserPtr> Authenticator::check_token(std::string_view token,
                                            std::vector<std::string>& audiences) {
   const std::vector<std::string> wanted = std::exchange(audiences, {});
   if (!tokens_) return wanted.empty() ? from_token(token) : Result<UserPtr>(unauthorized());
-  for (const std::string& own : tokens_->audiences()) {
+  for (const auto& own : tokens_->audiences()) {
     if (wanted.empty() || std::ranges::count(wanted, own) > 0) audiences.push_back(own);
   }
   auto verified = tokens_->verify(token, wanted);

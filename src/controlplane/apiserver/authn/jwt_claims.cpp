@@ -14,7 +14,7 @@ Error invalid_config(const std::string& field, const std::string& reason) {
   return {Code::bad_request, field + ": " + reason};
 }
 
-Result<Program> compile(const std::string& text, const std::string& field, const char* variable) {
+Result<Program> compile(std::string_view text, const std::string& field, const char* variable) {
   auto program = Program::compile(text, {variable});
   if (!program) return invalid_config(field, program.error().message);
   return program;
@@ -61,7 +61,7 @@ Result<ClaimRules::Mapping> ClaimRules::Mapping::parse(const Value& document,
   const api::configv1::PrefixedClaimOrExpression given(document);
   out.claim = given.claim();
   out.prefix = given.prefix().as_string();
-  const std::string& text = given.expression();
+  const auto& text = given.expression();
   if (!out.claim.empty() && !text.empty()) {
     return invalid_config(field, "claim and expression cannot both be set");
   }
@@ -103,7 +103,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
 
 // Anyone can claim an unverified email address.
 static Result<void> check_email_verified_is_used(const Value& document) {
-  const std::string& text =
+  const auto& text =
       api::configv1::JWTAuthenticator(document).claim_mappings().username().expression();
   const bool uses = text.find("claims.email") != std::string::npos;
   if (!uses || api::to_json(document).find("claims.email_verified") != std::string::npos) return {};
@@ -125,7 +125,7 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
   SKIFF_TRY(out.uid_, Mapping::parse(mappings.uid().json(), "claimMappings.uid"));
   SKIFF_CHECK(check_email_verified_is_used(document));
   for (const auto extra : mappings.extra()) {
-    const std::string& key = extra.key();
+    const auto& key = extra.key();
     const std::string field = "claimMappings.extra[" + key + "]";
     const std::size_t slash = key.find('/');
     if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
@@ -206,7 +206,7 @@ Result<registry::User> ClaimRules::user_of(const Value& claims) const {
     if (!uid) return oidc_error("uid expression: " + uid.error().message);
     user.uid = uid->as_string();
   }
-  if (const std::string& jti = claims["jti"].as_string(); !jti.empty()) {
+  if (const auto& jti = claims["jti"].as_string(); !jti.empty()) {
     user.extra.emplace_back("authentication.kubernetes.io/credential-id",
                             std::vector<std::string>{"JTI=" + jti});
   }

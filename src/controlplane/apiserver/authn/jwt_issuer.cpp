@@ -45,7 +45,7 @@ Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json) {
   if (!document["keys"].is_array()) return Error{Code::bad_request, "not a JSON Web Key Set"};
   std::vector<JsonWebKey> out;
   for (const Value& one : document["keys"].items()) {
-    const std::string& use = one["use"].as_string();
+    const auto& use = one["use"].as_string();
     if (!use.empty() && use != "sig") continue;
     auto key = key_of(one);
     if (!key) continue;
@@ -89,7 +89,7 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
       return config_error("issuer.url \"" + *url + "\": expected an https:// URL");
     }
   }
-  for (const std::string& audience : issuer.audiences()) out->audiences_.push_back(audience);
+  for (const auto& audience : issuer.audiences()) out->audiences_.push_back(audience);
   if (out->audiences_.empty()) return config_error("issuer.audiences: at least one is required");
   if (out->audiences_.size() > 1 && issuer.audience_match_policy() != "MatchAny") {
     return config_error("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences");
@@ -108,8 +108,8 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
 
 // The token's alg header must name an allowed algorithm that matches the key type.
 bool JwtIssuer::signed_by_known_key(const ParsedToken& token) const {
-  const std::string& algorithm = token.header["alg"].as_string();
-  const std::string& id = token.header["kid"].as_string();
+  const auto& algorithm = token.header["alg"].as_string();
+  const auto& id = token.header["kid"].as_string();
   if (std::find(algorithms_.begin(), algorithms_.end(), algorithm) == algorithms_.end()) {
     return false;
   }

@@ -105,7 +105,7 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
                                           const api::Resource& resource, const std::string& ns,
                                           const api::Value& doc) {
   const bool binding = resource.plural.ends_with("bindings");
-  const std::string& name = api::object_meta(doc).name();
+  const auto& name = api::object_meta(doc).name();
   Attributes a{.verb = binding ? "bind" : "escalate",
                .group = std::string(resource.group),
                .resource = std::string(resource.plural),

@@ -40,7 +40,7 @@ api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
                             const std::string& claim) {
   const api::ObjectPtr pvc = find_object(store, "", "persistentvolumeclaims", ns, claim);
   if (!pvc) return nullptr;
-  const std::string& name = corev1::PersistentVolumeClaim(pvc->root()).spec().volume_name();
+  const auto& name = corev1::PersistentVolumeClaim(pvc->root()).spec().volume_name();
   const api::ObjectPtr volume = find_object(store, "", "persistentvolumes", "", name);
   if (!volume) return nullptr;
   const auto ref = corev1::PersistentVolume(volume->root()).spec().claim_ref();

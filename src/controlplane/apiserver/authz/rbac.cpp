@@ -40,10 +40,10 @@ bool url_matches(const std::vector<std::string>& list, std::string_view path) {
 }
 
 std::string subject_key(rbacv1::Subject subject, const std::string& ns) {
-  const std::string& kind = subject.kind();
-  const std::string& name = subject.name();
+  const auto& kind = subject.kind();
+  const auto& name = subject.name();
   if (kind == "ServiceAccount") {
-    const std::string& own = subject.namespace_();
+    const auto& own = subject.namespace_();
     return "User:system:serviceaccount:" + (own.empty() ? ns : own) + ":" + name;
   }
   return kind + ":" + name;

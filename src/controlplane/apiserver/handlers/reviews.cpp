@@ -110,7 +110,7 @@ bool is_review(const api::Resource& resource) {
 
 Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   const auto spec = authenticationv1::TokenReview(doc).spec();
-  const std::string& token = spec.token();
+  const auto& token = spec.token();
   if (token.empty()) co_return bad_request("token is required for TokenReview in authentication");
   std::vector<std::string> audiences = api::to_vector(spec.audiences());
   auto user = authenticator_.check_token(token, audiences);
@@ -166,7 +166,7 @@ Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value d
 }
 
 Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
-  const std::string& ns = authorizationv1::SelfSubjectRulesReview(doc).spec().namespace_();
+  const auto& ns = authorizationv1::SelfSubjectRulesReview(doc).spec().namespace_();
   if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
   const Authorizer::Rules found = authorizer_.rules_for(*c.user, ns);
   const auto review = api::edit<authorizationv1::SelfSubjectRulesReview>(doc);

@@ -188,7 +188,7 @@ class DocumentWriter {
 
   // Which message a parameter is depends on its location in the request.
   void parameter(std::uint32_t number, const Value& v) {
-    const std::string& in = v["in"].as_string();
+    const auto& in = v["in"].as_string();
     out_.message(number, [&] {
       out_.message(1, [&] {
         if (in == "body") return out_.message(1, [&] { message(kBody, v); });

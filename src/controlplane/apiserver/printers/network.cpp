@@ -98,7 +98,7 @@ Cells endpoint_slice(const Value& o, WallTime now) {
   std::vector<std::string> ports, addresses;
   for (const auto p : slice.ports()) ports.push_back(p.has_port() ? to_string(p.port()) : "*");
   for (const auto endpoint : slice.endpoints()) {
-    for (const std::string& address : endpoint.addresses()) addresses.push_back(address);
+    for (const auto& address : endpoint.addresses()) addresses.push_back(address);
   }
   return row(name(o), slice.address_type().str(), text_or(first_three(std::move(ports)), kUnset),
              text_or(first_three(std::move(addresses)), kUnset), age(o, now));

@@ -44,7 +44,7 @@ bool summarize_init_container(corev1::Pod pod, std::size_t index, corev1::Contai
   s.restarts.add(status);
   if (sidecar) s.sidecar_restarts.add(status);
   const auto terminated = status.state().terminated();
-  const std::string& waiting = status.state().waiting().reason();
+  const auto& waiting = status.state().waiting().reason();
   if (terminated.is_set() && terminated.exit_code() == 0) return true;
   if (sidecar && status.started()) {
     if (status.ready()) ++s.ready;

@@ -118,7 +118,7 @@ Cells cells_of(const api::Resource& resource, const api::Value& object, WallTime
 
 namespace print {
 
-const std::string& name(const Value& object) { return api::object_meta(object).name(); }
+const api::String& name(const Value& object) { return api::object_meta(object).name(); }
 
 Cells plain(const Value& o, WallTime) {
   return row(name(o), api::object_meta(o).creation_timestamp());

@@ -41,7 +41,7 @@ Cells row(T&&... values) {
   return cells;
 }
 
-const std::string& name(const Value& object);
+const api::String& name(const Value& object);
 std::string age(const Value& object, WallTime now);
 std::string text_or(std::string_view text, std::string_view fallback);
 inline std::string or_none(std::string_view text) { return text_or(text, kNone); }

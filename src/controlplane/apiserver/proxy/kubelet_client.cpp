@@ -15,7 +15,7 @@ bool is_connect_subresource(std::string_view subresource) {
 }
 
 Result<std::string> choose_container(Pod pod, std::string_view requested) {
-  const std::string& name = pod.name();
+  const auto& name = pod.name();
   const auto containers = pod.spec().containers();
   if (requested.empty() && containers.size() == 1) return containers[0].name();
   std::string names;
@@ -35,7 +35,7 @@ Result<std::string> choose_container(Pod pod, std::string_view requested) {
 Result<std::string> node_address(Node node) {
   for (const std::string_view type : {"InternalIP", "ExternalIP", "Hostname"}) {
     for (const auto a : node.status().addresses()) {
-      const std::string& address = a.address();
+      const auto& address = a.address();
       if (a.type() != type || address.empty()) continue;
       return bracket_host(address);
     }
@@ -95,7 +95,7 @@ void KubeletClient::set_tls(http::TlsClientOptions tls) {
 }
 
 Result<KubeletClient::Endpoint> KubeletClient::for_pod(Pod pod) const {
-  const std::string& node = pod.spec().node_name();
+  const auto& node = pod.spec().node_name();
   if (node.empty()) {
     return Error{Code::bad_request, "pod " + pod.name() + " does not have a host assigned"};
   }

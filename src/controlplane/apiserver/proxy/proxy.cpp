@@ -88,7 +88,7 @@ Result<std::string> ProxyHandler::pod_url(const Context& c) const {
   const auto serving = pod->spec().containers().find_if([](auto c) { return !c.ports().empty(); });
   if (to.port.empty() && serving.is_set())
     to.port = fmt::to_string(serving.ports()[0].container_port());
-  const std::string& address = pod->status().pod_ip();
+  const auto& address = pod->status().pod_ip();
   SKIFF_CHECK(check_address(address));
   SKIFF_CHECK(check_port(to.port));
   return url_of(kubelets_, to, address, pod->spec().node_name());

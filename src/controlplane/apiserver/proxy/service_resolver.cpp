@@ -10,8 +10,8 @@ constexpr std::int64_t kHttps = 443;
 
 Result<std::string> endpoint_of(registry::Registry& registry,
                                 api::admissionregistrationv1::ServiceReference reference) {
-  const std::string& ns = reference.namespace_();
-  const std::string& name = reference.name();
+  const auto& ns = reference.namespace_();
+  const auto& name = reference.name();
   const std::int64_t port = reference.has_port() ? reference.port() : kHttps;
   const auto service = registry.get({api::find_resource("", "v1", "services"), ns, name, ""});
   if (!service) return Error{Code::unavailable, "service \"" + name + "\" not found"};

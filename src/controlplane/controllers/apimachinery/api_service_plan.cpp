@@ -59,7 +59,7 @@ Availability plan_availability(APIService api_service, corev1::Service service,
 }
 
 std::string probe_url(APIService api_service, const std::string& endpoint) {
-  const std::string& group = api_service.spec().group();
+  const auto& group = api_service.spec().group();
   return "https://" + endpoint + (group.empty() ? "/api/" : "/apis/" + group + "/") +
          api_service.spec().version();
 }

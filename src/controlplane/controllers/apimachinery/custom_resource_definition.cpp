@@ -21,7 +21,7 @@ struct NamesInUse {
 
   void add(CrdNames names) {
     resources.insert({names.plural(), names.singular()});
-    for (const std::string& name : names.short_names()) resources.insert(name);
+    for (const auto& name : names.short_names()) resources.insert(name);
     kinds.insert({names.kind(), names.list_kind()});
     resources.erase("");
     kinds.erase("");
@@ -62,7 +62,7 @@ Document<apiextensionsv1::CustomResourceDefinitionStatus> naming_status(Crd defi
     accepted.set_list_kind(desired.list_kind());
   }
   bool short_names_free = true;
-  for (const std::string& name : desired.short_names()) {
+  for (const auto& name : desired.short_names()) {
     short_names_free &=
         is_free(name, previous.short_names().contains(name), taken.resources, "ShortNamesConflict");
   }

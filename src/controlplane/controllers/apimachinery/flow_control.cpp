@@ -11,7 +11,8 @@ constexpr const char* kByLevel = "priority-level";
 class FlowControlController final : public LoopController {
  public:
   explicit FlowControlController(Context context) : LoopController(context, "flowcontrol") {
-    schemas_.add_index(kByLevel, [](FlowSchema schema) { return std::vector{level_of(schema)}; });
+    schemas_.add_index(
+        kByLevel, [](FlowSchema schema) { return std::vector<std::string>{level_of(schema)}; });
     // Keys are "schema/NAME" and "level/NAME", written as namespace and name.
     for (const auto& entry : default_levels_) enqueue({kLevel, entry.first});
     for (const auto& entry : default_schemas_) enqueue({kSchema, entry.first});
@@ -45,7 +46,7 @@ class FlowControlController final : public LoopController {
   static constexpr const char* kSchema = "schema";
   static constexpr const char* kLevel = "level";
 
-  static const std::string& level_of(FlowSchema schema) {
+  static const api::String& level_of(FlowSchema schema) {
     return schema.spec().priority_level_configuration().name();
   }
 

@@ -119,7 +119,7 @@ void set_rules(Editor<flowcontrolv1::PolicyRulesWithSubjects> rules, const Schem
 
 // Without the annotation, an object that a user has modified is not updated automatically.
 bool is_auto_updated(api::ObjectView present) {
-  const std::string& annotation = present.annotations()[kAutoUpdate];
+  const auto& annotation = present.annotations()[kAutoUpdate];
   if (annotation == "true" || annotation == "false") return annotation == "true";
   return present.generation() == 1;
 }

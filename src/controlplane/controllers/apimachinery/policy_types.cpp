@@ -103,7 +103,7 @@ std::vector<NamedType> types_of(ValidatingAdmissionPolicy policy, const FindType
   return out;
 }
 
-Result<TypePtr> type_of_expression(const std::string& text, const Variables& variables) {
+Result<TypePtr> type_of_expression(std::string_view text, const Variables& variables) {
   SKIFF_TRY(api::cel::Checked checked, api::cel::check(text, variables));
   return std::move(checked.type);
 }
@@ -131,7 +131,7 @@ Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, c
   out.emplace("variables", object_type("kubernetes.variables", {}));
   std::map<std::string, TypePtr, std::less<>> fields;
   for (const auto variable : policy.spec().variables()) {
-    const std::string& text = variable.expression();
+    const auto& text = variable.expression();
     if (!bytes.spend(text.size() + fields.size() / 8)) break;  // the fields are copied each time
     const auto checked = type_of_expression(text, out);
     fields.insert_or_assign(variable.name(), checked ? *checked : plain_type(Type::Kind::dyn));
@@ -154,7 +154,7 @@ Document<TypeChecking> check_types(ValidatingAdmissionPolicy policy, const FindT
   std::size_t index = 0;
   for (const auto validation : policy.spec().validations()) {
     const std::string path = fmt::format("spec.validations[{}].", index++);
-    const auto check = [&](const char* field, const std::string& text) {
+    const auto check = [&](const char* field, std::string_view text) {
       std::string warning;
       for (const auto& [subject, variables] : subjects) {
         if (text.empty() || !bytes.spend(text.size())) break;

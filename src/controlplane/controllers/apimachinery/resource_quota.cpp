@@ -72,7 +72,7 @@ void ResourceQuotaController::track_usage(Informer& source) {
 void ResourceQuotaController::object_changed(const GroupResource& group_resource,
                                              const ObjectPtr& previous, const ObjectPtr& current) {
   if (tallies_.empty()) return;
-  const std::string& ns = (current ? current : previous)->ns();
+  const auto& ns = (current ? current : previous)->ns();
   for (auto at = tallies_.lower_bound({ns, ""}); at != tallies_.end() && at->first.ns == ns; ++at) {
     const bool differs = at->second.change(group_resource, previous ? &previous->root() : nullptr,
                                            current ? &current->root() : nullptr);

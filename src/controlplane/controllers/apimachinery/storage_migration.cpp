@@ -29,7 +29,8 @@ using Migration = api::storagemigrationv1::StorageVersionMigration;
 Document<apiextensionsv1::CustomResourceDefinitionStatus> migrated_status(Crd definition) {
   Document status(definition.status());
   for (const auto version : definition.spec().versions()) {
-    if (version.storage()) status.edit().set_stored_versions(std::vector{version.name()});
+    if (version.storage())
+      status.edit().set_stored_versions(std::vector<std::string>{version.name()});
   }
   return status;
 }

@@ -52,8 +52,8 @@ void add_daemon_tolerations(Editor<corev1::PodSpec> spec) {
 }  // namespace
 
 bool DaemonSetSnapshot::is_updated(corev1::Pod pod) const {
-  const std::string& label = pod.labels()[kRevisionLabel];
-  const std::string& generation = set->annotations()[kTemplateGeneration];
+  const auto& label = pod.labels()[kRevisionLabel];
+  const auto& generation = set->annotations()[kTemplateGeneration];
   return label == hash || duplicate_hashes.contains(label) ||
          (!generation.empty() && pod.labels()[kGenerationLabel] == generation);
 }

@@ -118,7 +118,7 @@ bool DeploymentController::old_pods_remain(const Rollout& r) const {
 Task<Result<void>> DeploymentController::record_pause(SyncContext* sync) {
   Rollout& r = sync->rollout;
   if (!r.has_deadline()) co_return Result<void>{};
-  const std::string& reason = api::find_condition(r.deployment->status(), "Progressing").reason();
+  const auto& reason = api::find_condition(r.deployment->status(), "Progressing").reason();
   const bool was_paused = reason == "DeploymentPaused";
   if (reason == "ProgressDeadlineExceeded" || was_paused == r.paused()) co_return Result<void>{};
   Document status(r.deployment->status());

@@ -25,7 +25,7 @@ std::int64_t max_restart_count(const auto& statuses) {
   return most;
 }
 
-int phase_rank(const std::string& phase) {
+int phase_rank(std::string_view phase) {
   if (phase == "Pending" || phase.empty()) return 0;
   if (phase == "Unknown") return 1;
   return 2;

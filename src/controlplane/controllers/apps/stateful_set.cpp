@@ -57,7 +57,7 @@ class StatefulSetController final : public LoopController {
 
 // PVCs are named TEMPLATE-SET-ORDINAL, and each of the first two may have dashes.
 void StatefulSetController::claim_changed(corev1::PersistentVolumeClaim claim) {
-  const std::string& name = claim.name();
+  const auto& name = claim.name();
   const std::size_t last = name.rfind('-');
   for (std::size_t dash = name.find('-'); dash < last; dash = name.find('-', dash + 1)) {
     const NamespacedName key{claim.ns(), name.substr(dash + 1, last - dash - 1)};

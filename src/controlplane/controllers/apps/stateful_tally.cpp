@@ -49,7 +49,7 @@ void StatefulTally::count(std::int64_t ordinal, const Member& member, std::int64
     set_member(ready_since_, std::pair(*member.ready_since, ordinal), change > 0);
     if (*member.ready_since <= cutoff_) count_available(ordinal, member, change);
   }
-  const std::string& revision = member.pod->labels()[kRevisionLabel];
+  const auto& revision = member.pod->labels()[kRevisionLabel];
   add_count(revisions_, revision, change);
   if (member.terminating) return;
   std::set<std::int64_t>& live = live_by_revision_[revision];

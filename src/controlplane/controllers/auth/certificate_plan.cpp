@@ -66,7 +66,7 @@ bool awaits_signature(Csr request) {
 std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& parsed,
                                             const std::function<bool(const std::string&)>& taken) {
   if (!leaf_options_for(request, parsed)) return std::nullopt;
-  const std::string& signer = request.spec().signer_name();
+  const auto& signer = request.spec().signer_name();
   const std::string& name = parsed.subject.common_name;
   const bool from_same_node =
       request.spec().groups().contains(kNodesGroup) && request.spec().username() == name;
@@ -85,7 +85,7 @@ std::optional<std::string> approval_message(Csr request, const pki::SigningReque
 }
 
 Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest& parsed) {
-  const std::string& signer = request.spec().signer_name();
+  const auto& signer = request.spec().signer_name();
   pki::LeafOptions leaf;
   leaf.subject = parsed.subject;
   leaf.dns_names = parsed.dns_names;

@@ -19,7 +19,7 @@ constexpr const char* kTokenKey = "token";
 constexpr std::int64_t kHundredYears = std::int64_t{100} * 365 * 24 * 3600;
 
 bool is_token_of(corev1::Secret secret, corev1::ServiceAccount account) {
-  const std::string& uid = secret.annotations()[kAccountUidAnnotation];
+  const auto& uid = secret.annotations()[kAccountUidAnnotation];
   return account.is_set() && (uid.empty() || uid == account.uid());
 }
 

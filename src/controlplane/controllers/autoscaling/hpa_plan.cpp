@@ -40,8 +40,8 @@ PodGroups group_pods(std::span<const PodPtr> pods, Samples& samples, const std::
                      WallTime now) {
   PodGroups out;
   for (const PodPtr& pod : pods) {
-    const std::string& name = pod->name();
-    const std::string& phase = pod->status().phase();
+    const auto& name = pod->name();
+    const auto& phase = pod->status().phase();
     const auto sample = samples.find(name);
     if (pod->deleting() || phase == "Failed") {
       samples.erase(name);
@@ -72,7 +72,7 @@ Result<std::int64_t> request_of(corev1::Pod pod, const PodTarget& target) {
   for (const bool init : {false, true}) {
     for (const auto c : init ? spec.init_containers() : spec.containers()) {
       if (init && !api::is_sidecar(c)) continue;
-      const std::string& name = c.name();
+      const auto& name = c.name();
       if (!target.container.empty() && name != target.container) continue;
       found = true;
       const api::ResourceList requests = api::amounts_of(c.resources().requests().json());

@@ -79,7 +79,7 @@ Task<void> measure_resource(MetricQuery q, autoscalingv2::MetricSpec metric, Mea
 
 Task<void> measure_pods(MetricQuery q, autoscalingv2::PodsMetricSource source, Measurement* out) {
   const auto metric = source.metric();
-  const std::string& name = metric.name();
+  const auto& name = metric.name();
   out->name = "pods metric " + name;
   out->description = "pods metric value";
   PodTarget pod_target;
@@ -125,8 +125,8 @@ Task<void> measure_object(MetricQuery q, autoscalingv2::ObjectMetricSource sourc
                           Measurement* out) {
   const auto object = source.described_object();
   const auto metric = source.metric();
-  const std::string& kind = object.kind();
-  const std::string& name = metric.name();
+  const auto& kind = object.kind();
+  const auto& name = metric.name();
   out->name = kind + " metric " + name;
   out->description = "object metric value";
   const auto goal = source.target();
@@ -163,7 +163,7 @@ Task<void> measure_object(MetricQuery q, autoscalingv2::ObjectMetricSource sourc
 Task<void> measure_external(MetricQuery q, autoscalingv2::ExternalMetricSource source,
                             Measurement* out) {
   const auto metric = source.metric();
-  const std::string& name = metric.name();
+  const auto& name = metric.name();
   const std::string selected = describe_selector(metric);
   out->name = "external metric " + name + "(" + selected + ")";
   out->description =

@@ -133,7 +133,7 @@ void CronPlanner::sync_jobs() {
 }
 
 void CronPlanner::on_job_finished(batchv1::Job job, bool listed) {
-  const std::string& condition = finished_condition(job).type();
+  const auto& condition = finished_condition(job).type();
   if (listed) {
     report("Normal", "SawCompletedJob",
            "Saw completed job: " + job.name() + ", condition: " + condition);

@@ -13,7 +13,7 @@ constexpr const char* kControllerName = "kubernetes.io/job-controller";  // in s
 constexpr Duration kMaxJobRetryDelay = 1min;
 
 bool managed_externally(batchv1::Job job) {
-  const std::string& manager = job.spec().managed_by();
+  const auto& manager = job.spec().managed_by();
   return !manager.empty() && manager != kControllerName;
 }
 

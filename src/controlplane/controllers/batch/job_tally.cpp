@@ -53,7 +53,7 @@ JobPod JobTally::describe(const PodPtr& pod) const {
   const auto index = indexed ? parse_count_annotation(*pod, kIndexLabel) : std::nullopt;
   if (index && *index < spec.completions()) out.index = index;
   out.valid = !indexed || out.index;
-  const std::string& phase = pod->status().phase();
+  const auto& phase = pod->status().phase();
   out.succeeded = phase == "Succeeded";
   out.failed =
       phase == "Failed" || (pod->deleting() && !out.succeeded && !replaces_failed_only(spec));
@@ -79,8 +79,7 @@ void JobTally::count(const JobPod& pod, std::int64_t change) {
     counts_.terminating += change;
     if (pod.index) add_count(terminating_at_, *pod.index, change);
   }
-  if (const std::string& phase = object.status().phase();
-      phase == "Pending" || phase == "Running") {
+  if (const auto& phase = object.status().phase(); phase == "Pending" || phase == "Running") {
     counts_.restarts += change * container_restarts(object);
   }
   if (pod.action == FailurePolicyMatch::Action::fail_job) {
@@ -96,7 +95,7 @@ void JobTally::count(const JobPod& pod, std::int64_t change) {
 }
 
 void JobTally::count_active(const JobPod& pod, std::int64_t change) {
-  const std::string& name = pod.pod->name();
+  const auto& name = pod.pod->name();
   counts_.active += change;
   if (api::is_ready(*pod.pod)) counts_.ready += change;
   if (counts_as_unscheduled(owner().spec().template_(), *pod.pod)) counts_.unscheduled += change;

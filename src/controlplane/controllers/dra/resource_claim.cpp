@@ -29,7 +29,7 @@ std::vector<std::string> claims_of(corev1::Pod pod) {
     const auto name = api::resource_claim_name(pod, entry);
     if (name && !name->empty()) out.push_back(*name);
   }
-  const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
+  const auto& extended = pod.status().extended_resource_claim_status().resource_claim_name();
   if (!extended.empty()) out.push_back(extended);
   return out;
 }
@@ -42,7 +42,7 @@ std::vector<std::string> keys_in(const std::string& ns, std::vector<std::string>
 std::vector<std::string> templates_of(corev1::Pod pod) {
   std::vector<std::string> out;
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-    const std::string& name = entry.resource_claim_template_name();
+    const auto& name = entry.resource_claim_template_name();
     if (!name.empty()) out.push_back(name);
   }
   return out;
@@ -104,7 +104,7 @@ PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& 
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
     const auto name = api::resource_claim_name(pod, entry);
     if (!name) continue;
-    const std::string& entry_name = entry.name();
+    const auto& entry_name = entry.name();
     const auto is_for_entry = [&](const auto& c) {
       return c->annotations()[kEntryAnnotation] == entry_name && !c->deleting();
     };
@@ -121,7 +121,7 @@ PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& 
       }
       continue;
     }
-    const std::string& template_name = entry.resource_claim_template_name();
+    const auto& template_name = entry.resource_claim_template_name();
     if (template_name.empty()) continue;  // the user creates the claim
     // The claim may already exist without being recorded in the pod's status.
     const auto created = std::ranges::find_if(owned, is_for_entry);

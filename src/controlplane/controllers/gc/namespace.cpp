@@ -208,7 +208,7 @@ Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingConten
     options.continue_token = std::move(page.continue_token);
     for (const ObjectPtr& object : page.items) {
       ++remaining->instances[ref.resource + "." + ref.group];
-      for (const std::string& finalizer : api::object_meta(object->root()).finalizers()) {
+      for (const auto& finalizer : api::object_meta(object->root()).finalizers()) {
         ++remaining->finalizers[finalizer];
       }
     }
@@ -236,7 +236,7 @@ Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
   Document next(*ns);
   // The list stays even if it becomes empty.
   next.edit().spec().finalizers().reset();
-  for (const std::string& finalizer : ns->spec().finalizers()) {
+  for (const auto& finalizer : ns->spec().finalizers()) {
     if (finalizer != kFinalizer) next.edit().spec().finalizers().add(finalizer);
   }
   const auto done = co_await namespaces_.uncached().update(std::move(next), "finalize");

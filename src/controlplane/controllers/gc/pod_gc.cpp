@@ -63,7 +63,7 @@ void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current)
   if (!current) return;
   if (counts_as_finished(current)) finished_.insert(finished_pod_rank(*current));
   if (limit_ > 0 && finished_.size() > limit_) enqueue(kFinishedPodsKey);
-  const std::string& node = current->spec().node_name();
+  const auto& node = current->spec().node_name();
   if (node.empty()) {
     if (current->deleting()) enqueue(current->key());
     return;

@@ -47,7 +47,7 @@ std::string pod_ip(corev1::Pod pod, std::string_view family) {
     if (!entry.ip().empty() && family_of(entry.ip()) == family)
       return canonical_address(entry.ip());
   }
-  const std::string& primary = pod.status().pod_ip();
+  const auto& primary = pod.status().pod_ip();
   return family_of(primary) == family ? canonical_address(primary) : "";
 }
 
@@ -152,7 +152,7 @@ void mirror(corev1::EndpointSubset subset, bool ready,
 }  // namespace
 
 bool is_headless(corev1::Service service) {
-  const std::string& ip = service.spec().cluster_ip();
+  const auto& ip = service.spec().cluster_ip();
   return ip.empty() || ip == "None";
 }
 
@@ -184,7 +184,7 @@ Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service
   const auto selector = api::LabelSelector::from_map(service->spec().selector().json());
   std::map<std::string, EndpointGroup> groups;
   PortLists lists(*service);
-  for (const std::string& family : service->spec().ip_families()) {
+  for (const auto& family : service->spec().ip_families()) {
     std::map<const PortLists::List*, EndpointGroup*> by_list;
     for (const Ptr<corev1::Pod>& pod : pods) {
       if (scan_counter->examine()) co_await yield();

@@ -24,7 +24,7 @@ std::string slices_key(const std::string& ns, const std::string& service,
 }
 
 std::vector<std::string> slices_keys(EndpointSlice slice) {
-  const std::string& service = slice.labels()[kServiceName];
+  const auto& service = slice.labels()[kServiceName];
   if (service.empty()) return {};
   return {slices_key(slice.ns(), service, slice.labels()[kManagedBy])};
 }
@@ -276,7 +276,7 @@ class EndpointSliceController final : public SliceWriter {
               batch_period(nodes_.size()));
     }
     if (previous && current && zone_in(previous) == zone_in(current)) return;
-    const std::string& node = (current ? current : previous)->name();
+    const auto& node = (current ? current : previous)->name();
     for (const auto& pod : service_pods_.pods().by_index(kPodsByNode, node)) {
       for (const NamespacedName& service : service_pods_.services_of(*pod)) {
         record_change(service, *pod);

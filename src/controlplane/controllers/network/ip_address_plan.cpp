@@ -9,7 +9,7 @@ namespace {
 
 // No range provides its first address, and no IPv4 range its broadcast address.
 bool provides(ServiceCIDR range, const IpAddress& address) {
-  return std::ranges::any_of(range.spec().cidrs(), [&](const std::string& cidr) {
+  return std::ranges::any_of(range.spec().cidrs(), [&](std::string_view cidr) {
     const auto prefix = Prefix::parse(cidr);
     return prefix && prefix->contains(address) && address != prefix->address &&
            (address.v6 || prefix->contains(IpAddress::v4(address.v4_value() + 1)));

@@ -33,7 +33,7 @@ std::string assign_family(const std::vector<EndpointEditor>& ready,
   }
   if (required > count) return "there are too few endpoints to serve each zone's share";
   for (const EndpointEditor endpoint : ready) {
-    const std::string& zone = endpoint.view().zone();
+    const auto& zone = endpoint.view().zone();
     if (zone.empty()) return "an endpoint has no zone";
     zones[zone].endpoints.push_back(endpoint);
     if (cpu.contains(zone)) ++zones[zone].surplus;

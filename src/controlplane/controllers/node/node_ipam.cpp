@@ -27,7 +27,7 @@ bool lacks_pod_cidr(corev1::Node node) {
 
 Ranges occupied_ranges(corev1::Node node) {
   Ranges out;
-  for (const std::string& cidr : node.spec().pod_cidrs()) {
+  for (const auto& cidr : node.spec().pod_cidrs()) {
     if (const auto range = Prefix::parse(cidr)) out.push_back(*range);
   }
   return out;
@@ -185,7 +185,7 @@ Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
   }
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (std::size_t i = 0; i < results.size(); ++i) {
-    const std::string& node = served[i]->name();
+    const auto& node = served[i]->name();
     if (results[i]) {
       outcome.wrote(nodes_.untyped(), **results[i]);
       log::info("controllers", "pod CIDR allocated",

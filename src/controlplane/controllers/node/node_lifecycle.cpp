@@ -84,7 +84,7 @@ class NodeLifecycleController final : public LoopController {
   CachedResource<corev1::Node> nodes_ = reconciles<corev1::Node>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   client::TypedInformer<api::coordinationv1::Lease> leases_;
-  std::map<std::string, Health> health_;
+  std::map<std::string, Health, std::less<>> health_;
   std::map<std::string, Zone> zones_;
 };
 

@@ -37,7 +37,7 @@ bool has_eviction_taint(corev1::Node node) {
 
 }  // namespace
 
-const std::string& node_readiness(corev1::Node node) {
+const api::String& node_readiness(corev1::Node node) {
   return api::find_condition(node.status(), "Ready").status();
 }
 
@@ -63,7 +63,7 @@ Document<corev1::NodeStatus> unknown_status(corev1::Node node, WallTime now) {
 }
 
 bool wants_eviction_taint(corev1::Node node) {
-  const std::string& ready = node_readiness(node);
+  const auto& ready = node_readiness(node);
   return (ready == "False" || ready == "Unknown") && !has_eviction_taint(node);
 }
 

@@ -14,7 +14,7 @@ inline constexpr const char* kUnreachable = "node.kubernetes.io/unreachable";
 inline constexpr const char* kOutOfService = "node.kubernetes.io/out-of-service";
 
 // Returns "True", "False" or "Unknown"; "" if the node never reported.
-const std::string& node_readiness(corev1::Node node);
+const api::String& node_readiness(corev1::Node node);
 
 // Returns the status of an unresponsive node, with its conditions set to Unknown. Unchanged if they
 // already are.

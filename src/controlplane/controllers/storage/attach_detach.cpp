@@ -35,7 +35,7 @@ std::set<std::string> volumes_in_use(corev1::Node node) {
   for (const corev1::Taint taint : node.spec().taints()) {
     if (taint.key() == "node.kubernetes.io/out-of-service") return names;
   }
-  for (const std::string& name : node.status().volumes_in_use()) names.insert(name);
+  for (const auto& name : node.status().volumes_in_use()) names.insert(name);
   return names;
 }
 
@@ -57,10 +57,10 @@ class AttachDetachController final : public LoopController {
   explicit AttachDetachController(Context context) : LoopController(context, "attachdetach") {
     index_by_node(pods_);
     pods_.add_index(kPodsByPvc, pvc_keys);
-    attachments_.add_index(kByNode,
-                           [](VolumeAttachment a) { return std::vector{a.spec().node_name()}; });
+    attachments_.add_index(
+        kByNode, [](VolumeAttachment a) { return std::vector<std::string>{a.spec().node_name()}; });
     attachments_.add_index(kByVolume, [](VolumeAttachment a) {
-      return std::vector{a.spec().source().persistent_volume_name()};
+      return std::vector<std::string>{a.spec().source().persistent_volume_name()};
     });
     volumes_.add_index(kByUniqueName, [](Pv volume) -> std::vector<std::string> {
       if (const auto csi = attachable(volume)) return {csi->unique_name()};
@@ -167,7 +167,7 @@ class AttachDetachController final : public LoopController {
     return out;
   }
 
-  void report_attach_failure(const Attachable& volume, const std::string& node,
+  void report_attach_failure(const Attachable& volume, std::string_view node,
                              const std::string& cause) const {
     for (const PodPtr& pod : users_of(volume)) {
       if (pod->spec().node_name() != node) continue;
@@ -199,7 +199,7 @@ class AttachDetachController final : public LoopController {
     if (error.is_set() && error != previous.status().attach_error() && !current.status().attached())
       report_attach_failure(*volume, previous.spec().node_name(), error.message());
     for (const PodPtr& pod : users_of(*volume)) {
-      const std::string& node = pod->spec().node_name();
+      const auto& node = pod->spec().node_name();
       if (!current.is_set() && volume->exclusive) enqueue(NamespacedName{"", node});
       if (node != previous.spec().node_name()) continue;
       if (current.status().attached() && !previous.status().attached()) {

@@ -118,7 +118,7 @@ class LocalPathProvisioner final : public LoopController {
 
   // Both provisioners name a volume after its claim's UID, so no claim gets two.
   bool serves(Pvc claim) const {
-    const std::string& name = claim.annotations()[kProvisioner];
+    const auto& name = claim.annotations()[kProvisioner];
     if (name != wellknown::local_path::kRancherProvisioner || !serves_rancher_)
       return name == kLocalPath;
     for (const auto& deployment : deployments_.all()) {
@@ -207,7 +207,7 @@ class LocalPathProvisioner final : public LoopController {
   // The volume's node normally removes the finalizer. This handles deleted nodes.
   Task<Result<Outcome>> remove_finalizer(Ptr<Pv> volume) {
     Outcome outcome;
-    const std::string& node = volume->labels()[kLocalNode];
+    const auto& node = volume->labels()[kLocalNode];
     outcome.pending = volume->has_finalizer(kLocalFinalizer);
     if (node.empty() || nodes_.get("", node)) co_return outcome;
     SKIFF_CO_CHECK(co_await volumes_.remove_finalizer(volume, kLocalFinalizer, &outcome));

@@ -153,7 +153,7 @@ std::vector<std::string> attributes_classes_of(Pvc claim) {
 }
 
 std::vector<std::string> attributes_classes_of(Pv volume) {
-  const std::string& name = volume.spec().volume_attributes_class_name();
+  const auto& name = volume.spec().volume_attributes_class_name();
   if (name.empty()) return {};
   return {name};
 }

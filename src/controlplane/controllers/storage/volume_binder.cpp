@@ -42,7 +42,7 @@ std::string reclaim_failure(Pv volume) {
   const Policy policy = volume.spec().persistent_volume_reclaim_policy();
   if (!volume.annotations()["pv.kubernetes.io/migrated-to"].empty()) return "";
   if (policy == Policy::kRecycle) return "the reclaim policy Recycle is not supported";
-  const std::string& by = volume.annotations()[kProvisionedBy];
+  const auto& by = volume.annotations()[kProvisionedBy];
   const bool has_deleter = by.empty() ? volume.spec().has_csi() : !by.starts_with("kubernetes.io/");
   return policy == Policy::kDelete && !has_deleter ? "the volume has no provisioner to delete it"
                                                    : "";
@@ -157,7 +157,7 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
     done = co_await sync_named_volume(claim, &outcome);
   }
   // Removing this annotation is how a claim that has lost its volume is made Pending again.
-  const std::string& phase = claim->status().phase();
+  const auto& phase = claim->status().phase();
   if (done && outcome.empty() && !claim->annotations().contains(kBindCompleted) &&
       (phase == "Lost" || phase == "Bound"))
     done = co_await claims_.store_status(claim, status_without_volume(*claim, "Pending"), &outcome);
@@ -173,7 +173,7 @@ bool PvcBinder::is_in_use(Pv volume) const {
 }
 
 Task<Result<void>> PvcBinder::sync_named_volume(Ptr<Pvc> claim, Outcome* outcome) {
-  const std::string& name = claim->spec().volume_name();
+  const auto& name = claim->spec().volume_name();
   const Ptr<Pv> volume = volumes_.get("", name);
   const bool is_bound = claim->status().phase() == "Bound";
   const bool unclaimed =
@@ -257,7 +257,7 @@ void PvcBinder::report_waiting(Pvc claim) const {
 Task<Result<void>> PvcBinder::request_provisioning(Ptr<Pvc> claim, Outcome* outcome) {
   const std::string name = api::storage_class_of(*claim);
   const auto storage_class = classes_.get("", name);
-  const std::string& provisioner = storage_class->provisioner();
+  const auto& provisioner = storage_class->provisioner();
   if (!storage_class || provisioner.starts_with("kubernetes.io/")) {
     event(*claim, "Warning", "ProvisioningFailed",
           storage_class ? "no volume plugin matched name: " + provisioner
@@ -357,10 +357,10 @@ class PersistentVolumeController final : public LoopController {
   }
 
   Task<Result<std::string>> phase_of(Ptr<Pv> volume, Outcome* outcome) {
-    const std::string& uid = volume->spec().claim_ref().uid();
+    const auto& uid = volume->spec().claim_ref().uid();
     if (uid.empty()) co_return std::string("Available");
     const NamespacedName claim = claim_key(*volume);
-    const std::string& phase = volume->status().phase();
+    const auto& phase = volume->status().phase();
     const std::string released = phase == "Failed" ? phase : "Released";
     if (is_surplus(*volume)) co_return released;
     if (const Ptr<Pvc> cached = claims_.get(claim); cached->uid() == uid) {

@@ -39,10 +39,10 @@ void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::
 Result<std::string> volume_directory(api::storagev1::StorageClass storage_class,
                                      corev1::Node node) {
   if (wellknown::is_virtual(node.json())) return std::string("/virtual");
-  const std::string& usual = node.annotations()[kLocalDirectory];
+  const auto& usual = node.annotations()[kLocalDirectory];
   if (usual.empty())
     return unavailable(fmt::format("node {} has no directory for local-path volumes", node.name()));
-  const std::filesystem::path given = storage_class.parameters()[kNodePath];
+  const std::filesystem::path given = storage_class.parameters()[kNodePath].view();
   if (given.empty()) return usual;
   const std::string path = (given / "").lexically_normal().parent_path();
   const auto allowed = split(node.annotations()[wellknown::local_path::kNodePaths], ',');
@@ -95,7 +95,7 @@ Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume)
   if (was_bound) return status;  // whoever expands the volume reports the new capacity
   status.edit().set_capacity(spec.capacity());
   // The file system has yet to be expanded.
-  const std::string& size = volume.annotations()["volume.alpha.kubernetes.io/pre-resize-capacity"];
+  const auto& size = volume.annotations()["volume.alpha.kubernetes.io/pre-resize-capacity"];
   if (api::Quantity::parse(size)) status.edit().capacity().set("storage", Value(size));
   return status;
 }
@@ -134,7 +134,7 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
     return bound_volume(*volume, claim);
   }
   const auto requirement = term.match_expressions().add().set_key(kHostname).set_operator("In");
-  const std::string& host = node.labels()[kHostname];
+  const auto& host = node.labels()[kHostname];
   requirement.values().add(host.empty() ? node.name() : host);
   if (host != node.name()) {  // a node can give itself another's label
     term.match_fields().add().set_key("metadata.name").set_operator("In").values().add(node.name());

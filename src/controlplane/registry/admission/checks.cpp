@@ -28,7 +28,7 @@ Error reject(const Call& call, const Value& doc, std::string_view reason) {
 // externalIPs let anyone who can create a Service intercept traffic (CVE-2020-8554).
 Result<void> deny_new_external_ips(const Call& call, const Value& doc, const Value* old) {
   const auto known = api::view_or_null<corev1::Service>(old).spec().external_ips();
-  for (const std::string& ip : corev1::Service(doc).spec().external_ips()) {
+  for (const auto& ip : corev1::Service(doc).spec().external_ips()) {
     if (known.contains(ip)) continue;
     return reject(call, doc, "Use of external IPs is denied by admission control");
   }
@@ -67,7 +67,7 @@ Error reject_resize(const Call& call, const Value& pod, const std::string& reaso
 
 // Rejects a resize that can never fit the node, instead of leaving it Infeasible.
 Result<void> check_resize_fits_node(const Call& call, const Value& pod, const Value& old) {
-  const std::string& name = corev1::Pod(pod).spec().node_name();
+  const auto& name = corev1::Pod(pod).spec().node_name();
   if (name.empty() || api::object_meta(pod).generation() == api::object_meta(old).generation())
     return {};
   const ItemPtr item = call.core.find("", "nodes", "", name);

@@ -25,7 +25,7 @@ std::string key_of(EventLimit::Type type, const AdmissionRequest& request) {
   std::string key;
   const auto source = event.source();
   const auto object = event.involved_object();
-  for (const std::string* part :
+  for (const api::String* part :
        {&source.component(), &source.host(), &object.kind(), &object.namespace_(), &object.name(),
         &object.uid(), &object.api_version()}) {
     key += *part + '\n';

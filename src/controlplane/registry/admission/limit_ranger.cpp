@@ -135,7 +135,7 @@ class LimitChecker {
 void check_pod(const Value& pod, corev1::LimitRangeItem limit,
                std::vector<std::string>& rejections) {
   LimitChecker checker(limit, rejections);
-  const std::string& type = limit.type();
+  const auto& type = limit.type();
   if (type == "Pod")
     checker.check(api::pod_requests(pod, {.use_status = false}),
                   api::pod_limits(pod, {.use_status = false}));

@@ -81,7 +81,7 @@ class SecretChecker {
 
 Result<void> check_mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral) {
   const auto spec = corev1::Pod(pod).spec();
-  const std::string& name = spec.service_account_name();
+  const auto& name = spec.service_account_name();
   const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", call.target.ns, name);
   if (!item || item->value.find(kEnforceAnnotation) == std::string::npos) return {};
   const ObjectPtr account = object_of(item);

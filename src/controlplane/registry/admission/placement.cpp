@@ -75,7 +75,7 @@ bool covers(const Value& wide_json, const Value& narrow_json) {
   if (wide_json == narrow_json) return true;
   const corev1::Toleration wide(wide_json);
   const corev1::Toleration narrow(narrow_json);
-  const std::string& key = wide.key();
+  const auto& key = wide.key();
   const auto effect = wide.effect();
   const bool exists = operator_of(wide) == "Exists";
   if (key != narrow.key() && !(key.empty() && exists)) return false;
@@ -113,7 +113,7 @@ Value merge(const Value& first, const Value& second) {
 // Returns the tolerations in the namespace's annotation `name`, or `fallback` if it is absent.
 Result<Value> tolerations_of(const Value& annotations, const char* name, const Value& fallback) {
   if (!annotations.has(name)) return fallback;
-  const std::string& text = annotations[name].as_string();
+  const auto& text = annotations[name].as_string();
   if (text.empty()) return Value::array();
   return api::parse_json(text);
 }
@@ -208,7 +208,7 @@ Result<void> limit_anti_affinity(Call& call, Value& pod, const Value*) {
   constexpr std::string_view kHost = "kubernetes.io/hostname";
   const auto anti_affinity = corev1::Pod(pod).spec().affinity().pod_anti_affinity();
   for (const auto term : anti_affinity.required_during_scheduling_ignored_during_execution()) {
-    const std::string& key = term.topology_key();
+    const auto& key = term.topology_key();
     if (key == kHost) continue;
     return forbid_pod(call, pod,
                       "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey " + key +

@@ -189,7 +189,7 @@ class DefaultAccountWait final : public AdmissionPlugin {
     const Target& t = write.target;
     const bool creates = write.type == Registry::Write::Type::create && t.subresource.empty();
     if (!creates || !is_pods(*t.resource) || t.ns.empty()) return false;
-    const std::string& name = api::corev1::Pod(write.object).spec().service_account_name();
+    const auto& name = api::corev1::Pod(write.object).spec().service_account_name();
     return (name.empty() || name == "default") && core_.find("", "namespaces", "", t.ns) &&
            !core_.find("", "serviceaccounts", t.ns, "default");
   }

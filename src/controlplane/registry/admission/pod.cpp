@@ -24,7 +24,7 @@ constexpr std::int64_t kTokenSeconds = 3607;
 constexpr std::int64_t kTolerationSeconds = 300;
 constexpr std::int64_t kTokenVolumeMode = 0644;
 
-const std::string& pod_name(const Value& pod) { return api::object_meta(pod).name(); }
+const api::String& pod_name(const Value& pod) { return api::object_meta(pod).name(); }
 
 bool is_mirror(const Value& pod) {
   return api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror");
@@ -82,7 +82,7 @@ bool has_global_default_field(const store::Item& priority_class) {
 
 // Returns the pod's PriorityClass, else the global default with the lowest value, else null.
 Result<ObjectPtr> priority_class_for(Call& call, const Value& pod) {
-  const std::string& name = corev1::Pod(pod).spec().priority_class_name();
+  const auto& name = corev1::Pod(pod).spec().priority_class_name();
   if (!name.empty()) {
     const ItemPtr item = call.core.find("scheduling.k8s.io", "priorityclasses", "", name);
     if (item) return object_of(item);
@@ -145,7 +145,7 @@ Result<void> resolve_priority(Call& call, Value& pod) {
                     "admission controller computed {} from the given PriorityClass name",
                     view.priority(), chosen.value()));
   }
-  const std::string& policy = view.preemption_policy().str();
+  const auto& policy = view.preemption_policy().str();
   if (!policy.empty() && policy != preemption.str()) {
     return errors::forbidden(
         call.resource, pod_name(pod),
@@ -164,7 +164,7 @@ void add_default_tolerations(Value& pod) {
        {"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}) {
     bool tolerated = false;
     for (const auto t : spec.view().tolerations()) {
-      const std::string& tolerated_key = t.key();
+      const auto& tolerated_key = t.key();
       const auto effect = t.effect();
       tolerated = tolerated || ((tolerated_key == key || tolerated_key.empty()) &&
                                 (effect == corev1::TaintEffect::kNoExecute || effect.empty()));

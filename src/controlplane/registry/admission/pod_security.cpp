@@ -115,7 +115,7 @@ Result<void> check_namespace(const Call& call, const AdmissionRequest& request) 
   const Policies& defaults = call.core.options.admission->pod_security;
   const Policies policies = rules::policies_of(now.labels().json(), &errors, defaults);
   const Policies old = rules::policies_of(before.labels().json(), &old_errors, defaults);
-  const std::string& name = now.name();
+  const auto& name = now.name();
   const auto same = [](const Cause& a, const Cause& b) {
     return a.field == b.field && a.message == b.message;
   };
@@ -141,7 +141,7 @@ bool is_privileged_policy(const Policies& policies) {
 // Checks the exemptions in the admission configuration.
 bool is_exempt(const Call& call, const Value& pod) {
   const AdmissionSettings& settings = *call.core.options.admission;
-  const auto has = [](const std::vector<std::string>& list, const std::string& name) {
+  const auto has = [](const std::vector<std::string>& list, std::string_view name) {
     return !name.empty() && std::find(list.begin(), list.end(), name) != list.end();
   };
   return has(settings.exempt_namespaces, call.target.ns) ||

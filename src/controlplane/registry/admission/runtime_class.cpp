@@ -18,7 +18,7 @@ Error rejected(const Call& call, const Value& pod, const std::string& reason) {
 
 // Null if the pod names none.
 Result<ObjectPtr> runtime_class_of(const Call& call, const Value& pod) {
-  const std::string& name = corev1::Pod(pod).spec().runtime_class_name();
+  const auto& name = corev1::Pod(pod).spec().runtime_class_name();
   if (name.empty()) return ObjectPtr();
   const ItemPtr item = call.core.find("node.k8s.io", "runtimeclasses", "", name);
   if (!item) return rejected(call, pod, "RuntimeClass \"" + name + "\" not found");

@@ -164,7 +164,7 @@ Result<void> read_tolerations(configv1::PodTolerationRestrictionConfiguration c,
 }
 
 Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, AdmissionSettings& out) {
-  const std::string& name = entry.name();
+  const auto& name = entry.name();
   const Value& c = entry.configuration();
   SKIFF_TRY(const std::size_t index, index_of(name, "plugins"));
   if (c.is_null()) return {};

@@ -149,7 +149,7 @@ void ServiceAllocator::record(const ItemPtr& service, bool used) {
   const ObjectPtr object = object_of(service);
   const auto spec = api::corev1::Service(object->root()).spec();
   if (spec.type() == ServiceType::kExternalName) return;
-  for (const std::string& text : spec.cluster_ips()) {
+  for (const auto& text : spec.cluster_ips()) {
     if (const auto ip = parse_address(text)) update(addresses_, *ip);
   }
   if (spec.type() != ServiceType::kNodePort && spec.type() != ServiceType::kLoadBalancer) return;
@@ -185,7 +185,7 @@ std::vector<ServiceAllocator::Pool> ServiceAllocator::pools_of(IpFamily family) 
   for (const ItemPtr& item : page.items) {
     const ObjectPtr range = object_of(item);
     if (range->deleting()) continue;
-    for (const std::string& cidr : api::networkingv1::ServiceCIDR(range->root()).spec().cidrs()) {
+    for (const auto& cidr : api::networkingv1::ServiceCIDR(range->root()).spec().cidrs()) {
       if (Result<Pool> pool = parse_pool(cidr)) pools.push_back(std::move(*pool));
     }
   }

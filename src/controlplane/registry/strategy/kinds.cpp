@@ -69,7 +69,7 @@ Result<void> namespace_update(Call&, Value& doc, const Value& old) {
 }
 
 Result<void> check_namespace_delete(Call& call, const Value& doc) {
-  const std::string& name = api::object_meta(doc).name();
+  const auto& name = api::object_meta(doc).name();
   if (name != "default" && name != "kube-system" && name != "kube-public") return {};
   return errors::forbidden(call.resource, name, "this namespace may not be deleted");
 }
@@ -160,7 +160,7 @@ void deployment_status(Call&, Value& doc, const Value& old) {
 }
 
 Result<void> check_priority_class_delete(Call& call, const Value& doc) {
-  const std::string& name = api::object_meta(doc).name();
+  const auto& name = api::object_meta(doc).name();
   if (name != "system-node-critical" && name != "system-cluster-critical") return {};
   return errors::forbidden(call.resource, name,
                            "this is a system priority class and cannot be deleted");

@@ -60,7 +60,7 @@ void merge_label_keys(api::Editor<Term> term, api::ListView<std::string> keys, s
   constexpr std::size_t kMaxExpressions = 1000;  // validation rejects more
   if (!term.view().has_label_selector()) return;
   const auto expressions = term.label_selector().match_expressions();
-  for (const std::string& key : keys) {
+  for (const auto& key : keys) {
     if (!labels.contains(key)) continue;
     if (expressions.view().size() > kMaxExpressions) return;
     api::Document<api::metav1::LabelSelectorRequirement> requirement;
@@ -216,7 +216,7 @@ void on_status(Call&, Value& doc, const Value& old) {
     status.pod_ips().reset();
     status.pod_ips().add().set_ip(primary);
   }
-  const std::string& qos = Pod(old).status().qos_class();
+  const auto& qos = Pod(old).status().qos_class();
   if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);
 }
 

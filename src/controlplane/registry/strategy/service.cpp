@@ -87,9 +87,9 @@ Result<void> release_secondary(const ServiceWrite& service, Spec old) {
       return now.size() > 1 && now == before;
     };
     if (is_kept(spec.cluster_ips(), old.cluster_ips()))
-      service.edit.set_cluster_ips(std::vector{old.cluster_ips()[0]});
+      service.edit.set_cluster_ips(std::vector<std::string>{old.cluster_ips()[0]});
     if (is_kept(spec.ip_families(), old.ip_families()))
-      service.edit.set_ip_families(std::vector{old.ip_families()[0]});
+      service.edit.set_ip_families(std::vector<std::string>{old.ip_families()[0]});
     return {};
   }
   const auto shrinks = [](Strings now, Strings before) {
@@ -125,7 +125,7 @@ Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& service, Spec
         (ips.size() > 1 ? "cluster IPs" : "IP families") + " are specified");
   }
   std::vector<IpFamily> families;
-  for (const std::string& f : spec.ip_families()) {
+  for (const auto& f : spec.ip_families()) {
     if (f != "IPv4" && f != "IPv6") {
       return service.reject(fmt::format("spec.ipFamilies[{}]", families.size()), f,
                             R"(supported values: "IPv4", "IPv6")");
@@ -312,7 +312,7 @@ Result<void> on_create(Call& call, Value& doc) {
   const ServiceWrite service(call, doc);
   if (is_external_name(service.spec)) return {};
   if (!service.spec.cluster_ip().empty() && service.spec.cluster_ips().empty()) {
-    service.edit.set_cluster_ips(std::vector{service.spec.cluster_ip()});
+    service.edit.set_cluster_ips(std::vector<std::string>{service.spec.cluster_ip()});
   }
   SKIFF_TRY(const auto families, init_ip_families(service, api::absent<Spec>()));
   SKIFF_CHECK(allocate_cluster_ips(service, families, api::absent<Strings>()));

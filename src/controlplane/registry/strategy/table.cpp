@@ -36,7 +36,7 @@ Result<void> daemon_set_create(Call&, Value& doc) {
 }
 
 Result<void> daemon_set_update(Call&, Value& doc, const Value& old) {
-  const std::string& text = api::object_meta(old).annotations()[kTemplateGeneration];
+  const auto& text = api::object_meta(old).annotations()[kTemplateGeneration];
   using api::appsv1::DaemonSet;
   const std::int64_t generation = parse_integer<std::int64_t>(text).value_or(0);
   const bool changed = DaemonSet(doc).spec().template_() != DaemonSet(old).spec().template_();

@@ -24,7 +24,7 @@ std::vector<WriteSequence> group_by_object(const std::vector<Write>& writes) {
   std::map<std::string, std::size_t> by_key;
   for (std::size_t i = 0; i < writes.size(); ++i) {
     const Target& t = writes[i].target;
-    const std::string& name = t.name.empty() ? api::object_meta(writes[i].object).name() : t.name;
+    const std::string name = t.name.empty() ? api::object_meta(writes[i].object).name() : t.name;
     std::size_t index = sequences.size();
     if (!name.empty()) {
       std::string key = t.resource->is("", "bindings") ? keys::of("", "pods", t.ns, name)

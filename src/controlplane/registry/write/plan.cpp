@@ -71,7 +71,7 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
   const bool required = target.resource->custom && target.subresource != "scale";
   for (const auto& [field, expected] : {std::pair("apiVersion", api_version), {"kind", kind}}) {
     const Value& given = doc[field];
-    const std::string& text = given.as_string();
+    const auto& text = given.as_string();
     if (text == expected) continue;
     std::string reason;
     if (!given.is_string() && !given.is_null()) {
@@ -231,7 +231,7 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
     context.warnings->push_back(".metadata.ownerReferences: duplicate entries were removed");
   const auto metadata = edit_metadata(doc);
   metadata.clear_self_link();
-  const std::string& ns = metadata.view().namespace_();
+  const auto& ns = metadata.view().namespace_();
   if (!resource.namespaced) {
     metadata.clear_namespace();
   } else if (ns.empty()) {
@@ -279,7 +279,7 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   const Strategy& strategy = strategy_of(call.resource);
   if (strategy.validate) strategy.validate(call, doc, old, problems);
   if (problems.empty()) {
-    for (const std::string& warning : problems.warnings()) call.warn(warning);
+    for (const auto& warning : problems.warnings()) call.warn(warning);
     return {};
   }
   return errors::invalid(call.resource, api::object_meta(doc).name(), problems);
@@ -341,14 +341,14 @@ ItemPtr success_status(const Target&, const ItemPtr& item) {
 Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
                                         const Value& old) {
   const auto metadata = api::object_meta(doc), was = api::object_meta(old);
-  const std::string& name = was.name();
-  const std::string& uid = metadata.uid();
+  const auto& name = was.name();
+  const auto& uid = metadata.uid();
   if (!uid.empty() && uid != was.uid()) {
     return errors::conflict(
         resource, name,
         "Precondition failed: UID in precondition: " + uid + ", UID in object meta: " + was.uid());
   }
-  const std::string& revision = metadata.resource_version();
+  const auto& revision = metadata.resource_version();
   if (revision.empty() || revision == "0" || revision == was.resource_version()) return {};
   if (revision.find_first_not_of("0123456789") != std::string::npos) {
     return errors::invalid_field(resource, name, "metadata.resourceVersion", revision,

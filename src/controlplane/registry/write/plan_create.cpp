@@ -74,7 +74,7 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   if (strategy.inherits_labels && plan.unlabeled) inherit_labels(doc);
   SKIFF_CHECK(check_document(call, doc, nullptr));
 
-  const std::string& name = api::object_meta(doc).name();
+  const auto& name = api::object_meta(doc).name();
   std::string key = keys::of(call.resource, write.target.ns, name);
   if (plan.dry_run && call.core.store.get(key)) {
     return errors::already_exists(*write.target.resource, name);

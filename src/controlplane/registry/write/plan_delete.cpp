@@ -30,7 +30,7 @@ void set_collector_finalizers(const Strategy& strategy, const std::string& polic
     orphan = had_orphan || (strategy.orphans_by_default && !foreground);
   }
   if (orphan == had_orphan && foreground == had_foreground) return;
-  finalizers.erase_if([](const std::string& f) { return f == kOrphan || f == kForeground; });
+  finalizers.erase_if([](std::string_view f) { return f == kOrphan || f == kForeground; });
   if (orphan) finalizers.add(kOrphan);
   if (foreground) finalizers.add(kForeground);
 }
@@ -41,9 +41,9 @@ void bump_generation(api::Editor<api::metav1::ObjectMeta> metadata) {
 
 Result<void> check_preconditions(const Call& call, const DeleteOptions& options,
                                  api::metav1::ObjectMeta metadata) {
-  const std::string& name = metadata.name();
-  const std::string& uid = metadata.uid();
-  const std::string& revision = metadata.resource_version();
+  const auto& name = metadata.name();
+  const auto& uid = metadata.uid();
+  const auto& revision = metadata.resource_version();
   if (!options.uid.empty() && options.uid != uid) {
     return errors::conflict(call.resource, name,
                             "the UID in the precondition (" + options.uid +
@@ -197,7 +197,7 @@ Result<DeleteOptions> parse_delete_options(const Value& document) {
   const api::Type* type = api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions");
   SKIFF_CHECK(api::decode(*type, decoded, nullptr));
   const api::metav1::DeleteOptions options(decoded);
-  const std::string& kind = options.kind();
+  const auto& kind = options.kind();
   if (!kind.empty() && kind != "DeleteOptions") {
     return bad_request("the body of a delete must be DeleteOptions, not " + kind);
   }

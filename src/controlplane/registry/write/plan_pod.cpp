@@ -90,7 +90,7 @@ std::string refusal_cause(PodDisruptionBudget budget) {
 }
 
 // Takes one disruption from the budget.
-Result<void> charge_budget(Core& core, const ItemPtr& item, const std::string& pod, Plan& plan) {
+Result<void> charge_budget(Core& core, const ItemPtr& item, std::string_view pod, Plan& plan) {
   static const api::Resource* budgets = api::find_resource("policy", "v1", "poddisruptionbudgets");
   api::Document<PodDisruptionBudget> budget(object_of(item)->root());
   if (budget->status().observed_generation() < budget->generation()) {
@@ -139,13 +139,13 @@ Result<void> charge_eviction(Core& core, Pod pod, Plan& plan) {
 }
 
 Result<void> check_binding(api::corev1::Binding binding, Pod pod) {
-  const std::string& name = pod.name();
+  const auto& name = pod.name();
   if (!binding.uid().empty() && binding.uid() != pod.uid()) {
     return cannot_bind(name, "Precondition failed: UID in precondition: " + binding.uid() +
                                  ", UID in object meta: " + pod.uid());
   }
-  const std::string& wanted = binding.metadata().resource_version();
-  if (const std::string& version = pod.metadata().resource_version();
+  const auto& wanted = binding.metadata().resource_version();
+  if (const auto& version = pod.metadata().resource_version();
       !wanted.empty() && wanted != version) {
     return cannot_bind(name, "Precondition failed: ResourceVersion in precondition: " + wanted +
                                  ", ResourceVersion in object meta: " + version);
@@ -153,7 +153,7 @@ Result<void> check_binding(api::corev1::Binding binding, Pod pod) {
   if (pod.deleting()) {
     return cannot_bind(name, "pod " + name + " is being deleted, cannot be assigned to a host");
   }
-  if (const std::string& node = pod.spec().node_name(); !node.empty()) {
+  if (const auto& node = pod.spec().node_name(); !node.empty()) {
     return cannot_bind(name, "pod " + name + " is already assigned to node \"" + node + "\"");
   }
   if (!pod.spec().scheduling_gates().empty()) {
@@ -208,10 +208,10 @@ std::vector<ItemPtr> budgets_of(const Core& core, Pod pod) {
 Result<void> draft_binding(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Target& target = write.target;
   const api::corev1::Binding binding(write.object);
-  const std::string& given = binding.name();
+  const auto& given = binding.name();
   const std::string name = target.subresource.empty() ? given : target.name;
   if (given != name) return bad_request("name in URL does not match name in Binding object");
-  const std::string& kind = binding.target().kind();
+  const auto& kind = binding.target().kind();
   api::FieldErrors problems;
   if (!kind.empty() && kind != "Node") problems.not_supported("target.kind", kind, {"Node"});
   if (binding.target().name().empty()) problems.required("target.name");

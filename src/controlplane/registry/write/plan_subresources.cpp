@@ -60,7 +60,7 @@ Result<void> check_account(TokenRequest request, const ServiceAccountClaims& cla
 Result<void> bind_token(const Core& core, const Target& target,
                         api::authenticationv1::BoundObjectReference reference,
                         ServiceAccountClaims& claims) {
-  const std::string& kind = reference.kind();
+  const auto& kind = reference.kind();
   if (!reference.is_set()) return {};
   claims.bound_kind = kind;
   claims.bound_name = reference.name();
@@ -77,7 +77,7 @@ Result<void> bind_token(const Core& core, const Target& target,
   if (!item) return errors::not_found(resource, claims.bound_name);
   const ObjectPtr bound = object_of(item);
   claims.bound_uid = bound->uid();
-  const std::string& uid = reference.uid();
+  const auto& uid = reference.uid();
   if (!uid.empty() && uid != claims.bound_uid) {
     return errors::conflict(resource, claims.bound_name,
                             "the UID in the bound object reference (" + uid +

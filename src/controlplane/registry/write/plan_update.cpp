@@ -72,12 +72,12 @@ void update_generation(const api::Resource& resource, Value& doc, const Value& o
 Result<void> check_finalizers(const api::Resource& resource, const Value& doc, const Value& old) {
   if (!api::object_meta(old).has_deletion_timestamp()) return {};
   std::set<std::string_view> before;
-  for (const std::string& f : api::object_meta(old).finalizers()) before.insert(f);
+  for (const auto& f : api::object_meta(old).finalizers()) before.insert(f);
   std::string added;
-  for (const std::string& f : api::object_meta(doc).finalizers()) {
+  for (const auto& f : api::object_meta(doc).finalizers()) {
     if (before.contains(f)) continue;
     if (!added.empty()) added += ", ";
-    added += '"' + f + '"';
+    added += "\"" + f + "\"";
   }
   if (added.empty()) return {};
   api::FieldErrors problems;
@@ -309,7 +309,7 @@ Result<void> decode_replacement(const Target& target, const api::Type& type,
 // Some kinds do not allow an update without a precondition.
 Result<void> check_has_version(const Target& target, const Value& doc) {
   const api::Resource& served = *target.resource;
-  const std::string& version = api::object_meta(doc).resource_version();
+  const auto& version = api::object_meta(doc).resource_version();
   if (!strategy_of(keys::stored(served)).needs_resource_version || target.subresource == "scale" ||
       (!version.empty() && version != "0")) {
     return {};
@@ -349,7 +349,7 @@ Result<const api::Type*> document_type(const Target& target, api::Verb verb,
 }  // namespace
 
 Result<void> check_name(const Target& target, const Value& doc) {
-  const std::string& name = api::object_meta(doc).name();
+  const auto& name = api::object_meta(doc).name();
   if (name == target.name) return {};
   if (name.empty()) {
     return bad_request("the name of the object (" + target.name +

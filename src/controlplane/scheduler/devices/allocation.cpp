@@ -13,7 +13,7 @@ void write_result(const SelectedDevice& selected, const std::function<std::strin
                   api::Editor<resourcev1::DeviceRequestAllocationResult> out) {
   const Device& device = *selected.device;
   const DeviceRequest& request = *selected.request;
-  const std::string& name = device.spec.name();
+  const auto& name = device.spec.name();
   const std::size_t pool = device.driver.size() + 1;
   out.set_request(request.name).set_driver(device.driver);
   out.set_pool(device.id.substr(pool, device.id.size() - pool - name.size() - 1)).set_device(name);
@@ -53,7 +53,7 @@ void write_config(resourcev1::ResourceClaim claim,
     const auto applies = [&](const DeviceRequest* r) { return r->is_among(config.requests()); };
     if (!config.requests().empty() && std::ranges::none_of(requests, applies)) continue;
     const auto entry = out.add().set_source(Source::kFromClaim);
-    for (const std::string& name : config.requests()) entry.requests().add(name);
+    for (const auto& name : config.requests()) entry.requests().add(name);
     entry.set_opaque(config.opaque());
   }
 }

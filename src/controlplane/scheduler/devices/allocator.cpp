@@ -217,8 +217,7 @@ struct DeviceSearch {
       charge_search((1 + selection[claim].size()) * (1 + constraint.requests().size() / 8));
       if (!request.is_among(constraint.requests())) continue;
       const bool same = constraint.has_match_attribute();
-      const std::string& name =
-          same ? constraint.match_attribute() : constraint.distinct_attribute();
+      const auto& name = same ? constraint.match_attribute() : constraint.distinct_attribute();
       const resourcev1::DeviceAttribute value = device.attribute(name);
       if (!value.is_set()) return false;
       for (const SelectedDevice& other : selection[claim]) {
@@ -370,7 +369,7 @@ Result<ClaimRequests> read_requests(const Ptr<resourcev1::ResourceClaim>& claim,
   const std::string where = "claim " + claim->key().to_string();
   std::size_t minimum = 0;
   for (const resourcev1::DeviceRequest entry : claim->spec().devices().requests()) {
-    const std::string& name = entry.name();
+    const auto& name = entry.name();
     std::vector<DeviceRequest> alternatives;
     const auto add = [&](resourcev1::ExactDeviceRequest spec,
                          std::string full_name) -> Result<void> {
@@ -378,7 +377,7 @@ Result<ClaimRequests> read_requests(const Ptr<resourcev1::ResourceClaim>& claim,
       request.name = std::move(full_name);
       request.parent_name = name;
       request.spec = spec;
-      const std::string& class_name = spec.device_class_name();
+      const auto& class_name = spec.device_class_name();
       request.device_class = find_class(class_name);
       if (!request.device_class) {
         return bad_request("request " + request.name + ": device class " + class_name +

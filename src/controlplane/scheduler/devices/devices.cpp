@@ -41,12 +41,12 @@ Readiness readiness(ResourceClaim claim, std::string& reason) {
              d.pool() == result.pool();
     });
     if (!device.is_set()) return Readiness::waiting;
-    for (const std::string& type : result.binding_failure_conditions()) {
+    for (const auto& type : result.binding_failure_conditions()) {
       if (!api::has_true_condition(device, type)) continue;
       reason = "device " + result.device() + " reports " + type;
       return Readiness::failed;
     }
-    for (const std::string& type : result.binding_conditions()) {
+    for (const auto& type : result.binding_conditions()) {
       if (!api::has_true_condition(device, type)) return Readiness::waiting;
     }
   }

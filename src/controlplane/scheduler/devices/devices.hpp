@@ -112,8 +112,8 @@ class Devices {
   ResourceClasses extended_resources_;
   Inventory inventory_;
   AllocatedDevices allocated_;
-  std::map<std::string, Reservation> reservations_;  // by the claim's uid
-  Signal claim_signal_;                              // notified when a claim changes
+  std::map<std::string, Reservation, std::less<>> reservations_;  // by the claim's uid
+  Signal claim_signal_;                                           // notified when a claim changes
   std::shared_ptr<DeviceAttempt> attempt_;
   std::vector<std::function<void()>> deferred_changes_;
 };

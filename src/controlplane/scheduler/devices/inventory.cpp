@@ -139,7 +139,7 @@ Slice::Slice(Ptr<resourcev1::ResourceSlice> slice) : object(std::move(slice)) {
 
 Ptr<resourcev1::ResourceSlice> Inventory::with_taints(
     const Ptr<resourcev1::ResourceSlice>& slice) const {
-  const std::string &driver = slice->spec().driver(), &pool = slice->spec().pool().name();
+  const auto &driver = slice->spec().driver(), &pool = slice->spec().pool().name();
   std::optional<Document<resourcev1::ResourceSlice>> tainted;
   for (const auto& [name, rule] : rules_) {
     if (!api::selects_pool(*rule, driver, pool)) continue;

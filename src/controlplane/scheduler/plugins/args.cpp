@@ -16,7 +16,7 @@ std::vector<WeightedResource> parse_resources(api::ListView<kubeschedulerv1::Res
   if (specs.empty()) return WeightedResource::defaults();
   std::vector<WeightedResource> out;
   for (const auto spec : specs) {
-    const std::string& name = spec.name();
+    const auto& name = spec.name();
     out.push_back({Resources::field_of(name), name, std::max<std::int64_t>(1, spec.weight())});
   }
   return out;
@@ -32,10 +32,10 @@ Result<NodeAffinityArgs> NodeAffinityArgs::parse(const Value& json) {
 Result<NodeResourcesFitArgs> NodeResourcesFitArgs::parse(const Value& json) {
   const kubeschedulerv1::NodeResourcesFitArgs args(json);
   NodeResourcesFitArgs out;
-  for (const std::string& name : args.ignored_resources()) {
+  for (const auto& name : args.ignored_resources()) {
     out.ignored_resources.push_back(name);
   }
-  for (const std::string& group : args.ignored_resource_groups()) {
+  for (const auto& group : args.ignored_resource_groups()) {
     out.ignored_resources.push_back(group + "/");
   }
   const auto strategy = args.scoring_strategy();

@@ -27,7 +27,7 @@ bool allows_topology(storagev1::StorageClass storage_class, const NodeInfo& node
   return terms.empty() || std::ranges::any_of(terms, [&](corev1::TopologySelectorTerm term) {
            if (term.match_label_expressions().empty()) return false;
            return std::ranges::all_of(term.match_label_expressions(), [&](auto expression) {
-             const std::string* label = node.label(expression.key());
+             const api::String* label = node.label(expression.key());
              return label != nullptr && expression.values().contains(*label);
            });
          });
@@ -128,7 +128,7 @@ Storage::Storage(client::InformerFactory& informers,
 }
 
 Ptr<PersistentVolume> Storage::volume_of(PersistentVolumeClaim claim) const {
-  const std::string& name = claim.spec().volume_name();
+  const auto& name = claim.spec().volume_name();
   return name.empty() ? nullptr : volumes_.get("", name);
 }
 
@@ -162,7 +162,7 @@ PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
       out.unschedulable_reason = std::move(reason);
       return out;
     }
-    const std::string& volume_name = claim->spec().volume_name();
+    const auto& volume_name = claim->spec().volume_name();
     const bool bound = claim->status().phase() == "Bound";
     if (!bound) out.all_bound = false;
     const auto storage_class = classes_.get("", api::storage_class_of(*claim));

@@ -81,7 +81,7 @@ class Storage {
   client::TypedInformer<storagev1::CSIStorageCapacity> capacities_;
   client::TypedInformer<storagev1::VolumeAttachment> attachments_;
   // By UID: for a PV, the UID of its claim; for a PVC, its selected node.
-  std::map<std::string, std::string> assumed_;
+  std::map<std::string, std::string, std::less<>> assumed_;
 };
 
 // Whether the volume's node affinity allows the node.

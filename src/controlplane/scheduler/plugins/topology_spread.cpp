@@ -215,7 +215,7 @@ std::string PodTopologySpread::advice(const CycleState& state, const PodInfo&,
                                       const NodeInfo& node) const {
   for (const ConstraintCounts& counts : state.read<SpreadState>(slot_)->hard) {
     const SpreadConstraint& c = counts.constraint;
-    const std::string* domain = node.label(c.topology_key);
+    const api::String* domain = node.label(c.topology_key);
     if (domain == nullptr) return "the node has no label " + c.topology_key;
     const std::int64_t here = counts.pods.at(node);
     if (here + (counts.self_match ? 1 : 0) - counts.minimum() <= c.max_skew) continue;

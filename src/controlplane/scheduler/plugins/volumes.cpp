@@ -190,7 +190,7 @@ Status VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInf
       kZoneLabels, [&](const auto& label) { return node.labels.has(label[0]); });
   if (!has_zone_label) return Status::success();
   for (const auto& [key, fallback_key, values] : state->labels) {
-    const std::string* node_value = node.label(node.labels.has(key) ? key : fallback_key);
+    const api::String* node_value = node.label(node.labels.has(key) ? key : fallback_key);
     if (node_value == nullptr || values.find("__" + *node_value + "__") == std::string::npos) {
       return Status::unschedulable_and_unresolvable("node(s) had no available volume zone");
     }

@@ -97,7 +97,7 @@ Credentials load_credentials(const nginx::Annotations& annotations, const Secret
 Result<std::string> ca_bundle_of(const Ptr<corev1::ConfigMap>& config_map) {
   constexpr std::size_t kMaxBundleBytes = 256 * 1024;
   if (!config_map) return Error{Code::not_found, "not found"};
-  const std::string& text = config_map->data()["ca.crt"];
+  const auto& text = config_map->data()["ca.crt"];
   if (text.size() > kMaxBundleBytes) return Error{Code::too_large, "ca.crt exceeds 256 KiB"};
   const auto certificates = pki::Certificate::all_from_pem(text);
   if (!certificates) return Error{Code::invalid, "ca.crt does not hold valid PEM certificates"};

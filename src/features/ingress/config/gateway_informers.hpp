@@ -17,7 +17,7 @@ client::Ref gateway_resource(const char* plural, const char* version = "v1");
 template <class T>
 std::vector<Ptr<T>> oldest_first(client::TypedInformer<T> informer) {
   std::vector<Ptr<T>> out = informer.list();
-  std::ranges::stable_sort(out, {}, [](const Ptr<T>& object) -> const std::string& {
+  std::ranges::stable_sort(out, {}, [](const Ptr<T>& object) -> std::string_view {
     return object->metadata().creation_timestamp();
   });
   return out;

@@ -48,7 +48,7 @@ struct PlannedListener {
   const Value* last_route = nullptr;  // that a parentRef has named
   bool allows_last_route = false, matches_last_route_host = false;
 
-  const std::string& host() const { return spec.hostname(); }
+  const api::String& host() const { return spec.hostname(); }
   std::uint16_t port() const { return static_cast<std::uint16_t>(spec.port()); }
   bool is_open() const { return state == State::refusing || state == State::serving; }
 };

@@ -67,7 +67,7 @@ std::vector<std::string> hosts_on_listener(const PlannedListener& l, GatewayRout
   const auto own = route.spec().hostnames();
   if (own.empty()) return {l.host()};
   std::vector<std::string> hosts;
-  for (const std::string& host : own) {
+  for (const auto& host : own) {
     if (auto common = common_host(l.host(), host)) hosts.push_back(std::move(*common));
   }
   return hosts;
@@ -200,7 +200,7 @@ class Planner {
   void record_dropped(GatewayRoute route) {
     if (!unsupported_in_route(route).refuses()) return;
     std::set<std::string>& hosts = dropped_hosts_[route.ns()];
-    for (const std::string& host : route.spec().hostnames()) {
+    for (const auto& host : route.spec().hostnames()) {
       hosts.insert(host.starts_with('*') ? "" : host);
     }
     if (route.spec().hostnames().empty()) hosts.insert("");

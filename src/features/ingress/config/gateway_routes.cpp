@@ -24,7 +24,7 @@ void add_headers(ListView<Header> headers, Fields& to) {
 void add_changes(gatewayv1::HTTPHeaderFilter filter, HeaderChanges& changes) {
   add_headers(filter.set(), changes.set);
   add_headers(filter.add(), changes.add);
-  for (const std::string& name : filter.remove()) changes.remove.push_back(name);
+  for (const auto& name : filter.remove()) changes.remove.push_back(name);
 }
 
 void add_header_changes(gatewayv1::RouteFilter filter, HeaderChanges& request,
@@ -125,7 +125,7 @@ void apply_match(gatewayv1::HTTPRouteMatch match, Route& route) {
 void apply_grpc_match(gatewayv1::GRPCRouteMatch match, Route& route) {
   constexpr std::size_t kMaxMethodLength = 1024;
   add_matches(match.headers(), true, route.headers, route.header_patterns);
-  const std::string &service = match.method().service(), &method = match.method().method();
+  const auto &service = match.method().service(), &method = match.method().method();
   route.specificity =
       static_cast<std::uint32_t>(service.size() * (kMaxMethodLength + 1) + method.size());
   const bool regex = match.method().type() == "RegularExpression";

@@ -85,7 +85,7 @@ std::set<std::string> claimed_hosts(networkingv1::Ingress ingress) {
   if (out.erase("") == 0 && !ingress.spec().default_backend().is_set()) return out;
   // These are served without a rule. Many namespaces may list the same wildcard certificate.
   for (const auto tls : ingress.spec().tls()) {
-    for (const std::string& host : tls.hosts()) {
+    for (const auto& host : tls.hosts()) {
       if (!host.starts_with('*')) out.insert(host);
     }
   }

@@ -47,7 +47,7 @@ std::string pool_of(networkingv1::IngressBackend backend, const std::string& ns)
 // Traefik's entry points on k3s are "web" for HTTP and "websecure" for HTTPS.
 std::vector<std::uint16_t> served_ports(api::MapView<std::string> annotations,
                                         const WebPorts& ports) {
-  const std::string& entry_points = annotations[kTraefikEntryPoints];
+  const auto& entry_points = annotations[kTraefikEntryPoints];
   if (entry_points == "websecure" || annotations[kTraefikTls] == "true") {
     return {ports.https};
   }
@@ -272,7 +272,7 @@ class IngressPlanner {
   }
 
   void record_hosts(const ParsedIngress& ingress) {
-    const std::string& ns = ingress.object->ns();
+    const auto& ns = ingress.object->ns();
     for (const auto rule : ingress.rules) {
       hosts_.emplace(ns, rule.host());
       if (ingress.unsupported.refuses()) continue;
@@ -287,7 +287,7 @@ class IngressPlanner {
     }
     bool covers_all_rules = false;
     for (const auto tls : ingress.spec.tls()) {
-      for (const std::string& host : tls.hosts()) tls_hosts_.emplace(ns, host);
+      for (const auto& host : tls.hosts()) tls_hosts_.emplace(ns, host);
       covers_all_rules = covers_all_rules || tls.hosts().empty();
     }
     if (!covers_all_rules) return;
@@ -297,7 +297,7 @@ class IngressPlanner {
   // A canary has no routes of its own. The path "" stands for the default backend.
   void record_canary(const ParsedIngress& ingress) {
     if (ingress.unsupported.refuses()) return;
-    const std::string& ns = ingress.object->ns();
+    const auto& ns = ingress.object->ns();
     for (const auto rule : ingress.rules) {
       for (const auto path : rule.http().paths()) {
         canaries_.emplace(PathKey(ns, rule.host(), path.path().empty() ? "/" : path.path()),
@@ -326,7 +326,7 @@ class IngressPlanner {
   Route backend_route(const ParsedIngress& ingress, const std::string& host,
                       const std::string& path, networkingv1::IngressBackend backend) const {
     const nginx::Annotations& nginx = ingress.nginx;
-    const std::string& ns = ingress.object->ns();
+    const auto& ns = ingress.object->ns();
     Route route = bare_route(ingress, host);
     if (!path.empty()) route.path = path;
     route.refused = ingress.unsupported.refuses();

@@ -12,7 +12,7 @@ namespace skiff::ingress {
 namespace {
 
 // The name that the Service's port has in its slices; null when it has no such port.
-const std::string* port_name(corev1::Service service, const std::string& wanted) {
+const api::String* port_name(corev1::Service service, const std::string& wanted) {
   const std::optional<std::int64_t> number = parse_integer(wanted);
   for (const auto port : service.spec().ports()) {
     if (port.name() == wanted || port.port() == number) return &port.name();
@@ -22,8 +22,8 @@ const std::string* port_name(corev1::Service service, const std::string& wanted)
 
 // The prefix of a port's endpoints.
 std::string_view scheme_of(corev1::Service service, api::discoveryv1::EndpointPort port) {
-  const std::string& protocol = port.app_protocol();
-  const std::string& annotation = service.annotations()[kTraefikScheme];
+  const auto& protocol = port.app_protocol();
+  const auto& annotation = service.annotations()[kTraefikScheme];
   if (protocol == "kubernetes.io/h2c" || annotation == "h2c") return kH2c;
   return protocol == "https" || protocol == "kubernetes.io/wss" || annotation == "https" ? kHttps
                                                                                          : "";
@@ -48,7 +48,7 @@ PoolSource PoolSource::parse(const std::string& name) {
 std::vector<std::string> endpoints_of(
     const PoolSource& pool, corev1::Service service,
     const std::vector<Ptr<api::discoveryv1::EndpointSlice>>& slices, std::size_t max) {
-  const std::string* name = port_name(service, pool.port);
+  const api::String* name = port_name(service, pool.port);
   if (name == nullptr) return {};
   std::vector<std::string> ready, terminating;
   for (const auto& slice : slices) {
@@ -60,7 +60,7 @@ std::vector<std::string> endpoints_of(
       for (const auto endpoint : slice->endpoints()) {
         const auto conditions = endpoint.conditions();
         const bool is_ready = !conditions.has_ready() || conditions.ready();
-        const std::string& address = endpoint.addresses()[0];
+        const auto& address = endpoint.addresses()[0];
         std::vector<std::string>& list = is_ready ? ready : terminating;
         if (!(is_ready || conditions.serving()) || list.size() >= max) continue;
         if (!http::is_allowed_destination(address)) continue;

@@ -79,7 +79,7 @@ bool annotation_may_restrict(std::string_view name, std::string_view value) {
 // plan_ingresses() implements.
 bool selects_one_port(api::MapView<std::string> annotations, std::string_view key) {
   constexpr std::string_view kEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
-  const std::string& entry_points = annotations[kEntryPoints];
+  const auto& entry_points = annotations[kEntryPoints];
   if (key == kEntryPoints) return entry_points == "web" || entry_points == "websecure";
   return key == "traefik.ingress.kubernetes.io/router.tls" && annotations[key] == "true" &&
          entry_points != "web";
@@ -88,7 +88,7 @@ bool selects_one_port(api::MapView<std::string> annotations, std::string_view ke
 void add_unsupported_filters(ListView<gatewayv1::RouteFilter> filters, std::string_view implemented,
                              UnsupportedSettings& out) {
   for (const auto filter : filters) {
-    const std::string& type = filter.type();
+    const auto& type = filter.type();
     if (type == "RequestHeaderModifier" || type == "ResponseHeaderModifier" ||
         matches_pattern_list(implemented, type)) {
       continue;

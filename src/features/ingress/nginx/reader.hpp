@@ -41,7 +41,7 @@ class Reader {
   std::string_view read(std::string_view name);
 
   api::MapView<std::string> annotations_;
-  const std::string& namespace_;
+  const api::String& namespace_;
   Annotations& out_;
 };
 

@@ -15,7 +15,7 @@ std::set<std::string> named_hosts(const api::Resource& resource, const Value& ob
   if (resource.group != kGatewayGroup) return claimed_hosts(networkingv1::Ingress(object));
   std::set<std::string> out;
   for (const auto l : ListenerOwner(object).spec().listeners()) out.insert(l.hostname());
-  for (const std::string& host : GatewayRoute(object).spec().hostnames()) out.insert(host);
+  for (const auto& host : GatewayRoute(object).spec().hostnames()) out.insert(host);
   out.erase("");
   return out;
 }

@@ -28,7 +28,7 @@ class UnsupportedReporter {
  private:
   void emit(api::ObjectView object, std::string_view reason, const std::string& message) {
     if (message.empty()) return;
-    const std::string& kind = api::metav1::PartialObjectMetadata(object.json()).kind();
+    const auto& kind = api::metav1::PartialObjectMetadata(object.json()).kind();
     log::warn("ingress", message, {{"kind", kind}, {"object", object.key().to_string()}});
     events_->event(object, "Warning", reason, message);
   }

@@ -19,7 +19,7 @@ constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configu
 // Computes the three-way patch for `live`, preserving fields set by others.
 Result<Value> three_way_patch(const Session& s, const api::Resource& r, const Value& modified,
                               const api::Object& live) {
-  const std::string& last_applied = live.annotations()[kLastApplied].as_string();
+  const auto& last_applied = live.annotations()[kLastApplied].as_string();
   Value original = Value::object();
   if (!last_applied.empty()) {
     SKIFF_TRY(original, api::parse_json(last_applied));

@@ -21,7 +21,7 @@ using api::corev1::Event;
 // --- events
 
 std::string last_seen(Event event) {
-  for (const std::string* time :
+  for (const api::String* time :
        {&event.series().last_observed_time(), &event.last_timestamp(), &event.event_time()}) {
     if (!time->empty()) return *time;
   }

@@ -73,9 +73,9 @@ Result<int> exit_code_of(const std::string& text, bool quiet) {
   if (status.status() == "Success") return 0;
   for (const auto cause : status.details().causes()) {
     if (cause.reason() != "ExitCode") continue;
-    const std::string& code = cause.message();
+    const auto& code = cause.message();
     if (!quiet) print_err("command terminated with exit code {}\n", code);
-    return std::atoi(code.c_str());
+    return std::atoi(std::string(code).c_str());
   }
   return Error{Code::internal, status.message()};
 }

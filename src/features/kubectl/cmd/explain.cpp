@@ -48,7 +48,7 @@ class Explainer {
   // Resolves a $ref or a single-element allOf to the underlying schema.
   const Value& resolve(const Value& schema) const {
     if (const Value* ref = schema.find("$ref")) {
-      const std::string& path = ref->as_string();
+      const auto& path = ref->as_string();
       return resolve(schemas_[path.substr(path.rfind('/') + 1)]);
     }
     if (schema["allOf"].size() == 1 && !schema.has("properties")) {
@@ -75,12 +75,12 @@ class Explainer {
     }
     if (const Value* ref = schema.find("$ref")) {
       const Value& resolved = resolve(schema);
-      const std::string& type = resolved["type"].as_string();
+      const auto& type = resolved["type"].as_string();
       if (!type.empty() && type != "object") return type;
-      const std::string& path = ref->as_string();
+      const auto& path = ref->as_string();
       return path.substr(path.rfind('.') + 1);
     }
-    const std::string& type = schema["type"].as_string();
+    const auto& type = schema["type"].as_string();
     return type.empty() || type == "object" ? "Object" : type;
   }
 
@@ -105,7 +105,7 @@ class Explainer {
         out += fields(m->value, level + 1, true, seen);
         continue;
       }
-      const std::string& text = m->value["description"].as_string();
+      const auto& text = m->value["description"].as_string();
       out += wrap_text(text.empty() ? "<no description>" : text, 78 - indent, indent + 2) + "\n";
     }
     seen.pop_back();
@@ -130,7 +130,7 @@ class Explainer {
     std::string out = "\n" + std::string(indent, ' ') + "enum: ";
     for (std::size_t i = 0; i < all.size(); ++i) {
       if (i == kMaxValues) return out + ", ....";
-      const std::string& word = all[i].as_string();
+      const auto& word = all[i].as_string();
       out += (i == 0 ? "" : ", ") + (word.empty() ? std::string("\"\"") : word);
     }
     return out;

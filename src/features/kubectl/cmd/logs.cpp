@@ -87,7 +87,7 @@ Task<Result<void>> choose_container(Session* s, std::string pod) {
   for (const auto c : object.spec().ephemeral_containers()) names.push_back(c.name() + " (ephem)");
   for (const auto c : object.spec().init_containers()) names.push_back(c.name() + " (init)");
   if (containers.empty() || names.size() < 2) co_return Result<void>();
-  const std::string& annotated = object.annotations()["kubectl.kubernetes.io/default-container"];
+  const auto& annotated = object.annotations()["kubectl.kubernetes.io/default-container"];
   s->request.container = annotated.empty() ? containers[0].name() : annotated;
   if (!annotated.empty()) co_return Result<void>();
   print_err("Defaulted container \"{}\" out of: {}\n", s->request.container, join(names, ", "));
@@ -154,7 +154,7 @@ Task<Result<std::vector<LogSource>>> find_sources(Session* s) {
     const auto spec = api::corev1::Pod(pod->root()).spec();
     for (const auto list : {spec.init_containers(), spec.containers()}) {
       for (const auto container : list) {
-        const std::string& name = container.name();
+        const auto& name = container.name();
         const bool first = spec.containers()[0].name() == name;
         if (all_containers ||
             (s->request.container.empty() ? first : s->request.container == name)) {

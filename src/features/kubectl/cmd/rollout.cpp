@@ -29,7 +29,7 @@ struct Progress {
 
 Result<Progress> progress_of_deployment(appsv1::Deployment d) {
   const auto status = d.status();
-  const std::string& name = d.name();
+  const auto& name = d.name();
   if (api::find_condition(status, "Progressing").reason() == "ProgressDeadlineExceeded") {
     return bad_request("deployment \"" + name + "\" exceeded its progress deadline");
   }
@@ -73,7 +73,7 @@ Progress progress_of_stateful_set(appsv1::StatefulSet d) {
   const std::int64_t desired = d.spec().has_replicas() ? d.spec().replicas() : 1;
   const std::int64_t ready = status.ready_replicas();
   const std::int64_t updated = status.updated_replicas();
-  const std::string& revision = status.update_revision();
+  const auto& revision = status.update_revision();
   if (ready < desired) {
     return {fmt::format("Waiting for {} pods to be ready...", desired - ready)};
   }
@@ -151,7 +151,7 @@ Task<Result<Revisions>> revisions_of(Session* s, ObjectPtr workload) {
     const auto owner = api::controller_of(view);
     if (!owner.is_set() || owner.uid() != workload->uid()) continue;
     const std::int64_t number = is_deployment
-                                    ? std::atoll(view.annotations()[kRevision].c_str())
+                                    ? std::atoll(std::string(view.annotations()[kRevision]).c_str())
                                     : appsv1::ControllerRevision(revision->root()).revision();
     out[number] = revision;
   }

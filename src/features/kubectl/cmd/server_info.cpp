@@ -62,7 +62,7 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
                    s, client::Ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"},
                    std::move(review)));
   const bool allowed = SelfSubjectAccessReview(response).status().allowed();
-  const std::string& reason = SelfSubjectAccessReview(response).status().reason();
+  const auto& reason = SelfSubjectAccessReview(response).status().reason();
   print_out("{}{}\n", allowed ? "yes" : "no", !allowed && !reason.empty() ? " - " + reason : "");
   co_return allowed ? 0 : 1;
 }
@@ -119,7 +119,7 @@ Task<Result<int>> run_api_resources(Session* s) {
     const std::string& group_filter = o.api_group;
     if (!group_filter.empty() && group_filter != group) continue;
     for (const auto r : api::metav1::APIResourceList(*list).resources()) {
-      const std::string& name = r.name();
+      const auto& name = r.name();
       const bool namespaced = r.namespaced();
       if (name.find('/') != std::string::npos || r.verbs().empty()) continue;
       if (o.namespaced && *o.namespaced != namespaced) continue;

@@ -182,7 +182,7 @@ Task<Result<bool>> wait_for_container(Session* s, client::Ref ref, std::string n
         if (container.name() != name) continue;
         const auto state = container.state();
         if (state.has_running() || state.has_terminated()) co_return state.has_running();
-        const std::string& message = state.waiting().message();
+        const auto& message = state.waiting().message();
         if (message.empty() || message == std::exchange(reported, message)) continue;
         print_err("Warning: container {}: {}\n", name, message);
       }

@@ -45,14 +45,13 @@ using RuleTarget = std::array<std::string, 4>;
 
 std::vector<RuleTarget> rule_targets(api::rbacv1::PolicyRule rule) {
   std::vector<RuleTarget> out;
-  for (const std::string& group : rule.api_groups()) {
-    for (const std::string& resource : rule.resources()) {
+  for (const auto& group : rule.api_groups()) {
+    for (const auto& resource : rule.resources()) {
       if (rule.resource_names().empty()) out.push_back({group, resource, "", ""});
-      for (const std::string& name : rule.resource_names())
-        out.push_back({group, resource, name, ""});
+      for (const auto& name : rule.resource_names()) out.push_back({group, resource, name, ""});
     }
   }
-  for (const std::string& url : rule.non_resource_urls()) out.push_back({"", "", "", url});
+  for (const auto& url : rule.non_resource_urls()) out.push_back({"", "", "", url});
   return out;
 }
 
@@ -129,7 +128,7 @@ void describe_storage_class(Description& out, api::storagev1::StorageClass stora
             : storage.allow_volume_expansion()    ? "True"
                                                   : "False");
   out.line(0, storage.mount_options().empty() ? "MountOptions:\t<none>" : "MountOptions:");
-  for (const std::string& option : storage.mount_options()) out.line(1, option);
+  for (const auto& option : storage.mount_options()) out.line(1, option);
   out.field(0, "ReclaimPolicy", storage.reclaim_policy().str());
   out.field(0, "VolumeBindingMode", storage.volume_binding_mode().str());
   if (!storage.allowed_topologies().empty()) {
@@ -153,7 +152,7 @@ void describe_role(Description& out, api::rbacv1::Role role) {
   std::map<RuleTarget, std::vector<std::string>> verbs;
   for (const auto rule : role.rules()) {
     for (const auto& row : rule_targets(rule)) {
-      for (const std::string& verb : rule.verbs()) {
+      for (const auto& verb : rule.verbs()) {
         if (std::ranges::count(verbs[row], verb) == 0) verbs[row].push_back(verb);
       }
     }

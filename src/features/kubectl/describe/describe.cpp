@@ -198,10 +198,10 @@ Task<Result<void>> add_events(Session* s, ObjectPtr object, Description* out) {
   out->line(1, "Type\tReason\tAge\tFrom\tMessage");
   out->line(1, "----\t------\t----\t----\t-------");
   for (const auto& event : events) {
-    const std::string& component = event->source().component();
+    const auto& component = event->source().component();
     std::string_view message = event->message();
     while (message.ends_with('\n')) message.remove_suffix(1);
-    const std::string& path = event->involved_object().field_path();
+    const auto& path = event->involved_object().field_path();
     out->line(1, fmt::format("{}\t{}\t{}\t{}\t{}", event->type(), event->reason(),
                              event_age(*event, s->env.clock->wall()),
                              component.empty() ? event->reporting_component() : component,
@@ -213,7 +213,7 @@ Task<Result<void>> add_events(Session* s, ObjectPtr object, Description* out) {
 Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
   Description out;
   SKIFF_CO_CHECK(co_await describe_kind(s, object, &out));
-  const std::string& kind = object->kind();
+  const auto& kind = object->kind();
   const bool events = s->request.options.show_events && kind != "Secret" && kind != "Namespace" &&
                       kind != "ResourceQuota" && !object->api_version().starts_with("rbac.");
   if (events) SKIFF_CO_CHECK(co_await add_events(s, object, &out));

@@ -133,11 +133,10 @@ std::string selector_text(api::metav1::LabelSelector selector) {
     parts.push_back(std::string(name) + "=" + value);
   }
   for (const auto expression : selector.match_expressions()) {
-    const std::string& key = expression.key();
-    const std::string& op = expression.operator_();
+    const auto& key = expression.key();
+    const auto& op = expression.operator_();
     std::string values;
-    for (const std::string& value : expression.values())
-      values += (values.empty() ? "" : ",") + value;
+    for (const auto& value : expression.values()) values += (values.empty() ? "" : ",") + value;
     if (op == "Exists") parts.push_back(key);
     if (op == "DoesNotExist") parts.push_back("!" + key);
     if (op == "In") parts.push_back(key + " in (" + values + ")");
@@ -164,13 +163,12 @@ std::string text_of(const Value& value) {
 }
 
 std::string event_age(api::corev1::Event event, WallTime now) {
-  const std::string& first =
-      event.event_time().empty() ? event.first_timestamp() : event.event_time();
+  const auto& first = event.event_time().empty() ? event.first_timestamp() : event.event_time();
   const std::string age = api::age_of(first, now);
   const auto series = event.series();
   const std::int64_t count = series.is_set() ? series.count() : event.count();
   if (!series.is_set() && count < 2) return age;
-  const std::string& last = series.is_set() ? series.last_observed_time() : event.last_timestamp();
+  const auto& last = series.is_set() ? series.last_observed_time() : event.last_timestamp();
   return fmt::format("{} (x{} over {})", api::age_of(last, now), count, age);
 }
 

@@ -20,7 +20,7 @@ void describe_metadata(Description& out, api::ObjectView object) {
   describe_labels_and_annotations(out, object);
 }
 
-const std::string& revision_of(api::ObjectView object) {
+const api::String& revision_of(api::ObjectView object) {
   return object.annotations()["deployment.kubernetes.io/revision"];
 }
 
@@ -43,7 +43,7 @@ std::string endpoint_text(const EndpointSlices& slices, const std::string& port_
       if (port.name() != port_name) continue;
       for (const auto endpoint : slice->endpoints()) {
         if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
-        for (const std::string& address : endpoint.addresses()) {
+        for (const auto& address : endpoint.addresses()) {
           found.push_back(join_host_port(address, port.port()));
         }
       }
@@ -81,7 +81,7 @@ void describe_service_addresses(Description& out, corev1::Service service) {
 std::string backend_text(api::networkingv1::IngressBackend backend,
                          const Objects<corev1::Service>& services, const EndpointSlices& slices) {
   if (!backend.has_service()) return backend.resource().kind() + "/" + backend.resource().name();
-  const std::string& name = backend.service().name();
+  const auto& name = backend.service().name();
   const auto backend_port = backend.service().port();
   const std::string text =
       name + ":" +
@@ -190,7 +190,7 @@ void describe_service(Description& out, corev1::Service service, const EndpointS
   describe_service_addresses(out, service);
   for (const auto port : spec.ports()) {
     const std::string name = port.name().empty() ? "<unset>" : port.name();
-    const std::string& protocol = port.protocol().str();
+    const auto& protocol = port.protocol().str();
     out.field(0, "Port", fmt::format("{}\t{}/{}", name, port.port(), protocol));
     out.field(0, "TargetPort", text_of(port.target_port()) + "/" + protocol);
     if (port.node_port() != 0) {
@@ -227,7 +227,7 @@ void describe_ingress(Description& out, api::networkingv1::Ingress ingress,
   out.field(0, "Default backend", fallback);
   if (!spec.tls().empty()) out.line(0, "TLS:");
   for (const auto tls : spec.tls()) {
-    const std::string& secret = tls.secret_name();
+    const auto& secret = tls.secret_name();
     out.line(1, (secret.empty() ? "SNI routes " : secret + " terminates ") + joined(tls.hosts()));
   }
   out.line(0, "Rules:");

@@ -129,7 +129,7 @@ void describe_node(Description& out, corev1::Node node, api::coordinationv1::Lea
   out.field(0, "Unschedulable", spec.unschedulable() ? "true" : "false");
   if (lease.is_set()) {
     out.line(0, "Lease:");
-    const std::string& holder = lease.spec().holder_identity();
+    const auto& holder = lease.spec().holder_identity();
     out.field(1, "HolderIdentity", holder.empty() ? "<unset>" : holder);
     out.field(1, "AcquireTime", long_time(lease.spec().acquire_time()));
     out.field(1, "RenewTime", long_time(lease.spec().renew_time()));

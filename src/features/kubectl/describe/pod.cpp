@@ -42,7 +42,7 @@ void describe_ports(Description& out, corev1::Container container) {
 void describe_arguments(Description& out, const char* label, api::ListView<std::string> arguments) {
   if (arguments.empty()) return;
   out.line(2, std::string(label) + ":");
-  for (const std::string& argument : arguments) {
+  for (const auto& argument : arguments) {
     for (const std::string_view line : split(argument, '\n')) out.line(3, line);
   }
 }
@@ -99,7 +99,7 @@ std::string resolve_field_path(corev1::Pod pod, const std::string& path) {
 }
 
 void describe_env_var(Description& out, corev1::EnvVar variable, corev1::Pod pod) {
-  const std::string& name = variable.name();
+  const auto& name = variable.name();
   const auto source = variable.value_from();
   const auto describe_key = [&](auto selector, const char* origin) {
     out.field(3, name,

@@ -27,7 +27,7 @@ void describe_job_status(Description& out, api::batchv1::Job job) {
                         status.has_ready() ? fmt::format("({} Ready) ", status.ready()) : "",
                         status.succeeded(), status.failed()));
   if (job.spec().completion_mode() == api::batchv1::CompletionMode::kIndexed) {
-    const std::string& indexes = status.completed_indexes();
+    const auto& indexes = status.completed_indexes();
     out.field(0, "Completed Indexes", indexes.empty() ? "<none>" : indexes);
   }
 }

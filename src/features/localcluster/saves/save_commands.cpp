@@ -292,7 +292,7 @@ Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
 
 Result<int> reset_cluster(const SaveArguments& a) {
   SKIFF_TRY(const cmdutil::LocalCluster cluster, existing_cluster(a.names[0]));
-  const std::string& name = cluster.name();
+  const auto& name = cluster.name();
   if (!has_save(cluster)) {
     return Error{Code::not_found,
                  "the cluster \"" + name + "\" has no saved state; run skiff save " + name};

@@ -17,7 +17,7 @@ Task<Result<TokenRequestPtr>> request_token(client::Client* client, PodPtr pod,
       .set_api_version("v1")
       .set_name(pod->name())
       .set_uid(pod->uid());
-  const std::string& account = pod->spec().service_account_name();
+  const auto& account = pod->spec().service_account_name();
   const client::Ref ref =
       client::resources::kServiceAccounts.at(pod->ns(), account.empty() ? "default" : account);
   SKIFF_CO_TRY(ObjectPtr response,

@@ -59,7 +59,7 @@ std::vector<std::string> claim_names(corev1::Pod pod) {
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
     if (auto name = api::resource_claim_name(pod, entry)) out.push_back(std::move(*name));
   }
-  const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
+  const auto& extended = pod.status().extended_resource_claim_status().resource_claim_name();
   if (!extended.empty()) out.push_back(extended);
   return out;
 }
@@ -370,7 +370,7 @@ void DraManager::on_health_change(std::function<void(const std::string&)> callba
 Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
   Value out = Value::array();
   for (const corev1::ResourceClaim reference : container.resources().claims()) {
-    const std::string& request = reference.request();
+    const auto& request = reference.request();
     const auto claim = claim_name(pod, reference);
     const auto devices = claim ? prepared_devices(pod, *claim, request) : std::nullopt;
     if (!devices || devices->empty()) continue;

@@ -50,7 +50,7 @@ Result<void> read_token_attributes(const std::string& field,
     return config_error(field, "is only supported for " + std::string(kGroup) + "v1");
   }
   out.requires_service_account = value.require_service_account().as_bool();
-  const std::string& cache_type = value.cache_type();
+  const auto& cache_type = value.cache_type();
   if (cache_type != "ServiceAccount" && cache_type != "Token") {
     return config_error(field + ".cacheType", "expected ServiceAccount or Token");
   }
@@ -60,7 +60,7 @@ Result<void> read_token_attributes(const std::string& field,
         required ? "requiredServiceAccountAnnotationKeys" : "optionalServiceAccountAnnotationKeys";
     const auto keys = required ? value.required_service_account_annotation_keys()
                                : value.optional_service_account_annotation_keys();
-    for (const std::string& key : keys) {
+    for (const auto& key : keys) {
       if (out.annotations.emplace(key, required).second) continue;
       return config_error(field + "." + name, "\"" + key + "\" is duplicated");
     }
@@ -138,7 +138,7 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
     SKIFF_TRY(const std::string text, files::read(file));
     SKIFF_TRY(const auto document, annotate(api::parse_yaml(text), file));
     const api::kubeletconfigv1::CredentialProviderConfig config(document);
-    const std::string& version = config.api_version();
+    const auto& version = config.api_version();
     if (config.kind() != "CredentialProviderConfig" ||
         !version.starts_with("kubelet.config.k8s.io/v1")) {
       return config_error(file, "expected a CredentialProviderConfig of kubelet.config.k8s.io/v1");

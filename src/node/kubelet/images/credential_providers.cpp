@@ -29,7 +29,7 @@ std::string registry_of(const std::string& image) { return image.substr(0, image
 
 // Returns the cache scope of the response, or "" if it specifies none.
 std::string scope_of(CredentialProviderResponse response, const std::string& image) {
-  const std::string& type = response.cache_key_type();
+  const auto& type = response.cache_key_type();
   if (type == "Image") return image;
   if (type == "Registry") return registry_of(image);
   return type == "Global" ? "*" : "";
@@ -81,7 +81,7 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
     const CredentialProvider* provider, PodPtr pod) {
   Account out;
   if (provider->token_audience.empty()) co_return out;
-  const std::string& name = pod->spec().service_account_name();
+  const auto& name = pod->spec().service_account_name();
   if (name.empty()) {  // static pods
     if (provider->requires_service_account) co_return std::nullopt;
     co_return out;

@@ -21,8 +21,8 @@ http::ClientOptions client_options(const http::TlsClientOptions& tls) {
 
 bool has_image(corev1::Node node, const std::string& image) {
   for (const corev1::ContainerImage entry : node.status().images()) {
-    for (const std::string& text : entry.names()) {
-      const char next = text.size() > image.size() ? text[image.size()] : ' ';
+    for (const auto& text : entry.names()) {
+      const char next = text.size() > image.size() ? text.view()[image.size()] : ' ';
       if (text.starts_with(image) && (next == ':' || next == '@')) return true;
     }
   }
@@ -32,7 +32,7 @@ bool has_image(corev1::Node node, const std::string& image) {
 std::string url_of(corev1::Node node) {
   for (const corev1::NodeAddress address : node.status().addresses()) {
     if (address.type() != "InternalIP") continue;
-    const std::string& ip = address.address();
+    const auto& ip = address.address();
     const auto endpoint = node.status().daemon_endpoints().kubelet_endpoint();
     const std::int64_t port = endpoint.is_set() ? endpoint.port() : 10250;
     return "https://" + join_host_port(ip, port);

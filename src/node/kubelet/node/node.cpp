@@ -451,8 +451,8 @@ std::string NodeReporter::duplicate_machines() const {
 
 // One foreign renewal may be from before a reboot, or from a restored snapshot.
 void NodeReporter::note_lease_writer(api::coordinationv1::Lease lease) {
-  const std::string& writer = lease.annotations()[kLeaseWriter];
-  const std::string& renewed = lease.spec().renew_time();
+  const auto& writer = lease.annotations()[kLeaseWriter];
+  const auto& renewed = lease.spec().renew_time();
   if (writer.empty() || writer == machine_name_ || renewed == foreign_.renew_time) return;
   const TimePoint now = env_.clock->now();
   const bool reported = !duplicate_machines().empty();

@@ -49,9 +49,10 @@ Result<std::vector<runtime::Mount>> write_container_files(const std::string& pod
     SKIFF_TRY(mounts.emplace_back(),
               write_mounted_file(pod_directory + "/etc-hosts", text, 0644, "/etc/hosts"));
   }
-  if (const std::string& path = container.termination_message_path(); !path.empty()) {
+  if (const auto& path = container.termination_message_path(); !path.empty()) {
     const std::string file = message_file(pod_directory, container.name(), attempt);
-    SKIFF_TRY(mounts.emplace_back(), write_mounted_file(file, "", 0666, fs::path("/") / path));
+    SKIFF_TRY(mounts.emplace_back(),
+              write_mounted_file(file, "", 0666, fs::path("/") / path.view()));
   }
   return mounts;
 }

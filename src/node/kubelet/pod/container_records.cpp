@@ -215,7 +215,7 @@ Task<void> ContainerRecords::restore() {
   const std::string logs = ctx_.options.log_dir + "/" + log_directory_name(*pod) + "/";
   for (const auto list : container_status_lists(pod->status())) {
     for (const auto reported : list) {
-      const std::string& name = reported.name();
+      const auto& name = reported.name();
       if (!find_container(*pod, name).is_set()) continue;
       for (runtime::ContainerStatus& lost : reported_instances(reported, ctx_.env.clock->wall())) {
         const std::vector<Instance>& known = instances_[name];
@@ -229,7 +229,7 @@ Task<void> ContainerRecords::restore() {
   }
   if (!checkpoint) co_return;
   for (const auto& [name, list] : instances_) {
-    const std::string& restart = (*checkpoint)[kRestartsKey][list.back().id].as_string();
+    const auto& restart = (*checkpoint)[kRestartsKey][list.back().id].as_string();
     if (!restart.empty())
       mark(name, restart == "replaced" ? Restart::replaced : Restart::unhealthy);
   }

@@ -100,7 +100,7 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
 }
 
 std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container container) {
-  const std::string& name = container.name();
+  const auto& name = container.name();
   const auto last = containers_.newest(name);
   if (!last || last->state != runtime::ContainerState::exited) return std::nullopt;
   CrashLoop& loop = crash_loops_[name];
@@ -159,7 +159,7 @@ Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string nam
 Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string name) {
   const PodPtr pod = pod_.ptr();
   for (const auto mount : find_container(*pod, name).volume_mounts()) {
-    const std::string& volume = mount.name();
+    const auto& volume = mount.name();
     if (!find_named(pod->spec().volumes(), volume).has_image()) continue;
     if (!ctx_.puller.has_layer_directories()) {
       co_return PullError{kCreateError, "image volumes require the built-in container runtime",
@@ -248,7 +248,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   const auto ephemeral = find_named(pod->spec().ephemeral_containers(), name);
   if (const auto target = containers_.newest(ephemeral.target_container_name())) {
     config->target_container_id = target->id;
-  } else if (const std::string& absent = ephemeral.target_container_name(); !absent.empty()) {
+  } else if (const auto& absent = ephemeral.target_container_name(); !absent.empty()) {
     co_return report_failure(name, kConfigError,
                              invalid("unable to find target container " + absent));
   }
@@ -339,7 +339,7 @@ Task<Result<void>> ContainerStarter::run_post_start(corev1::Container container,
   // A hook that never ends must not delay the termination of the pod.
   const auto ended = co_await race_for(std::move(running), pod_.wait_ending());
   if (!ended || *ended) co_return Result<void>();
-  const std::string& name = container.name();
+  const auto& name = container.name();
   pod_.log_warning("a postStart hook failed", ended->error());
   pod_.event("Warning", "FailedPostStartHook", "PostStartHook failed", name);
   pod_.event("Normal", "Killing", "FailedPostStartHook", name);

@@ -20,7 +20,7 @@ int init_exit_code(const ContainerStatus& s) {
 // If any regular container exists, the init containers have already completed.
 bool any_regular_exists(corev1::Pod pod, const Observed& observed) {
   for (const auto c : pod.spec().containers()) {
-    const std::string& name = c.name();
+    const auto& name = c.name();
     if (observed.container(name) != nullptr && !observed.from_old_sandbox.contains(name))
       return true;
   }
@@ -78,7 +78,7 @@ bool may_replace_sandbox(corev1::Pod pod, const Observed& observed) {
 // Plans to kill a running container whose image changed or whose probe failed.
 void plan_kill(corev1::Pod pod, corev1::Container container, const Observed& observed,
                Actions& actions) {
-  const std::string& name = container.name();
+  const auto& name = container.name();
   const ContainerStatus* s = observed.container(name);
   const auto failed_probe = observed.health_of(name).failed_probe;
   if (!is_running(s)) return;
@@ -224,7 +224,7 @@ Actions plan(corev1::Pod pod, const Observed& observed) {
   }
   if (!plan_init(pod, observed, actions)) return actions;
   for (const auto c : pod.spec().containers()) {
-    const std::string& name = c.name();
+    const auto& name = c.name();
     const ContainerStatus* s = observed.container(name);
     plan_kill(pod, c, observed, actions);
     if (s == nullptr || s->state == ContainerState::created ||

@@ -73,7 +73,7 @@ bool needs_restart(corev1::Container container, const PodRequirements& actuated,
   const auto now = container.resources();
   const auto before = previous != actuated.containers.end() ? *previous->second : now;
   return std::ranges::any_of(container.resize_policy(), [&](corev1::ContainerResizePolicy policy) {
-    const std::string& name = policy.resource_name();
+    const auto& name = policy.resource_name();
     const bool in_cgroup = name == "cpu" ? current.cpu_shares != desired.cpu_shares ||
                                                current.cpu_quota_us != desired.cpu_quota_us
                                          : current.memory_limit_bytes != desired.memory_limit_bytes;
@@ -152,7 +152,7 @@ void PodResize::allocate() {
   }
   PodRequirements requested = requirements_in_spec(desired_->spec());
   const bool resized = requested != *allocated_;
-  const std::string& uid = desired_->uid();
+  const auto& uid = desired_->uid();
   const bool was_pending = !std::exchange(missing_, {}).empty();
   status_.pending_message.clear();
   if (resized && !admitted_) {

@@ -16,7 +16,7 @@ Result<network::Bandwidth> bandwidth_of(corev1::Pod pod) {
   network::Bandwidth out;
   for (const auto& [name, to] : {std::pair("kubernetes.io/ingress-bandwidth", &out.ingress),
                                  std::pair("kubernetes.io/egress-bandwidth", &out.egress)}) {
-    const std::string& text = pod.annotations()[name];
+    const auto& text = pod.annotations()[name];
     if (text.empty()) continue;
     const auto rate = api::Quantity::parse(text);
     constexpr std::int64_t kMin = 1'000, kMax = 1'000'000'000'000'000;  // as upstream

@@ -112,7 +112,7 @@ void set_user(api::Editor<corev1::ContainerStatus> out, const ContainerStatus& s
 
 void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod pod,
                           corev1::Container container, const StatusInput& in) {
-  const std::string& name = container.name();
+  const auto& name = container.name();
   const bool runs_once = is_init_container(pod, name) && !is_sidecar(container);
   const ContainerStatus* s = in.observed.container(name);
   const ContainerStatus* previous = in.previous.contains(name) ? &in.previous.at(name) : nullptr;
@@ -280,7 +280,7 @@ void set_readiness(ConditionPatch& conditions, corev1::Pod pod, const Observed& 
     message = fmt::format("containers with unready status: [{}]", join(unready, " "));
   }
   for (const auto gate : pod.spec().readiness_gates()) {
-    const std::string& type = gate.condition_type();
+    const auto& type = gate.condition_type();
     const auto condition = api::find_condition(pod.status(), type);
     if (!condition.is_set()) {
       gates.push_back(fmt::format(
@@ -371,8 +371,7 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
   const auto add = [&](corev1::ContainerStateTerminated state) {
     const bool never_created = state.reason() == kStatusUnknown && state.container_id().empty();
     if (!state.is_set() || never_created || attempt < 0) return;
-    const std::string& id =
-        state.container_id().empty() ? reported.container_id() : state.container_id();
+    const auto& id = state.container_id().empty() ? reported.container_id() : state.container_id();
     ContainerStatus& s = out.emplace_back();
     s.id = runtime_container_id(id);
     if (s.id != id) s.runtime_name = id.substr(0, id.find(':'));

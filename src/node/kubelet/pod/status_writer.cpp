@@ -64,7 +64,7 @@ bool StatusWriter::is_no_op(const PodPtr& pod, const StatusPatch& status) const 
 }
 
 void StatusWriter::set(PodPtr pod, StatusPatch status) {
-  const std::string& uid = pod->uid();
+  const auto& uid = pod->uid();
   if (static_callback_ && is_static_uid(uid)) return static_callback_(*pod, std::move(status));
   if (const auto last = last_.find(uid); last != last_.end())
     last->second.seen = std::max(last->second.seen, client::revision_of(*pod.object()));

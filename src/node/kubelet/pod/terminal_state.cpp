@@ -30,7 +30,7 @@ Result<void> write_terminal_state(const std::string& root, const std::string& ui
 Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid) {
   SKIFF_TRY(const Value in, api::read_json_file(terminal_state_directory(root) + uid));
   TerminalState state;
-  if (const std::string& reason = in[kReasonKey].as_string(); !reason.empty()) {
+  if (const auto& reason = in[kReasonKey].as_string(); !reason.empty()) {
     state.failure = PodFailure{reason, in[kMessageKey].as_string(), in[kDisruptedKey].as_bool()};
   }
   if (!in[kStatusKey].is_null()) state.status.emplace(in[kStatusKey]);

@@ -351,7 +351,7 @@ Task<void> PodWorker::restart_all() {
     }
   }
   co_await containers_.read_termination_messages();
-  for (const std::string& name : containers_.names()) {
+  for (const auto& name : containers_.names()) {
     if (is_ephemeral(*pod_, name)) continue;
     containers_.mark(name, ContainerRecords::Restart::replaced);
     starter_.reset(name);
@@ -359,7 +359,7 @@ Task<void> PodWorker::restart_all() {
 }
 
 void PodWorker::update_probes() {
-  for (const std::string& name : containers_.names()) {
+  for (const auto& name : containers_.names()) {
     const auto newest = containers_.newest(name);
     const corev1::Container container = find_container(*pod_, name);
     if (!newest || newest->state != runtime::ContainerState::running || !container.is_set()) {

@@ -51,7 +51,7 @@ Result<void> check_serving(std::string_view response) {
 // `port` is a number, or the name of one of the container's ports.
 Result<std::int64_t> port_of(const api::Value& port, api::corev1::Container container) {
   if (port.is_int()) return port.as_int();
-  const std::string& text = port.as_string();
+  const auto& text = port.as_string();
   for (const auto p : container.ports()) {
     if (p.name() == text) return p.container_port();
   }
@@ -116,7 +116,7 @@ Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
                                          api::corev1::Container container,
                                          const std::string& address, std::string_view agent) {
   SKIFF_TRY(const std::int64_t port, port_of(action.port(), container));
-  const std::string& host = action.host().empty() ? address : action.host();
+  const std::string host = action.host().empty() ? address : action.host();
   const std::string path = escape_url(without_origin(action.path()));
   http::ClientRequest request;
   request.url = (action.scheme() == api::corev1::URIScheme::kHTTPS ? "https://" : "http://") +

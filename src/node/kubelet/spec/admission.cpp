@@ -105,7 +105,7 @@ std::string apparmor_of(corev1::Pod pod, corev1::Container container) {
   if (container_profile.is_set()) return name_of(container_profile);
   // Only static pods can have the annotation alone: the API server copies it to the field.
   const std::string key = "container.apparmor.security.beta.kubernetes.io/" + container.name();
-  const std::string& annotated = pod.annotations()[key];
+  const auto& annotated = pod.annotations()[key];
   if (!annotated.empty()) return annotated;
   const auto pod_profile = pod.spec().security_context().app_armor_profile();
   return pod_profile.is_set() ? name_of(pod_profile) : "";

@@ -165,10 +165,10 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
   c.image_config = image.config;
   c.rootfs.lower_dirs = image.layers;
   Budget expanded(environment.max_bytes());
-  for (const std::string& part : container.command()) {
+  for (const auto& part : container.command()) {
     SKIFF_TRY(c.command.emplace_back(), expand(part, environment, expanded));
   }
-  for (const std::string& part : container.args()) {
+  for (const auto& part : container.args()) {
     SKIFF_TRY(c.args.emplace_back(), expand(part, environment, expanded));
   }
   c.working_dir = container.working_dir();

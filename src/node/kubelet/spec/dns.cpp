@@ -96,8 +96,8 @@ PodDns pod_dns(corev1::Pod pod, const Options& options, const sys::ResolvConf& h
     dns.options = host.options;
   }
   const auto extra = pod.spec().dns_config();
-  for (const std::string& server : extra.nameservers()) add_once(dns.servers, server);
-  for (const std::string& search : extra.searches()) add_once(dns.searches, search);
+  for (const auto& server : extra.nameservers()) add_once(dns.servers, server);
+  for (const auto& search : extra.searches()) add_once(dns.searches, search);
   for (const auto option : extra.options()) {
     dns.options.push_back(option.name() + (option.value().empty() ? "" : ":" + option.value()));
   }

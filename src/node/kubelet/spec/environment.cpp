@@ -21,7 +21,7 @@ std::string upper_name(const std::string& service) {
 
 // {SVC}_SERVICE_HOST and the variables of Docker's old links, as every kubelet still sets them.
 void add_service(Environment& env, corev1::Service service) {
-  const std::string& ip = service.spec().cluster_ip();
+  const auto& ip = service.spec().cluster_ip();
   const std::string prefix = upper_name(service.name());
   const auto ports = service.spec().ports();
   env.put(prefix + "_SERVICE_HOST", ip);
@@ -48,12 +48,12 @@ void add_service(Environment& env, corev1::Service service) {
 
 void add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& sources) {
   const bool links = !pod.spec().has_enable_service_links() || pod.spec().enable_service_links();
-  const std::string& ns = pod.ns();
+  const auto& ns = pod.ns();
   std::map<std::string_view, corev1::Service> by_name;  // the pod's namespace takes precedence
   for (const Ptr<corev1::Service>& service : sources.services) {
-    const std::string& ip = service->spec().cluster_ip();
+    const auto& ip = service->spec().cluster_ip();
     if (ip.empty() || ip == "None") continue;
-    const std::string& name = service->name();
+    const auto& name = service->name();
     if (links && service->ns() == ns) by_name.insert_or_assign(name, *service);
     if (service->ns() == "default" && name == "kubernetes") by_name.emplace(name, *service);
   }
@@ -89,7 +89,7 @@ struct SourceReader {
 
 // envFrom. `Kind` is ConfigMap or Secret, and `ref` the reference to one, which may be absent.
 template <class Kind, class Reference>
-Task<Result<void>> add_all_keys(Environment* env, Reference ref, const std::string* prefix,
+Task<Result<void>> add_all_keys(Environment* env, Reference ref, const api::String* prefix,
                                 SourceReader* objects) {
   if (!ref.is_set()) co_return Result<void>();
   const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
@@ -131,7 +131,7 @@ Task<Result<std::optional<std::string>>> key_value(Selector ref, SourceReader* o
 // fileKeyRef: what an earlier container wrote into a volume.
 Task<Result<std::optional<std::string>>> file_value(PodPtr pod, corev1::FileKeySelector ref,
                                                     const EnvironmentSources* sources) {
-  const std::string& path = ref.path();
+  const auto& path = ref.path();
   Result<std::string> text = Error{Code::invalid, "this node does not support fileKeyRef"};
   if (sources->read_file) {
     text = co_await sources->read_file(pod, ref.volume_name(), path);
@@ -235,8 +235,8 @@ Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
 Result<std::string> downward_resource(corev1::Pod pod, const std::string& container,
                                       corev1::ResourceFieldSelector reference,
                                       const EnvironmentSources& sources) {
-  const std::string& resource = reference.resource();
-  const std::string& name = reference.container_name();
+  const auto& resource = reference.resource();
+  const auto& name = reference.container_name();
   const auto c = find_container(pod, name.empty() ? container : name);
   if (!c.is_set()) return invalid("container " + name + " not found");
   const std::size_t dot = resource.find('.');
@@ -258,7 +258,7 @@ Result<std::string> downward_resource(corev1::Pod pod, const std::string& contai
     if (it != sources.node_allocatable.end()) text = it->second;
   }
   SKIFF_TRY(const auto quantity, api::Quantity::parse(text.empty() ? "0" : text));
-  const std::string& given = reference.divisor().as_string();
+  const auto& given = reference.divisor().as_string();
   SKIFF_TRY(const auto divisor, api::Quantity::parse(given.empty() || given == "0" ? "1" : given));
   const std::int64_t milli_divisor = std::max<std::int64_t>(1, divisor.milli_value());
   if (resource_name == "cpu") {
@@ -329,7 +329,7 @@ Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
   // Service variables can be referenced as $(NAME) and overridden by the container.
   add_services(env, *pod, sources);
   for (const auto source : spec.env_from()) {
-    const std::string* prefix = &source.prefix();
+    const api::String* prefix = &source.prefix();
     SKIFF_CO_CHECK(
         co_await add_all_keys<corev1::ConfigMap>(&env, source.config_map_ref(), prefix, &reader));
     SKIFF_CO_CHECK(

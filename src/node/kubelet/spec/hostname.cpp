@@ -41,7 +41,7 @@ std::string hosts_file(corev1::Pod pod, const std::vector<std::string>& pod_ips,
   if (!pod.spec().host_aliases().empty()) out += "\n# Entries added by HostAliases.\n";
   for (const auto alias : pod.spec().host_aliases()) {
     out += alias.ip();
-    for (const std::string& name : alias.hostnames()) out += "\t" + name;
+    for (const auto& name : alias.hostnames()) out += "\t" + name;
     out += "\n";
   }
   return out;

@@ -18,7 +18,7 @@ namespace {
 
 Result<std::string> sub_path_of(corev1::VolumeMount mount, const Environment& environment) {
   std::string path = mount.sub_path();
-  if (const std::string& expression = mount.sub_path_expr(); !expression.empty()) {
+  if (const auto& expression = mount.sub_path_expr(); !expression.empty()) {
     SKIFF_TRY(path, expand_path(expression, environment));
   }
   if (path.starts_with('/')) {

@@ -48,7 +48,7 @@ NodeExpansion plan_node_expansion(corev1::PersistentVolumeClaim claim, api::Quan
   const auto status = claim.status();
   if (api::storage_size(status.capacity()) < volume_size) {
     // An older resizer sets neither field.
-    const std::string& state = status.allocated_resource_statuses()["storage"];
+    const auto& state = status.allocated_resource_statuses()["storage"];
     const bool due =
         state.empty() ? status.allocated_resources().empty() : state.starts_with("Node");
     return due ? NodeExpansion::first : NodeExpansion::none;
@@ -175,7 +175,7 @@ Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, ClaimPtr claim, 
 }
 
 Task<Result<std::string>> CsiVolumes::publish_inline(PodPtr pod, corev1::Volume source) {
-  const std::string& name = source.name();
+  const auto& name = source.name();
   const auto known = mounted_.find(pod->uid() + "/" + name);
   if (known != mounted_.end()) {
     const MountPtr mount = known->second;
@@ -250,7 +250,7 @@ Task<Result<void>> CsiVolumes::verify_attached(MountPtr mount) {
       co_return make_error(Code::too_many_requests, kAttachLimit,
                            "the node has reached its volume attachment limit");
     }
-    const std::string& reason = status.attach_error().message();
+    const auto& reason = status.attach_error().message();
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
                                            (reason.empty() ? "" : ": " + reason)};
   }
@@ -283,7 +283,7 @@ Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount, Strings* destination) 
   if (requests.empty()) co_return Result<void>();
   Value tokens = Value::object();  // TokenRequestStatus by audience
   for (const storagev1::TokenRequest request : requests) {
-    const std::string& audience = request.audience();
+    const auto& audience = request.audience();
     const std::int64_t seconds =
         request.has_expiration_seconds() ? request.expiration_seconds() : 3600;
     SKIFF_CO_TRY(const TokenRequestPtr response,
@@ -467,7 +467,7 @@ Task<Result<void>> CsiVolumes::report_expansion(ClaimPtr claim, std::string stat
   const auto status = patch.edit().status();
   status.conditions().reset();
   for (const auto condition : claim->status().conditions()) {
-    const std::string& type = condition.type();
+    const auto& type = condition.type();
     const bool pending =
         type == "FileSystemResizePending" || type == "Resizing" || type == "ControllerResizeError";
     if (type != "NodeResizeError" && !(pending && state.empty()))

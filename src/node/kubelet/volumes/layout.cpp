@@ -23,7 +23,8 @@ namespace fs = std::filesystem;
 std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source,
                           const std::string& allocatable) {
   std::int64_t size = pod_resources(pod).memory_limit_bytes;
-  for (const std::string& text : {source.size_limit().as_string(), allocatable}) {
+  for (const std::string_view text :
+       {source.size_limit().as_string().view(), std::string_view(allocatable)}) {
     const auto limit = api::Quantity::parse(text);
     if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
   }
@@ -158,7 +159,7 @@ Result<void> make_directory(const std::string& path, int mode, std::int64_t grou
 Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
                             corev1::EmptyDirVolumeSource source,
                             const std::string& allocatable_memory) {
-  const std::string& medium = source.medium();
+  const auto& medium = source.medium();
   const int mode = medium == "Memory" ? 01777 : 0777;
   // Containers may change the mode and the group later.
   SKIFF_CHECK(make_directory_once(path, mode, fs_group_of(pod)));

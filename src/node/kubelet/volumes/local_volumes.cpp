@@ -106,7 +106,7 @@ Result<CString> host_volume_path(const Options& options, corev1::PersistentVolum
   if (!is_provisioned(volume))
     return CString::from(wellknown::volume_path(volume.spec()), "the path");
   std::filesystem::path storage = storage_dir_of(options, volume);
-  if (const std::string& owner = volume.labels()[kNode]; owner != options.node_name) {
+  if (const auto& owner = volume.labels()[kNode]; owner != options.node_name) {
     const bool shared = options.node_labels.contains(wellknown::kLocalCluster) &&
                         volume.annotations().contains(wellknown::local_path::kShared);
     if (!shared || !is_file_name(owner)) {
@@ -115,7 +115,7 @@ Result<CString> host_volume_path(const Options& options, corev1::PersistentVolum
     }
     // The data directories of a local cluster have one parent, and the names of their nodes.
     if (storage == options.storage_dir)
-      storage = storage.parent_path().parent_path() / owner / storage.filename();
+      storage = storage.parent_path().parent_path() / owner.view() / storage.filename();
   }
   return CString::from(storage.string() + "/" + volume.name(), "the path");
 }

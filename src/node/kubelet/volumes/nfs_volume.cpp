@@ -61,7 +61,7 @@ Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
 NfsShare nfs_share(corev1::NFSVolumeSource source, api::ListView<std::string> mount_options) {
   NfsShare share{source.server(), source.path(), {}};
   if (source.read_only()) share.options.emplace_back("ro");
-  for (const std::string& option : mount_options) share.options.push_back(option);
+  for (const auto& option : mount_options) share.options.push_back(option);
   return share;
 }
 

@@ -104,7 +104,7 @@ Result<void> mount_with_options(const std::string& source, std::string options,
                                 corev1::PersistentVolumeSpec spec, const std::string& at) {
   if (is_mounted(at)) return {};
   SKIFF_CHECK(ensure_path(at, 0777));
-  for (const std::string& option : spec.mount_options()) options += "," + option;
+  for (const auto& option : spec.mount_options()) options += "," + option;
   return run_command({"mount", "-o", options, source, at});
 }
 
@@ -304,7 +304,7 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
     co_return invalid("volume " + volume->name() + " is bound to another PVC");
   }
   SKIFF_CO_CHECK(check_volume_policy(options_.pod_security, *volume, options_.storage_dir));
-  const std::string& name = pod_volume.name();
+  const auto& name = pod_volume.name();
   const bool block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
   if ((block ? use->mounts : use->devices).contains(name)) {
     co_return invalid(fmt::format("volume {} has volumeMode {}, but is specified in {}", name,
@@ -356,7 +356,7 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
   const corev1::HostPathType type = spec.host_path().type();
   const bool block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
   const bool provisioned = is_provisioned(*volume);
-  const std::string& owner = volume->labels()[wellknown::local_path::kNode];
+  const auto& owner = volume->labels()[wellknown::local_path::kNode];
   const bool own = provisioned && owner == options_.node_name;
   // Directories of the built-in provisioner are made when a pod first needs them.
   const bool unused = provisioned && is_unused_volume(*volume);

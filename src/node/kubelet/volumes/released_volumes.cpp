@@ -89,7 +89,7 @@ Result<void> restore_volume(const std::string& storage, corev1::PersistentVolume
                                       " does not exist; put the directory back, or create it to "
                                       "start with an empty volume"};
   }
-  const std::string& source = volume.annotations()[wellknown::local_path::kRestoreFrom];
+  const auto& source = volume.annotations()[wellknown::local_path::kRestoreFrom];
   if (source.empty()) return {};
   return Error{Code::not_found,
                "failed to restore volume " + source +
@@ -100,7 +100,7 @@ Result<void> restore_volume(const std::string& storage, corev1::PersistentVolume
 
 std::vector<std::string> restorable_names(corev1::PersistentVolume volume) {
   std::vector<std::string> out{released_name(volume, volume.name())};
-  const std::string& source = volume.annotations()[wellknown::local_path::kRestoreFrom];
+  const auto& source = volume.annotations()[wellknown::local_path::kRestoreFrom];
   if (is_unused_volume(volume) && !source.empty()) out.push_back(released_name(volume, source));
   return out;
 }

@@ -403,7 +403,7 @@ Result<void> VolumeManager::add_downward(corev1::Pod pod,
                                          api::ListView<corev1::DownwardAPIVolumeFile> items,
                                          const EnvironmentSources& sources, Content& content) {
   for (const corev1::DownwardAPIVolumeFile item : items) {
-    const std::string& path = item.field_ref().field_path();
+    const auto& path = item.field_ref().field_path();
     if (item.has_field_ref() && !content.fields.contains(path)) {
       SKIFF_TRY(std::string formatted, downward_field(pod, path, sources));
       content.fields.emplace(path, std::move(formatted));
@@ -422,8 +422,8 @@ Result<void> VolumeManager::add_downward(corev1::Pod pod,
 Task<Result<void>> VolumeManager::add_token(PodPtr pod,
                                             corev1::ServiceAccountTokenProjection source,
                                             Content* content) {
-  const std::string& audience = source.audience();
-  const std::string& path = source.path();
+  const auto& audience = source.audience();
+  const auto& path = source.path();
   const std::int64_t seconds = source.has_expiration_seconds() ? source.expiration_seconds() : 3600;
   const std::string key = fmt::format("{}/{}//{}", seconds, audience, path);
   Token token = tokens_[pod->uid()][key];

@@ -41,7 +41,7 @@ std::optional<IpAddress> address_of(std::string_view text, bool v6) {
 }
 
 std::optional<IpAddress> cluster_ip(corev1::ServiceSpec spec, bool v6) {
-  for (const std::string& ip : spec.cluster_ips()) {
+  for (const auto& ip : spec.cluster_ips()) {
     if (const auto a = address_of(ip, v6)) return a;
   }
   return address_of(spec.cluster_ip(), v6);
@@ -77,12 +77,12 @@ ServicePort base_port(corev1::Service service, const IpAddress& ip) {
     const std::int64_t seconds = config.has_timeout_seconds() ? config.timeout_seconds() : 10'800;
     p.affinity_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(seconds, 1, 86'400));
   }
-  for (const std::string& external : spec.external_ips()) {
+  for (const auto& external : spec.external_ips()) {
     if (const auto a = address_of(external, ip.v6)) p.external_ips.push_back(*a);
   }
   p.has_balancer_class = spec.has_load_balancer_class();
   p.load_balancer_ips = load_balancer_ips(service, ip.v6);
-  for (const std::string& range : spec.load_balancer_source_ranges()) {
+  for (const auto& range : spec.load_balancer_source_ranges()) {
     const auto prefix = Prefix::parse(trim(range));
     // Invalid ranges and those of the other IP family match no client, but still restrict access.
     p.limits_sources = true;

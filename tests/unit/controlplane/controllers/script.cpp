@@ -28,7 +28,7 @@ std::string field_of(const Value& root, std::string path) {
   if (path.starts_with("condition:")) {
     const Value& c = api::find_condition(root["status"], path.substr(10));
     if (c.is_null()) return "-";
-    const std::string& reason = c["reason"].as_string();
+    const auto& reason = c["reason"].as_string();
     return c["status"].as_string() + (reason.empty() ? "" : "/" + reason);
   }
   const Value* v = &root;

@@ -134,7 +134,7 @@ void settle(World& w) {
   for (const auto& [ordinal, pod] : w.pods) {
     REQUIRE(ordinal >= w.start);
     REQUIRE(ordinal < w.start + w.replicas);
-    const std::string& revision = pod["metadata"]["labels"][kRevisionLabel].as_string();
+    const auto& revision = pod["metadata"]["labels"][kRevisionLabel].as_string();
     if (!w.on_delete && ordinal - w.start >= w.partition) REQUIRE(revision == w.update);
   }
   const StatefulPlan plan = w.plan(w.snapshot());

@@ -30,7 +30,7 @@ class Reviewer final : public client::Client {
       if (good) status.member("user").set("username", "prometheus");
     } else {
       const Value& wanted = spec["resourceAttributes"];
-      const std::string& sub = wanted["subresource"].as_string();
+      const auto& sub = wanted["subresource"].as_string();
       status.set("allowed", spec["user"].as_string() == "prometheus" && !revoked &&
                                 wanted["verb"].as_string() == "get" &&
                                 wanted["name"].as_string() == "n1" &&
