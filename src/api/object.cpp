@@ -22,7 +22,8 @@ ObjectPtr Object::wrap(std::shared_ptr<const void> owner, std::string_view json)
 }
 
 ObjectPtr Object::make(const Value& root) {
-  const auto json = std::make_shared<const std::string>(to_json(root));
+  const auto json = std::make_shared<std::string>(to_json(root));
+  json->shrink_to_fit();
   return wrap(json, *json);
 }
 

@@ -6,6 +6,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/api/sharing.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -160,7 +161,7 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
   terminal = api::is_pod_terminal(pod);
   deleting = pod.deleting();
   gated = !spec.scheduling_gates().empty();
-  labels = pod.labels().json();
+  labels = api::share(pod.labels().json());
   requests = to_resources(api::pod_requests(pod.json()));
   nonzero_requests = to_resources(api::pod_requests(pod.json(), scoring_defaults()));
   collect_host_ports(spec, host_ports);
