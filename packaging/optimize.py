@@ -19,7 +19,8 @@ OUTPUT = pathlib.Path("optimized")
 BINARY, PROFILE, MERGED = OUTPUT / "skiff", OUTPUT / "skiff.profile", OUTPUT / "merged.profdata"
 MODULES = re.compile(r"CMakeFiles/skiff_(base|http|api|store|client|registry|apiserver)\.dir/(unity|src)/")
 WORKLOADS = (
-    "upstream_bench.py --skiff-only --scale 0.4 configmaps pods get list events nodes scheduling",
+    "training.py",
+    "upstream_bench.py --skiff-only --scale 0.2 configmaps pods get list events nodes scheduling",
     "envelope_bench.py --nodes 100 --pods 2000",
 )
 JOBS = int(os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL", os.cpu_count()))

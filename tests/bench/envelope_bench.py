@@ -40,9 +40,9 @@ def call(method, path, body=None):
 
 
 class Prober(threading.Thread):
-    def __init__(self, pid):
+    def __init__(self, pid, request=lambda: call("GET", "/api/v1/namespaces/default")):
         super().__init__(daemon=True)
-        self.pid = pid
+        self.pid, self.request = pid, request
         self.latencies, self.stalls, self.stopped, self.error = [], [], False, None
         self.start()
 
@@ -50,19 +50,19 @@ class Prober(threading.Thread):
         try:
             while not self.stopped:
                 began, busy = time.monotonic(), loop_seconds(self.pid)
-                call("GET", "/api/v1/namespaces/default")
+                self.request()
                 latency, stall = time.monotonic() - began, loop_seconds(self.pid) - busy
                 # The requests that were due during a slow one would have waited too.
                 for samples, seconds in ((self.latencies, latency), (self.stalls, stall)):
                     samples += [seconds - i * PROBE_SECONDS for i in range(max(1, int(seconds / PROBE_SECONDS)))]
                 time.sleep(max(0, PROBE_SECONDS - latency))
-        except (*CONNECTION_ERRORS, ApiError) as error:
+        except (*CONNECTION_ERRORS, AssertionError) as error:
             self.error = error
 
     def stop(self):
         self.stopped = True
         self.join()
-        assert not self.error, f"a GET failed: {self.error}"
+        assert not self.error, f"a request failed: {self.error}"
 
 
 def percentile_ms(samples, fraction):

@@ -1,13 +1,15 @@
 #!/usr/bin/python3
-"""Runs the same pods on a single-node cluster of skiff and then of upstream Kubernetes, and prints a Markdown table.
+"""Runs the same pods and requests on a single-node cluster of skiff and then of upstream Kubernetes, and prints a Markdown table.
 SKIFF selects the skiff binary (default: build/skiff). Memory is the PSS of all processes except the workload's; CPU time
 includes them. Writes are those that reach the block device of an ext4 file system that only the node uses."""
 import argparse
+import contextlib
 import json
 import os
 import pathlib
 import re
 import shutil
+import socket
 import statistics
 import subprocess
 import sys
@@ -16,10 +18,13 @@ import time
 
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e/lib", "soak")]
 import container_view
+import languages
+import operator_objects
 import sandbox
 import tools
 import workloads
 from api import is_ready
+from cluster_in_use import ClusterInUse
 from clusters import PODS
 from common import SKIFF, text_of, wait_for
 from container_view import NODE
@@ -39,14 +44,22 @@ def report(row, value):
 
 
 def processes():
-    """Returns the directory, the name and the later fields of `stat` of every other process in this PID namespace."""
-    found = [(path, text_of(path / "stat")) for path in pathlib.Path("/proc").glob("[0-9]*") if path.name != "1"]
-    return [(path, re.split(r" \(|\) ", stat)[1], stat.rpartition(")")[2].split()) for path, stat in found if stat]
+    """Yields the directory, the name and the later fields of `stat` of the processes in this PID namespace, except clients."""
+    for path in pathlib.Path("/proc").glob("[0-9]*"):
+        if path.name != "1" and (stat := text_of(path / "stat")) and "(informers)" not in stat:
+            yield path, re.split(r" \(|\) ", stat)[1], stat.rpartition(")")[2].split()
 
 
 def cpu_seconds():
     """A process that has exited counts in its parent's total, or remains a zombie of this one."""
     return sum(int(ticks) for _, _, stat in processes() for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
+
+
+@contextlib.contextmanager
+def cost(row, operations, unit="ms"):
+    before = cpu_seconds()
+    yield
+    report(f"{row}: CPU, {unit}", (cpu_seconds() - before) * 1000 / operations)
 
 
 def memory_mb():
@@ -77,6 +90,7 @@ def start(scratch):
     subprocess.run(["mount", "-o", "loop", scratch / "ext4", disk], check=True)
     set_up_namespaces(disk)
     container_view.write_images(disk)
+    pathlib.Path("kubeconfig").write_text(json.dumps(KUBECONFIG))
     docker_archive("busybox.tar", workloads.IMAGE, ["sh"])
     began = time.monotonic()
     if os.environ["SIDE"] == "skiff":
@@ -164,32 +178,62 @@ def streams(megabytes=200):
     """kubectl's own CPU time does not count, because this process reaps it."""
     deploy("streams", 1)
     pod = api.list("pod")[0]["metadata"]["name"]
-    pathlib.Path("kubeconfig").write_text(json.dumps(KUBECONFIG))
     kubectl = f"{KUBECTL} --kubeconfig=kubeconfig --cache-dir=cache"
 
     def shell(command):
         return subprocess.check_output(command, shell=True)
 
-    def forward():
-        with subprocess.Popen(f"{kubectl} port-forward {pod} 8080".split(), stdout=subprocess.PIPE) as process:
+    def forward(port, client):
+        with subprocess.Popen(f"{kubectl} port-forward {pod} {port}".split(), stdout=subprocess.PIPE) as process:
             process.stdout.readline()
-            size = shell("curl -sS --noproxy '*' http://127.0.0.1:8080/large | wc -c")
+            size = client()
             process.terminate()
         return size
+
+    def send():
+        with socket.create_connection(("127.0.0.1", 8081)) as connection:
+            for _ in range(megabytes):
+                connection.sendall(bytes(1 << 20))
+            return int(connection.recv(100).partition(b"+0 records in")[0]) << 20
 
     def in_pod(script):
         return f"{kubectl} exec -i {pod} -- sh -c '{script}'"
 
     upload = f"head -c {megabytes}M /dev/zero | " + in_pod("cat > /www/large; busybox stat -c %s /www/large")
+    download = "curl -sS --noproxy '*' http://127.0.0.1:8080/large | wc -c"
+    discard = f"busybox dd of=/dev/null bs=1M count={megabytes} iflag=fullblock 2>&1"
+    api.sh(pod, f"busybox nc -l -p 8081 -e sh -c '{discard}' >/dev/null 2>&1 &")
+    with cost("Exec of a short command", 20):
+        for _ in range(20):
+            api.exec(pod, "true")
     for row, transfer in {
         "Input of exec": lambda: shell(upload),
         "Output of exec": lambda: shell(in_pod("cat /www/large") + " </dev/null | wc -c"),
-        "Download through port-forward": forward,
+        "Download through port-forward": lambda: forward(8080, lambda: shell(download)),
+        "Upload through port-forward": lambda: forward(8081, send),
     }.items():
-        cpu = cpu_seconds()
-        assert int(transfer()) == megabytes << 20
-        report(f"{row}: CPU, ms/MB", (cpu_seconds() - cpu) * 1000 / megabytes)
+        with cost(row, megabytes, "ms/MB"):
+            assert int(transfer()) == megabytes << 20
+    api.sh(pod, "seq 100000 > /proc/1/fd/1")
+    wait_for("the log", lambda: api.logs(pod, tailLines=1) == "100000\n")
+    with cost("Read of a log of 100,000 lines", 2):
+        for _ in range(2):
+            assert api.logs(pod).count("\n") == 100000
     delete_all()
+
+
+def objects():
+    def memory_at_rest(state):
+        time.sleep(30)
+        report(f"{state}: memory, MB", memory_mb())
+
+    load = ClusterInUse(api, OPERATOR, cost)
+    load.crds()
+    memory_at_rest("With the CRDs")
+    load.custom_resources()
+    load.built_in_kinds()
+    memory_at_rest("With all these objects")
+    load.informers([os.environ["INFORMERS"], "kubeconfig"])
 
 
 def broken():
@@ -202,23 +246,27 @@ def broken():
     observe("Six broken pods and a CronJob", 330, 600)
 
 
-ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, broken)}
+ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, objects, broken)}
 
 
 def measure():
     with sandbox.script():
         start(pathlib.Path(os.environ["SCRATCH"]))
         for name, row in ROWS.items():
-            if name in args.rows:
+            if name in os.environ["ROWS"].split():
                 row()
     pathlib.Path(os.environ["RESULTS"]).write_text(json.dumps(results))
 
 
 def run(side):
-    with tempfile.NamedTemporaryFile() as file:
-        if status := run_isolated(SIDE=side, RESULTS=file.name):
-            sys.exit(status)
-        return json.load(file)
+    """The objects get a cluster of their own, so that they and the pods do not count in each other's memory."""
+    figures = {}
+    for rows in filter(None, (set(args.rows) - {"objects"}, set(args.rows) & {"objects"})):
+        with tempfile.NamedTemporaryFile() as file:
+            if status := run_isolated(SIDE=side, ROWS=" ".join(rows), RESULTS=file.name):
+                sys.exit(status)
+            figures |= json.load(file)
+    return figures
 
 
 parser = argparse.ArgumentParser(prog="./dev bench node", description=__doc__)
@@ -228,6 +276,9 @@ parser.add_argument(
 parser.add_argument("--upstream", default=os.environ.get("SKIFF_UPSTREAM"), help=f"DIR/bin after `{INSTALL}`")
 parser.add_argument("--skiff-only", action="store_true", help="do not run upstream")
 parser.add_argument("--pods", type=int, default=100, help="the number of pods, at most 110 (default 100)")
+parser.add_argument(
+    "--kube-prometheus", metavar="DIR", type=pathlib.Path, help="a checkout, whose objects replace generated ones"
+)
 args = parser.parse_args()
 if not set(args.rows) <= set(ROWS):
     parser.error(f"the rows are {', '.join(ROWS)}")
@@ -236,8 +287,13 @@ if not args.skiff_only:
         parser.error(f"run `{INSTALL}` and pass --upstream DIR/bin, or pass --skiff-only")
     os.environ["PATH"] = f"{os.path.abspath(args.upstream)}:{os.environ['PATH']}"
 KUBECTL = "streams" in args.rows and tools.kubectl()  # downloaded before the network is isolated
+OPERATOR = (
+    operator_objects.kube_prometheus(args.kube_prometheus) if args.kube_prometheus else operator_objects.generated()
+)
 if os.getpid() == 1:
     sys.exit(measure())
+if "objects" in args.rows:
+    (os.environ["INFORMERS"],) = languages.go("informers")
 ours = run("skiff")
 if not args.skiff_only:
     theirs = run("upstream")

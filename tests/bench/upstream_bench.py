@@ -358,12 +358,12 @@ def print_results(skiff, upstream):
         share = f"{min(1, ours.main_thread_cpu / ours.cpu):.0%}" if ours.cpu else "-"
         costs.append([label.replace("/s", ""), number(ours.cpu * 1e6), number(ours.main_thread_cpu * 1e6), share])
         if theirs:
-            costs[-1].append(number(theirs.cpu * 1e6))
+            costs[-1] += [number(theirs.cpu * 1e6), f"{theirs.cpu / ours.cpu:.1f}x" if ours.cpu else "-"]
     print_table(["", "skiff"] + (["Upstream", "Ratio"] if upstream else []), figures)
     if costs:
         print_table(
             ["Server CPU time per operation", "skiff (µs)", "On the state thread (µs)", "Share"]
-            + (["Upstream (µs)"] if upstream else []),
+            + (["Upstream (µs)", "Ratio"] if upstream else []),
             costs,
         )
 
