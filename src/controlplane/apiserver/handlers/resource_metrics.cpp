@@ -23,7 +23,8 @@ constexpr Duration kInitialWindow = 1s;
 constexpr Duration kSampleExpiry = 2min;
 constexpr Duration kRateWindow = 15s;        // metrics-server's resolution
 constexpr std::size_t kMaxUsageSamples = 8;  // reached only if a node's clock is too slow
-constexpr std::size_t kMaxUsageResponse = 16 << 20;
+constexpr std::size_t kMaxUsageResponse = 8 << 20;
+constexpr std::size_t kMaxUsageContainers = 10'000;  // of one node, which may invent them
 
 // Returns 0 for a number that is malformed or out of range.
 double parse_metric_number(std::string_view text, double limit) {
@@ -36,7 +37,7 @@ double parse_metric_number(std::string_view text, double limit) {
 // `METRIC{LABEL="NAME",...} VALUE MILLISECONDS`.
 auto parse_usage_samples(std::string_view text) {
   std::map<std::pair<api::NamespacedName, std::string>, UsageHistory::Sample> out;
-  while (!text.empty()) {
+  while (!text.empty() && out.size() < kMaxUsageContainers) {
     std::string_view line = next_token(text, '\n');
     std::string_view series = next_token(line, ' ');
     const std::string_view subject = next_token(series, '_');

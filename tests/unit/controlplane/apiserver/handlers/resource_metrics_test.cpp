@@ -39,6 +39,15 @@ TEST_CASE("usage rates follow the kubelet's times, however late it answers") {
   CHECK_FALSE(kubelet.usage.node.has_rate());
 }
 
+TEST_CASE("usage rates are kept for a limited number of a node's containers") {
+  std::string text;
+  for (int i = 0; i < 10'001; ++i)
+    text += fmt::format("container_x{{container=\"c\",pod=\"{}\"}} 1\n", i);
+  KubeletUsage usage;
+  usage.add(text, TimePoint());
+  CHECK(usage.pods.size() == 10'000);
+}
+
 TEST_CASE("usage rates cover 15 s, however often they are requested") {
   Kubelet kubelet;
   kubelet.answer(0, 0, "1");
