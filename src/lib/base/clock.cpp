@@ -7,7 +7,6 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/system/system_error.hpp>
-#include <charconv>
 #include <limits>
 
 #include "skiff/lib/base/scope_exit.hpp"
@@ -129,12 +128,10 @@ std::string format(WallTime t, bool micros) {
 // Reads exactly `digits` digits at `pos`, and advances it.
 bool read_number(std::string_view text, std::size_t& pos, std::size_t digits, int& out) {
   if (pos + digits > text.size()) return false;
-  const char* first = text.data() + pos;
-  for (std::size_t i = 0; i < digits; ++i) {
-    if (first[i] < '0' || first[i] > '9') return false;
+  for (out = 0; digits > 0; --digits, ++pos) {
+    if (text[pos] < '0' || text[pos] > '9') return false;
+    out = out * 10 + (text[pos] - '0');
   }
-  std::from_chars(first, first + digits, out);
-  pos += digits;
   return true;
 }
 

@@ -27,26 +27,38 @@ constexpr char lowered(char c) noexcept {
   return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
 }
 
+// Without padding.
 std::string encode(std::string_view bytes, std::string_view alphabet) {
-  std::string out;
-  out.reserve((bytes.size() + 2) / 3 * 4);
-  std::uint32_t bits = 0;
-  unsigned pending_bits = 0;
-  for (const char c : bytes) {
-    bits = bits << 8U | static_cast<unsigned char>(c);
-    for (pending_bits += 8; pending_bits >= 6;) {
-      pending_bits -= 6;
-      out += alphabet[bits >> pending_bits & 63U];
-    }
+  std::string out((bytes.size() + 2) / 3 * 4, '\0');
+  char* to = out.data();
+  for (std::size_t i = 0; i < bytes.size(); i += 3) {
+    const auto at = [&](std::size_t n) -> std::uint32_t {
+      return i + n < bytes.size() ? static_cast<unsigned char>(bytes[i + n]) : 0;
+    };
+    const std::uint32_t bits = at(0) << 16U | at(1) << 8U | at(2);
+    for (const unsigned shift : {18U, 12U, 6U, 0U}) *to++ = alphabet[bits >> shift & 63U];
   }
-  if (pending_bits > 0) out += alphabet[bits << (6 - pending_bits) & 63U];
+  out.resize(bytes.size() + (bytes.size() + 2) / 3);
   return out;
 }
 
 // Assembles bytes from base64 digits of six bits each.
 class Decoder {
  public:
-  explicit Decoder(std::size_t digits) { out_.reserve(digits / 4 * 3 + 3); }
+  // Decodes the leading groups of four digits, and returns their length. Call it before add().
+  std::size_t add_groups(std::string_view text, const std::array<std::int8_t, 256>& values) {
+    out_.resize(text.size() / 4 * 3 + 2);
+    char* to = out_.data();
+    const auto* at = reinterpret_cast<const unsigned char*>(text.data());
+    for (const auto* end = at + text.size() / 4 * 4; at != end; at += 4) {
+      const int bits =
+          values[at[0]] << 18 | values[at[1]] << 12 | values[at[2]] << 6 | values[at[3]];
+      if (bits < 0) break;
+      for (const int shift : {16, 8, 0}) *to++ = static_cast<char>(bits >> shift);
+    }
+    out_.resize(static_cast<std::size_t>(to - out_.data()));
+    return out_.size() / 3 * 4;
+  }
   void add(std::int8_t digit) {
     bits_ = bits_ << 6U | static_cast<std::uint32_t>(digit);
     pending_bits_ += 6;
@@ -164,10 +176,10 @@ std::string base64_encode(std::string_view bytes) {
 
 Result<std::string> base64_decode(std::string_view text) {
   static constexpr auto kValues = values_of(kStandard);
-  Decoder out(text.size());
+  Decoder out;
   std::size_t digits = 0;
   std::size_t group = 0;  // where the four digits that are being read begin
-  std::size_t i = 0;
+  std::size_t i = out.add_groups(text, kValues);
   for (; (i = skip_line_breaks(text, i)) < text.size(); ++i) {
     const std::int8_t value = kValues[static_cast<unsigned char>(text[i])];
     if (value < 0) break;
@@ -196,8 +208,8 @@ std::string base64url_encode(std::string_view bytes) { return encode(bytes, kUrl
 Result<std::string> base64url_decode(std::string_view text) {
   static constexpr auto kValues = values_of(kUrl);
   if (text.size() % 4 == 1) return illegal_base64_error(text.size() - 1);
-  Decoder out(text.size());
-  for (std::size_t i = 0; i < text.size(); ++i) {
+  Decoder out;
+  for (std::size_t i = out.add_groups(text, kValues); i < text.size(); ++i) {
     const std::int8_t value = kValues[static_cast<unsigned char>(text[i])];
     if (value < 0) return illegal_base64_error(i);
     out.add(value);
