@@ -123,18 +123,31 @@ std::string gzip(const Buffers& body) {
       z.next_out = reinterpret_cast<Bytef*>(out.data() + used);
       z.avail_out = static_cast<uInt>(capacity);
       const int state = deflate(&z, flush);
-      used += capacity - z.avail_out;
+      used = z.total_out;
       if (flush == Z_FINISH ? state == Z_STREAM_END : z.avail_in == 0 && z.avail_out > 0) return;
     }
   };
+  // zlib is ten times slower for data without repetitions, such as Helm's release Secrets. So the
+  // input that follows a block which hardly shrank is stored without compression.
+  constexpr std::size_t kSliceBytes = 4096, kStoredBytes = 512 * 1024;
+  bool storing = false;
+  std::size_t input = 0, block_begin = 0;
   for (const Buffer& b : body) {
-    std::string_view rest = b.bytes();
-    while (!rest.empty()) {
-      const std::string_view piece = rest.substr(0, UINT32_MAX);
+    for (std::size_t at = 0; at < b.size(); at += kSliceBytes) {
+      const std::string_view piece = b.bytes().substr(at, kSliceBytes);
       z.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(piece.data()));  // NOLINT: only read
       z.avail_in = static_cast<uInt>(piece.size());
       deflate_all(Z_NO_FLUSH);
-      rest.remove_prefix(piece.size());
+      input += piece.size();
+      if (storing ? input < kStoredBytes : used - block_begin < kSliceBytes) continue;
+      if (storing || used - block_begin > input / 5 * 3) {
+        deflate_all(Z_BLOCK);  // so that deflateParams() needs no space
+        storing = !storing;
+        deflateParams(&z, storing ? Z_NO_COMPRESSION : kGzipLevel, Z_DEFAULT_STRATEGY);
+        used = z.total_out;
+      }
+      input = 0;
+      block_begin = used;
     }
   }
   deflate_all(Z_FINISH);
