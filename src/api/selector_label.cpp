@@ -293,26 +293,16 @@ std::string LabelSelector::to_string() const {
     if (!out.empty()) out += ',';
     if (r.op == Operator::not_exists) out += '!';
     out += r.key;
-    const bool one = r.values.size() == 1;
-    std::vector<std::string> values = r.values;
-    std::sort(values.begin(), values.end());
-    const std::string joined = join(values, ",");
-    switch (r.op) {
-      case Operator::in:
-        out += one ? "=" + joined : " in (" + joined + ")";
-        break;
-      case Operator::not_in:
-        out += one ? "!=" + joined : " notin (" + joined + ")";
-        break;
-      case Operator::greater:
-        out += ">" + joined;
-        break;
-      case Operator::less:
-        out += "<" + joined;
-        break;
-      case Operator::exists:
-      case Operator::not_exists:
-        break;
+    if (r.op == Operator::exists || r.op == Operator::not_exists) continue;
+    const bool in = r.op == Operator::in;
+    if (r.op == Operator::greater || r.op == Operator::less) {
+      out.append(r.op == Operator::greater ? ">" : "<").append(join(r.values, ","));
+    } else if (r.values.size() == 1) {
+      out.append(in ? "=" : "!=").append(r.values[0]);
+    } else {
+      std::vector<std::string> values = r.values;
+      std::ranges::sort(values);
+      out += (in ? " in (" : " notin (") + join(values, ",") + ")";
     }
   }
   return out;

@@ -291,7 +291,7 @@ JsonReader::JsonReader(std::string_view text)
 bool is_utf8(std::string_view text) noexcept {
   const char* p = text.data();
   const char* end = p + text.size();
-  while (p != end) {
+  while ((p = skip_plain(p, end)) != end) {
     const std::size_t n = utf8_length(p, end);
     if (n == 0) return false;
     p += n;

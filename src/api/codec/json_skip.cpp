@@ -2,10 +2,12 @@
 
 #include <cstring>
 
+#include "codec/json_text.hpp"
+
 namespace skiff::api {
 namespace {
 
-std::size_t skip_json_string(std::string_view json, std::size_t at) {
+std::size_t skip_long_string(std::string_view json, std::size_t at) {
   for (std::size_t i = at + 1; i < json.size();) {
     const auto* quote =
         static_cast<const char*>(std::memchr(json.data() + i, '"', json.size() - i));
@@ -17,6 +19,17 @@ std::size_t skip_json_string(std::string_view json, std::size_t at) {
     i = end + 1;
   }
   return json.size();
+}
+
+// Most strings are shorter than a call of memchr() is worth.
+[[gnu::always_inline]] inline std::size_t skip_json_string(std::string_view json, std::size_t at) {
+  for (std::size_t i = at + 1; i < at + 40 && i + 8 <= json.size(); i += 8) {
+    const auto plain = static_cast<std::size_t>(plain_bytes_in_word(json.data() + i));
+    if (plain == 8) continue;
+    if (json[i + plain] == '"') return i + plain + 1;
+    break;
+  }
+  return skip_long_string(json, at);
 }
 
 }  // namespace

@@ -104,6 +104,7 @@ void set_value(Record& record, std::string value) {
   auto item = std::make_shared<store::Item>(*record.item);
   item->value = std::move(value);
   item->intact = false;
+  item->conforms_to = 0;
   record.item = std::move(item);
 }
 

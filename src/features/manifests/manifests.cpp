@@ -4,7 +4,6 @@
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
-#include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/linux/directory_watcher.hpp"
 
@@ -60,17 +59,12 @@ spec:
             x-kubernetes-preserve-unknown-fields: true
 )";
 
-// Whether a manifest owns one of the object's fields. Takes the stored item, because components
-// receive objects without managedFields.
+// Whether a manifest owns one of the object's fields.
 bool is_applied_by_us(const registry::ItemPtr& item) {
-  namespace scan = registry::scan;
-  bool found = false;
-  scan::elements(scan::find(item->value, {"metadata", "managedFields"}),
-                 [&](std::string_view entry) {
-                   found = scan::equals(scan::find(entry, {"manager"}), kManager);
-                   return !found;
-                 });
-  return found;
+  const api::ObjectPtr object = registry::object_of(item);
+  return std::ranges::any_of(object->managed_entries().items(), [](const api::Value& entry) {
+    return api::metav1::ManagedFieldsEntry(entry).manager() == kManager;
+  });
 }
 
 std::string summarize_objects(const std::vector<ManifestObject>& objects) {

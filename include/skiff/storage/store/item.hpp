@@ -33,6 +33,9 @@ struct Item {
   // is freed when unused.
   mutable WeakSlot decoded;
   mutable bool intact = false;  // `value` was decoded once; access it through std::atomic_ref
+  // Identifies the version of its CRD for which a custom object was found to need no repair,
+  // pruning or defaults; 0 for none. Access it through std::atomic_ref.
+  mutable std::uint32_t conforms_to = 0;
 };
 using ItemPtr = std::shared_ptr<const Item>;
 

@@ -118,6 +118,13 @@ Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
   return point;
 }
 
+// Estimates the cost of testing the selector against a page, in the unit of Pacer.
+std::size_t selection_work(const Selection& selection, const store::Page& page) {
+  std::size_t work = 0;
+  for (const ItemPtr& item : page.items) work += selection.work(*item);
+  return selection.everything() ? 0 : work;
+}
+
 // Adds up to `limit` matching objects of the log's history to `out` (0: no limit). Returns true if
 // keys may remain.
 Task<Result<bool>> collect_from_log(const Core* core, const Selection* selection,
@@ -131,6 +138,9 @@ Task<Result<bool>> collect_from_log(const Core* core, const Selection* selection
     if (bytes > max_page_bytes() && MemoryMonitor::is_low()) co_return low_memory_error();
     const std::size_t chunk = store::log_read_limit(wanted);
     SKIFF_CO_TRY(store::Page page, co_await core->store.range_at(range, chunk, at));
+    if (const std::size_t work = selection_work(*selection, page); work >= Pacer::kMinWork) {
+      co_await core->pacer.take_turn(work);
+    }
     for (std::size_t i = 0; i < page.items.size(); ++i) {
       if (!selection->matches(*page.items[i])) continue;
       out->items.push_back(page.items[i]);
@@ -296,18 +306,6 @@ Result<Listing> finish_list(ListState& r, const Result<bool>& more) {
   return std::move(out);
 }
 
-// Estimates the cost of testing the selector against the first objects of a list, in the unit of
-// Pacer.
-std::size_t selection_work(const Core& core, const ListState& r) {
-  if (r.selection.everything()) return 0;
-  const Result<store::Page> page = core.store.range(r.range, kScanChunk);
-  std::size_t work = 0;
-  if (page) {
-    for (const ItemPtr& item : page->items) work += r.selection.work(*item);
-  }
-  return work;
-}
-
 // Fills the page from memory. Returns true if keys may remain.
 Result<bool> collect_matches(const Core& core, ListState& r) {
   const bool everything = r.selection.everything();
@@ -322,16 +320,30 @@ Result<bool> collect_matches(const Core& core, ListState& r) {
   return true;
 }
 
-// Like collect_matches(), for a list with a selector, whose first kScanChunk objects have been
-// charged to the Pacer. If those do not fill the page, it takes references to all others before it
-// first yields, so that neither writes nor compaction can affect the result.
+// Most of the time of a selector is spent waiting for these bytes.
+void prefetch_labels(const store::Item& item) {
+  const std::size_t size = std::min<std::size_t>(item.value.size(), 448);
+  for (std::size_t at = 0; at < size; at += 64) __builtin_prefetch(item.value.data() + at);
+}
+
+// Like collect_matches(), for a list with a selector. If the first kScanChunk objects do not fill
+// the page, it takes references to all others before it yields again, so that neither writes nor
+// compaction can affect the result.
 Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
   Revision at = r->point.at;
   for (const std::size_t chunk : {kScanChunk, std::size_t{0}}) {
-    SKIFF_CO_TRY(const store::Page page, core->store.range(r->range, chunk, at));
+    SKIFF_CO_TRY(store::Page page, core->store.range(r->range, chunk, at));
+    std::size_t work = chunk == 0 ? 0 : selection_work(r->selection, page);
+    if (work >= Pacer::kMinWork) {
+      co_await core->pacer.take_turn(std::exchange(work, 0));
+      if (page.more && core->store.revision() != page.revision) {
+        SKIFF_CO_TRY(page, core->store.range(r->range, chunk, at));
+      }
+    }
     at = r->out.revision = page.revision;
-    std::size_t work = 0;
     for (const ItemPtr& item : page.items) {
+      constexpr std::ptrdiff_t kAhead = 4;
+      if (&page.items.back() - &item >= kAhead) prefetch_labels(*(&item)[kAhead]);
       if (chunk == 0 && (work += r->selection.work(*item)) >= 8 * Pacer::kMinWork) {
         co_await core->pacer.take_turn(std::exchange(work, 0));
       }
@@ -358,17 +370,17 @@ Result<Listing> read_list(const Core& core, const Target& target, const ListOpti
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options) {
   SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
   co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0);
-  std::size_t work = selection_work(*core, r);
-  if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
   Result<bool> more = false;
-  if (r.point.at != 0 && r.point.at < core->store.window()) {
-    more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
-  } else if (r.selection.everything()) {
+  if (r.selection.everything()) {
     more = collect_matches(*core, r);
   } else {
     more = co_await collect_paced(core, &r);
   }
+  if (!more && r.point.at != 0 && r.point.at < core->store.window()) {
+    more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
+  }
   SKIFF_CO_TRY(Listing listing, finish_list(r, more));
+  std::size_t work = 0;
   for (ItemPtr& item : listing.items) {
     work += conversion_work(*target.resource, *item);
     if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));

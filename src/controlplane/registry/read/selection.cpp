@@ -123,6 +123,23 @@ bool requirement_matches(const api::LabelSelector::Requirement& r, std::string_v
   return false;
 }
 
+// Strings without quotes, other values as JSON, and "" for null. Empty if the field is absent.
+std::optional<std::string> field_text(const store::Item& item,
+                                      std::span<const std::string_view> path) {
+  // Metadata comes first. A corrupt record may have a second one, which the index would prefer.
+  const bool early = path.empty() || path.front() == "metadata";
+  const api::ObjectPtr held = early ? nullptr : scan::held_object(item);
+  if (!held || held->root().empty()) {
+    const std::string_view raw = scan::find(item.value, path);
+    return raw.empty() ? std::nullopt : std::optional(scan::text(raw));
+  }
+  const api::Value* v = &held->root();
+  for (const std::string_view step : path) {
+    if ((v = v->find(step)) == nullptr) return std::nullopt;
+  }
+  return v->is_string() || v->is_null() ? std::string(v->as_string().view()) : api::to_json(*v);
+}
+
 bool is_indexed_by_node(const api::Resource& r) {
   return r.is("", "pods") || r.is("resource.k8s.io", "resourceslices");
 }
@@ -201,18 +218,16 @@ bool Selection::labels_match(std::string_view json) const {
       requirements, [&](const auto& r) { return requirement_matches(r, values_.at(r.key)); });
 }
 
-bool Selection::fields_match(std::string_view json) const {
+bool Selection::fields_match(const store::Item& item) const {
   const std::string* label = nullptr;
-  std::string_view raw;
+  std::optional<std::string> text;
   for (const FieldTest& test : fields_) {
     if (label == nullptr || *label != test.label) {
       label = &test.label;
-      raw = scan::find(json, test.path);
-      if (raw.empty() && !test.fallback_field.empty())
-        raw = scan::find(json, {test.fallback_field});
+      text = field_text(item, test.path);
+      if (!text && !test.fallback_field.empty()) text = field_text(item, {&test.fallback_field, 1});
     }
-    const bool same =
-        raw.empty() ? test.default_value == test.value : scan::equals(raw, test.value);
+    const bool same = text ? *text == test.value : test.default_value == test.value;
     if (same != test.equal) return false;
   }
   return true;
@@ -231,7 +246,7 @@ std::size_t Selection::work(const store::Item& item) const {
 }
 
 bool Selection::matches(const store::Item& item) const {
-  return !is_on_other_node(item) && fields_match(item.value) && labels_match(item.value);
+  return !is_on_other_node(item) && fields_match(item) && labels_match(item.value);
 }
 
 store::Range Selection::range(const api::Resource& served, std::string_view ns) const {

@@ -41,7 +41,7 @@ class Selection {
   // Reads only the attributes, which an item need not have.
   bool is_on_other_node(const store::Item& item) const;
   bool labels_match(std::string_view json) const;
-  bool fields_match(std::string_view json) const;
+  bool fields_match(const store::Item& item) const;
 
   api::LabelSelector labels_;
   // Scratch space for reading the keys of a long selector in one pass. Empty for a short one.

@@ -252,15 +252,32 @@ void set_type(Value& doc, const api::Resource& resource) {
       .set_api_version(version.to_string());
 }
 
-// Whether a custom object can be shown as it was written: in this version, and with every default.
-bool served_as_stored(const api::Resource& served, const store::Item& item) {
-  const std::string_view written = scan::find(item.value, {"apiVersion"});
-  if (!scan::equals(written, std::string(served.group) + "/" + std::string(served.version))) {
-    return served.custom->conversion != nullptr;  // convert_items() converts it later
-  }
+// See store::Item::conforms_to.
+std::uint32_t definition_id(const api::Resource& served) {
+  return static_cast<std::uint32_t>(served.custom->revision % UINT32_MAX + 1);
+}
+
+// Returns a custom object in the version `served`, or null if it must be pruned and defaulted.
+store::ItemPtr without_editing(const api::Resource& served, const store::ItemPtr& item,
+                               bool conforms) {
+  const api::CompiledCrd& crd = *served.custom;
   // Among several versions it may have been written by one that knows more fields.
-  return item.modified > served.custom->revision &&
-         (served.custom->conversion || served.custom->one_schema);
+  conforms = conforms || (item->modified > crd.revision && (crd.conversion || crd.one_schema));
+  const std::string_view written = scan::find(item->value, {"apiVersion"});
+  const std::string wanted = fmt::format("\"{}/{}\"", served.group, served.version);
+  if (written == wanted) {
+    if (!conforms) return nullptr;
+  } else if (crd.conversion) {
+    return item;  // convert_items() converts it later
+  } else if (!conforms || !crd.one_schema || written.empty()) {
+    return nullptr;
+  }
+  std::atomic_ref(item->conforms_to).store(definition_id(served), std::memory_order_relaxed);
+  if (written == wanted) return item;
+  std::string json = item->value;
+  json.replace(static_cast<std::size_t>(written.data() - item->value.data()), written.size(),
+               wanted);
+  return make_item(item->key, std::move(json), item->created, item->modified);
 }
 
 // Pruning fails only for metadata of the wrong shape, which no document has that was decoded once.
@@ -309,10 +326,13 @@ void convert(const api::Resource& from, const api::Resource& to, Value& doc) {
 }
 
 store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item) {
-  const bool corrupt = item && served.custom && has_corrupt_top_level(item->value);
-  store::ItemPtr stored = corrupt ? salvage_record(keys::stored(served), *item) : item;
-  if (!stored || (served.custom ? served_as_stored(served, *stored) : !keys::converts(served))) {
-    return stored;
+  if (!item || (!served.custom && !keys::converts(served))) return item;
+  store::ItemPtr stored = item;
+  if (served.custom) {
+    const bool conforms = std::atomic_ref(item->conforms_to).load() == definition_id(served);
+    if (!conforms && has_corrupt_top_level(item->value))
+      stored = salvage_record(keys::stored(served), *item);
+    if (store::ItemPtr result = without_editing(served, stored, conforms)) return result;
   }
   Value doc = object_of(stored)->root();
   if (doc.empty()) {
@@ -333,7 +353,11 @@ store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& it
     prune(served, doc);
     set_type(doc, served);
   }
-  return with_document(*stored, doc);
+  store::ItemPtr result = with_document(*stored, doc);
+  // Most changes of a CRD leave its objects as they are, so later reads need not repeat this.
+  if (served.custom && result->value == stored->value)
+    std::atomic_ref(stored->conforms_to) = definition_id(served);
+  return result;
 }
 
 std::size_t conversion_work(const api::Resource& served, const store::Item& item) {

@@ -26,16 +26,14 @@ TEST_CASE("scanning encoded objects agrees with parsing them") {
   CHECK(scan::find(json, {"a", "x"}).empty());
   CHECK(scan::find(json, {"s", "x"}).empty());
   CHECK(scan::find("{}", {"s"}).empty());
-  std::vector<std::string> seen;
-  scan::elements(scan::find(json, {"l"}), [&](std::string_view raw) {
-    seen.push_back(scan::text(raw));
-    return true;
-  });
-  CHECK(seen == std::vector<std::string>{"p", "q"});
-  scan::elements("[]", [&](std::string_view) {
-    FAIL("an empty array has no elements");
-    return true;
-  });
+  CHECK(scan::find(json, {"a", "n"}).empty());  // a member of the enclosing object
+  CHECK(scan::find(json, {"l", "p"}).empty());
+  CHECK(scan::find(R"({"e":{},"\u006e":1})", {"e", "n"}).empty());
+  CHECK(scan::find(R"({"e":{},"\u006e":1})", {"n"}) == "1");
+  for (std::size_t size = 0; size < 100; ++size) {
+    const std::string text = '"' + std::string(size, 'x') + R"(\"\\")";
+    CHECK(scan::find(R"({"a":)" + text + R"(,"b":"c"})", {"a"}) == text);
+  }
 }
 
 TEST_CASE("objects are encoded with a slot for the revision") {
