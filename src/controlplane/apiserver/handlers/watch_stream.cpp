@@ -195,9 +195,8 @@ class WatchSession {
     const Form& form = response_format_.form;
     if (form.encoding == Encoding::protobuf) {
       const auto make = [&] {
-        const http::Buffers object =
-            encode_as(form, encode_event_object(response_format_, event, false));
-        return protobuf::write_event(name_of(event.type), http::join(object));
+        const http::Buffers object = encode_event_object(response_format_, event, false);
+        return protobuf::write_event(name_of(event.type), object.front().bytes());
       };
       const bool full_object = form.shape == Shape::object;
       out.push_back(full_object ? protobuf_events_.get(event.item, event.type, make)

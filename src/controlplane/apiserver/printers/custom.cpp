@@ -7,12 +7,12 @@
 namespace skiff::apiserver::print {
 namespace {
 
-std::string text_of(const Value& v) { return v.is_string() ? v.as_string() : api::to_json(v); }
+std::string text_of(const Value& v) {
+  return v.is_string() ? std::string(v.as_string().view()) : api::to_json(v);
+}
 
-Value cell(const api::Column& column, const Value& object, WallTime now, Budget& budget) {
-  constexpr std::size_t kParsingCost = 16;  // for each byte
-  if (!budget.spend(kParsingCost * column.json_path.size())) return {};
-  const auto path = api::JsonPath::parse(column.json_path);
+Value cell(const api::Column& column, const Result<api::JsonPath>& path, const Value& object,
+           WallTime now, Budget& budget) {
   if (!path) return {};
   const std::vector<const Value*> found = path->find(object, budget);
   if (found.empty()) return {};
@@ -34,15 +34,25 @@ Value cell(const api::Column& column, const Value& object, WallTime now, Budget&
 
 }  // namespace
 
-Cells custom(const api::Resource& resource, const Value& object, WallTime now) {
-  Cells cells;
-  cells.emplace_back(name(object));
+std::function<Printer> custom(const api::Resource& resource) {
   constexpr std::size_t kMaxRowCost = 8U << 20U;  // cells beyond it are null, as after other errors
-  Budget budget(kMaxRowCost);
-  for (const api::Column& c : resource.columns.subspan(1)) {
-    cells.push_back(cell(c, object, now, budget));
+  constexpr std::size_t kParsingCost = 16;        // for each byte
+  const auto columns = resource.columns.subspan(1);
+  std::vector<Result<api::JsonPath>> paths;
+  Budget parsing(kMaxRowCost);
+  for (const api::Column& c : columns) {
+    if (!parsing.spend(kParsingCost * c.json_path.size())) break;
+    paths.push_back(api::JsonPath::parse(c.json_path));
   }
-  return cells;
+  return [columns, paths = std::move(paths)](const Value& object, WallTime now) {
+    Cells cells(1 + columns.size());
+    cells[0] = name(object);
+    Budget budget(kMaxRowCost);
+    for (std::size_t i = 0; i < paths.size() && !budget.exceeded(); ++i) {
+      cells[i + 1] = cell(columns[i], paths[i], object, now, budget);
+    }
+    return cells;
+  };
 }
 
 }  // namespace skiff::apiserver::print

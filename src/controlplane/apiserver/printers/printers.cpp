@@ -9,7 +9,7 @@ namespace {
 
 struct Row {
   std::string_view kind;
-  Printer printer;
+  Printer* printer;
 };
 
 constexpr Row kPrinters[] = {
@@ -108,12 +108,12 @@ std::span<const api::Column> columns_of(const api::Resource& resource) {
   return plain;
 }
 
-Cells cells_of(const api::Resource& resource, const api::Value& object, WallTime now) {
-  if (resource.custom) return print::custom(resource, object, now);
+std::function<Printer> printer_of(const api::Resource& resource) {
+  if (resource.custom) return print::custom(resource);
   for (const Row& row : kPrinters) {
-    if (row.kind == resource.kind) return row.printer(object, now);
+    if (row.kind == resource.kind) return row.printer;
   }
-  return print::plain(object, now);
+  return print::plain;
 }
 
 namespace print {

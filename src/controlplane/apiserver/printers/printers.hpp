@@ -1,6 +1,7 @@
 // What `kubectl get` shows: the cells of a server-side Table, in the order of Resource::columns.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -12,14 +13,15 @@
 namespace skiff::apiserver {
 
 using Cells = std::vector<api::Value>;
-using Printer = Cells (*)(const api::Value& object, WallTime now);
+// Returns the cells of the object's table row.
+using Printer = Cells(const api::Value& object, WallTime now);
 
 // The columns of a kind; name and creation time for kinds that have none of their own.
 std::span<const api::Column> columns_of(const api::Resource& resource);
 // The kind and columns of a Scale, which has no resource of its own.
 api::ResourcePtr scale_resource();
-// Returns the cells of the object's table row.
-Cells cells_of(const api::Resource& resource, const api::Value& object, WallTime now);
+// The result refers to `resource`.
+std::function<Printer> printer_of(const api::Resource& resource);
 
 namespace print {
 
@@ -49,7 +51,7 @@ inline std::string or_none(std::string_view text) { return text_or(text, kNone);
 std::string labels(api::MapView<std::string> map);
 std::string label_selector(api::metav1::LabelSelector selector);
 
-Cells custom(const api::Resource& resource, const Value& object, WallTime now);
+std::function<Printer> custom(const api::Resource& resource);
 Cells plain(const Value& o, WallTime now);  // name and creation time
 Cells pod(const Value& o, WallTime now);
 Cells deployment(const Value& o, WallTime now);

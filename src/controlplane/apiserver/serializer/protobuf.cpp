@@ -7,7 +7,6 @@
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/protobuf_reader.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::apiserver::protobuf {
 namespace {
@@ -203,7 +202,7 @@ Result<void> read_entry(const Field& f, const Token& t, int level, Value& map) {
 }
 
 // Repeated numbers may be packed into one field.
-Result<void> read_element(const Field& f, const Token& t, int level, Value& list) {
+Result<void> read_element(const Field& f, const Token& t, int level, std::vector<Value>& list) {
   const Wire wire = wire_of(f.element_kind);
   if (t.wire == Wire::bytes && wire == Wire::varint) {
     Reader reader(t.bytes);
@@ -220,51 +219,37 @@ Result<void> read_element(const Field& f, const Token& t, int level, Value& list
   return {};
 }
 
-// Go writes plain fields even when they are zero; its JSON form leaves them out.
-bool is_zero(const Value& v) {
-  if (v.is_null()) return true;
-  if (v.is_bool()) return !v.as_bool();
-  if (v.is_number()) return v.as_double() == 0;
-  if (v.is_string()) return v.as_string().empty();
-  return v.empty();
-}
-
 Result<void> read_field(const Field& f, const Token& t, int level, Value& into) {
-  if (f.kind == Kind::list) {
-    Value& list = into.member(f.name);
-    if (list.is_null()) list = Value::array();
-    return read_element(f, t, level, list);
-  }
+  if (f.kind == Kind::list) return read_element(f, t, level, into.member(f.name).mutable_items());
   if (f.kind == Kind::map) return read_entry(f, t, level, into.member(f.name));
   SKIFF_TRY(Value v, read_value(f, f.kind, t, level));
-  if (f.has_pointer || f.always || !is_zero(v)) {
-    if (!v.is_null()) into.set(f.name, std::move(v));
-  }
+  // Go writes plain fields even when they are zero; its JSON form leaves them out.
+  const bool zero = v.as_string().empty() && v.empty() && !v.as_bool() && v.as_double() == 0;
+  if (!v.is_null() && (f.has_pointer || f.always || !zero)) into.set(f.name, std::move(v));
   return {};
 }
 
 Result<void> read_fields(const Type& type, std::string_view bytes, Path path, int level,
                          Value& into) {
   const unsigned depth = path[0] == 0 ? 0 : path[1] == 0 ? 1 : 2;
+  const auto embedded_in = [&](const Field& f) { return depth < 2 ? f.embedded_in[depth] : 0U; };
+  const Field* previous = type.fields.data();  // most fields arrive in the schema's order
   Reader reader(bytes);
   while (!reader.done()) {
     SKIFF_TRY(const Token t, reader.next());
-    const Field* field = nullptr;
-    bool embeds = false;
-    for (const Field& f : type.fields) {
-      const bool below = std::equal(path.begin(), path.begin() + depth, f.embedded_in);
-      if (!below) continue;
-      const bool here = depth == 2 || f.embedded_in[depth] == 0;
-      if (here && f.number == t.number) field = &f;
-      if (!here && f.embedded_in[depth] == t.number) embeds = true;
-    }
-    if (field) {
+    const Field* field = find_field(type, previous, [&](const Field& f) {
+      return (embedded_in(f) != 0 ? embedded_in(f) : f.number) == t.number &&
+             std::equal(path.begin(), path.begin() + depth, f.embedded_in);
+    });
+    if (field == nullptr) continue;  // unknown fields are skipped
+    previous = field;
+    if (embedded_in(*field) == 0) {
       SKIFF_CHECK(read_field(*field, t, level, into));
-    } else if (embeds && t.wire == Wire::bytes) {
+    } else if (t.wire == Wire::bytes) {
       Path inner = path;
       inner[depth] = static_cast<std::uint8_t>(t.number);
       SKIFF_CHECK(read_fields(type, t.bytes, inner, level, into));
-    }  // unknown fields are skipped
+    }
   }
   return {};
 }
@@ -275,11 +260,8 @@ const Type* type_of(std::string_view api_version, std::string_view kind) {
   const auto parsed = api::GroupVersion::parse(api_version);
   if (!parsed) return nullptr;
   const api::GroupVersion& gv = *parsed;
-  if (kind == "Status" || gv.group == "meta.k8s.io") {
+  if (kind == "Status" || kind == "DeleteOptions" || gv.group == "meta.k8s.io") {
     return api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1." + std::string(kind));
-  }
-  if (kind == "DeleteOptions") {
-    return api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions");
   }
   if (const api::Resource* r = api::find_kind(gv.group, gv.version, kind)) return r->type;
   if (kind.ends_with("List")) {
@@ -300,12 +282,6 @@ bool supports_resource(const api::Resource& resource) {
   return metadata && metadata->number != 0;
 }
 
-Result<Value> parse_message(const Type& type, std::string_view bytes) {
-  Value out = Value::object();
-  SKIFF_CHECK(read_fields(type, bytes, {0, 0}, 0, out));
-  return out;
-}
-
 Result<Value> parse_body(std::string_view bytes) {
   if (!bytes.starts_with(kMagic)) return malformed("it does not begin with the magic number");
   const std::string_view envelope = bytes.substr(kMagic.size());
@@ -319,7 +295,8 @@ Result<Value> parse_body(std::string_view bytes) {
     return bad_request("no kind \"" + std::string(kind.bytes) + "\" is registered for version \"" +
                        std::string(version.bytes) + "\"");
   }
-  SKIFF_TRY(Value doc, parse_message(*type, raw.bytes));
+  Value doc = Value::object();
+  SKIFF_CHECK(read_fields(*type, raw.bytes, {0, 0}, 0, doc));
   api::edit<api::metav1::TypeMeta>(doc).set_kind(kind.bytes).set_api_version(version.bytes);
   return doc;
 }

@@ -3,26 +3,23 @@
 // protobuf's, proto2.)
 #pragma once
 
+#include <functional>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/controlplane/apiserver/protobuf_body.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::apiserver::protobuf {
 
-// Decodes one message of `type`.
-Result<api::Value> parse_message(const api::Type& type, std::string_view bytes);
-
-// Encodes a decoded document as one message of `type`.
-std::string write_message(const api::Type& type, const api::Value& doc);
-// Encodes an object with the magic number and the envelope.
-std::string write_body(const api::Type& type, const api::Value& doc);
-// The same for a list, whose `items` are results of write_message().
-std::string write_list(std::string_view api_version, std::string_view kind,
-                       const api::Value& metadata, const std::vector<std::string>& items);
+// Encodes an object with the magic number and the envelope. Empty for a kind without protobuf.
+std::string write_body(const api::Object& object);
+// The same for a list of `count` objects of `kind`, which must have protobuf.
+http::Buffers write_list(std::string_view api_version, std::string_view kind,
+                         const api::Value& metadata, std::size_t count,
+                         const std::function<api::ObjectPtr(std::size_t)>& object_at);
 // Encodes a length-prefixed watch event. `body` is a result of write_body().
 std::string write_event(std::string_view type, std::string_view body);
 
@@ -37,5 +34,16 @@ constexpr std::string_view kMagic("k8s\0", 4);
 // The union types of apiextensions: fields that hold either a schema or something else.
 enum class Union : std::uint8_t { or_array, or_bool, or_strings };
 Union union_of(const api::Field& field);
+
+// The field of `type` that `matches`, or null. Tries those from `start` on first.
+template <class Predicate>
+const api::Field* find_field(const api::Type& type, const api::Field* start, Predicate matches) {
+  const api::Field* const end = type.fields.data() + type.fields.size();
+  for (std::size_t left = type.fields.size(); left > 0; --left, ++start) {
+    if (start == end) start = type.fields.data();
+    if (matches(*start)) return start;
+  }
+  return nullptr;
+}
 
 }  // namespace skiff::apiserver::protobuf

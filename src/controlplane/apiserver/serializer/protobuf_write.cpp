@@ -4,10 +4,9 @@
 
 #include "serializer/protobuf.hpp"
 #include "serializer/protobuf_writer.hpp"
-#include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/clock.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::apiserver::protobuf {
 namespace {
@@ -19,34 +18,62 @@ using api::Value;
 
 class DocumentWriter {
  public:
-  void fields(const Type& type, const Value& doc) { fields(type.fields, doc, 0); }
-  std::string take() { return out_.take(); }
+  explicit DocumentWriter(Writer& out) : out_(out) { present_.reserve(64); }
+
+  void object(const Type& type, const api::Object& object) {
+    metadata_ = &object.metadata();
+    managed_ = &object.managed_entries();
+    fields(type, object.root());
+  }
+
+  // Writes the members in the schema's order. Most have that order already, so the search for a
+  // member's field starts after the previous one.
+  void fields(const Type& type, const Value& doc) {
+    const std::size_t begin = present_.size();
+    const Field* next = type.fields.data();
+    const auto add = [&](std::string_view name, const Value& v) {
+      const Field* f = find_field(type, next, [&](const Field& c) { return c.name == name; });
+      if (f == nullptr) return;
+      next = f + 1;
+      if (f->number == 0 || v.is_null()) return;
+      present_.push_back({f, &v});
+      for (std::size_t i = present_.size() - 1; i > begin && present_[i - 1].field > f; --i) {
+        std::swap(present_[i - 1], present_[i]);
+      }
+    };
+    for (const api::Member& m : doc.members()) add(m.name, m.value);
+    if (&doc == metadata_) add("managedFields", *managed_);
+    members(begin, present_.size(), 0);
+    present_.resize(begin);
+  }
 
  private:
-  // `level`: how many embedded structs are open.
-  void fields(std::span<const Field> fields, const Value& doc, unsigned level) {
-    for (std::size_t i = 0; i < fields.size(); ++i) {
-      const Field& f = fields[i];
-      const std::uint8_t inside = level < 2 ? f.embedded_in[level] : 0;
+  struct Present {
+    const Field* field;
+    const Value* value;
+  };
+
+  // Writes a range of `present_`. `level`: how many embedded structs are open.
+  void members(std::size_t begin, std::size_t end, unsigned level) {
+    while (begin < end) {
+      const std::size_t first = begin++;
+      const Present p = present_[first];
+      const std::uint8_t inside = level < 2 ? p.field->embedded_in[level] : 0;
       if (inside == 0) {
-        const Value* v = f.number == 0 ? nullptr : doc.find(f.name);
-        if (v && !v->is_null()) member(f, *v);
+        member(*p.field, *p.value);
         continue;
       }
       // The fields of an embedded struct are adjacent.
-      std::size_t end = i + 1;
-      while (end < fields.size() && fields[end].embedded_in[level] == inside) ++end;
-      const auto embedded = fields.subspan(i, end - i);
-      const bool any = std::any_of(embedded.begin(), embedded.end(),
-                                   [&](const Field& e) { return doc.has(e.name); });
-      if (any) out_.message(inside, [&] { this->fields(embedded, doc, level + 1); });
-      i = end - 1;
+      while (begin < end && present_[begin].field->embedded_in[level] == inside) ++begin;
+      out_.message(inside, [&] { members(first, begin, level + 1); });
     }
   }
 
   void member(const Field& f, const Value& v) {
     if (f.kind == Kind::list) {
+      in_managed_ = &v == managed_;
       for (const Value& item : v.items()) value(f, f.element_kind, f.number, item);
+      in_managed_ = false;
     } else if (f.kind == Kind::map) {
       for (const api::Member& m : v.members()) {
         out_.message(f.number, [&] {
@@ -91,7 +118,10 @@ class DocumentWriter {
         });
       case Kind::any:
         if (f.type) return out_.message(number, [&] { one_of(f, v); });
-        return out_.message(number, [&] { out_.bytes(1, api::to_json(v)); });
+        return out_.message(number, [&] {
+          if (in_managed_ && v.as_string().starts_with('{')) return out_.bytes(1, v.as_string());
+          out_.bytes(1, api::to_json(v));
+        });
       case Kind::duration:
       case Kind::map:
         return;  // no built-in kind has one here
@@ -127,8 +157,21 @@ class DocumentWriter {
     }
   }
 
-  Writer out_;
+  Writer& out_;
+  std::vector<Present> present_;  // a stack: the members of each open message
+  const Value* metadata_ = nullptr;
+  const Value* managed_ = nullptr;  // its managedFields, in which fieldsV1 is JSON text
+  bool in_managed_ = false;
 };
+
+// The envelope, up to its field 2, which holds the object.
+void begin_body(Writer& out, std::string_view api_version, std::string_view kind) {
+  out.raw(kMagic);
+  out.message(1, [&] {
+    out.bytes(1, api_version);
+    out.bytes(2, kind);
+  });
+}
 
 }  // namespace
 
@@ -137,49 +180,48 @@ Union union_of(const Field& f) {
   return f.name == "items" ? Union::or_array : Union::or_bool;
 }
 
-std::string write_message(const Type& type, const Value& doc) {
-  DocumentWriter writer;
-  writer.fields(type, doc);
-  return writer.take();
-}
-
-std::string body_head(std::string_view api_version, std::string_view kind, std::size_t size) {
+std::string write_body(const api::Object& object) {
+  const Type* type = type_of(object.api_version(), object.kind());
+  if (type == nullptr) return {};
   Writer out;
-  out.message(1, [&] {
-    out.bytes(1, api_version);
-    out.bytes(2, kind);
-  });
-  out.head(2, size);
-  return std::string(kMagic) + out.take();
+  begin_body(out, object.api_version(), object.kind());
+  out.message(2, [&] { DocumentWriter(out).object(*type, object); });
+  StepLimit::charge(2 * out.size());
+  return out.take();
 }
 
-std::string write_body(const Type& type, const Value& doc) {
-  const std::string message = write_message(type, doc);
-  const api::metav1::TypeMeta meta(doc);
-  return body_head(meta.api_version(), meta.kind(), message.size()) + message;
-}
-
-std::string write_list(std::string_view api_version, std::string_view kind, const Value& metadata,
-                       const std::vector<std::string>& items) {
-  static const Type& list_meta = *api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta");
+http::Buffers write_list(std::string_view api_version, std::string_view kind, const Value& metadata,
+                         std::size_t count,
+                         const std::function<api::ObjectPtr(std::size_t)>& object_at) {
+  const Type* type = type_of(api_version, kind);
+  SKIFF_ENSURE(type != nullptr, "the kind has no protobuf encoding");
+  constexpr std::size_t kPieceBytes = 64 * 1024;  // stays in the CPU's cache
+  http::Buffers pieces(1);
   Writer out;
-  const std::string meta = write_message(list_meta, metadata);
-  out.bytes(1, meta);
-  for (const std::string& item : items) out.bytes(2, item);
-  const std::string message = out.take();
-  return body_head(api_version, kind, message.size()) + message;
+  DocumentWriter writer(out);
+  out.message(1, [&] { writer.fields(*type_of("meta.k8s.io/v1", "ListMeta"), metadata); });
+  for (std::size_t i = 0; i < count; ++i) {
+    if (out.size() >= kPieceBytes) {
+      StepLimit::charge(out.size());
+      pieces.emplace_back(out.take());
+    }
+    out.message(2, [&] { writer.object(*type, *object_at(i)); });
+  }
+  pieces.emplace_back(out.take());
+  begin_body(out, api_version, std::string(kind) + "List");
+  out.head(2, http::total_size(pieces));
+  pieces.front() = out.take();
+  return pieces;
 }
 
 std::string write_event(std::string_view type, std::string_view body) {
   Writer out;
+  out.raw("size");
   out.bytes(1, type);
   out.message(2, [&] { out.bytes(1, body); });
-  const std::string message = out.take();
-  std::string frame;
-  for (int shift = 24; shift >= 0; shift -= 8) {
-    frame += static_cast<char>(message.size() >> static_cast<unsigned>(shift));
-  }
-  return frame + message;
+  std::string frame = out.take();
+  for (unsigned i = 0; i < 4; ++i) frame[i] = static_cast<char>((frame.size() - 4) >> (24 - 8 * i));
+  return frame;
 }
 
 }  // namespace skiff::apiserver::protobuf

@@ -5,7 +5,6 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
-#include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::apiserver {
@@ -18,21 +17,21 @@ using registry::ItemPtr;
 // A string that grows by doubling, or is copied once more, needs twice its size.
 void charge_output(std::size_t bytes) { StepLimit::charge(2 * bytes); }
 
-std::string list_metadata(const registry::Listing& listing) {
-  api::Document<api::metav1::ListMeta> metadata;
-  metadata.edit()
+Value list_metadata(const registry::Listing& listing) {
+  Value metadata;
+  api::edit<api::metav1::ListMeta>(metadata)
       .set_resource_version(fmt::to_string(listing.revision))
       .set_continue(api::omit_empty(listing.continue_token))
       .set_remaining_item_count(listing.remaining);
-  return api::to_json(metadata.json());
+  return metadata;
 }
 
 std::string object_prefix(std::string_view kind, std::string_view api_version,
                           std::string_view metadata) {
   std::string out = R"({"kind":)";
-  api::append_json(out, Value(kind));
+  api::append_json_string(out, kind);
   out += R"(,"apiVersion":)";
-  api::append_json(out, Value(api_version));
+  api::append_json_string(out, api_version);
   out += R"(,"metadata":)";
   out += metadata;
   return out;
@@ -51,12 +50,23 @@ std::string type_meta_prefix(const api::Resource& resource) {
          api::api_version_of(resource) + R"(",)";
 }
 
-void append_partial(std::string& out, const Form& form, std::string_view object) {
-  const std::string_view metadata = scan::find(object, {"metadata"});
-  charge_output(metadata.size());
-  out +=
-      object_prefix("PartialObjectMetadata", form.meta_version, metadata.empty() ? "{}" : metadata);
-  out += '}';
+std::string_view metadata_text(const ItemPtr& item) {
+  const api::ObjectPtr held = scan::held_object(*item);
+  const auto metadata = held ? held->metadata_json() : scan::find(item->value, {"metadata"});
+  return metadata.empty() ? "{}" : metadata;
+}
+
+constexpr std::string_view kPartial = "PartialObjectMetadata";
+
+std::string partial_json(const Form& form, const ItemPtr& item) {
+  return object_prefix(kPartial, form.meta_version, metadata_text(item)) + '}';
+}
+
+// For PartialObjectMetadata, the rest of a large object is never read.
+api::ObjectPtr shaped_object(const Form& form, const ItemPtr& item) {
+  if (form.shape == Shape::object) return registry::object_of(item);
+  const auto json = std::make_shared<const std::string>(partial_json(form, item));
+  return api::Object::wrap(json, *json);
 }
 
 void append_columns(std::string& out, const api::Resource& resource) {
@@ -71,54 +81,51 @@ void append_columns(std::string& out, const api::Resource& resource) {
   out += "],";
 }
 
-void append_row(std::string& out, const ResponseFormat& format, const ItemPtr& item) {
-  // The decoded object that readers share belongs to the event loop.
-  const api::ObjectPtr object =
-      is_on_worker() ? api::Object::wrap(item, item->value) : registry::object_of(item);
-  Cells cells = cells_of(*format.resource, object->root(), format.now);
-  cells.resize(columns_of(*format.resource).size());
-  out += R"({"cells":[)";
-  for (std::size_t i = 0; i < cells.size(); ++i) {
-    if (i != 0) out += ',';
-    charge_output(cells[i].footprint());
-    api::append_json(out, cells[i]);
-  }
-  out += ']';
-  if (format.include != IncludeObject::none) {
-    out += R"(,"object":)";
-    if (format.include == IncludeObject::object) {
-      charge_output(item->value.size());
-      out += item->value;
-    } else {
-      append_partial(out, format.form, item->value);
+http::Buffers table(const ResponseFormat& format, const Value& metadata,
+                    std::span<const ItemPtr> items, bool with_columns) {
+  const auto cells_of = printer_of(*format.resource);
+  const std::size_t columns = columns_of(*format.resource).size();
+  const bool partial = format.include == IncludeObject::metadata;
+  const std::string prefix = partial ? object_prefix(kPartial, format.form.meta_version, "") : "";
+  http::Buffers out;
+  out.reserve(2 * items.size() + 1);
+  std::string text = object_prefix("Table", format.form.meta_version, api::to_json(metadata)) + ',';
+  if (with_columns) append_columns(text, *format.resource);
+  text += with_columns ? R"("rows":[)" : R"("columnDefinitions":null,"rows":[)";
+  for (const ItemPtr& item : items) {
+    const api::ObjectPtr object = registry::object_of(item);
+    Cells cells = cells_of(object->root(), format.now);
+    cells.resize(columns);
+    const std::size_t before = text.size();
+    text += &item == items.data() ? R"({"cells":)" : R"(,{"cells":)";
+    api::append_json(text, Value::array(std::move(cells)));
+    charge_output(text.size() - before);
+    if (format.include != IncludeObject::none) {
+      out.emplace_back(text.append(R"(,"object":)").append(prefix));
+      out.emplace_back(item, partial ? metadata_text(item) : object->json());
+      text = partial ? "}" : "";
     }
+    text += '}';
   }
-  out += '}';
-}
-
-std::string table(const ResponseFormat& format, std::string_view metadata,
-                  const std::vector<ItemPtr>& items, bool with_columns) {
-  std::string out = object_prefix("Table", format.form.meta_version, metadata);
-  out += ',';
-  if (with_columns) append_columns(out, *format.resource);
-  if (!with_columns) out += R"("columnDefinitions":null,)";
-  out += R"("rows":[)";
-  for (std::size_t i = 0; i < items.size(); ++i) {
-    if (i != 0) out += ',';
-    append_row(out, format, items[i]);
-  }
-  out += "]}";
+  out.emplace_back(std::move(text) + "]}");
   return out;
 }
 
-std::string object_table(const ResponseFormat& format, const ItemPtr& item, bool with_columns) {
-  const std::string revision = scan::text(scan::find(item->value, {"metadata", "resourceVersion"}));
-  api::Document<api::metav1::ListMeta> metadata;
-  metadata.edit().set_resource_version(revision);
-  return table(format, api::to_json(metadata.json()), {item}, with_columns);
-}
-
 http::Buffers owned_buffers(std::string text) { return {http::Buffer(std::move(text))}; }
+
+// As protobuf if `format` asks for it, and otherwise as compact JSON.
+http::Buffers encode_object(const ResponseFormat& format, const ItemPtr& item, bool with_columns) {
+  const Form& form = format.form;
+  if (form.encoding == Encoding::protobuf) {
+    return owned_buffers(protobuf::write_body(*shaped_object(form, item)));
+  }
+  if (form.shape == Shape::object) return {http::Buffer(item, item->value)};
+  if (form.shape != Shape::table) return owned_buffers(partial_json(form, item));
+  const api::ObjectPtr object = registry::object_of(item);
+  api::Document<api::metav1::ListMeta> metadata;
+  metadata.edit().set_resource_version(std::string_view(object->resource_version()));
+  return table(format, metadata.json(), {&item, 1}, with_columns);
+}
 
 std::string_view without_type_meta(std::string_view object, std::string_view type_prefix) {
   return object.starts_with(type_prefix) ? object.substr(type_prefix.size()) : object.substr(1);
@@ -136,106 +143,73 @@ Error wrong_shape() {
 http::Buffers encode_as(const Form& form, http::Buffers json) {
   if (form.encoding == Encoding::json && !form.pretty) return json;
   charge_output(2 * http::total_size(json));  // the input and the output
-  const auto parsed = api::parse_json(http::join(json), {.max_bytes = SIZE_MAX});
+  const std::string text = http::join(json);
+  if (form.encoding == Encoding::protobuf) {
+    return owned_buffers(protobuf::write_body(*api::Object::wrap(nullptr, text)));
+  }
+  const auto parsed = api::parse_json(text, {.max_bytes = SIZE_MAX});
   if (!parsed) return json;
   if (form.encoding == Encoding::yaml) return owned_buffers(api::to_yaml(*parsed));
-  if (form.encoding == Encoding::protobuf) {
-    const api::metav1::TypeMeta meta(*parsed);
-    const api::Type* type = protobuf::type_of(meta.api_version(), meta.kind());
-    return type ? owned_buffers(protobuf::write_body(*type, *parsed)) : http::Buffers();
-  }
   return owned_buffers(api::to_json(*parsed, 2) + "\n");
 }
 
 Result<http::Buffers> encode_body(const ResponseFormat& format, const ItemPtr& item) {
-  switch (format.form.shape) {
-    case Shape::object:
-      return encode_as(format.form, {http::Buffer(item, item->value), http::Buffer::literal("\n")});
-    case Shape::table:
-      if (!format.resource) return wrong_shape();
-      return encode_as(format.form, owned_buffers(object_table(format, item, true)));
-    case Shape::partial: {
-      std::string out;
-      append_partial(out, format.form, item->value);
-      return encode_as(format.form, owned_buffers(std::move(out)));
-    }
-    case Shape::partial_list:
-      return wrong_shape();
-  }
-  return wrong_shape();
+  const Form& form = format.form;
+  if (form.shape == Shape::partial_list) return wrong_shape();
+  if (form.shape == Shape::table && !format.resource) return wrong_shape();
+  if (form.encoding == Encoding::protobuf) return encode_object(format, item, true);
+  if (form.shape != Shape::object) return encode_as(form, encode_object(format, item, true));
+  return encode_as(form, {http::Buffer(item, item->value), http::Buffer::literal("\n")});
 }
-
-namespace {
-
-// Object by object, so that a long list is never in memory as one document.
-http::Buffers protobuf_list(const ResponseFormat& format, const registry::Listing& listing,
-                            std::string_view metadata) {
-  const bool partial = format.form.shape != Shape::object;
-  const std::string api_version =
-      partial ? std::string(format.form.meta_version) : api::api_version_of(*format.resource);
-  const std::string kind = partial ? "PartialObjectMetadata" : std::string(format.resource->kind);
-  const api::Type* type = partial ? protobuf::type_of(api_version, kind) : format.resource->type;
-  std::vector<std::string> items;
-  items.reserve(listing.items.size());
-  for (const ItemPtr& item : listing.items) {
-    const auto doc = api::parse_json(item->value, {.max_bytes = SIZE_MAX});
-    if (!doc) continue;
-    items.push_back(protobuf::write_message(*type, *doc));
-    charge_output(items.back().size());
-  }
-  const auto list_meta = api::parse_json(metadata);
-  return owned_buffers(protobuf::write_list(api_version, kind + "List", *list_meta, items));
-}
-
-}  // namespace
 
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::Listing& listing) {
-  const std::string metadata = list_metadata(listing);
-  if (format.form.encoding == Encoding::protobuf) return protobuf_list(format, listing, metadata);
-  if (format.form.shape == Shape::table) {
-    return encode_as(format.form, owned_buffers(table(format, metadata, listing.items, true)));
+  const Form& form = format.form;
+  const api::Resource& resource = *format.resource;
+  const std::vector<ItemPtr>& items = listing.items;
+  const Value metadata = list_metadata(listing);
+  if (form.shape == Shape::table) return encode_as(form, table(format, metadata, items, true));
+  const bool partial = form.shape != Shape::object;
+  const std::string version = partial ? std::string(form.meta_version) : api_version_of(resource);
+  if (form.encoding == Encoding::protobuf) {
+    const auto object_at = [&](std::size_t i) {
+      api::ObjectPtr held = scan::held_object(*items[i]);
+      return held ? std::move(held) : shaped_object(form, items[i]);
+    };
+    return protobuf::write_list(version, partial ? kPartial : resource.kind, metadata, items.size(),
+                                object_at);
   }
-  if (format.form.shape == Shape::partial_list || format.form.shape == Shape::partial) {
-    std::string out =
-        object_prefix("PartialObjectMetadataList", format.form.meta_version, metadata);
-    out += R"(,"items":[)";
-    for (std::size_t i = 0; i < listing.items.size(); ++i) {
-      if (i != 0) out += ',';
-      append_partial(out, format.form, listing.items[i]->value);
-    }
-    out += "]}";
-    return encode_as(format.form, owned_buffers(std::move(out)));
-  }
+  const std::string kind = partial ? "PartialObjectMetadataList" : list_kind(resource);
   http::Buffers out;
-  out.reserve(2 * listing.items.size() + 2);
-  out.emplace_back(
-      object_prefix(list_kind(*format.resource), api::api_version_of(*format.resource), metadata) +
-      R"(,"items":[)");
-  const std::string type_prefix = type_meta_prefix(*format.resource);
-  for (std::size_t i = 0; i < listing.items.size(); ++i) {
-    out.push_back(http::Buffer::literal(i == 0 ? "{" : ",{"));
-    out.emplace_back(listing.items[i], without_type_meta(listing.items[i]->value, type_prefix));
+  out.reserve(2 * items.size() + 2);
+  out.emplace_back(object_prefix(kind, version, api::to_json(metadata)) + R"(,"items":[)");
+  if (partial) {
+    const std::string prefix = object_prefix(kPartial, version, "");
+    const http::Buffer first(prefix), next("}," + prefix);
+    for (const ItemPtr& item : items) {
+      out.push_back(out.size() == 1 ? first : next);
+      out.emplace_back(item, metadata_text(item));
+    }
+    out.push_back(http::Buffer::literal(items.empty() ? "]}" : "}]}"));
+    return encode_as(form, std::move(out));
+  }
+  const std::string type_prefix = type_meta_prefix(resource);
+  for (const ItemPtr& item : items) {
+    out.push_back(http::Buffer::literal(out.size() == 1 ? "{" : ",{"));
+    out.emplace_back(item, without_type_meta(item->value, type_prefix));
   }
   out.push_back(http::Buffer::literal("]}\n"));
-  return encode_as(format.form, std::move(out));
+  return encode_as(form, std::move(out));
 }
 
 http::Buffers encode_event_object(const ResponseFormat& format, const registry::WatchEvent& event,
                                   bool with_columns) {
-  const bool bookmark = event.type == registry::WatchEvent::Type::bookmark;
-  if (format.form.shape == Shape::table) {
-    if (!bookmark) return owned_buffers(object_table(format, event.item, with_columns));
-    // A bookmark's object may not be printable: only its version counts.
-    const std::string_view metadata = scan::find(event.item->value, {"metadata"});
-    std::string out = object_prefix("Table", format.form.meta_version, metadata);
-    out += R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)";
-    append_partial(out, format.form, event.item->value);
-    return owned_buffers(out + "}]}");
+  if (format.form.shape != Shape::table || event.type != registry::WatchEvent::Type::bookmark) {
+    return encode_object(format, event.item, with_columns);
   }
-  if (format.form.shape == Shape::object) return {http::Buffer(event.item, event.item->value)};
-  std::string out;
-  append_partial(out, format.form, event.item->value);
-  return owned_buffers(std::move(out));
+  // A bookmark's object may not be printable: only its version counts.
+  return owned_buffers(object_prefix("Table", format.form.meta_version, metadata_text(event.item)) +
+                       R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)" +
+                       partial_json(format.form, event.item) + "}]}");
 }
 
 Result<IncludeObject> parse_include(std::string_view text) {

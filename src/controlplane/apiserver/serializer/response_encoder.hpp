@@ -1,5 +1,5 @@
-// Encodes objects and lists in the negotiated format. Plain JSON reuses the stored bytes; Tables
-// and YAML require parsing.
+// Encodes objects and lists in the negotiated format, on any thread. JSON shares the stored bytes,
+// and protobuf and Tables read the objects in place. Only YAML and indented JSON build a tree.
 #pragma once
 
 #include "serializer/negotiation.hpp"
@@ -21,7 +21,8 @@ struct ResponseFormat {
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::ItemPtr& item);
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::Listing& listing);
 
-// Encodes the object of a watch event. A Table has column definitions only if `with_columns`.
+// Encodes the object of a watch event, as compact JSON or as one buffer of protobuf. A Table has
+// column definitions only if `with_columns`.
 http::Buffers encode_event_object(const ResponseFormat& format, const registry::WatchEvent& event,
                                   bool with_columns);
 

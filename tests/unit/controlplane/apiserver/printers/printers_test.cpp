@@ -14,7 +14,7 @@ std::string row_of(std::string_view group, std::string_view plural, std::string_
   REQUIRE(resource);
   const api::Value object = api::parse_json(json).value();
   std::string out;
-  const Cells cells = cells_of(*resource, object, kNow);
+  const Cells cells = printer_of(*resource)(object, kNow);
   CHECK(cells.size() == columns_of(*resource).size());
   for (const api::Value& c : cells) {
     if (!out.empty()) out += '|';
@@ -163,7 +163,7 @@ TEST_CASE("every kind has as many cells as columns") {
   const api::Value nothing = api::Value::object();
   for (const api::Resource& r : api::resources()) {
     INFO(r.group << "/" << r.plural);
-    CHECK(cells_of(r, nothing, kNow).size() == columns_of(r).size());
+    CHECK(printer_of(r)(nothing, kNow).size() == columns_of(r).size());
   }
 }
 

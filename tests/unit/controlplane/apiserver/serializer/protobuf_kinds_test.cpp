@@ -96,6 +96,20 @@ std::string read(const std::filesystem::path& path) {
   return {std::istreambuf_iterator<char>(file), {}};
 }
 
+Value with_reversed_fields(const Type& type, Value doc) {
+  if (doc.is_array()) {
+    for (Value& item : doc.mutable_items()) item = with_reversed_fields(type, std::move(item));
+  }
+  if (!doc.is_object()) return doc;
+  for (api::Member& m : doc.mutable_members()) {
+    const api::Field* f = type.field(m.name);
+    if (f && f->type && f->kind != api::Kind::map)
+      m.value = with_reversed_fields(*f->type, std::move(m.value));
+  }
+  std::ranges::reverse(doc.mutable_members());
+  return doc;
+}
+
 }  // namespace
 
 TEST_CASE("fully populated objects round-trip through protobuf") {
@@ -110,11 +124,13 @@ TEST_CASE("fully populated objects round-trip through protobuf") {
     const auto decoded = api::decode(*r.type, doc, nullptr);
     INFO((decoded ? "" : decoded.error().message));
     REQUIRE(decoded.has_value());
-    auto back = protobuf::parse_body(protobuf::write_body(*r.type, doc));
+    auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(doc)));
     REQUIRE(back.has_value());
     REQUIRE(api::decode(*r.type, *back, nullptr).has_value());
     INFO(api::test::difference(api::to_json(doc), api::to_json(*back)));
     CHECK(api::to_json(*back) == api::to_json(doc));
+    CHECK(protobuf::write_body(*api::Object::make(with_reversed_fields(*r.type, doc))) ==
+          protobuf::write_body(*api::Object::make(doc)));
     ++kinds;
   }
   CHECK(kinds > 50);
@@ -147,7 +163,7 @@ TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
     REQUIRE(api::decode(*type, *doc, nullptr).has_value());
     INFO(api::test::difference(api::to_json(expected), api::to_json(*doc)));
     CHECK(api::to_json(*doc) == api::to_json(expected));
-    auto back = protobuf::parse_body(protobuf::write_body(*type, expected));
+    auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(expected)));
     REQUIRE(back.has_value());
     REQUIRE(api::decode(*type, *back, nullptr).has_value());
     CHECK(api::to_json(*back) == api::to_json(expected));

@@ -123,7 +123,7 @@ TEST_CASE("every kind round-trips through protobuf") {
           claim.erase("apiVersion");
         }
       }
-      auto back = protobuf::parse_body(protobuf::write_body(*r.type, doc));
+      auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(doc)));
       INFO(r.kind << " " << api::to_json(doc));
       REQUIRE(back.has_value());
       REQUIRE(api::decode(*r.type, *back, nullptr).has_value());
@@ -147,10 +147,24 @@ TEST_CASE("CRD schemas and their union types round-trip through protobuf") {
       "open":{"additionalProperties":true,"dependencies":{"a":["b","c"],"d":{"minLength":1}}}
     }}}}]}})");
   REQUIRE(api::decode(*r.type, doc, nullptr).has_value());
-  auto back = protobuf::parse_body(protobuf::write_body(*r.type, doc));
+  auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(doc)));
   REQUIRE(back.has_value());
   REQUIRE(api::decode(*r.type, *back, nullptr).has_value());
   CHECK(api::to_json(*back) == api::to_json(doc));
+}
+
+TEST_CASE("a long protobuf list keeps every length and the managed fields") {
+  std::vector<api::Value> maps;
+  for (const std::size_t size : {0, 120, 127, 128, 16'380, 16'384, 70'000, 1}) {
+    maps.push_back(*api::parse_json(
+        R"({"metadata":{"managedFields":[{"fieldsV1":{"k:\"a\"":{}}}]},"data":{"a":")" +
+        std::string(size, 'x') + "\"}}"));
+  }
+  const auto list = protobuf::parse_body(
+      http::join(protobuf::write_list("v1", "ConfigMap", {}, maps.size(),
+                                      [&](std::size_t i) { return api::Object::make(maps[i]); })));
+  REQUIRE(list.has_value());
+  CHECK((*list)["items"] == api::Value::array(maps));
 }
 
 TEST_CASE("clients that ask for protobuf get objects and lists in it") {
