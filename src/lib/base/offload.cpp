@@ -195,6 +195,5 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
 }
 
 bool is_on_worker() noexcept { return on_worker; }
-bool is_offloading() noexcept { return Fiber::running != nullptr; }
 
 }  // namespace skiff

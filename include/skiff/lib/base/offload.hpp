@@ -82,7 +82,5 @@ Result<void> offload(F step, StepOutput output = StepOutput::document) {
 
 // Whether the caller is a step on a worker thread.
 bool is_on_worker() noexcept;
-// Whether offload() may suspend the caller.
-bool is_offloading() noexcept;
 
 }  // namespace skiff

@@ -49,13 +49,6 @@ void append_metadata(Encoded& out, const Value& metadata, std::string_view manag
   out.json += '}';
 }
 
-// Returns the position of the value of metadata.resourceVersion in `json`.
-std::pair<std::size_t, std::size_t> revision_at(std::string_view json) {
-  const std::string_view raw = scan::find(json, {"metadata", kRevision});
-  if (raw.size() < 2) return {0, 0};
-  return {static_cast<std::size_t>(raw.data() - json.data()) + 1, raw.size() - 2};
-}
-
 }  // namespace
 
 Encoded encode(const Value& root, std::string_view managed_fields, std::string_view spec) {
@@ -91,24 +84,14 @@ std::string_view managed_fields_of(const store::Item& item) {
 }
 
 Encoded without_revision(std::string_view json) {
-  Encoded out;
-  const auto [at, length] = revision_at(json);
-  out.json.reserve(json.size() - length);
-  out.json += json.substr(0, at);
-  out.json += json.substr(at + length);
-  if (at != 0) out.slot = static_cast<std::uint32_t>(at);
-  return out;
+  const std::string_view raw = scan::find(json, {"metadata", kRevision});
+  if (raw.size() < 2) return {std::string(json)};
+  const auto at = static_cast<std::uint32_t>(raw.data() - json.data() + 1);
+  return {std::move(std::string(json).erase(at, raw.size() - 2)), at};
 }
 
 std::string with_revision(std::string_view json, store::Revision revision) {
-  const auto [at, length] = revision_at(json);
-  std::string out;
-  if (at == 0) return std::string(json);
-  out.reserve(json.size() + 8);
-  out += json.substr(0, at);
-  out += fmt::to_string(revision);
-  out += json.substr(at + length);
-  return out;
+  return fill_slot(without_revision(json), revision);
 }
 
 std::string fill_slot(Encoded encoded, store::Revision revision) {

@@ -5,7 +5,6 @@
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "storage/conversion.hpp"
-#include "storage/encode.hpp"
 #include "storage/keys.hpp"
 
 namespace skiff::registry {
@@ -118,27 +117,18 @@ struct FieldWriteState {
   api::FieldWrite write;
 };
 
-// The existing object, in its served form.
-class LiveObject {
- public:
-  LiveObject(const api::Resource& served, const ItemPtr& item)
-      : served_(served),
-        object_(item ? object_of(item) : nullptr),
-        stored_(object_ ? &object_->root() : nullptr) {}
-  // Null when there is none. May be called on a worker thread.
-  const Value* document() {
-    if (!stored_ || !keys::converts(served_)) return stored_;
-    converted_ = *stored_;
-    to_served(served_, converted_);
-    return &converted_;
-  }
+// The existing object in its served form, which may be put into `converted`; null if there is none.
+const Value* live_document(const api::Resource& served, const Plan& plan, Value& converted) {
+  if (!plan.decoded) return nullptr;
+  if (!keys::converts(served)) return &plan.decoded->root();
+  converted = plan.decoded->root();
+  to_served(served, converted);
+  return &converted;
+}
 
- private:
-  const api::Resource& served_;
-  ObjectPtr object_;
-  const Value* stored_;
-  Value converted_;
-};
+std::string_view managed_fields_before(const Plan& plan) {
+  return plan.replaces ? object_of(plan.replaces)->managed_fields() : "";
+}
 
 }  // namespace
 
@@ -162,33 +152,31 @@ Value take_managed_fields(Value& doc) {
 Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
                           const Value& given, Plan& plan) {
   const FieldWriteState writer(core, target, context);
-  const std::string_view before =
-      plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
-  LiveObject live(*target.resource, plan.replaces);
   return offload([&] {
+    Value converted;
     plan.managed_fields =
-        api::track_fields(writer.write, live.document(), before, given, plan.document);
+        api::track_fields(writer.write, live_document(*target.resource, plan, converted),
+                          managed_fields_before(plan), given, plan.document);
   });
 }
 
 Result<void> apply_configuration(const Core& core, const Target& target,
                                  const WriteContext& context, const Value& config, Plan& plan) {
   const FieldWriteState writer(core, target, context);
-  const std::string_view before =
-      plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
   const api::String& uid = api::object_meta(config).uid();
   if (!plan.replaces && !uid.empty()) {
     return errors::conflict(*target.resource, target.name,
                             "uid mismatch: the provided object specified uid " + uid +
                                 ", and no existing object was found");
   }
-  LiveObject live(*target.resource, plan.replaces);
   return offload([&]() -> Result<void> {
-    const Value* current = live.document();
+    Value converted;
+    const Value* current = live_document(*target.resource, plan, converted);
     const bool force = context.force ||
                        replaces_builtin(core.options.extensions, *target.resource, current, config);
     SKIFF_TRY(api::Applied applied,
-              api::apply_configuration(writer.write, current, before, config, force));
+              api::apply_configuration(writer.write, current, managed_fields_before(plan), config,
+                                       force));
     plan.document = std::move(applied.document);
     plan.managed_fields = std::move(applied.managed_fields);
     return {};
@@ -197,7 +185,7 @@ Result<void> apply_configuration(const Core& core, const Target& target,
 
 std::string_view managed_fields_after(const Plan& plan) {
   if (plan.managed_fields) return *plan.managed_fields;
-  return plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
+  return managed_fields_before(plan);
 }
 
 }  // namespace skiff::registry

@@ -23,7 +23,7 @@ struct Plan {
   // The existing object in the request's version, or null on create. Set before draft() if it needs
   // a conversion webhook.
   ItemPtr replaces;
-  ObjectPtr decoded;  // keeps the document of `replaces` from being parsed again
+  ObjectPtr decoded;  // of `replaces`, in an update or a patch
   // The requested object, decoded and defaulted, in its storage version; after finish(), the object
   // to commit.
   Value document;

@@ -164,6 +164,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   }
   Plan changed;
   changed.replaces = item;
+  changed.decoded = old;
   changed.document = std::move(doc);
   changed.managed_fields = plan.managed_fields;
   if (!changed.managed_fields) {

@@ -102,8 +102,8 @@ bool respond_if_unchanged(const Value& old, Plan& plan) {
   // If memory is too short to compare them, the object counts as changed.
   (void)offload([&] {
     same = plan.document == old &&
-           (!plan.managed_fields || api::equal_ignoring_timestamps(
-                                        *plan.managed_fields, managed_fields_of(*plan.replaces)));
+           (!plan.managed_fields ||
+            api::equal_ignoring_timestamps(*plan.managed_fields, plan.decoded->managed_fields()));
   });
   if (same) plan.response = plan.replaces;
   return same;
@@ -111,8 +111,7 @@ bool respond_if_unchanged(const Value& old, Plan& plan) {
 
 Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   const Strategy& strategy = strategy_of(call.resource);
-  const ObjectPtr object = object_of(plan.replaces);
-  const Value& old = object->root();
+  const Value& old = plan.decoded->root();
   Value& doc = plan.document;
   keep_system_fields(doc, old);
   if (call.target.resource->subresource("status") || !strategy.initial_status.empty()) {
@@ -192,8 +191,7 @@ void check_ephemeral(api::corev1::Pod pod, api::corev1::Pod old, api::FieldError
 // Copies only the subresource's fields from the document.
 Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   const Strategy& strategy = strategy_of(call.resource);
-  const ObjectPtr object = object_of(plan.replaces);
-  const Value& old = object->root();
+  const Value& old = plan.decoded->root();
   const std::string& sub = call.target.subresource;
   Value& doc = plan.document;
   keep_system_fields(doc, old);
@@ -251,8 +249,8 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   const api::Resource& stored = keys::stored(served);
   Value& doc = plan.document;
   SKIFF_CHECK(check_name(target, doc));
-  const ObjectPtr old = object_of(plan.replaces);
-  SKIFF_CHECK(check_update_preconditions(served, doc, old->root()));
+  const Value& old = plan.decoded->root();
+  SKIFF_CHECK(check_update_preconditions(served, doc, old));
   if (target.subresource == "scale") {
     plan.is_object = false;
     plan.finish = finish_scale;
@@ -262,11 +260,10 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   // Before field tracking: what the client's encoding or version lost is not a change.
   bool unchanged = false;
   if (!keys::converts(served)) {
-    const Value& before = old->root();
     SKIFF_CHECK(offload(
-        [&] { api::align_equivalent(*served.type, doc, before, api::Equivalence::encoding); }));
+        [&] { api::align_equivalent(*served.type, doc, old, api::Equivalence::encoding); }));
   } else if (!served.custom) {
-    Value as_read = old->root();
+    Value as_read = old;
     to_served(served, as_read);
     unchanged = decodes_to(served, as_read, doc);
     if (unchanged) doc = std::move(as_read);
@@ -276,7 +273,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     SKIFF_CHECK(track_fields(core, target, context, managed_fields, plan));
   }
   if (unchanged) {
-    doc = old->root();
+    doc = old;
   } else if (keys::converts(served)) {
     to_stored(served, doc);
     SKIFF_CHECK(set_defaults(stored, doc));
@@ -284,7 +281,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
   if (!target.subresource.empty()) return {};
   Call call{core, target, stored, context, plan.dependencies};
-  return run_mutating_plugins(call, doc, &old->root());
+  return run_mutating_plugins(call, doc, &old);
 }
 
 bool is_builtin_status(const Target& target) {
@@ -450,7 +447,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   if (!scale && keys::converts(served)) to_served(served, doc);
   const Value& patch = write.object;
   if (mentions_managed_fields(write.patch_type, patch)) {
-    const std::string_view managed = managed_fields_of(*plan.replaces);
+    const std::string_view managed = plan.decoded->managed_fields();
     SKIFF_TRY(Value list, api::parse_json(managed.empty() ? std::string_view("[]") : managed));
     edit_metadata(doc).set_managed_fields(api::ListView<api::metav1::ManagedFieldsEntry>(list));
   }
@@ -495,17 +492,14 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
     return errors::not_found(served, target.name);
   } else {
     const bool scale = target.subresource == "scale";
-    const ObjectPtr served_object =
-        object_of(scale ? scale_of(served, plan.replaces) : plan.replaces);
-    const Value& before = served_object->root();
-    SKIFF_CHECK(offload([&] { return patch_document(target, *type, write, before, plan); }));
+    const ObjectPtr base = scale ? object_of(scale_of(served, plan.replaces)) : plan.decoded;
+    SKIFF_CHECK(offload([&] { return patch_document(target, *type, write, base->root(), plan); }));
   }
   Value& doc = plan.document;
   const Value managed_fields = take_managed_fields(doc);
-  const ObjectPtr base = object_of(plan.replaces);
   SKIFF_CHECK(decode_replacement(target, *type, context, &write, plan));
   if (write.patch_type != api::PatchType::apply) SKIFF_CHECK(check_has_version(target, doc));
-  SKIFF_CHECK(check_patched_uid(target, doc, base->root()));
+  SKIFF_CHECK(check_patched_uid(target, doc, plan.decoded->root()));
   return draft_replacement(core, target, context, managed_fields, plan);
 }
 
