@@ -39,11 +39,13 @@ class Channels {
   virtual Task<void> close() = 0;
 };
 
+inline constexpr std::uint32_t kCloseChannel = 255;
+
 // A WebSocket subprotocol, which defines how messages encode their channel.
 struct Subprotocol {
   std::string_view protocol;    // as in Sec-WebSocket-Protocol
   bool base64 = false;          // a digit and base64, in text messages; else a byte and the bytes
-  bool supports_close = false;  // the message [255, N] ends channel N (v5)
+  bool supports_close = false;  // the message [kCloseChannel, N] ends channel N (v5)
 };
 // Returns the first subprotocol offered by the client that is in `known`, or the first of `known`
 // if it offers none. Fails with Code::forbidden if none matches.

@@ -44,7 +44,7 @@ class RawTerminal {
   bool changed_ = false;
 };
 
-Task<void> send_terminal_size(ChannelClient* channels, Executor executor) {
+Task<void> send_terminal_size(http::Channels* channels, Executor executor) {
   asio::signal_set resized(executor, SIGWINCH);
   for (;;) {
     winsize size{};
@@ -56,13 +56,13 @@ Task<void> send_terminal_size(ChannelClient* channels, Executor executor) {
   }
 }
 
-Task<void> send_input(ChannelClient* channels, Input* input) {
+Task<void> send_input(http::Channels* channels, Input* input) {
   for (;;) {
     std::string bytes = co_await input->read();
     if (bytes.empty()) break;
     if (!co_await channels->write(kStdin, std::move(bytes))) co_return;
   }
-  (void)co_await channels->half_close(kStdin);
+  (void)co_await channels->write(http::kCloseChannel, std::string(1, char{kStdin}));
 }
 
 // Extracts the exit code from the final Status message.
@@ -80,11 +80,12 @@ Result<int> exit_code_of(const std::string& text, bool quiet) {
   return Error{Code::internal, status.message()};
 }
 
-Task<Result<int>> copy_output(ChannelClient* channels, Output* out) {
+Task<Result<int>> copy_output(http::Channels* channels, Output* out) {
   std::string status;
   for (;;) {
-    SKIFF_CO_TRY(auto chunk, co_await channels->next());
-    if (!chunk) break;
+    auto chunk = co_await channels->next();
+    if (!chunk && chunk.error().code == Code::canceled) break;
+    if (!chunk) co_return chunk.error();
     if (chunk->channel == kStatus) status += chunk->bytes;
     const bool is_stderr = chunk->channel == kStderr;
     if (!is_stderr && chunk->channel != kStdout) continue;
@@ -117,7 +118,7 @@ Task<Result<int>> run_streams(Session* s, std::string pod, std::vector<std::stri
   std::string path =
       client::path_of(ref.sub(command.empty() ? "attach" : "exec")) + "?" + query.to_string();
   SKIFF_CO_TRY(const auto channels,
-               co_await ChannelClient::open(s, std::move(path), "v5.channel.k8s.io"));
+               co_await open_channels(s, std::move(path), "v5.channel.k8s.io"));
   TaskGroup group(s->env.executor);
   Result<int> code = 0;
   {
@@ -126,7 +127,6 @@ Task<Result<int>> run_streams(Session* s, std::string pod, std::vector<std::stri
     if (streams.input) group.spawn("input", send_input(channels.get(), input));
     code = co_await copy_output(channels.get(), output);
   }
-  channels->close();
   co_await group.cancel_and_join();
   co_return code;
 }

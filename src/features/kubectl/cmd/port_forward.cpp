@@ -64,7 +64,7 @@ Result<PortMapping> parse_port_mapping(const std::string& text, corev1::Pod pod,
   return mapping;
 }
 
-Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
+Task<void> send_data(http::Channels* channels, tcp::socket* socket) {
   std::string buffer(32 * 1024, '\0');
   boost::system::error_code ec;
   for (;;) {
@@ -74,7 +74,7 @@ Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
 }
 
 // The protocol has no half-close, and a client that has ended its request may still be reading.
-Task<void> send_and_linger(Clock* clock, ChannelClient* channels, tcp::socket* socket,
+Task<void> send_and_linger(Clock* clock, http::Channels* channels, tcp::socket* socket,
                            Delivery* delivery) {
   co_await send_data(channels, socket);
   do {
@@ -83,18 +83,18 @@ Task<void> send_and_linger(Clock* clock, ChannelClient* channels, tcp::socket* s
   } while (*delivery != Delivery::idle);
 }
 
-Task<void> receive_data(ChannelClient* channels, tcp::socket* socket, Delivery* delivery) {
+Task<void> receive_data(http::Channels* channels, tcp::socket* socket, Delivery* delivery) {
   std::size_t prefix_bytes[2] = {2, 2};  // each channel begins with the port's number
   for (;;) {
     auto chunk = co_await channels->next();
-    if (!chunk || !*chunk || (*chunk)->channel > kErrors) break;
-    std::string& bytes = (*chunk)->bytes;
-    std::size_t& remaining = prefix_bytes[(*chunk)->channel];
+    if (!chunk || chunk->channel > kErrors) break;
+    std::string& bytes = chunk->bytes;
+    std::size_t& remaining = prefix_bytes[chunk->channel];
     const std::size_t skipped = std::min(remaining, bytes.size());
     remaining -= skipped;
     bytes.erase(0, skipped);
     if (bytes.empty()) continue;
-    if ((*chunk)->channel == kErrors) {
+    if (chunk->channel == kErrors) {
       print_err("error forwarding: {}\n", bytes);
       break;
     }
@@ -106,15 +106,14 @@ Task<void> receive_data(ChannelClient* channels, tcp::socket* socket, Delivery* 
   }
 }
 
-Task<void> relay_socket(Clock* clock, ChannelClient* channels, tcp::socket socket) {
+Task<void> relay_socket(Clock* clock, http::Channels* channels, tcp::socket socket) {
   Delivery delivery = Delivery::idle;
   co_await race(send_and_linger(clock, channels, &socket, &delivery),
                 receive_data(channels, &socket, &delivery));
-  channels->close();
 }
 
 Task<void> forward(Session* s, std::string path, tcp::socket socket) {
-  auto opened = co_await ChannelClient::open(s, std::move(path), "v4.channel.k8s.io");
+  auto opened = co_await open_channels(s, std::move(path), "v4.channel.k8s.io");
   if (!opened) {
     print_err("error: {}\n", opened.error().message);
     co_return;
@@ -145,7 +144,7 @@ Task<Result<client::ObjectPtr>> ready_pod_of(Session* s, client::ObjectPtr servi
   co_return unavailable("Service " + service->name() + " has no ready pod");
 }
 
-Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, ForwardTarget target) {
+Task<Result<std::unique_ptr<http::Channels>>> connect_to_target(Session* s, ForwardTarget target) {
   const client::Ref& collection =
       target.service ? client::resources::kServices : client::resources::kPods;
   const client::Ref ref = collection.at(target.ns, target.name);
@@ -158,16 +157,15 @@ Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, Forwa
   SKIFF_CO_TRY(const std::uint16_t port,
                find_port(fmt::to_string(target.port), corev1::Pod(pod->root()), *service));
   const client::Ref stream = client::resources::kPods.at(pod->key()).sub("portforward");
-  co_return co_await ChannelClient::open(
-      s, fmt::format("{}?ports={}", client::path_of(stream), port), "v4.channel.k8s.io");
+  co_return co_await open_channels(s, fmt::format("{}?ports={}", client::path_of(stream), port),
+                                   "v4.channel.k8s.io");
 }
 
 }  // namespace
 
 Task<Result<void>> check_forward(Env env, client::ClusterAccess access, ForwardTarget target) {
   Session session(env, std::move(access), Request());
-  SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
-  channels->close();
+  SKIFF_CO_CHECK(co_await connect_to_target(&session, target));
   co_return Result<void>();
 }
 

@@ -6,8 +6,6 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::uint32_t kCloseChannel = 255;
-
 class MessageChannels final : public Channels {
  public:
   MessageChannels(Env env, std::unique_ptr<WebSocket> socket, Subprotocol subprotocol)
