@@ -70,16 +70,11 @@ class Client final : public http::Exchange, public http::ByteStream {
     co_return static_cast<http::ByteStream*>(this);
   }
 
-  Task<Result<std::size_t>> read_some(std::span<char> into) override {
-    co_await clock_.sleep_for(1ms);
-    const std::size_t size = unsent_.copy(into.data(), std::min(into.size(), piece_));
-    unsent_.erase(0, size);
-    co_return size;
-  }
   Task<Result<std::string>> read() override {
-    std::string bytes(piece_, '\0');
-    const Result<std::size_t> size = co_await read_some(bytes);
-    co_return bytes.substr(0, *size);
+    co_await clock_.sleep_for(1ms);
+    std::string bytes = unsent_.substr(0, piece_);
+    unsent_.erase(0, piece_);
+    co_return bytes;
   }
   Task<Result<void>> write(http::Buffers data) override {
     received += http::join(data);

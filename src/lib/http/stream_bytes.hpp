@@ -19,24 +19,15 @@ class StreamBytes : public ByteStream {
         buffered_(std::move(buffered)),
         batch_bytes_(batch_bytes) {}
 
-  Task<Result<std::size_t>> read_some(std::span<char> into) override {
-    if (!buffered_.empty()) {
-      const std::size_t n = std::min(buffered_.size(), into.size());
-      std::copy_n(buffered_.begin(), n, into.begin());
-      buffered_.erase(0, n);
-      co_return n;
-    }
-    const IoResult read = co_await stream_->read_some(into);
-    if (read.status == IoStatus::ok || read.status == IoStatus::closed) co_return read.bytes;
-    co_return connection_lost();
-  }
-
   Task<Result<std::string>> read() override {
     if (!buffered_.empty()) co_return std::exchange(buffered_, std::string());
     // Otherwise a relay between two fast peers would never suspend.
     if (stream_->has_buffered()) co_await yield();
     const std::span<char> scratch = scratch_->input;
-    SKIFF_CO_TRY(std::size_t size, co_await read_some(scratch));
+    const IoResult first = co_await stream_->read_some(scratch);
+    if (first.status == IoStatus::closed) co_return std::string();
+    if (first.status != IoStatus::ok) co_return connection_lost();
+    std::size_t size = first.bytes;
     const std::size_t more =
         batch_bytes_ > size ? std::min(batch_bytes_ - size, stream_->readable_bytes()) : 0;
     std::string bytes;

@@ -18,16 +18,14 @@ constexpr Duration kInitialDelay = 500ms;
 constexpr Duration kMaxDelay = 30s;
 constexpr std::size_t kMaxTargetLength = 64;
 
-// Reads one line without consuming any following bytes.
+// Returns a line and the bytes that have arrived after it.
 Task<Result<std::string>> read_line(http::ByteStream* stream) {
   std::string line;
   while (line.size() <= kMaxTargetLength) {
-    char c = 0;
-    const std::span<char> one_byte(&c, 1);
-    SKIFF_CO_TRY(const std::size_t bytes, co_await stream->read_some(one_byte));
-    if (bytes == 0) co_return Error{Code::unavailable, "the server closed the connection"};
-    if (c == '\n') co_return line;
-    line += c;
+    SKIFF_CO_TRY(const std::string bytes, co_await stream->read());
+    if (bytes.empty()) co_return Error{Code::unavailable, "the server closed the connection"};
+    line += bytes;
+    if (line.find('\n') <= kMaxTargetLength) co_return line;
   }
   co_return Error{Code::bad_request, "the server sent no tunnel target"};
 }
@@ -104,8 +102,9 @@ Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {
   }
 }
 
-Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::string target) {
-  const auto destination = TunnelTarget::parse(target, options_);
+Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::string received) {
+  const std::size_t line_end = received.find('\n');
+  const auto destination = TunnelTarget::parse(received.substr(0, line_end), options_);
   if (!destination) {
     log::warn("membership", "failed to connect to the tunnel target",
               {{"error", destination.error()}});
@@ -115,7 +114,8 @@ Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::st
       co_await with_timeout(*env_.clock, kConnectTimeout, "connecting",
                             dialer_.connect(join_host_port(destination->host, destination->port)));
   // On failure, closing the tunnel signals a refused connection to the server.
-  if (connection) co_await http::join(env_.clock, server.get(), connection->get());
+  if (!connection || !co_await (*connection)->write({received.substr(line_end + 1)})) co_return;
+  co_await http::join(env_.clock, server.get(), connection->get());
 }
 
 }  // namespace skiff::joining

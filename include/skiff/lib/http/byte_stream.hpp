@@ -13,8 +13,6 @@ namespace skiff::http {
 class ByteStream {
  public:
   virtual ~ByteStream() = default;
-  // At least one byte, or 0 at the end of the stream.
-  virtual Task<Result<std::size_t>> read_some(std::span<char> into) = 0;
   // Returns at least one byte, or "" at EOF. Holds no buffer while waiting.
   virtual Task<Result<std::string>> read() = 0;
   // Writes all of `data` in as few system calls as possible. Waits while the peer is not reading.

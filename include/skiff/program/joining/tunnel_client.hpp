@@ -42,7 +42,7 @@ class TunnelClient {
   Task<void> maintain_idle_connection(TaskGroup* group);
   // Opens an idle tunnel connection. Returns null if no tunnel is needed.
   Task<Result<std::unique_ptr<http::ByteStream>>> open();
-  Task<void> relay(std::unique_ptr<http::ByteStream> server, std::string target);
+  Task<void> relay(std::unique_ptr<http::ByteStream> server, std::string received);
 
   Env env_;
   TunnelOptions options_;

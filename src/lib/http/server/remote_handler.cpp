@@ -210,18 +210,8 @@ class RemoteHandler::RemoteStream final : public ByteStream {
  public:
   explicit RemoteStream(RemoteExchange& exchange) : exchange_(exchange) {}
 
-  Task<Result<std::size_t>> read_some(std::span<char> into) override {
-    if (unread_.empty()) {
-      SKIFF_CO_TRY(unread_, co_await read());
-    }
-    const std::size_t size = unread_.copy(into.data(), into.size());
-    unread_.erase(0, size);
-    if (unread_.empty()) release_buffer(unread_);
-    co_return size;
-  }
   Task<Result<std::string>> read() override {
-    if (!unread_.empty()) co_return std::exchange(unread_, std::string());
-    co_return co_await exchange_.receive([](ConnectionSide& c) { c.read(c.stream->read()); });
+    return exchange_.receive([](ConnectionSide& c) { c.read(c.stream->read()); });
   }
   Task<Result<void>> write(Buffers data) override {
     return exchange_.send([data = std::move(data)](ConnectionSide& c) mutable {
@@ -237,7 +227,6 @@ class RemoteHandler::RemoteStream final : public ByteStream {
 
  private:
   RemoteExchange& exchange_;
-  std::string unread_;
 };
 
 Task<Result<ByteStream*>> RemoteHandler::RemoteExchange::upgrade(Headers headers) {

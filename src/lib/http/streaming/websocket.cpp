@@ -21,30 +21,28 @@ void WebSocketLower::spawn(const Executor& executor, Task<Transferred> task,
 
 Task<WebSocketLower::Transferred> WebSocketLower::read(std::span<char> into) {
   if (bytes_ == nullptr || into.empty()) co_return Transferred{};
-  Transferred result;
-  if (client && !client->response.empty()) {
-    result.bytes = client->response.copy(into.data(), into.size());
-    client->response.erase(0, result.bytes);
-    co_return result;
+  if (input_.empty()) {
+    auto more = co_await bytes_->read();
+    if (!more) co_return Transferred{asio::error::connection_reset, 0};
+    if (more->empty()) co_return Transferred{asio::error::eof, 0};
+    input_ = std::move(*more);
   }
-  const auto n = co_await bytes_->read_some(into);
-  if (!n) {
-    result.error = asio::error::connection_reset;
-  } else if (*n == 0) {
-    result.error = asio::error::eof;
-  } else {
-    result.bytes = *n;
+  const std::size_t size = input_.copy(into.data(), into.size(), consumed_);
+  consumed_ += size;
+  if (consumed_ == input_.size()) {
+    std::string().swap(input_);  // an idle connection holds no buffer
+    consumed_ = 0;
   }
-  co_return result;
+  co_return Transferred{{}, size};
 }
 
 Task<Result<void>> WebSocketLower::send_handshake() {
   SKIFF_CO_TRY(const auto response, co_await client->upgrade(std::move(client->request)));
-  client->response = "HTTP/1.1 101 Switching Protocols\r\n";
+  input_ = "HTTP/1.1 101 Switching Protocols\r\n";
   for (const Headers::Field& f : response->headers()) {
-    client->response.append(f.name).append(": ").append(f.value).append("\r\n");
+    input_.append(f.name).append(": ").append(f.value).append("\r\n");
   }
-  client->response += "\r\n";
+  input_ += "\r\n";
   client->connection = response->upgraded();
   bytes_ = client->connection.get();
   co_return Result<void>();
@@ -195,19 +193,14 @@ class WebSocketBytes final : public ByteStream {
  public:
   explicit WebSocketBytes(std::unique_ptr<WebSocket> socket) : socket_(std::move(socket)) {}
 
-  Task<Result<std::size_t>> read_some(std::span<char> into) override {
-    for (;;) {
-      const auto piece = co_await socket_->read_some(into);
-      if (!piece) co_return std::size_t{0};
-      if (piece->size > 0) co_return piece->size;
-    }
-  }
-
   Task<Result<std::string>> read() override {
-    SKIFF_CO_TRY(const std::size_t size, co_await read_some(buffer_));
-    // It never shrinks, because Go sends each header of a bulk transfer as a message of its own.
-    if (size == buffer_.size()) buffer_.resize(kMaxSize);
-    co_return buffer_.substr(0, size);
+    for (;;) {
+      const auto piece = co_await socket_->read_some(buffer_);
+      if (!piece) co_return std::string();
+      // It never shrinks, because Go sends each header of a bulk transfer as a message of its own.
+      if (piece->size == buffer_.size()) buffer_.resize(kMaxSize);
+      if (piece->size > 0) co_return buffer_.substr(0, piece->size);
+    }
   }
 
   Task<Result<void>> write(Buffers data) override { return socket_->write(std::move(data)); }

@@ -34,7 +34,6 @@ class WebSocketLower {
   struct ClientSide {
     WebSocket::Upgrade upgrade;
     Headers request;
-    std::string response;  // not yet read by Beast
     std::unique_ptr<ByteStream> connection;
     Result<void> sent;  // the first failure of the handshake or of a write
   };
@@ -91,6 +90,8 @@ class WebSocketLower {
   Executor executor_;
   Exchange* exchange_;
   Headers response_;
+  std::string input_;
+  std::size_t consumed_ = 0;  // of input_, by Beast
   ByteStream* bytes_ = nullptr;
 };
 

@@ -66,11 +66,10 @@ Task<void> TestHandler::echo_bytes(Exchange& exchange) {
   headers.add("Upgrade", "echo");
   auto stream = co_await exchange.upgrade(std::move(headers));
   if (!stream) co_return;
-  char bytes[1000];
   for (;;) {
-    auto n = co_await (*stream)->read_some(bytes);
-    if (!n || *n == 0) break;
-    const Result<void> written = co_await (*stream)->write(Buffers{Buffer(std::string(bytes, *n))});
+    auto bytes = co_await (*stream)->read();
+    if (!bytes || bytes->empty()) break;
+    const Result<void> written = co_await (*stream)->write(Buffers{Buffer(std::move(*bytes))});
     if (!written) break;
   }
   (*stream)->close();
