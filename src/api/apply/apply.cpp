@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
+#include <map>
 
 #include "apply/managers.hpp"
 #include "apply/typed.hpp"
@@ -38,6 +39,11 @@ const FieldSet& untracked_fields() {
   return set;
 }
 
+const Type* type_in(const FieldWrite& write, std::string_view api_version) {
+  if (api_version == write.api_version) return write.type;
+  return write.versions ? write.versions->type(api_version) : nullptr;
+}
+
 // The fields that a write changes, in each API version that managers use.
 class Changes {
  public:
@@ -45,43 +51,26 @@ class Changes {
       : write_(write), live_(live), updated_(updated), ignored_(FieldSet::of(write.ignored)) {}
 
   // Null when the kind is not served in that version any more.
-  const Difference* difference_in(std::string_view api_version) {
-    for (const VersionDifference& s : seen_) {
-      if (s.api_version == api_version) return s.difference ? &*s.difference : nullptr;
-    }
-    VersionDifference& s =
-        seen_.emplace_back(VersionDifference{std::string(api_version), std::nullopt});
-    if (api_version == write_.api_version) {
-      s.difference = compare(live_, updated_, Shape::of(*write_.type));
-    } else if (const Type* type = write_.versions ? write_.versions->type(api_version) : nullptr) {
-      s.difference = compare(write_.versions->convert(live_, api_version),
-                             write_.versions->convert(updated_, api_version), Shape::of(*type));
-    }
-    if (!s.difference) return nullptr;
-    s.difference->changed.subtract_trees(ignored_);
-    s.difference->removed.subtract_trees(ignored_);
-    return &*s.difference;
-  }
-
-  // Moves out the added and modified fields. Must be the last call for that version.
-  FieldSet take(std::string_view api_version) {
-    difference_in(api_version);
-    const auto seen = std::find_if(seen_.begin(), seen_.end(), [&](const VersionDifference& s) {
-      return s.api_version == api_version;
-    });
-    return std::move(seen->difference->changed);
+  Difference* difference_in(std::string_view api_version) {
+    if (const auto known = seen_.find(api_version); known != seen_.end()) return &known->second;
+    const Type* type = type_in(write_, api_version);
+    if (!type) return nullptr;
+    Difference& out = seen_[std::string(api_version)];
+    out = api_version == write_.api_version
+              ? compare(live_, updated_, Shape::of(*type))
+              : compare(write_.versions->convert(live_, api_version),
+                        write_.versions->convert(updated_, api_version), Shape::of(*type));
+    out.changed.subtract_trees(ignored_);
+    out.removed.subtract_trees(ignored_);
+    return &out;
   }
 
  private:
-  struct VersionDifference {
-    std::string api_version;
-    std::optional<Difference> difference;
-  };
   const FieldWrite& write_;
   const Value& live_;
   const Value& updated_;
   FieldSet ignored_;
-  std::vector<VersionDifference> seen_;
+  std::map<std::string, Difference, std::less<>> seen_;
 };
 
 Manager manager_of(const FieldWrite& write, bool is_apply) {
@@ -95,18 +84,14 @@ Manager manager_of(const FieldWrite& write, bool is_apply) {
 
 // An update makes the writer the sole owner of the fields it changed.
 void take_ownership(Manager manager, std::string_view now, Changes& changes, Managers& managers) {
-  std::size_t kept = 0;
-  for (std::size_t i = 0; i < managers.size(); ++i) {
-    const Difference* difference = changes.difference_in(managers[i].api_version);
-    if (!difference) continue;
-    managers[i].fields.subtract_trees(difference->changed);
-    managers[i].fields.subtract(difference->removed);
-    if (managers[i].fields.empty() && managers[i].unparsed_fields.empty()) continue;
-    if (kept != i) managers[kept] = std::move(managers[i]);
-    ++kept;
-  }
-  managers.resize(kept);
-  manager.fields = changes.take(manager.api_version);
+  keep_if(managers, [&](Manager& m) {
+    const Difference* difference = changes.difference_in(m.api_version);
+    if (!difference) return false;
+    m.fields.subtract_trees(difference->changed);
+    m.fields.subtract(difference->removed);
+    return !m.fields.empty() || !m.unparsed_fields.empty();
+  });
+  manager.fields = std::move(changes.difference_in(manager.api_version)->changed);
   manager.fields.subtract(untracked_fields());
   if (manager.fields.empty()) return;
   manager.time = now;
@@ -185,7 +170,7 @@ class Applier {
   Applier(const FieldWrite& write, const Value& live, const Value& config, Managers managers)
       : write_(write), live_(live), config_(config), managers_(std::move(managers)) {
     for (Manager& m : managers_) {
-      if (const Type* type = type_in(m.api_version))
+      if (const Type* type = type_in(write_, m.api_version))
         reconcile_with_schema(m.fields, Shape::of(*type));
     }
   }
@@ -243,16 +228,12 @@ class Applier {
   Value in_version(const Value& doc, std::string_view from, std::string_view to) const {
     return from == to ? doc : write_.versions->convert(doc, to);
   }
-  const Type* type_in(std::string_view api_version) const {
-    if (api_version == write_.api_version) return write_.type;
-    return write_.versions ? write_.versions->type(api_version) : nullptr;
-  }
 
   // Removes the fields that this manager applied last time and that are now unowned.
   void prune(const Manager& last) {
     const Manager& manager = *find_manager(managers_, last);
     if (last.api_version == manager.api_version && manager.fields.contains(last.fields)) return;
-    const Type* type = type_in(last.api_version);
+    const Type* type = type_in(write_, last.api_version);
     if (!type) return;
     const Shape shape = Shape::of(*type);
     const Value merged = in_version(document_, write_.api_version, last.api_version);
@@ -280,7 +261,7 @@ class Applier {
     std::vector<std::string_view> out{first};
     for (const Manager& m : managers_) {
       const bool seen = std::find(out.begin(), out.end(), m.api_version) != out.end();
-      if (!seen && type_in(m.api_version)) out.push_back(m.api_version);
+      if (!seen && type_in(write_, m.api_version)) out.push_back(m.api_version);
     }
     return out;
   }
@@ -300,7 +281,7 @@ class Applier {
 
   Value add_back_owned_items(Value merged, const Value& pruned,
                              std::string_view api_version) const {
-    const Shape shape = Shape::of(*type_in(api_version));
+    const Shape shape = Shape::of(*type_in(write_, api_version));
     FieldSet owned = untracked_fields();  // metadata stays when its last owned field is removed
     for (const Manager& m : managers_) {
       if (m.api_version == api_version) owned.add(m.fields);

@@ -77,18 +77,6 @@ Error malformed(std::string_view what, std::string_view step) {
   return Error{Code::bad_request, std::string(what) + ": " + std::string(step)};
 }
 
-// Keeps the nodes for which `keep` returns true. `keep` may modify them.
-template <class Keep>
-void filter(std::vector<Node>& nodes, Keep keep) {
-  std::size_t kept = 0;
-  for (std::size_t i = 0; i < nodes.size(); ++i) {
-    if (!keep(nodes[i])) continue;
-    if (kept != i) nodes[kept] = std::move(nodes[i]);
-    ++kept;
-  }
-  nodes.resize(kept);
-}
-
 // `member`: the path of the set itself is in its parent.
 void append_nodes(std::string& out, std::span<const Node> nodes, bool member) {
   out += '{';
@@ -293,7 +281,7 @@ void FieldSet::add(FieldSet other) {
 
 void FieldSet::subtract(const FieldSet& other) {
   if (other.empty()) return;
-  filter(nodes_, [&](Node& mine) {
+  keep_if(nodes_, [&](Node& mine) {
     const Node* theirs = other.find(mine.step);
     if (!theirs) return true;
     mine.member = mine.member && !theirs->member;
@@ -303,7 +291,7 @@ void FieldSet::subtract(const FieldSet& other) {
 }
 
 void FieldSet::intersect(const FieldSet& other) {
-  filter(nodes_, [&](Node& mine) {
+  keep_if(nodes_, [&](Node& mine) {
     const Node* theirs = other.find(mine.step);
     if (!theirs) return false;
     mine.member = mine.member && theirs->member;
@@ -314,7 +302,7 @@ void FieldSet::intersect(const FieldSet& other) {
 
 void FieldSet::subtract_trees(const FieldSet& other) {
   if (other.empty()) return;
-  filter(nodes_, [&](Node& mine) {
+  keep_if(nodes_, [&](Node& mine) {
     const Node* theirs = other.find(mine.step);
     if (!theirs) return true;
     if (theirs->member) return false;

@@ -67,6 +67,18 @@ inline bool FieldSet::empty() const noexcept { return nodes_.empty(); }
 inline std::span<const FieldSet::Node> FieldSet::nodes() const noexcept { return nodes_; }
 inline std::span<FieldSet::Node> FieldSet::mutable_nodes() noexcept { return nodes_; }
 
+// Keeps the elements for which `keep` returns true. It is called in order, and may modify them.
+template <class T, class Keep>
+void keep_if(std::vector<T>& all, Keep keep) {
+  std::size_t kept = 0;
+  for (std::size_t i = 0; i < all.size(); ++i) {
+    if (!keep(all[i])) continue;
+    if (kept != i) all[kept] = std::move(all[i]);
+    ++kept;
+  }
+  all.resize(kept);
+}
+
 // "f:" and the name.
 Name field_step(std::string_view name);
 // How a step is shown in a path: `.spec`, `[name="web"]`.

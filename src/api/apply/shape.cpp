@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "crd/custom.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
@@ -44,10 +45,6 @@ Kind kind_of_schema(const Value& schema) {
   if (type != "string") return Kind::any;
   const String& format = schema["format"].as_string();
   return format.empty() || format == "byte" ? Kind::string : Kind::time;
-}
-
-bool keeps_unknown_fields(const Value& schema) {
-  return schema["x-kubernetes-preserve-unknown-fields"].as_bool();
 }
 
 }  // namespace
@@ -101,7 +98,8 @@ bool Shape::allows(std::string_view name) const {
   if (kind != Kind::object || is_struct_field(name)) return true;
   if (!schema) return false;
   const Value& others = (*schema)["additionalProperties"];
-  if (keeps_unknown_fields(*schema) || others.is_object() || others.as_bool()) return true;
+  if (custom::preserves_unknown_fields(*schema) || others.is_object() || others.as_bool())
+    return true;
   // An object without declared properties is free-form.
   return others.is_null() && (*schema)["properties"].empty();
 }

@@ -167,7 +167,6 @@ void merge(Value& live, const Value& config, const Shape& shape) {
 
 void remove(Value& v, const FieldSet& paths, const Shape& shape) {
   if (paths.empty() || !shape.is_granular()) return;
-  std::size_t kept = 0;
   // True when the part at `step` stays.
   const auto stays = [&](std::string_view step, Value& part, const Shape& inner) {
     const FieldSet::Node* found = paths.find(step);
@@ -177,23 +176,13 @@ void remove(Value& v, const FieldSet& paths, const Shape& shape) {
     return true;
   };
   if (v.is_object()) {
-    std::vector<Member>& members = v.mutable_members();
-    for (std::size_t i = 0; i < members.size(); ++i) {
-      const Shape inner = shape.member(members[i].name);
-      if (!stays(field_step(members[i].name), members[i].value, inner)) continue;
-      if (kept != i) members[kept] = std::move(members[i]);
-      ++kept;
-    }
-    members.resize(kept);
+    keep_if(v.mutable_members(),
+            [&](Member& m) { return stays(field_step(m.name), m.value, shape.member(m.name)); });
   } else if (v.is_array() && shape.kind == Kind::list) {
     const std::vector<Item> items = items_of(shape, v);
-    std::vector<Value>& values = v.mutable_items();
-    for (std::size_t i = 0; i < values.size(); ++i) {
-      if (!stays(items[i].step, values[i], shape.item())) continue;
-      if (kept != i) values[kept] = std::move(values[i]);
-      ++kept;
-    }
-    values.resize(kept);
+    auto item = items.begin();
+    keep_if(v.mutable_items(),
+            [&](Value& part) { return stays(item++->step, part, shape.item()); });
   }
 }
 

@@ -16,6 +16,9 @@ namespace {
 
 constexpr char kHex[] = "0123456789abcdef";
 
+// The letter of the escape sequence that C and Go have for `c`, or 0.
+char escape_letter(char c) { return c >= '\a' && c <= '\r' ? "abtnvfr"[c - '\a'] : '\0'; }
+
 class Writer {
  public:
   Writer(std::string& out, int indent) : out_(out), indent_(indent) {}
@@ -118,34 +121,12 @@ class Writer {
   }
 
   void escape(char c) {
-    reserve_bytes(6);
-    *at_++ = '\\';
-    switch (c) {
-      case '"':
-      case '\\':
-        *at_++ = c;
-        break;
-      case '\b':
-        *at_++ = 'b';
-        break;
-      case '\f':
-        *at_++ = 'f';
-        break;
-      case '\n':
-        *at_++ = 'n';
-        break;
-      case '\r':
-        *at_++ = 'r';
-        break;
-      case '\t':
-        *at_++ = 't';
-        break;
-      default:
-        std::memcpy(at_, "u00", 3);
-        at_ += 3;
-        *at_++ = kHex[static_cast<unsigned char>(c) >> 4U];
-        *at_++ = kHex[static_cast<unsigned char>(c) & 15U];
-    }
+    put('\\');
+    if (c == '"' || c == '\\') return put(c);
+    if (escape_letter(c) && c != '\a' && c != '\v') return put(escape_letter(c));
+    raw("u00");
+    put(kHex[static_cast<unsigned char>(c) >> 4U]);
+    put(kHex[static_cast<unsigned char>(c) & 15U]);
   }
 
   void new_line() {
@@ -229,44 +210,12 @@ char* write_double(char* out, double v) noexcept {
 
 std::string quote_byte(char byte) {
   const auto c = static_cast<unsigned char>(byte);
+  if (c == '\'' || c == '\\') return fmt::format("'\\{}'", byte);
+  if (const char letter = escape_letter(byte)) return fmt::format("'\\{}'", letter);
+  if (c < 0x20 || c == 0x7F) return fmt::format("'\\x{:02x}'", c);
+  if ((c >= 0x80 && c <= 0xA0) || c == 0xAD) return fmt::format("'\\u{:04x}'", c);
   std::string out = "'";
-  switch (c) {
-    case '\'':
-      out += "\\'";
-      break;
-    case '\\':
-      out += "\\\\";
-      break;
-    case '\a':
-      out += "\\a";
-      break;
-    case '\b':
-      out += "\\b";
-      break;
-    case '\f':
-      out += "\\f";
-      break;
-    case '\n':
-      out += "\\n";
-      break;
-    case '\r':
-      out += "\\r";
-      break;
-    case '\t':
-      out += "\\t";
-      break;
-    case '\v':
-      out += "\\v";
-      break;
-    default:
-      if (c < 0x20 || c == 0x7F) {
-        out += {'\\', 'x', kHex[c >> 4U], kHex[c & 15U]};
-      } else if ((c >= 0x80 && c <= 0xA0) || c == 0xAD) {
-        out += {'\\', 'u', '0', '0', kHex[c >> 4U], kHex[c & 15U]};
-      } else {
-        append_utf8(out, c);
-      }
-  }
+  append_utf8(out, c);
   return out + "'";
 }
 

@@ -73,7 +73,6 @@ class Reader {
   };
   using Event = std::unique_ptr<yaml_event_t, void (*)(yaml_event_t*)>;
 
-  Result<bool> parse_event(yaml_event_t& event);
   Error parser_error() const;
   Error error(const yaml_event_t& event, std::string_view what) const;
 
@@ -126,19 +125,14 @@ Error Reader::error(const yaml_event_t& event, std::string_view what) const {
   return bad_request(fmt::format("yaml: line {}: {}", event.start_mark.line + 1, what));
 }
 
-Result<bool> Reader::parse_event(yaml_event_t& event) {
-  if (yaml_parser_parse(&parser_, &event) != 1) return parser_error();
-  return event.type != YAML_NO_EVENT;
-}
-
 Result<bool> Reader::next(Value& document) {
   root_.reset();
   anchors_.clear();
   for (;;) {
     yaml_event_t raw{};
-    SKIFF_TRY(const bool more, parse_event(raw));
+    if (yaml_parser_parse(&parser_, &raw) != 1) return parser_error();
     const Event event(&raw, yaml_event_delete);
-    if (!more || raw.type == YAML_STREAM_END_EVENT) return false;
+    if (raw.type == YAML_NO_EVENT || raw.type == YAML_STREAM_END_EVENT) return false;
     if (raw.type == YAML_DOCUMENT_END_EVENT) {
       document = root_ ? std::move(*root_) : Value();
       return true;
@@ -253,23 +247,8 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   if (frames_.size() + v.depth() > limits_.max_depth) {
     return error(event, fmt::format("exceeded max depth of {}", limits_.max_depth));
   }
-  YamlTag tag = YamlTag::string;
-  switch (v.type()) {
-    case Value::Type::null:
-      tag = YamlTag::null;
-      break;
-    case Value::Type::boolean:
-      tag = YamlTag::boolean;
-      break;
-    case Value::Type::integer:
-      tag = YamlTag::integer;
-      break;
-    case Value::Type::number:
-      tag = YamlTag::number;
-      break;
-    default:
-      break;
-  }
+  // Only a key looks at the tag.
+  const YamlTag tag = v.type() == Value::Type::number ? YamlTag::number : YamlTag::string;
   return complete(event, {}, {tag, std::move(v)});
 }
 

@@ -100,7 +100,7 @@ class Validator {
  private:
   static void add_error(ValidationResult& out, const std::string& path, const Value& value,
                         const std::string& reason) {
-    out.add({SchemaViolation::Type::other, path, value, path + " in body " + reason, {}, 0, 0});
+    out.add({SchemaViolation::Type::other, path, value, path + " in body " + reason});
   }
 
   static bool check_type(const Value& schema, const Value& value, const std::string& path,
@@ -124,26 +124,16 @@ class Validator {
     }
     if (fits) return true;
     const std::string name(int_or_string ? "integer,string" : expected.view());
-    out.add({SchemaViolation::Type::type,
-             path,
-             actual,
-             path + " in body must be of type " + name + ": \"" + std::string(actual) + "\"",
-             {},
-             0,
-             0});
+    out.add({SchemaViolation::Type::type, path, actual,
+             path + " in body must be of type " + name + ": \"" + std::string(actual) + "\""});
     return false;
   }
 
   void alternatives(const Value& schema, const Value& value, const Value* old,
                     const std::string& path, ValidationResult& out) {
     const auto report = [&](const std::string& reason) {
-      out.add({SchemaViolation::Type::other,
-               std::string(kNoPath),
-               "",
-               '"' + path + "\" " + reason,
-               {},
-               0,
-               0});
+      out.add(
+          {SchemaViolation::Type::other, std::string(kNoPath), "", '"' + path + "\" " + reason});
     };
     if (const auto any = schema["anyOf"].items(); !any.empty()) {
       ValidationResult best;
@@ -235,13 +225,8 @@ class Validator {
     const String& format = schema["format"].as_string();
     if (!format.empty()) charge_visit(format.size() + 8 * text.size());
     if (!format.empty() && !is_int_or_string(schema) && !has_openapi_format(format, text)) {
-      out.add({SchemaViolation::Type::type,
-               path,
-               value,
-               path + " in body must be of type " + format + ": " + to_json(value),
-               {},
-               0,
-               0});
+      out.add({SchemaViolation::Type::type, path, value,
+               path + " in body must be of type " + format + ": " + to_json(value)});
     }
   }
 
@@ -252,13 +237,8 @@ class Validator {
     const String& format = schema["format"].as_string();
     if (format == "int32" && schema["type"].as_string() == "integer" &&
         (n < INT32_MIN || n > INT32_MAX)) {
-      out.add({SchemaViolation::Type::other,
-               std::string(kNoPath),
-               "",
-               "Checked value must be of type integer with format int32 in " + path,
-               {},
-               0,
-               0});
+      out.add({SchemaViolation::Type::other, std::string(kNoPath), "",
+               "Checked value must be of type integer with format int32 in " + path});
     }
     if (const Value& limit = schema["maximum"]; limit.is_number()) {
       const bool exclusive = schema["exclusiveMaximum"].as_bool();
@@ -343,13 +323,13 @@ class Validator {
     }
     for (const char* name : {"apiVersion", "kind"}) {
       if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
-      out.add({SchemaViolation::Type::required, child(path, name), {}, "", {}, 0, 0});
+      out.add({SchemaViolation::Type::required, child(path, name)});
     }
     for (const Value& name : schema["required"].items()) {
       if (out.full()) break;
       charge_visit(name.as_string().size());
       if (value.has(name.as_string())) continue;
-      out.add({SchemaViolation::Type::required, child(path, name.as_string()), {}, "", {}, 0, 0});
+      out.add({SchemaViolation::Type::required, child(path, name.as_string())});
     }
     ++out.checks;
   }
