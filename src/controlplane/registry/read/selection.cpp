@@ -10,7 +10,6 @@ namespace skiff::registry {
 namespace {
 
 constexpr std::string_view kNodeName = "spec.nodeName";
-constexpr std::size_t kMaxLabelScans = 3;
 
 // A field selector's label, its path in the object and its default value.
 struct Selectable {
@@ -94,34 +93,17 @@ const api::CompiledCrd::Selectable* find_custom(const api::Resource& served,
   return nullptr;
 }
 
-bool requirement_matches(const api::LabelSelector::Requirement& r, std::string_view raw) {
-  using Operator = api::LabelSelector::Operator;
-  const auto listed = [&] {
-    constexpr std::size_t kLinear = 8;  // the parser has sorted them
-    if (r.values.size() > kLinear) return std::ranges::binary_search(r.values, scan::text(raw));
-    return std::any_of(r.values.begin(), r.values.end(),
-                       [&](const std::string& v) { return scan::equals(raw, v); });
-  };
-  switch (r.op) {
-    case Operator::exists:
-      return !raw.empty();
-    case Operator::not_exists:
-      return raw.empty();
-    case Operator::in:
-      return !raw.empty() && listed();
-    case Operator::not_in:
-      return raw.empty() || !listed();
-    case Operator::greater:
-    case Operator::less: {
-      if (raw.empty() || r.values.empty()) return false;
-      const auto actual = parse_integer(scan::text(raw));
-      const auto bound = parse_integer(r.values.front());
-      if (!actual || !bound) return false;
-      return r.op == Operator::greater ? *actual > *bound : *actual < *bound;
-    }
-  }
-  return false;
+using LabelRequirement = api::LabelSelector::Requirement;
+
+bool allows_value(const LabelRequirement& r, const std::string& value) {
+  using enum api::LabelSelector::Operator;
+  if (r.op == exists || r.op == not_exists) return r.op == exists;
+  if (r.op == in || r.op == not_in)
+    return std::ranges::binary_search(r.values, value) == (r.op == in);
+  return api::LabelSelector::matches(r, api::Value::object({{r.key, value}}));
 }
+
+bool needs_label(const LabelRequirement& r) { return !api::LabelSelector::matches(r, {}); }
 
 // Strings without quotes, other values as JSON, and "" for null. Empty if the field is absent.
 std::optional<std::string> field_text(const store::Item& item,
@@ -158,9 +140,6 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
   Selection s;
   SKIFF_TRY(s.labels_, api::LabelSelector::parse(labels));
   SKIFF_CHECK(check_requirements(s.labels_.requirements().size()));
-  if (s.labels_.requirements().size() > kMaxLabelScans) {
-    for (const auto& r : s.labels_.requirements()) s.values_.try_emplace(r.key);
-  }
   if (fields.empty()) return s;
   SKIFF_TRY(const auto parsed, api::FieldSelector::parse(fields));
   SKIFF_CHECK(check_requirements(parsed.requirements().size()));
@@ -199,23 +178,19 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
 
 bool Selection::labels_match(std::string_view json) const {
   if (labels_.empty()) return true;
-  if (labels_.selects_nothing()) return false;
-  const std::string_view labels = scan::find(json, {"metadata", "labels"});
-  const auto& requirements = labels_.requirements();
-  if (values_.empty()) {
-    return std::ranges::all_of(requirements, [&](const auto& r) {
-      return requirement_matches(r, scan::find(labels, {r.key}));
-    });
-  }
-  for (auto& [key, value] : values_) value = {};
-  scan::members(labels, [&](std::string_view name, std::string_view value) {
-    // Label keys have no characters that JSON escapes.
-    const auto wanted = values_.find(name.substr(1, name.size() - 2));
-    if (wanted != values_.end()) wanted->second = value;
-    return true;
+  const auto requirements = labels_.requirements();
+  const auto key_of = [](const LabelRequirement& r) { return std::string_view(r.key); };
+  bool allowed = true;
+  std::ptrdiff_t found = 0;
+  scan::members(scan::find(json, {"metadata", "labels"}), [&](auto name, auto value) {
+    const auto key = name.substr(1, name.size() - 2);  // label keys have no escapes
+    for (const LabelRequirement& r : std::ranges::equal_range(requirements, key, {}, key_of)) {
+      allowed = allowed && allows_value(r, scan::text(value));
+      found += allowed && needs_label(r);
+    }
+    return allowed;
   });
-  return std::ranges::all_of(
-      requirements, [&](const auto& r) { return requirement_matches(r, values_.at(r.key)); });
+  return allowed && found >= std::ranges::count_if(requirements, needs_label);
 }
 
 bool Selection::fields_match(const store::Item& item) const {

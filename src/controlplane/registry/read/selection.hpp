@@ -43,9 +43,7 @@ class Selection {
   bool labels_match(std::string_view json) const;
   bool fields_match(const store::Item& item) const;
 
-  api::LabelSelector labels_;
-  // Scratch space for reading the keys of a long selector in one pass. Empty for a short one.
-  mutable std::map<std::string, std::string_view, std::less<>> values_;
+  api::LabelSelector labels_;        // the parser has sorted its keys and values
   std::vector<FieldTest> fields_;    // sorted by label, so that each field is looked up once
   std::optional<std::string> node_;  // the required spec.nodeName
 };
