@@ -1,4 +1,6 @@
 // Table cells for cluster administration kinds.
+#include <set>
+
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/helpers/conditions.hpp"
@@ -69,8 +71,6 @@ std::string csr_condition(api::certificatesv1::CertificateSigningRequestStatus s
   if (!status.certificate().empty()) out += ",Issued";
   return out;
 }
-
-}  // namespace
 
 Cells node(const Value& o, WallTime now) {
   const corev1::Node node(o);
@@ -264,5 +264,41 @@ Cells priority_level(const Value& o, WallTime now) {
              if_queued(queuing.queues()), if_queued(queuing.hand_size()),
              if_queued(queuing.queue_length_limit()), age(o, now));
 }
+
+constexpr KindPrinter kClusterPrinters[] = {
+    {"Node", node},
+    {"Event", event},
+    {"Namespace", namespace_},
+    {"Secret", secret},
+    {"ServiceAccount", name_and_age},
+    {"ComponentStatus", component_status},
+    {"ConfigMap", config_map},
+    {"RoleBinding", role_binding},
+    {"ClusterRoleBinding", role_binding},
+    {"CertificateSigningRequest", signing_request},
+    {"ClusterTrustBundle", trust_bundle},
+    {"PodCertificateRequest", pod_certificate_request},
+    {"DeviceTaintRule", device_taint_rule},
+    {"StorageVersionMigration", storage_migration},
+    {"Lease", lease},
+    {"ResourceQuota", resource_quota},
+    {"PriorityClass", priority_class},
+    {"RuntimeClass", runtime_class},
+    {"MutatingWebhookConfiguration", webhooks},
+    {"ValidatingWebhookConfiguration", webhooks},
+    {"MutatingAdmissionPolicy", admission_policy},
+    {"MutatingAdmissionPolicyBinding", admission_policy_binding},
+    {"ValidatingAdmissionPolicy", admission_policy},
+    {"ValidatingAdmissionPolicyBinding", admission_policy_binding},
+    {"APIService", api_service},
+    {"FlowSchema", flow_schema},
+    {"PriorityLevelConfiguration", priority_level},
+    {"DeviceClass", name_and_age},
+    {"ResourceClaimTemplate", name_and_age},
+};
+
+}  // namespace
+
+const std::span<const KindPrinter> kClusterKinds = kClusterPrinters;
 
 }  // namespace skiff::apiserver::print

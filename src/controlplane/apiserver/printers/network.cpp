@@ -71,8 +71,6 @@ std::string service_ports(corev1::ServiceSpec spec) {
   return or_none(join(parts, ","));
 }
 
-}  // namespace
-
 Cells service(const Value& o, WallTime now) {
   const corev1::Service service(o);
   const corev1::ServiceSpec spec = service.spec();
@@ -145,5 +143,20 @@ Cells ip_address(const Value& o, WallTime) {
   if (!ref.name().empty()) parent += "/" + ref.name();
   return row(name(o), or_none(parent));
 }
+
+constexpr KindPrinter kNetworkPrinters[] = {
+    {"Service", service},
+    {"Ingress", ingress},
+    {"IngressClass", ingress_class},
+    {"Endpoints", endpoints},
+    {"NetworkPolicy", network_policy},
+    {"EndpointSlice", endpoint_slice},
+    {"ServiceCIDR", service_cidr},
+    {"IPAddress", ip_address},
+};
+
+}  // namespace
+
+const std::span<const KindPrinter> kNetworkKinds = kNetworkPrinters;
 
 }  // namespace skiff::apiserver::print

@@ -52,64 +52,14 @@ std::string labels(api::MapView<std::string> map);
 std::string label_selector(api::metav1::LabelSelector selector);
 
 std::function<Printer> custom(const api::Resource& resource);
-Cells plain(const Value& o, WallTime now);  // name and creation time
 Cells pod(const Value& o, WallTime now);
-Cells deployment(const Value& o, WallTime now);
-Cells replica_set(const Value& o, WallTime now);
-Cells replication_controller(const Value& o, WallTime now);
-Cells daemon_set(const Value& o, WallTime now);
-Cells stateful_set(const Value& o, WallTime now);
-Cells job(const Value& o, WallTime now);
-Cells cron_job(const Value& o, WallTime now);
-Cells pod_template(const Value& o, WallTime now);
-Cells controller_revision(const Value& o, WallTime now);
-Cells autoscaler(const Value& o, WallTime now);
-Cells scale(const Value& o, WallTime now);
-Cells disruption_budget(const Value& o, WallTime now);
 
-Cells service(const Value& o, WallTime now);
-Cells endpoints(const Value& o, WallTime now);
-Cells endpoint_slice(const Value& o, WallTime now);
-Cells ingress(const Value& o, WallTime now);
-Cells ingress_class(const Value& o, WallTime now);
-Cells network_policy(const Value& o, WallTime now);
-Cells service_cidr(const Value& o, WallTime now);
-Cells ip_address(const Value& o, WallTime now);
-
-Cells node(const Value& o, WallTime now);
-Cells event(const Value& o, WallTime now);
-Cells namespace_(const Value& o, WallTime now);
-Cells secret(const Value& o, WallTime now);
-Cells config_map(const Value& o, WallTime now);
-Cells name_and_age(const Value& o, WallTime now);
-Cells resource_quota(const Value& o, WallTime now);
-Cells component_status(const Value& o, WallTime now);
-Cells lease(const Value& o, WallTime now);
-Cells priority_class(const Value& o, WallTime now);
-Cells runtime_class(const Value& o, WallTime now);
-Cells role_binding(const Value& o, WallTime now);
-Cells signing_request(const Value& o, WallTime now);
-Cells trust_bundle(const Value& o, WallTime now);
-Cells pod_certificate_request(const Value& o, WallTime now);
-Cells device_taint_rule(const Value& o, WallTime now);
-Cells storage_migration(const Value& o, WallTime now);
-Cells webhooks(const Value& o, WallTime now);
-Cells admission_policy(const Value& o, WallTime now);
-Cells admission_policy_binding(const Value& o, WallTime now);
-Cells api_service(const Value& o, WallTime now);
-Cells flow_schema(const Value& o, WallTime now);
-Cells priority_level(const Value& o, WallTime now);
-
-Cells volume(const Value& o, WallTime now);
-Cells claim(const Value& o, WallTime now);
-Cells storage_class(const Value& o, WallTime now);
-Cells volume_attachment(const Value& o, WallTime now);
-Cells volume_attributes_class(const Value& o, WallTime now);
-Cells csi_node(const Value& o, WallTime now);
-Cells csi_driver(const Value& o, WallTime now);
-Cells csi_capacity(const Value& o, WallTime now);
-Cells resource_claim(const Value& o, WallTime now);
-Cells resource_slice(const Value& o, WallTime now);
+struct KindPrinter {
+  std::string_view kind;
+  Printer* printer;
+};
+extern const std::span<const KindPrinter> kWorkloadKinds, kNetworkKinds, kClusterKinds,
+    kStorageKinds;
 
 }  // namespace print
 

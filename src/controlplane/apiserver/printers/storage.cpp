@@ -24,8 +24,6 @@ std::string_view attributes_class(Spec spec) {
              : kUnset;
 }
 
-}  // namespace
-
 Cells volume(const Value& o, WallTime now) {
   const corev1::PersistentVolume volume(o);
   const auto spec = volume.spec();
@@ -100,5 +98,22 @@ Cells resource_slice(const Value& o, WallTime now) {
   return row(name(o), text_or(spec.node_name(), kUnset), spec.driver(), spec.pool().name(),
              age(o, now));
 }
+
+constexpr KindPrinter kStoragePrinters[] = {
+    {"PersistentVolume", volume},
+    {"PersistentVolumeClaim", claim},
+    {"StorageClass", storage_class},
+    {"VolumeAttributesClass", volume_attributes_class},
+    {"VolumeAttachment", volume_attachment},
+    {"CSINode", csi_node},
+    {"CSIDriver", csi_driver},
+    {"CSIStorageCapacity", csi_capacity},
+    {"ResourceClaim", resource_claim},
+    {"ResourceSlice", resource_slice},
+};
+
+}  // namespace
+
+const std::span<const KindPrinter> kStorageKinds = kStoragePrinters;
 
 }  // namespace skiff::apiserver::print

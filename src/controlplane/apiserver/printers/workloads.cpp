@@ -133,8 +133,6 @@ std::string int_or_string(const Value& v) {
   return v.is_string() ? v.as_string() : to_string(v.as_int());
 }
 
-}  // namespace
-
 Cells deployment(const Value& o, WallTime now) {
   const auto spec = appsv1::Deployment(o).spec();
   const auto status = appsv1::Deployment(o).status();
@@ -228,5 +226,24 @@ Cells disruption_budget(const Value& o, WallTime now) {
              int_or_string(budget.spec().max_unavailable()), budget.status().disruptions_allowed(),
              age(o, now));
 }
+
+constexpr KindPrinter kWorkloadPrinters[] = {
+    {"PodTemplate", pod_template},
+    {"PodDisruptionBudget", disruption_budget},
+    {"ReplicationController", replication_controller},
+    {"ReplicaSet", replica_set},
+    {"DaemonSet", daemon_set},
+    {"Job", job},
+    {"CronJob", cron_job},
+    {"StatefulSet", stateful_set},
+    {"Deployment", deployment},
+    {"HorizontalPodAutoscaler", autoscaler},
+    {"ControllerRevision", controller_revision},
+    {"Scale", scale},
+};
+
+}  // namespace
+
+const std::span<const KindPrinter> kWorkloadKinds = kWorkloadPrinters;
 
 }  // namespace skiff::apiserver::print

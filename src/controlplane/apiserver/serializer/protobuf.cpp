@@ -55,13 +55,6 @@ Result<Value> text_value(std::string_view text) {
   return Value(text);
 }
 
-// Go durations have nanosecond resolution.
-Result<Value> duration(std::string_view message) {
-  SKIFF_TRY(const Token t, member(message, 1));
-  const auto nanos = static_cast<std::int64_t>(t.integer);
-  return Value(fmt::format("{}ns", nanos));
-}
-
 Result<Value> int_or_string(std::string_view message) {
   SKIFF_TRY(const Token type, member(message, 1));
   if (type.integer == 0) {
@@ -162,8 +155,6 @@ Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
       return timestamp(t.bytes, false);
     case Kind::micro_time:
       return timestamp(t.bytes, true);
-    case Kind::duration:
-      return duration(t.bytes);
     case Kind::any: {
       if (f.type) return read_union(f, t.bytes, level);
       SKIFF_TRY(const Token raw, member(t.bytes, 1));
@@ -178,8 +169,9 @@ Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
       if (f.type) SKIFF_CHECK(read_fields(*f.type, t.bytes, {0, 0}, level + 1, out));
       return out;
     }
-    case Kind::map:
-      return malformed("unexpected map");
+    case Kind::duration:
+    case Kind::map:  // no built-in kind has either here
+      return malformed("unexpected duration or map");
   }
   return Value();
 }
