@@ -77,7 +77,7 @@ void change_field(const api::Type& type, Value& object, Choices& choices, int de
 void expect_equal(const Value& a, const Value& b, const char* what) {
   if (a == b) return;
   const std::string where = api::test::difference(api::to_json(a), api::to_json(b));
-  std::fprintf(stderr, "%s: %s: %s\n", a["kind"].as_string().c_str(), what, where.c_str());
+  fmt::print(stderr, "{}: {}: {}\n", a["kind"].as_string(), what, where);
   SKIFF_ASSERT(false, what);
 }
 

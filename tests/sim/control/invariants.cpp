@@ -73,7 +73,7 @@ std::vector<ObjectPtr> controlled(State& state, const std::string& plural, const
 // A ServiceCIDR stays as long as a Service has one of its addresses.
 bool range_in_use(State& state, const api::Object& object) {
   if (object.kind() != "ServiceCIDR") return false;
-  const std::string& range = object["spec"]["cidrs"][std::size_t{0}].as_string();
+  const std::string range = object["spec"]["cidrs"][std::size_t{0}].as_string();
   const std::string start = range.substr(0, range.rfind('.'));
   return std::ranges::any_of(state.of("ipaddresses"),
                              [&](const ObjectPtr& a) { return a->name().starts_with(start); });
@@ -247,7 +247,8 @@ void check_counts(State& state) {
       return p->ns() == quota->ns() && !is_terminal(*p);
     });
     state.compare(*quota, "pods counted",
-                  std::atoll((*quota)["status"]["used"]["pods"].as_string().c_str()), pods);
+                  std::atoll(std::string((*quota)["status"]["used"]["pods"].as_string()).c_str()),
+                  pods);
   }
   for (const ObjectPtr& budget : state.of("poddisruptionbudgets")) {
     std::int64_t expected = 0;  // by the Deployment's ReplicaSets, which may be orphans

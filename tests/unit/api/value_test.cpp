@@ -69,6 +69,22 @@ TEST_CASE("a value may be assigned from a part of itself") {
   CHECK(w.is_null());  // NOLINT: the moved-from state is specified
 }
 
+TEST_CASE("a copy of a string owns its characters, and a move leaves them in place") {
+  std::string json = R"({"metadata":{"name":"web"}})";
+  ObjectPtr object = Object::wrap(nullptr, json);
+  CHECK(object->name().begin() - json.data() == 21);
+  const auto name = object->name();
+  object.reset();
+  json.assign(json.size(), 'x');
+  CHECK(name == "web");
+  CHECK(fmt::format("{:>4}{}", name, "/" + name + name) == " web/webweb");
+
+  Value first = name;
+  const void* characters = first.as_string().begin();
+  const Value second = std::move(first);
+  CHECK(static_cast<const void*>(second.as_string().begin()) == characters);
+}
+
 TEST_CASE("member names are interned or owned") {
   const Name interned("metadata");
   CHECK(interned.interned());

@@ -73,7 +73,7 @@ TEST_CASE("a cached resource records its writes, and skips those that change not
   client::InformerFactory informers(loop.env, api);
   test::Tasks tasks(loop);
   const client::CachedResource<Pod> pods(api, informers);
-  pods.add_index("host", [](Pod pod) { return std::vector{pod.spec().hostname()}; });
+  pods.add_index("host", [](Pod pod) { return std::vector<std::string>{pod.spec().hostname()}; });
   int added = 0;
   pods.add_handler([&](const Ptr<Pod>& previous, const Ptr<Pod>&) { added += !previous; });
   informers.start(tasks.group);

@@ -26,7 +26,7 @@ class Colour final : public scheduler::FilterPlugin, public scheduler::ScorePlug
   scheduler::Status filter(const scheduler::CycleState&, const scheduler::PodInfo& pod,
                            const scheduler::NodeInfo& node) const override {
     SKIFF_ENSURE(pod.key.name != "faulty", "injected failure");
-    const std::string* colour = node.label(label_);
+    const auto* colour = node.label(label_);
     if (colour != nullptr && *colour == pod.labels[label_].as_string()) {
       return scheduler::Status::success();
     }
