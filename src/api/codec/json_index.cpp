@@ -114,7 +114,7 @@ class JsonIndex::Tokenizer : public JsonHandler {
   };
 
   [[gnu::always_inline]] bool add(Token token) {
-    if (!in_fields_) tokens.push_back(token);
+    if (!in_fields_) tokens.emplace_back() = token;  // push_back() would spill it first
     return true;
   }
 

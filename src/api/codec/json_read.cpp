@@ -5,6 +5,7 @@
 
 #include "codec/json_reader.hpp"
 #include "field_reports.hpp"
+#include "same_name.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::api {
@@ -26,7 +27,8 @@ class Builder : public JsonHandler {
   bool Null() { return add(Value()); }
   bool Bool(bool b) { return add(Value(b)); }
   bool String(const char* text, unsigned size, bool) {
-    return add(Value(std::string_view(text, size)));
+    new (&next_value()) Value(std::string_view(text, size));
+    return true;
   }
   bool RawNumber(const char* text, unsigned size, bool) {
     Value number = parse_json_number({text, size});
@@ -52,15 +54,14 @@ class Builder : public JsonHandler {
   void drop_duplicates(std::size_t start);
   void report_duplicate(std::string_view name, std::size_t parents);
 
-  // Puts a value into the container that is open.
-  bool add(Value&& v) {
-    if (frames_.empty()) {
-      root = std::move(v);
-    } else if (frames_.back().is_object) {
-      members_[frames_.back().target].value = std::move(v);
-    } else {
-      values_.push_back(std::move(v));
-    }
+  // Where the next value belongs. It is null, so a value can be constructed there without a move.
+  Value& next_value() {
+    if (frames_.empty()) return root;
+    return frames_.back().is_object ? members_[frames_.back().target].value
+                                    : values_.emplace_back();
+  }
+  bool add(Value v) {
+    next_value().swap(v);
     return true;
   }
 
@@ -80,17 +81,18 @@ bool Builder::open(bool is_object) {
 
 bool Builder::Key(const char* text, unsigned size, bool) {
   Frame& frame = frames_.back();
-  Name name(std::string_view(text, size));
+  const std::string_view name(text, size);
   frame.target = members_.size();
   if (members_.size() - frame.start <= kLinearDuplicates) {
     for (std::size_t i = frame.start; i < members_.size(); ++i) {
-      if (members_[i].name != name) continue;
+      if (!same_name(members_[i].name, name)) continue;
       frame.target = i;
+      members_[i].value = nullptr;
       if (duplicates_ != nullptr) report_duplicate(name, frames_.size() - 1);
       return true;
     }
   }
-  members_.push_back({std::move(name), Value()});
+  members_.emplace_back(name, nullptr);
   return true;
 }
 

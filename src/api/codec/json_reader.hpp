@@ -1,12 +1,32 @@
 // The scanner of parse_json() and JsonIndex. See docs/decisions/0017-rapidjson-reads.md.
 #pragma once
 
+// RapidJSON defines this only with NDEBUG. It keeps the stream in registers.
+#define RAPIDJSON_FORCEINLINE __attribute__((always_inline))
 #include <rapidjson/reader.h>
 
 #include <memory>
 
 #include "codec/json_text.hpp"
 #include "skiff/api/value.hpp"
+
+namespace skiff::api {
+
+// RapidJSON copies its stream for each token. A copy of the whole struct would stall the CPU,
+// which has just written a part of it.
+struct JsonStream : rapidjson::InsituStringStream {
+  using GenericInsituStringStream::GenericInsituStringStream;
+  JsonStream(const JsonStream& other) : GenericInsituStringStream(other.head_) { *this = other; }
+  JsonStream& operator=(const JsonStream& other) {
+    src_ = other.src_;
+    return *this;
+  }
+};
+
+}  // namespace skiff::api
+
+template <>
+struct rapidjson::StreamTraits<skiff::api::JsonStream> : StreamTraits<InsituStringStream> {};
 
 namespace skiff::api {
 
@@ -51,20 +71,21 @@ class JsonReader {
   }
 
  private:
-  using Stream = rapidjson::InsituStringStream;
-  static constexpr std::size_t kLookahead = 8;  // how far skip_plain() looks
+  static constexpr std::size_t kLookahead = 16;  // how far skip_plain() looks
 
   // A RapidJSON encoding that validates whole runs of UTF-8 instead of single characters.
   struct Utf8 : rapidjson::UTF8<> {
     using UTF8::Encode;
     using UTF8::Validate;
-    static void Encode(Stream& out, unsigned codepoint) {
+    [[gnu::always_inline]] static void Encode(JsonStream& out, unsigned codepoint) {
       // Half a surrogate pair has no encoding: U+FFFD, as in Go.
-      UTF8::Encode(out, codepoint >= 0xD800 && codepoint < 0xE000 ? 0xFFFD : codepoint);
+      rapidjson::InsituStringStream copy = out;  // so that `out` can stay in registers
+      UTF8::Encode(copy, codepoint >= 0xD800 && codepoint < 0xE000 ? 0xFFFD : codepoint);
+      out.dst_ = copy.dst_;
     }
     // Consumes everything up to a quote, a backslash or a control character, which includes the
     // zero padding. False where the text is not UTF-8. Both streams are the same one.
-    [[gnu::always_inline]] static bool Validate(Stream& text, Stream& /*out*/) {
+    [[gnu::always_inline]] static bool Validate(JsonStream& text, JsonStream& /*out*/) {
       char* start = text.src_;
       const char* end = skip_plain(start);
       while (static_cast<signed char>(*end) < 0) {
@@ -82,7 +103,7 @@ class JsonReader {
 
   std::string_view text_;
   std::unique_ptr<char[]> copy_;  // RapidJSON needs a final NUL, and decodes strings in place
-  Stream stream_;
+  JsonStream stream_;
 };
 
 }  // namespace skiff::api

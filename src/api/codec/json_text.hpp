@@ -6,6 +6,10 @@
 #include <cstring>
 #include <string>
 
+#ifdef __SSE2__
+#include <emmintrin.h>
+#endif
+
 namespace skiff::api {
 
 // How many of the eight bytes at `p` come before the first that is not plain in a string: a quote,
@@ -40,14 +44,19 @@ inline const char* skip_plain(const char* p, const char* end) noexcept {
   return p;
 }
 
-// The same, for text padded with eight zero bytes.
+// The same, for text padded with 16 zero bytes.
 inline const char* skip_plain(const char* p) noexcept {
-  int plain = 0;
-  do {
-    plain = plain_bytes_in_word(p);
-    p += plain;
-  } while (plain == 8);
-  return p;
+#ifdef __SSE2__
+  using Bytes = signed char __attribute__((vector_size(16)));
+  for (Bytes b;; p += sizeof b) {
+    std::memcpy(&b, p, sizeof b);
+    const unsigned hits = _mm_movemask_epi8(__m128i((b < ' ') | (b == '"') | (b == '\\')));
+    if (hits != 0) return p + std::countr_zero(hits);
+  }
+#else
+  while (plain_bytes_in_word(p) == 8) p += 8;
+  return p + plain_bytes_in_word(p);
+#endif
 }
 
 // Bytes of the well-formed UTF-8 sequence at `p` (RFC 3629), or 0.
