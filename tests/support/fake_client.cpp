@@ -112,7 +112,7 @@ Result<ObjectPtr> FakeClient::store(const Ref& ref, Value object, ObjectPtr prev
   ++revision;
   ++writes;
   object.member("metadata").set("resourceVersion", std::to_string(revision));
-  ObjectPtr stored = api::Object::make(std::move(object));
+  ObjectPtr stored = api::Object::make(object);
   objects_[type_key(ref)][stored->key()] = stored;
   const auto type = previous ? WatchEvent::Type::modified : WatchEvent::Type::added;
   publish(ref, type, stored, std::move(previous));
@@ -124,7 +124,7 @@ ObjectPtr FakeClient::erase(const Ref& ref, const ObjectPtr& object) {
   ++writes;
   Value last = object->root();
   last.member("metadata").set("resourceVersion", std::to_string(revision));
-  ObjectPtr gone = api::Object::make(std::move(last));
+  ObjectPtr gone = api::Object::make(last);
   objects_[type_key(ref)].erase(object->key());
   publish(ref, WatchEvent::Type::deleted, gone, object);
   return gone;
@@ -176,7 +176,7 @@ Result<ObjectPtr> FakeClient::create_now(const Ref& ref, Value object) {
   if (ref.subresource == "binding") return bind(ref, object);
   if (ref.subresource == "token") {
     object.member("status").set("token", format_time(env_.clock->wall()));  // the time of issue
-    return api::Object::make(std::move(object));
+    return api::Object::make(object);
   }
   Value& meta = object.member("metadata");
   if (!ref.ns.empty()) meta.set("namespace", ref.ns);
@@ -224,7 +224,7 @@ Result<ObjectPtr> FakeClient::replace(const Ref& ref, Value object, const Object
   if (next == old->root()) return old;
   if (old->deleting() && !has_finalizers(next) &&
       next["metadata"]["deletionGracePeriodSeconds"].as_int() == 0) {
-    return erase(ref, api::Object::make(std::move(next)));
+    return erase(ref, api::Object::make(next));
   }
   return store(ref, std::move(next), old);
 }

@@ -17,6 +17,8 @@ namespace {
 constexpr std::size_t kMaxDeferredDepth = 4;
 constexpr std::size_t kMinDeferredBytes = 8192;
 constexpr std::size_t kMinDeferredElementFieldBytes = 384;
+// Larger allocations must happen in Object::root(), which unlike the accessors may throw.
+constexpr std::size_t kMaxDeferredBytes = 1 << 20;
 
 constexpr std::size_t aligned_size(std::size_t bytes) {
   return (bytes + alignof(Value) - 1) / alignof(Value) * alignof(Value);
@@ -111,6 +113,7 @@ class JsonIndex::Tokenizer : public JsonHandler {
   struct Frame {
     std::size_t offset;
     std::size_t bytes_before;
+    std::size_t deferred_before;
   };
 
   [[gnu::always_inline]] bool add(Token token) {
@@ -146,7 +149,8 @@ class JsonIndex::Tokenizer : public JsonHandler {
 
   bool open(Value::Type type) {
     if (!in_fields_) {
-      if (depth_ <= kMaxDeferredDepth) frames_[depth_] = {reader_.offset() - 1, bytes};
+      if (depth_ <= kMaxDeferredDepth)
+        frames_[depth_] = {reader_.offset() - 1, bytes, deferred_bytes_};
       const JsonPosition position = position_of(type);
       add({.type = type, .position = position, .size = open_});
       open_ = static_cast<std::uint32_t>(tokens.size() - 1);
@@ -174,10 +178,13 @@ class JsonIndex::Tokenizer : public JsonHandler {
     const bool in_element =
         depth_ == kMaxDeferredDepth && tokens[tokens[open_].size].type == Value::Type::array;
     const std::size_t threshold = in_element ? kMinDeferredElementFieldBytes : kMinDeferredBytes;
+    const std::size_t size = bytes - frame.bytes_before;
+    const bool fits = size + deferred_bytes_ - frame.deferred_before <= kMaxDeferredBytes;
     if (std::exchange(in_fields_, false)) {
       token.type = Value::Type::string;
       bytes = frame.bytes_before;
-    } else if (token.position == JsonPosition::other && bytes - frame.bytes_before >= threshold) {
+    } else if (token.position == JsonPosition::other && size >= threshold && fits) {
+      deferred_bytes_ += size;
       token.form = Token::Form::deferred;
       bytes = frame.bytes_before + aligned_size(sizeof(Value::Deferred));
     } else {
@@ -192,6 +199,7 @@ class JsonIndex::Tokenizer : public JsonHandler {
   JsonPosition top_;
   std::string_view name_;  // the last one
   std::size_t depth_ = 0;
+  std::size_t deferred_bytes_ = 0;
   std::uint32_t open_ = 0;  // the innermost open container, whose `size` holds the next outer one
   bool in_fields_ = false;  // fieldsV1 is only checked
   std::array<Frame, kMaxDeferredDepth + 1> frames_{};

@@ -145,7 +145,7 @@ Task<Result<ObjectPtr>> HelmController::with_static_content(ObjectPtr chart) {
   SKIFF_CO_TRY(const std::string content, co_await context_.env.blocking->run(std::move(read)));
   Value next = chart->root();
   api::edit<HelmChart>(next).spec().set_chart_content(content);
-  co_return api::Object::make(std::move(next));
+  co_return api::Object::make(next);
 }
 
 Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {

@@ -34,7 +34,7 @@ std::string read_input_hash(Value chart, const Value& config, const FindSecret& 
   HelmSecrets secrets;
   for (const std::string& name : helm_watched_secrets(HelmChart(chart), HelmChartConfig(config))) {
     Value secret = find_secret(name);
-    if (!secret.is_null()) secrets.emplace_back(api::Object::make(std::move(secret)));
+    if (!secret.is_null()) secrets.emplace_back(api::Object::make(secret));
   }
   return input_hash(HelmChart(chart), HelmChartConfig(config), secrets);
 }

@@ -303,7 +303,7 @@ api::ObjectPtr OfflineClient::offline_view(const ObjectPtr& object) const {
     // outage ends.
     Value request = object->root();
     api::edit<TokenRequest>(request).spec().set_expiration_seconds(30);
-    return api::Object::make(std::move(request));
+    return api::Object::make(request);
   }
   const api::discoveryv1::EndpointSlice cached(object->root());
   if (cached.kind() != "EndpointSlice" || cached.endpoints().empty()) return object;

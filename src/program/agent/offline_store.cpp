@@ -70,7 +70,7 @@ Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const
   if (path != path_of(out->key)) return invalid("the write was interrupted");
   if (file.autonomous != autonomous_) return CachedResponsePtr();
   for (api::Value& item : in.member("objects").mutable_items()) {
-    const api::ObjectPtr object = api::Object::make(std::move(item));
+    const api::ObjectPtr object = api::Object::make(item);
     out->objects[object->key()] = object;
   }
   return out;

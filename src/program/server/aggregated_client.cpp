@@ -86,7 +86,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
   if (ref.name.empty()) co_return bad_request("resource name may not be empty");
   SKIFF_CO_TRY(api::Value response, co_await api_.send(http::Method::delete_, unescaped_path(ref),
                                                        client::delete_body(options)));
-  co_return api::Object::make(std::move(response));
+  co_return api::Object::make(response);
 }
 
 Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
@@ -109,7 +109,7 @@ Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
 Task<Result<client::ObjectPtr>> AggregatedClient::get(client::Ref ref) {
   if (!is_aggregated(ref)) co_return co_await direct_.get(std::move(ref));
   SKIFF_CO_TRY(api::Value found, co_await api_.get(unescaped_path(ref), {}));
-  co_return api::Object::make(std::move(found));
+  co_return api::Object::make(found);
 }
 Task<Result<std::unique_ptr<client::WatchStream>>> AggregatedClient::watch(
     client::Ref ref, client::ListOptions options) {
@@ -124,7 +124,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::create(client::Ref ref, api::V
   }
   SKIFF_CO_TRY(api::Value response,
                co_await api_.send(http::Method::post, unescaped_path(ref), std::move(object)));
-  co_return api::Object::make(std::move(response));
+  co_return api::Object::make(response);
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::Value object,
                                                          client::WriteOptions options) {
@@ -133,7 +133,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::V
   }
   const std::string path = unescaped_path(ref.of(object));
   SKIFF_CO_TRY(api::Value response, co_await api_.send(http::Method::put, path, std::move(object)));
-  co_return api::Object::make(std::move(response));
+  co_return api::Object::make(response);
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::patch(client::Ref ref, api::PatchType type,
                                                         api::Value patch,

@@ -7,7 +7,7 @@ namespace skiff::controllers {
 
 template <class T>
 Ptr<T> make_object(Value value) {
-  return Ptr<T>(api::Object::make(std::move(value)));
+  return Ptr<T>(api::Object::make(value));
 }
 
 template <class T>

@@ -12,7 +12,7 @@ namespace skiff::scheduler::builders {
 // `document` as an informer would hold it.
 template <class T>
 Ptr<T> stored(api::Value document) {
-  return Ptr<T>(api::Object::make(std::move(document)));
+  return Ptr<T>(api::Object::make(document));
 }
 
 // `spec` is the pod's spec in YAML flow or block form; `labels` likewise.

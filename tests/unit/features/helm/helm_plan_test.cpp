@@ -47,7 +47,7 @@ TEST_CASE("a proxy's password is only in a Secret of kube-system") {
   const auto system = chart("  chart: web\n");
   Value elsewhere = system->root();
   elsewhere.member("metadata").set("namespace", "shop");
-  const auto tenant = api::Object::make(std::move(elsewhere));
+  const auto tenant = api::Object::make(elsewhere);
 
   const HelmJobPlan trusted = plan_install(*system, kNoConfig, {}, settings);
   CHECK(api::to_json(trusted.job.json()).find("canary") == std::string::npos);

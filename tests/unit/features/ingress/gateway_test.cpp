@@ -112,7 +112,7 @@ struct GatewayCluster {
   static void set_status(Ptr<gatewayv1::Gateway>& into, Value status, Ptr<gatewayv1::Gateway> of) {
     Value object = of->json();
     object.set("status", std::move(status));
-    into = Ptr<gatewayv1::Gateway>(api::Object::make(std::move(object)));
+    into = Ptr<gatewayv1::Gateway>(api::Object::make(object));
   }
 
   GatewayInputs inputs;

@@ -30,7 +30,7 @@ Ptr<networkingv1::Ingress> annotated_ingress(const std::string& ns, const std::s
   for (const auto& [name, value] : annotations) {
     metadata.member("annotations").set(std::string(nginx::kPrefix) + name, value);
   }
-  return Ptr<networkingv1::Ingress>(api::Object::make(std::move(root)));
+  return Ptr<networkingv1::Ingress>(api::Object::make(root));
 }
 
 }  // namespace

@@ -229,7 +229,7 @@ TEST_CASE("WireGuard's peers are the nodes with a key, each with all its ranges"
   const auto publish_key = [](api::Ptr<api::corev1::Node>& node, const std::string& key) {
     api::Value doc = node->json();
     doc.member("metadata").member("annotations").set(kKeyAnnotation, key);
-    node = api::Ptr<api::corev1::Node>(api::Object::make(std::move(doc)));
+    node = api::Ptr<api::corev1::Node>(api::Object::make(doc));
   };
   publish_key(nodes[0], std::string(42, 'B') + "A=");
   publish_key(nodes[1], "c2hvcnQ=");

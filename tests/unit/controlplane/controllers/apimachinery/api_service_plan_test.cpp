@@ -49,7 +49,7 @@ TEST_CASE("reasons why an APIService is unavailable") {
     text += "conditions: {ready: " + std::string(ready) + "}}]}";
     Value doc = yaml(text);
     doc.member("ports").mutable_items().front().set("name", port);
-    return Ptr<api::discoveryv1::EndpointSlice>(api::Object::make(std::move(doc)));
+    return Ptr<api::discoveryv1::EndpointSlice>(api::Object::make(doc));
   };
   using Slices = std::vector<Ptr<api::discoveryv1::EndpointSlice>>;
   struct Row {

@@ -42,7 +42,7 @@ Ptr<EndpointSlice> slice(const char* name, const EndpointGroup& g) {
   Value endpoints = Value::array();
   for (const auto& e : g.endpoints) endpoints.push_back(e.json());
   s.set("endpoints", std::move(endpoints));
-  return Ptr<EndpointSlice>(api::Object::make(std::move(s)));
+  return Ptr<EndpointSlice>(api::Object::make(s));
 }
 
 std::vector<EndpointGroup> one(EndpointGroup g) {

@@ -14,7 +14,7 @@ Ptr<ServiceCIDR> range(std::string name, std::vector<std::string> cidrs) {
   for (std::string& c : cidrs) list.push_back(std::move(c));
   Value out = Value::object({{"metadata", Value::object({{"name", name}, {"uid", name}})}});
   out.set("spec", Value::object({{"cidrs", std::move(list)}}));
-  return Ptr<ServiceCIDR>(api::Object::make(std::move(out)));
+  return Ptr<ServiceCIDR>(api::Object::make(out));
 }
 
 }  // namespace

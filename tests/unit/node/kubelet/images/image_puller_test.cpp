@@ -65,7 +65,7 @@ TEST_CASE("the verification policy decides who has to pull an image that is pres
       Value pod = node.api.find(builders::kPod)->root();
       pod.member("metadata").set("uid", uid);
       if (uid == "1") pod.member("spec").set("imagePullSecrets", builders::yaml("[{name: s}]"));
-      node.tasks.group.spawn("ensure", ensure(&puller, PodPtr(api::Object::make(std::move(pod)))));
+      node.tasks.group.spawn("ensure", ensure(&puller, PodPtr(api::Object::make(pod))));
       node.loop.run(5s);
     }
     CHECK(images.pulls == pulls);
@@ -81,7 +81,7 @@ TEST_CASE("images are pulled in parallel") {
     Value pod =
         builders::pod("{containers: [{name: a, imagePullPolicy: Always, image: " + name + "}]}");
     pod.member("metadata").set("uid", name);
-    node.tasks.group.spawn("ensure", ensure(&puller, PodPtr(api::Object::make(std::move(pod)))));
+    node.tasks.group.spawn("ensure", ensure(&puller, PodPtr(api::Object::make(pod))));
   }
   node.loop.run(5s);
   CHECK(images.pulls == 2);

@@ -36,7 +36,7 @@ class Reviewer final : public client::Client {
                                 wanted["name"].as_string() == "n1" &&
                                 (sub == "metrics" || sub == "pods"));
     }
-    co_return api::Object::make(std::move(review));
+    co_return api::Object::make(review);
   }
 
   // No other call is expected.

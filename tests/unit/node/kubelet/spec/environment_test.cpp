@@ -154,7 +154,7 @@ TEST_CASE("variables of services") {
     s.member("metadata").set("name", name);
     s.member("metadata").set("namespace", ns);
     s.set("spec", yaml(spec));
-    return Ptr<corev1::Service>(api::Object::make(std::move(s)));
+    return Ptr<corev1::Service>(api::Object::make(s));
   };
   EnvironmentSources sources;
   sources.services = {
