@@ -86,7 +86,7 @@ int main() {
       },
       1min);
   for (const auto& record : records) {
-    std::printf("%s runs on %s\n", record->name().c_str(), record->data()["node"].c_str());
+    fmt::print("{} runs on {}\n", record->name(), record->data()["node"]);
   }
   return records.size() == 6 ? 0 : 1;
 }

@@ -19,7 +19,8 @@ enum class ValueType : std::uint8_t { null, boolean, integer, number, string, ar
 
 // What Value::as_string() and the views refer to: read-only text below 4 GiB, without a final NUL.
 // In a stored object it points into the JSON. A copy owns its characters, so `auto name =
-// pod.name()` outlives the pod. A move leaves the characters where they are.
+// pod.name()` outlives the pod. A move leaves the characters where they are: adding a member to
+// the same parent invalidates a reference to the String, but not a std::string_view of it.
 //
 // Pass it as std::string_view. Binding it to a `const std::string&` makes a temporary copy.
 class String {

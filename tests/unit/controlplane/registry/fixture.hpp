@@ -27,6 +27,10 @@ struct Webhook final : registry::Admission, registry::AdmissionPlugin {
                                const registry::ListOptions*) override {
     co_return Result<void>();
   }
+  Task<std::shared_ptr<void>> acquire_seat(const registry::User*, std::string_view,
+                                           const registry::Target*, std::size_t) override {
+    co_return nullptr;
+  }
   std::vector<registry::PluginEntry> plugins() override {
     return {{registry::Plugin::extensions, {std::shared_ptr<void>(), this}}};
   }
