@@ -1,9 +1,4 @@
-// Benchmarks parsing, encoding, copying and patching documents on one core, with RapidJSON's DOM as
-// a baseline.
-#include <rapidjson/document.h>
-#include <rapidjson/stringbuffer.h>
-#include <rapidjson/writer.h>
-
+// Benchmarks parsing, encoding, copying and patching documents on one core.
 #include <cstdio>
 #include <functional>
 
@@ -78,25 +73,11 @@ void measure(const char* name, std::size_t bytes, const std::function<std::size_
 
 void json(const std::string& text, const Value& doc) {
   measure("parse a pod", text.size(), [&] { return parse_json(text)->size(); });
-  measure("  RapidJSON, DOM", text.size(), [&] {
-    rapidjson::Document d;
-    d.Parse(text.data(), text.size());
-    return static_cast<std::size_t>(d.MemberCount());
-  });
   std::string out;
   measure("write a pod", text.size(), [&] {
     out.clear();
     append_json(out, doc);
     return out.size();
-  });
-  rapidjson::Document d;
-  d.Parse(text.data(), text.size());
-  rapidjson::StringBuffer buffer;
-  measure("  RapidJSON, DOM", text.size(), [&] {
-    buffer.Clear();
-    rapidjson::Writer<rapidjson::StringBuffer> writer(buffer);
-    d.Accept(writer);
-    return static_cast<std::size_t>(buffer.GetSize());
   });
   measure("copy a pod", text.size(), [&] { return Value(doc).size(); });
   measure("compare two pods", text.size(), [&, other = doc] { return doc == other ? 1U : 0U; });
