@@ -1,8 +1,12 @@
 // Implements the executor of a component, and Activity.
 #include "component.hpp"
 
+#include <boost/asio/defer.hpp>
 #include <boost/asio/execution.hpp>
 #include <boost/asio/io_context.hpp>
+
+#include "skiff/lib/base/strand.hpp"
+#include "skiff/lib/base/watchdog.hpp"
 
 namespace skiff {
 namespace {
@@ -13,27 +17,25 @@ thread_local TaskContext* running_context = nullptr;        // NOLINT: read by s
 thread_local TimePoint running_since;                       // NOLINT
 thread_local const TaskContext* waiting_context = nullptr;  // NOLINT: read by signal handlers
 
-// The io_context's executor, with a context that is current while a handler runs.
+// An io_context's executor, or a strand of it, with a context that is current while a handler runs.
 class ComponentExecutor {
  public:
-  using Inner = asio::io_context::executor_type;
-
-  ComponentExecutor(Inner inner, TaskContext* context, bool tracked = false) noexcept
-      : inner_(inner), context_(context), tracked_(tracked) {
+  ComponentExecutor(LoopExecutor inner, TaskContext* context, bool on_strand, bool tracked) noexcept
+      : inner_(inner), context_(context), on_strand_(on_strand), tracked_(tracked) {
     if (tracked_) inner_.on_work_started();
   }
   ComponentExecutor(const ComponentExecutor& other) noexcept
-      : ComponentExecutor(other.inner_, other.context_, other.tracked_) {}
+      : ComponentExecutor(other.inner_, other.context_, other.on_strand_, other.tracked_) {}
   ComponentExecutor(ComponentExecutor&& other) noexcept
       : inner_(other.inner_),
         context_(other.context_),
+        on_strand_(other.on_strand_),
         tracked_(std::exchange(other.tracked_, false)) {}
   ComponentExecutor& operator=(const ComponentExecutor&) = delete;
   ~ComponentExecutor() {
     if (tracked_) inner_.on_work_finished();
   }
 
-  Inner loop() const noexcept { return inner_.context().get_executor(); }
   ComponentState* component() const noexcept { return context_->component; }
   bool operator==(const ComponentExecutor&) const noexcept = default;
 
@@ -46,15 +48,16 @@ class ComponentExecutor {
   ComponentExecutor require(execution::relationship_t::fork_t p) const { return with(p); }
   ComponentExecutor require(execution::relationship_t::continuation_t p) const { return with(p); }
   ComponentExecutor require(execution::outstanding_work_t::tracked_t) const {
-    return {inner_, context_, true};
+    return {inner_, context_, on_strand_, true};
   }
   ComponentExecutor require(execution::outstanding_work_t::untracked_t) const {
-    return {inner_, context_, false};
+    return {inner_, context_, on_strand_, false};
   }
 
   template <class F>
   void execute(F function) const {
-    inner_.execute([context = context_, function = std::move(function)]() mutable {
+    auto handler = [context = context_, function = std::move(function)]() mutable {
+      WatchedThread::on_iteration_begin();
       TaskContext* const previous = switch_context(context);
       try {
         function();
@@ -63,17 +66,25 @@ class ComponentExecutor {
         if (error) context->component->fail("handler", *error);
       }
       switch_context(previous);
-    });
+    };
+    if (!on_strand_) {
+      inner_.execute(std::move(handler));
+    } else if (query(execution::blocking) == execution::blocking.never) {
+      asio::defer(*component()->strand, std::move(handler));
+    } else {
+      component()->strand->execute(std::move(handler));
+    }
   }
 
  private:
   template <class Property>
   ComponentExecutor with(Property property) const {
-    return {asio::require(inner_, property), context_, tracked_};
+    return {asio::require(inner_, property), context_, on_strand_, tracked_};
   }
 
-  Inner inner_;
+  LoopExecutor inner_;
   TaskContext* context_;
+  bool on_strand_;  // the context may be gone when an io_context destroys its handlers
   bool tracked_;
 };
 
@@ -86,18 +97,28 @@ ComponentState* component_of(const Executor& executor) noexcept {
   return own != nullptr ? own->component() : nullptr;
 }
 
-Executor component_executor(const Executor& loop, TaskContext* context) {
-  if (const auto* own = loop.target<ComponentExecutor>())
-    return ComponentExecutor(own->loop(), context);
-  const auto* inner = loop.target<ComponentExecutor::Inner>();
-  SKIFF_ENSURE(inner != nullptr, "a component needs the executor of an io_context");
-  return ComponentExecutor(*inner, context);
+Executor component_executor(TaskContext* context) {
+  const Strand* strand = context->component->strand;
+  const LoopExecutor inner = strand != nullptr
+                                 ? strand->get_inner_executor()
+                                 : context->component->supervisor->loop->get_executor();
+  return ComponentExecutor(inner, context, strand != nullptr, false);
+}
+
+bool is_running_on(const Executor& executor) noexcept {
+  if (const auto* loop = executor.target<LoopExecutor>()) return loop->running_in_this_thread();
+  const ComponentState* component = component_of(executor);
+  if (component == nullptr) return false;
+  if (component->strand != nullptr) return component->strand->running_in_this_thread();
+  return component->supervisor->loop->get_executor().running_in_this_thread();
 }
 
 TaskContext* current_context() noexcept { return running_context; }
 
 const TaskContext* responsible_context() noexcept {
-  return running_context != nullptr ? running_context : waiting_context;
+  const TaskContext* own = running_context != nullptr ? running_context : waiting_context;
+  // A write that crashes the API server counts against the object that its caller works on.
+  return own && !own->activity && own->caller && own->caller->activity ? own->caller : own;
 }
 
 void set_waiting_context(const TaskContext* context) noexcept { waiting_context = context; }
@@ -114,16 +135,19 @@ TaskContext* switch_context(TaskContext* next) noexcept {
   return std::exchange(running_context, next);
 }
 
-TaskContext* ComponentState::acquire_context(const std::string* task) {
-  if (free_contexts.empty()) free_contexts.push_back(&contexts.emplace_back());
+TaskContext* ComponentState::acquire_context(const std::string* task, const TaskContext* caller) {
+  if (free_contexts.empty()) free_contexts.push_back(&contexts.emplace_back(this));
   TaskContext* const context = free_contexts.back();
   free_contexts.pop_back();
-  *context = {this, task, nullptr};
+  context->task = task;
+  context->caller = caller;
   return context;
 }
 
 void ComponentState::release_context(TaskContext* context) {
-  *context = {this, nullptr, nullptr};
+  context->task = nullptr;
+  context->activity = nullptr;
+  context->caller = nullptr;
   free_contexts.push_back(context);
 }
 
@@ -182,8 +206,7 @@ bool Activity::quarantined() const {
 
 void Activity::report(std::string_view reason, std::string message) const {
   if (context_ == nullptr) return;
-  const auto& handler = context_->component->supervisor->on_incident;
-  if (handler) handler(subject(), reason, std::move(message));
+  context_->component->supervisor->report(subject(), reason, std::move(message));
 }
 
 Subject Activity::subject() const {
@@ -192,8 +215,8 @@ Subject Activity::subject() const {
 }
 
 void Activity::call_hook() const {
-  const auto& hook = context_->component->supervisor->on_activity;
-  if (hook && !quarantined()) hook(subject());
+  const Supervisor::State& state = *context_->component->supervisor;
+  if (state.has_activity_hook && !quarantined()) (*state.on_activity.load())(subject());
 }
 
 bool isolate(const Activity::View& view, const std::function<void()>& work) {
@@ -211,8 +234,7 @@ bool isolate(const Activity::View& view, const std::function<void()>& work) {
         std::string(view.ns), std::string(view.name),      std::string(view.uid)};
     log_contained(component.supervisor->env, component.name,
                   subject.resource + " " + subject.ns + "/" + subject.name, *error);
-    const auto& handler = component.supervisor->on_incident;
-    if (handler) handler(subject, "InternalError", *error);
+    component.supervisor->report(subject, "InternalError", *error);
     return false;
   }
 }

@@ -1,30 +1,37 @@
 // The state behind a component's executor.
 #pragma once
 
+#include <boost/asio/strand.hpp>
 #include <deque>
 #include <map>
 #include <optional>
 
+#include "skiff/lib/base/atomic_shared_ptr.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 
 namespace skiff {
 
+using LoopExecutor = asio::io_context::executor_type;
+using Strand = asio::strand<LoopExecutor>;
+
 // The per-task state of an executor. Copies of an executor can outlive the task, so contexts
 // are reused, and freed only with their component.
 struct TaskContext {
-  ComponentState* component = nullptr;
+  ComponentState* const component;    // read on any thread
   const std::string* task = nullptr;  // null outside a TaskGroup's task
   Activity* activity = nullptr;
+  const TaskContext* caller = nullptr;  // the task that waits in run_on()
 };
 
 struct SupervisedComponent;
 
 struct ComponentState {
   Supervisor::State* supervisor = nullptr;
+  const Strand* strand = nullptr;  // null: the event loop itself
   std::string name;
   bool critical = false;
   metrics::Counter* busy_seconds = nullptr;
-  TaskContext shared;  // for handlers that belong to no task
+  TaskContext shared{this};  // for handlers that belong to no task
   std::deque<TaskContext> contexts;
   std::vector<TaskContext*> free_contexts;
 
@@ -33,31 +40,40 @@ struct ComponentState {
   std::vector<std::shared_ptr<void>> instance_resources;
   std::optional<std::vector<std::function<void()>>> after_create;  // set during create
 
-  TaskContext* acquire_context(const std::string* task);
+  TaskContext* acquire_context(const std::string* task, const TaskContext* caller = nullptr);
   void release_context(TaskContext* context);
   // Handles an exception that escaped from `task`.
   void fail(std::string_view task, const std::string& error);
 };
 
+// Shared by all strands.
 struct Supervisor::State {
+  Env env_of(Env base, std::string_view name, const Strand* strand);
+  // Calls on_incident on the event loop.
+  void report(Subject subject, std::string_view reason, std::string message);
+
   Supervisor* owner = nullptr;
+  asio::io_context* loop = nullptr;
   Env env;
+  std::mutex mutex;  // guards the two maps, but not the components
   std::map<std::string, ComponentState, std::less<>> components;
-  bool restart_enabled = true;
+  std::map<std::string, std::string> failures;  // errors by component
+  std::atomic<bool> restart_enabled = true;
   IncidentHandler on_incident;
-  std::function<void(const Subject&)> on_activity;
+  std::atomic<bool> has_activity_hook = false;  // spares each activity a lock
+  AtomicSharedPtr<const std::function<void(const Subject&)>> on_activity;
   struct Quarantined {
     Subject subject;
-    bool released = false;
+    std::atomic<bool> released = false;
   };
   // By object name. A subject without a name stands for all of its resource in its namespace.
+  // Filled before any strand runs.
   std::multimap<std::string, Quarantined, std::less<>> quarantine;
 };
 
 // The component of `executor`, or null.
 ComponentState* component_of(const Executor& executor) noexcept;
-// An executor for `context`, on the io_context of `loop`.
-Executor component_executor(const Executor& loop, TaskContext* context);
+Executor component_executor(TaskContext* context);
 
 // The context of the handler that this thread is running, or null. Async-signal-safe.
 TaskContext* current_context() noexcept;

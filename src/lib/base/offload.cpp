@@ -1,9 +1,11 @@
 #include "skiff/lib/base/offload.hpp"
 
+#include "component.hpp"
 #include "fiber.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/step_limit.hpp"
+#include "skiff/lib/base/strand.hpp"
 #include "watched_step.hpp"
 
 namespace skiff {
@@ -135,8 +137,15 @@ OffloadPool::~OffloadPool() { offload_pool = nullptr; }
 
 Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()> function,
                                   StepPlacement placement) {
-  if (offload_pool == nullptr) co_return function();
   const Executor executor = co_await asio::this_coro::executor;
+  // A fiber cannot follow a strand to another thread, so the event loop has them all.
+  if (const ComponentState* component = component_of(executor); component && component->strand) {
+    const auto on_loop = [&] {
+      return run_offloading(std::move(flow), std::move(function), placement);
+    };
+    co_return co_await run_on(component->supervisor->env.executor, on_loop);
+  }
+  if (offload_pool == nullptr) co_return function();
   OffloadPool::State::Ticket ticket(*offload_pool, flow, executor);
   while (!ticket.granted) co_await ticket.granted_signal.wait();
   if (ticket.pool.idle.empty()) {

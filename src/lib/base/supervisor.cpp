@@ -1,6 +1,7 @@
 // Restarts failed components.
 #include "skiff/lib/base/supervisor.hpp"
 
+#include <boost/asio/dispatch.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 
@@ -27,6 +28,13 @@ struct SupervisedComponent {
   TaskGroup teardown;  // never cancelled
   Signal failed;
   std::optional<std::string> error;  // set until it runs again
+
+  void set_error(std::optional<std::string> value) {
+    error = std::move(value);
+    const std::lock_guard lock(component->supervisor->mutex);
+    component->supervisor->failures.erase(component->name);
+    if (error) component->supervisor->failures.emplace(component->name, *error);
+  }
 
   // Invalidates the callbacks that other components hold.
   void retire_instance() const {
@@ -80,7 +88,7 @@ Result<void> create_instance(SupervisedComponent* c) {
 
 void restart(SupervisedComponent* c) {
   const ComponentScope scope(c->env);
-  c->error.reset();
+  c->set_error(std::nullopt);
   try {
     const Result<void> created = create_instance(c);
     if (created) {
@@ -96,7 +104,7 @@ void restart(SupervisedComponent* c) {
 }
 
 Task<void> restart_on_failure(SupervisedComponent* c) {
-  const bool& restart_enabled = c->component->supervisor->restart_enabled;
+  const std::atomic<bool>& restart_enabled = c->component->supervisor->restart_enabled;
   for (Backoff backoff(kInitialRestartDelay, kMaxRestartDelay);;) {
     const TimePoint started = c->env.clock->now();
     while (!c->error || !restart_enabled) co_await c->failed.wait();
@@ -126,6 +134,7 @@ Task<void> run_supervised(std::shared_ptr<SupervisedComponent> c) {
   c->retire_instance();
   c->component->instance_resources.clear();
   c->component->supervised = nullptr;
+  c->set_error(std::nullopt);
   std::rethrow_exception(stopped);
 }
 
@@ -134,26 +143,33 @@ Task<void> throw_injected() {
   co_return;
 }
 
-Env env_of_component(Supervisor::State& state, Env env, std::string_view name, bool critical) {
-  const auto [entry, added] = state.components.try_emplace(std::string(name));
+}  // namespace
+
+Env Supervisor::State::env_of(Env base, std::string_view name, const Strand* strand) {
+  const std::lock_guard lock(mutex);
+  const auto [entry, added] = components.try_emplace(std::string(name));
   ComponentState& component = entry->second;
   if (added) {
-    component.supervisor = &state;
+    component.supervisor = this;
+    component.strand = strand;
     component.name = name;
-    component.critical = critical;
-    component.shared.component = &component;
   }
-  if (added && env.metrics != nullptr) {
+  SKIFF_ENSURE(component.strand == strand, "components on two strands have the same name");
+  if (added && base.metrics != nullptr) {
     component.busy_seconds =
-        &env.metrics->counter("skiff_component_busy_seconds_total",
-                              "Time in seconds that a component has occupied the event loop.",
-                              {"component"}, {component.name});
+        &base.metrics->counter("skiff_component_busy_seconds_total",
+                               "Time in seconds that a component has occupied its strand.",
+                               {"component"}, {component.name});
   }
-  env.executor = component_executor(env.executor, &component.shared);
-  return env;
+  base.executor = component_executor(&component.shared);
+  return base;
 }
 
-}  // namespace
+void Supervisor::State::report(Subject subject, std::string_view reason, std::string message) {
+  asio::dispatch(env.executor, [=, this, reason = std::string(reason)] {
+    if (on_incident) on_incident(subject, reason, message);
+  });
+}
 
 void ComponentState::fail(std::string_view task, const std::string& error) {
   if (critical) {
@@ -167,7 +183,7 @@ void ComponentState::fail(std::string_view task, const std::string& error) {
     log::error(name, "component failed; restarting it", {{"task", task}, {"error", error}});
     supervised->retire_instance();
     if (supervised->error) return;
-    supervised->error = error;
+    supervised->set_error(error);
     supervised->failed.notify_all();
     if (env.metrics != nullptr) {
       env.metrics
@@ -177,15 +193,17 @@ void ComponentState::fail(std::string_view task, const std::string& error) {
           .add();
     }
   }
-  if (!supervisor->on_incident) return;
-  supervisor->on_incident(Subject{.component = name},
-                          supervised != nullptr ? "ComponentFailed" : "InternalError",
-                          "task \"" + std::string(task) + "\" failed: " + error);
+  supervisor->report(Subject{.component = name},
+                     supervised != nullptr ? "ComponentFailed" : "InternalError",
+                     "task \"" + std::string(task) + "\" failed: " + error);
 }
 
 Supervisor::Supervisor(Env env) : state_(std::make_unique<State>()) {
   state_->owner = this;
-  state_->env = env_of_component(*state_, std::move(env), "main", false);
+  const auto* loop = env.executor.target<LoopExecutor>();
+  SKIFF_ENSURE(loop != nullptr, "a Supervisor needs the executor of an io_context");
+  state_->loop = &loop->context();
+  state_->env = state_->env_of(std::move(env), "main", nullptr);
 }
 
 Supervisor::~Supervisor() = default;
@@ -199,10 +217,8 @@ const Env& Supervisor::env() const noexcept { return state_->env; }
 
 std::vector<Supervisor::Failure> Supervisor::failures() const {
   std::vector<Failure> out;
-  for (const auto& [name, component] : state_->components) {
-    const SupervisedComponent* c = component.supervised;
-    if (c != nullptr && c->error) out.push_back({name, *c->error});
-  }
+  const std::lock_guard lock(state_->mutex);
+  for (const auto& [name, error] : state_->failures) out.push_back({name, error});
   return out;
 }
 
@@ -212,7 +228,8 @@ void Supervisor::on_incident(IncidentHandler handler) { state_->on_incident = st
 
 void Supervisor::quarantine(Subject subject) {
   std::string name = subject.name;
-  state_->quarantine.emplace(std::move(name), State::Quarantined{std::move(subject)});
+  state_->quarantine.emplace(std::piecewise_construct, std::tuple(std::move(name)),
+                             std::tuple(std::move(subject)));
 }
 
 void Supervisor::release(const Subject& subject) {
@@ -230,29 +247,30 @@ std::vector<Subject> Supervisor::quarantined() const {
 }
 
 bool Supervisor::inject_exception(std::string_view component) {
+  const std::lock_guard lock(state_->mutex);
   const auto it = state_->components.find(component);
   if (it == state_->components.end()) return false;
-  if (it->second.supervised != nullptr) {
-    it->second.supervised->tasks.spawn("fault injection", throw_injected());
-  } else {
-    asio::post(component_executor(state_->env.executor, &it->second.shared),
-               [] { throw std::runtime_error("injected exception"); });
-  }
+  asio::post(component_executor(&it->second.shared), [&target = it->second] {
+    if (target.supervised == nullptr) throw std::runtime_error("injected exception");
+    target.supervised->tasks.spawn("fault injection", throw_injected());
+  });
   return true;
 }
 
 void Supervisor::on_activity(std::function<void(const Subject&)> hook) {
-  state_->on_activity = std::move(hook);
+  state_->on_activity.store(std::make_shared<const decltype(hook)>(std::move(hook)));
+  state_->has_activity_hook = true;
 }
 
 Env component_env(const Env& env, std::string_view name) {
   const ComponentState* component = component_of(env.executor);
-  return component != nullptr ? env_of_component(*component->supervisor, env, name, false) : env;
+  return component != nullptr ? component->supervisor->env_of(env, name, component->strand) : env;
 }
 
 Env critical_component_env(const Env& env, std::string_view name) {
-  const ComponentState* component = component_of(env.executor);
-  return component != nullptr ? env_of_component(*component->supervisor, env, name, true) : env;
+  Env out = component_env(env, name);
+  if (ComponentState* component = component_of(out.executor)) component->critical = true;
+  return out;
 }
 
 TaskGroup& supervise(const Env& env, TaskGroup& parent, Lifecycle lifecycle) {

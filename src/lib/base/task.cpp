@@ -95,6 +95,10 @@ Signal& Signal::operator=(Signal&&) noexcept = default;
 Signal::~Signal() { notify_all(); }
 
 Task<void> Signal::wait() {
+  const ComponentState* owner = component_of(executor_);
+  const TaskContext* caller = current_context();
+  SKIFF_ENSURE(!owner || !caller || owner->strand == caller->component->strand,
+               "a task waits for a Signal of another strand");
   Waiter waiter;
   auto suspend = [this, &waiter](Waiter::Handler handler) {
     asio::cancellation_slot slot =
@@ -133,8 +137,7 @@ void TaskGroup::spawn(std::string name, Task<void> task) {
     finished(it, std::move(error));
     if (context != nullptr) context->component->release_context(context);
   };
-  asio::co_spawn(context != nullptr ? component_executor(executor_, context) : executor_,
-                 std::move(task),
+  asio::co_spawn(context != nullptr ? component_executor(context) : executor_, std::move(task),
                  asio::bind_cancellation_slot(entry->signal.slot(), std::move(on_end)));
 }
 
