@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <mutex>
 
 #include "skiff/lib/base/offload.hpp"
 
@@ -103,9 +104,19 @@ class PatternCache {
   std::size_t bytes_ = 0;
 };
 
-auto& verdict_cache() {
-  static thread_local PatternCache<RegexVerdict, 4U << 20U> cache;
-  return cache;
+// Of the process, because a strand that has offloaded a check may repeat it on another thread.
+std::mutex verdicts_mutex;                       // NOLINT
+PatternCache<RegexVerdict, 4U << 20U> verdicts;  // NOLINT
+
+std::optional<RegexVerdict> find_verdict(std::string_view pattern, RegexUse use) {
+  const std::lock_guard lock(verdicts_mutex);
+  const RegexVerdict* known = verdicts.find(pattern, use);
+  return known != nullptr ? std::optional(*known) : std::nullopt;
+}
+
+RegexVerdict add_verdict(std::string_view pattern, RegexUse use, RegexVerdict verdict) {
+  const std::lock_guard lock(verdicts_mutex);
+  return verdicts.add(pattern, use, verdict, 0);
 }
 
 RegexVerdict compile_and_check(std::string_view pattern, RegexUse use) {
@@ -186,12 +197,12 @@ bool Regex::partial_match(std::string_view text) const {
 }
 
 RegexVerdict check_regex(std::string_view pattern, RegexUse use) {
-  if (const auto* known = verdict_cache().find(pattern, use)) return *known;
-  return verdict_cache().add(pattern, use, compile_and_check(pattern, use), 0);
+  if (const auto known = find_verdict(pattern, use)) return *known;
+  return add_verdict(pattern, use, compile_and_check(pattern, use));
 }
 
 Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
-  if (const auto* known = verdict_cache().find(pattern, use)) co_return *known;
+  if (const auto known = find_verdict(pattern, use)) co_return *known;
   if (is_small_regex(pattern)) {
     co_await yield();
     co_return check_regex(pattern, use);
@@ -200,7 +211,7 @@ Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
   if (co_await run_offloading("skiff:patterns", [&] {
         return offload([&] { result = compile_and_check(pattern, use); });
       }))
-    verdict_cache().add(pattern, use, result, 0);
+    add_verdict(pattern, use, result);
   co_return result;
 }
 

@@ -49,6 +49,8 @@ FORBIDDEN = [
 ]
 # The memory budgets are the only state that connection threads share (docs/decisions/0049-connection-threads.md).
 ALLOWED = {("src/lib/http/server/memory_budget.cpp", "a mutex outside base")}
+# A cache of pure results, which all strands share (docs/decisions/0001-strands.md).
+ALLOWED |= {("src/api/regex.cpp", "a mutex outside base")}
 # The schema compiler is also built for the host of a cross build, without any library.
 ALLOWED |= {(str(path.relative_to(ROOT)), NOT_FMT) for path in ROOT.glob("src/api/tool/*")}
 

@@ -151,7 +151,7 @@ std::string expand(std::string_view text,
 bool is_plain_path(std::string_view pattern);
 // The cost (api/regex.hpp) of compiling `pattern`. That of a plain path is its length.
 std::size_t pattern_cost(std::string_view pattern);
-// The same by check_regex_offloading(). Later checks on the event loop find the verdict cached.
+// The same by check_regex_offloading(). Later checks find the verdict cached.
 Task<std::size_t> pattern_cost_offloading(std::string pattern);
 
 }  // namespace skiff::ingress::nginx

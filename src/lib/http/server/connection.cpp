@@ -9,6 +9,7 @@
 #include "server/remote_handler.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/strand.hpp"
 #include "sockets.hpp"
 #include "stream_bytes.hpp"
 
@@ -76,12 +77,11 @@ Task<void> Connection::handle(Request request, Exchange& exchange) {
 
 // Budgets are shared between threads, so any of them may evict this connection.
 std::function<void()> Connection::eviction_callback() {
-  return [weak = std::weak_ptr(self), executor = core.env.executor,
-          owner = std::this_thread::get_id()] {
+  return [weak = std::weak_ptr(self), executor = core.env.executor] {
     const auto close = [weak] {
       if (const auto connection = weak.lock()) (*connection)->evict();
     };
-    if (std::this_thread::get_id() == owner) return close();
+    if (is_running_on(executor)) return close();
     asio::post(executor, close);
   };
 }

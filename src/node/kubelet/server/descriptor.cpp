@@ -13,7 +13,7 @@ Descriptor::Descriptor(Executor executor, int fd) : fd_(executor) {
 }
 
 std::optional<std::string> Descriptor::read_now(std::size_t limit) {
-  // All descriptors are used on the event loop, so they can share one buffer.
+  // All descriptors are used on the node's strand, so they can share one buffer.
   static char buffer[kLargeReadBytes];
   for (;;) {
     if (!fd_.is_open()) return std::string();
