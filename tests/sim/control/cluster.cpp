@@ -1,6 +1,9 @@
 #include "cluster.hpp"
 
+#include <boost/asio/strand.hpp>
+
 #include "https_server.hpp"
+#include "skiff/api/client/strand_client.hpp"
 #include "skiff/controlplane/controllers/controllers.hpp"
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/controlplane/scheduler/scheduler.hpp"
@@ -84,11 +87,17 @@ class ApiServerProcess final : public Process {
   std::unique_ptr<simulated::Nodes> nodes_;
 };
 
+Env on_new_strand(SimCluster& cluster) {
+  Env env = cluster.env;
+  env.executor = asio::make_strand(cluster.io);
+  return env;
+}
+
 // After a gap it runs a second after the nodes, so that it sees their Leases renewed.
 class ControllerProcess final : public Process {
  public:
   explicit ControllerProcess(SimCluster& cluster)
-      : Process(cluster.timeline, cluster.env, "controllers", 1s),
+      : Process(cluster.timeline, on_new_strand(cluster), "controllers", 1s),
         cluster_(cluster),
         authority_(pki::CertificateAuthority::load(
                        pki::load_key_pair(cluster.directory + "/pki", "ca").value())
@@ -155,8 +164,9 @@ Process::Process(Timeline& timeline, Env shared, const std::string& name, Durati
 
 client::Client& Process::connect(registry::Registry& registry, registry::User user) {
   const std::string name = user.name;
-  return api_faults.connect(name,
-                            std::make_unique<registry::DirectClient>(registry, std::move(user)));
+  auto direct = std::make_unique<registry::DirectClient>(registry, std::move(user));
+  return api_faults.connect(
+      name, std::make_unique<client::StrandClient>(registry.env().executor, std::move(direct)));
 }
 
 SimCluster::SimCluster(std::uint64_t seed, std::string root, membership::Identity initial,
