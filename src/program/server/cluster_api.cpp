@@ -277,7 +277,7 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   }
   api::Value document = api::encode_record(out);
   for (const auto& feature : options_.features) feature->add_status(document);
-  if (extend_status_) extend_status_(document);
+  if (extend_status_) co_await extend_status_(&document);
   co_return document;
 }
 

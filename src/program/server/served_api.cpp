@@ -114,16 +114,18 @@ void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer&
   for (const char* path : {"/flagz", "/statusz"}) served.server.mount(path, &zpages);
   mux.mount("/", &served.server);
 
-  served.cluster.extend_status([in, env, &identity, &tokens, &tunnels](api::Value& status) {
-    cmdutil::StatusWarnings out = in.supervision.warnings();
-    in.append_node_warnings(out);
-    tokens.append_warnings(out);
-    agent::append_ca_expiry(identity.ca_pem, env.clock->wall(), out);
-    for (const auto& warning : out)
-      status.member("warnings").push_back(api::encode_record(warning));
-    status.erase("tunnels");
-    for (const auto& [node, source] : tunnels.sources()) status.member("tunnels").set(node, source);
-  });
+  served.cluster.extend_status(
+      [in, env, &identity, &tokens, &tunnels](api::Value* status) -> Task<void> {
+        cmdutil::StatusWarnings out = in.supervision.warnings();
+        co_await in.append_node_warnings(&out);
+        tokens.append_warnings(out);
+        agent::append_ca_expiry(identity.ca_pem, env.clock->wall(), out);
+        for (const auto& warning : out)
+          status->member("warnings").push_back(api::encode_record(warning));
+        status->erase("tunnels");
+        for (const auto& [node, source] : tunnels.sources())
+          status->member("tunnels").set(node, source);
+      });
 }
 
 }  // namespace

@@ -28,8 +28,8 @@ struct ApiInputs {
   daemon::Supervision& supervision;
   Datastore& datastore;  // open
   daemon::ExitStack& exits;
-  // Appends  the problems of this server's node.
-  std::function<void(cmdutil::StatusWarnings& warnings)> append_node_warnings;
+  // Appends the problems of this server's node.
+  std::function<Task<void>(cmdutil::StatusWarnings* warnings)> append_node_warnings;
 };
 
 // The API server does not report ready yet.

@@ -7,9 +7,11 @@
 #include <csignal>
 
 #include "aggregated_client.hpp"
+#include "connection_threads.hpp"
 #include "failover_client.hpp"
 #include "leader.hpp"
 #include "served_api.hpp"
+#include "skiff/api/client/strand_client.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -35,6 +37,7 @@
 #include "skiff/program/membership/kubernetes_release.hpp"
 #include "skiff/program/server/options.hpp"
 #include "skiff/storage/store/format.hpp"
+#include "strand_scope.hpp"
 #include "tls_options.hpp"
 
 namespace skiff::server {
@@ -130,8 +133,7 @@ class Server {
     shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
     const bool removed = datastore_.membership && datastore_.membership->was_removed();
-    if (worker_ && removed) co_await worker_->kill_pods();
-    if (worker_ && !removed) co_await worker_->kill_pods_on_host_shutdown();
+    co_await run_on(node_strand_.env.executor, stop_pods(removed));
     start_shutdown_timer();
     co_await exits_.unwind();
     shutdown_timer_.cancel();
@@ -165,8 +167,10 @@ class Server {
     SKIFF_CO_CHECK(co_await membership::select_release(env_, datastore_.store.get(),
                                                        node_.node_name, options_.release));
     SKIFF_CO_CHECK(co_await datastore_.encryption->initialize(datastore_.store.get()));
-    const auto node_warnings = [this](cmdutil::StatusWarnings& warnings) {
-      if (worker_) worker_->problems().append_unpublished(warnings);
+    const auto node_warnings = [this](cmdutil::StatusWarnings* warnings) {
+      return call_on(node_strand_.env.executor, [this, warnings] {
+        if (worker_) worker_->problems().append_unpublished(*warnings);
+      });
     };
     SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, access, scope, supervision_,
                                                           datastore_, exits_, node_warnings}));
@@ -255,31 +259,48 @@ class Server {
   Task<Result<void>> start_node(ServedApi api) {
     registry::Registry& registry = api.context.registry;
     const registry::DirectClient::Options own_node{.lists_without_quorum = true};
-    auto& local = exits_.make<AggregatedClient>(registry, api.server,
-                                                registry::node_user(node_.node_name), own_node);
-    client::Client* client = &local;
+    std::unique_ptr<client::Client> inner = std::make_unique<AggregatedClient>(
+        registry, api.server, registry::node_user(node_.node_name), own_node);
     if (datastore_.membership->shared()) {
-      client = failover_ = &exits_.make<FailoverClient>(env_, local, registry, api.server,
-                                                        node_.own_url(), datastore_.identity);
-      exits_.defer_join("node failover", tasks_);
+      auto failover =
+          std::make_unique<FailoverClient>(env_, exits_.own(std::move(inner)), registry, api.server,
+                                           node_.own_url(), datastore_.identity);
+      failover_ = failover.get();
+      inner = std::move(failover);
       supervise(env_, "node-failover", tasks_,
                 [this](TaskGroup& group) { group.spawn("node failover", failover_->run()); });
     }
-    worker_ = &exits_.make<agent::Worker>(env_, exits_, node_, worker_options(), host_.addresses,
-                                          *client);
-    exits_.defer([this] { worker_ = nullptr; });  // status requests continue
-    const joining::KubeletIdentity identity = datastore_.identity.for_kubelet();
+    auto& client = exits_.make<client::StrandClient>(registry.env().executor, std::move(inner));
+    exits_.defer_join("node failover and maintenance", tasks_);
+    exits_.defer_task("the node", [this] { return node_strand_.stop(); });
+    const Executor& strand = node_strand_.env.executor;
+    const auto make = [&, identity = datastore_.identity.for_kubelet(),
+                       options = worker_options()] {
+      daemon::ExitStack& exits = node_strand_.exits;
+      worker_ = &exits.make<agent::Worker>(node_strand_.env, exits, node_, options, host_.addresses,
+                                           client);
+      exits.defer([this] { worker_ = nullptr; });  // status requests continue
+      return worker_->make(identity);
+    };
     if (options_.worker.runtime_socket.empty()) {
-      SKIFF_CO_CHECK(co_await worker_->make(identity));
+      SKIFF_CO_CHECK(co_await run_on(strand, make));
     } else {  // this waits for the CRI runtime
-      const auto made = co_await race_for(worker_->make(identity), wait_for_stop());
+      const auto made = co_await race_for(run_on(strand, make), wait_for_stop());
       if (!made) co_return Error{Code::canceled, "stopped while waiting for the CRI runtime"};
       if (!*made) co_return made->error();
     }
     if (options_.write_kubeconfig == cmdutil::kHardenedKubeconfig)  // make() begins the record
       sys::record_host_change({sys::HostChange::Kind::file, options_.write_kubeconfig});
-    if (worker_->running_kubelet()) api.server.set_own_kubelet([this] { return dial_kubelet(); });
-    co_return co_await worker_->start(tasks_);
+    bool has_kubelet = false;
+    co_await call_on(strand, [&] { has_kubelet = worker_->running_kubelet() != nullptr; });
+    const auto dial = [this, strand] { return run_on(strand, [this] { return dial_kubelet(); }); };
+    if (has_kubelet) api.server.set_own_kubelet(dial);
+    co_return co_await run_on(strand, [this] { return worker_->start(node_strand_.tasks); });
+  }
+
+  Task<void> stop_pods(bool removed) {
+    if (worker_ && removed) co_await worker_->kill_pods();
+    if (worker_ && !removed) co_await worker_->kill_pods_on_host_shutdown();
   }
 
   Task<Result<UniqueFd>> dial_kubelet() {
@@ -335,7 +356,9 @@ class Server {
     api->set_front_proxy(joining::tls_identity(fresh.front_proxy));
     log_failure("connections to other servers", datastore_.membership->set_identity(fresh));
     if (failover_) log_failure("the node's failover", failover_->set_identity(fresh));
-    if (worker_) worker_->set_identity(fresh.for_kubelet());
+    asio::post(node_strand_.env.executor, [this, identity = fresh.for_kubelet()] {
+      if (worker_) worker_->set_identity(identity);
+    });
   }
 
   Task<void> wait_for_stop() {
@@ -403,6 +426,9 @@ class Server {
   BlockingPool blocking_;
   daemon::Supervision supervision_;
   Env env_;
+  agent::Worker* worker_ = nullptr;  // used only on node_strand_
+  StrandPool strands_{env_, strand_threads()};
+  StrandScope node_strand_{strands_.make_strand("node-strand")};
   TaskGroup tasks_;  // everything that uses the API
   Signal stop_signal_;
   asio::steady_timer shutdown_timer_;
@@ -412,7 +438,6 @@ class Server {
   Datastore datastore_{env_, node_, options_.membership, options_.certificates};
   daemon::ExitStack exits_{clock_};     // owns all other components
   FailoverClient* failover_ = nullptr;  // null unless the datastore is shared
-  agent::Worker* worker_ = nullptr;
 };
 
 }  // namespace

@@ -289,6 +289,20 @@ def loop_seconds(pid):
         return int(file.read().split()[0]) / 1e9
 
 
+def start_with_one_loop(server):
+    """A server that starts with one CPU runs all strands on its main thread, so the stalls of each are measured."""
+    cpus = os.sched_getaffinity(0)
+    server.options["env"] = {**os.environ, "SKIFF_CONNECTION_THREADS": "1"}
+    os.sched_setaffinity(0, {min(cpus)})
+    try:
+        server.start()
+    finally:
+        os.sched_setaffinity(0, cpus)
+    for thread in os.listdir(f"/proc/{server.process.pid}/task"):
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setaffinity(int(thread), cpus)
+
+
 class Prober(threading.Thread):
     """Keeps in `longest` the most CPU time that the loop used while one GET was unanswered. Kills a server that hangs."""
 
@@ -329,7 +343,8 @@ class Inflater:
         if self.server:
             self.server.kill()
             self.server.remove()
-        self.server = limit_memory(Server().with_users(), MEMORY_LIMIT).start()
+        self.server = limit_memory(Server().with_users(), MEMORY_LIMIT)
+        start_with_one_loop(self.server)
         self.api = self.server.api.as_user("admin").create_namespace(NAMESPACE)
         create_from_yaml(self.api, DEFINITIONS, "widgets.inflate.example.com", WIDGETS)
         self.api.create(

@@ -40,7 +40,7 @@ class ClusterApi final : public http::Handler {
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   // `extend` adds what only this server knows to a status, which may be the leader's.
-  void extend_status(std::function<void(api::Value& status)> extend) {
+  void extend_status(std::function<Task<void>(api::Value* status)> extend) {
     extend_status_ = std::move(extend);
   }
   // The caller starts it.
@@ -67,7 +67,7 @@ class ClusterApi final : public http::Handler {
   membership::Encryption& encryption_;
   membership::ClusterMembership& membership_;
   membership::KeyRotation key_rotation_;
-  std::function<void(api::Value&)> extend_status_;
+  std::function<Task<void>(api::Value*)> extend_status_;
   std::string other_cluster_;  // a warning for the status, until the following time
   TimePoint other_cluster_until_{};
 };
