@@ -4,6 +4,7 @@
 
 #include "aggregated_client.hpp"
 #include "builtins.hpp"
+#include "skiff/api/client/strand_client.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/membership/membership.hpp"
@@ -18,7 +19,6 @@ struct Leader::Components {
         term(std::make_shared<membership::LeadershipTerm>(registry.store(), election)),
         fenced{.leadership = term},
         manager(registry, registry::component_user("system:kube-controller-manager"), fenced),
-        scheduler_client(registry, registry::component_user("system:kube-scheduler"), fenced),
         builtins_client(registry, registry::master_user("system:builtin-addons"), fenced),
         informers(component_env(env, "leader-informers"), manager) {}
 
@@ -37,14 +37,12 @@ struct Leader::Components {
   registry::DirectClient::Options fenced;
   registry::DirectClient manager;  // reads for all controllers
   std::map<std::string, std::unique_ptr<client::Client>> accounts;
-  registry::DirectClient scheduler_client;
   registry::DirectClient builtins_client;
   client::InformerFactory informers;
   std::unique_ptr<controllers::Controllers> controllers;
-  std::unique_ptr<scheduler::Scheduler> scheduler;
 };
 
-Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
+Leader::Leader(Env env, StrandPool& strands, registry::Registry& registry, http::Handler& api,
                const daemon::NodeOptions& options, scheduler::Options scheduler,
                controllers::Options controllers, const membership::Identity& identity,
                etcd::Election* election, Feature::ServerScope scope)
@@ -59,6 +57,7 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       scope_(scope),
       identity_(identity),
       election_(election),
+      scheduler_(strands.make_strand("scheduler-strand")),
       leader_tasks_(env.executor),
       election_tasks_(env.executor) {}
 
@@ -155,6 +154,31 @@ controllers::Options Leader::controller_options() const {
   return o;
 }
 
+// Runs on the strand of `scope`: creating a client does not use the registry.
+client::Client& Leader::connect(StrandScope& scope, const registry::User& user) {
+  return scope.exits.make<client::StrandClient>(
+      registry_.env().executor,
+      std::make_unique<AggregatedClient>(registry_, api_, user, components_->fenced));
+}
+
+void Leader::start_scheduler() {
+  auto& client = connect(scheduler_, registry::component_user("system:kube-scheduler"));
+  auto& informers = scheduler_.exits.make<client::InformerFactory>(
+      component_env(scheduler_.env, "scheduler-informers"), client);
+  auto& instance = scheduler_.exits.make<std::unique_ptr<scheduler::Scheduler>>();
+  const Env env = component_env(scheduler_.env, "scheduler");
+  const auto create = [this, env, &client, &informers, &instance] {
+    const ComponentScope scope(env);
+    instance = std::make_unique<scheduler::Scheduler>(env, client, informers, scheduler_options_);
+    return Result<void>();
+  };
+  create().value();
+  scheduler_.exits.defer_join("the scheduler", scheduler_.tasks);
+  supervise(env, "scheduler-informers", scheduler_.tasks,
+            [&informers](TaskGroup& group) { informers.start(group); });
+  supervise(env, scheduler_.tasks, &instance, create);
+}
+
 void Leader::start_components() {
   components_ = std::make_unique<Components>(env_, registry_, api_, election_);
   for (const controllers::ControllerDescriptor& controller : controller_options_.additional) {
@@ -167,14 +191,6 @@ void Leader::start_components() {
   };
   components_->controllers = std::make_unique<controllers::Controllers>(
       env_, client_of, components_->informers, controller_options());
-  const Env scheduler_env = component_env(env_, "scheduler");
-  const auto make_scheduler = [this, scheduler_env] {
-    const ComponentScope scope(scheduler_env);
-    components_->scheduler = std::make_unique<scheduler::Scheduler>(
-        scheduler_env, components_->scheduler_client, components_->informers, scheduler_options_);
-    return Result<void>();
-  };
-  if (!options_.disabled("scheduler")) make_scheduler().value();
   supervise(env_, "leader-informers", leader_tasks_,
             [this](TaskGroup& group) { components_->informers.start(group); });
   components_->controllers->start(leader_tasks_);
@@ -184,13 +200,14 @@ void Leader::start_components() {
                                                         &components_->informers, &options_));
     });
   }
-  supervise(scheduler_env, leader_tasks_, &components_->scheduler, make_scheduler);
 }
 
 Task<void> Leader::run_terms() {
   while (!stopping_) {
     co_await await_leadership();
     start_components();
+    if (!options_.disabled("scheduler"))
+      co_await call_on(scheduler_.env.executor, [this] { start_scheduler(); });
     co_await await_leadership_loss();
     log::info("server", "leadership lost; stopping controllers");
     co_await stop_components();
@@ -202,6 +219,7 @@ Task<void> Leader::run_terms() {
 Task<void> Leader::stop_components() {
   if (components_) components_->term->end();
   co_await leader_tasks_.cancel_and_join();
+  co_await scheduler_.stop();
   components_.reset();
 }
 

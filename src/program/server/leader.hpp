@@ -13,14 +13,15 @@
 #include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
+#include "strand_scope.hpp"
 
 namespace skiff::server {
 
 class Leader {
  public:
-  // `registry`, `api`, `options`, `identity` (which may be renewed meanwhile) and `election` (null:
-  // follow the store's leadership) outlive this.
-  Leader(Env env, registry::Registry& registry, http::Handler& api,
+  // `strands`, `registry`, `api`, `options`, `identity` (which may be renewed meanwhile) and
+  // `election` (null: follow the store's leadership) outlive this.
+  Leader(Env env, StrandPool& strands, registry::Registry& registry, http::Handler& api,
          const daemon::NodeOptions& options, scheduler::Options scheduler,
          controllers::Options controllers, const membership::Identity& identity,
          etcd::Election* election, Feature::ServerScope scope);
@@ -35,6 +36,8 @@ class Leader {
   Task<void> run_terms();
   Task<void> await_leadership();
   Task<void> await_leadership_loss();
+  client::Client& connect(StrandScope& scope, const registry::User& user);
+  void start_scheduler();
   void start_components();
   controllers::Options controller_options() const;
   Task<void> stop_components();
@@ -51,6 +54,7 @@ class Leader {
   etcd::Election* election_;
   bool stopping_ = false;
   std::unique_ptr<Components> components_;
+  StrandScope scheduler_;
   TaskGroup leader_tasks_;    // tasks that run while leader
   TaskGroup election_tasks_;  // watches for leadership changes
 };

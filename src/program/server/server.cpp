@@ -225,9 +225,9 @@ class Server {
     supervision_.start(tasks_, client, false);
     exits_.defer_task("etcd leader election",
                       [this] { return datastore_.membership->leave_election(); });
-    auto& leader = exits_.make<Leader>(env_, registry, api.server, node_, options_.scheduler,
-                                       options_.controllers, datastore_.identity,
-                                       datastore_.membership->election(), api.context.scope);
+    auto& leader = exits_.make<Leader>(
+        env_, strands_, registry, api.server, node_, options_.scheduler, options_.controllers,
+        datastore_.identity, datastore_.membership->election(), api.context.scope);
     leader.start();
     exits_.defer_task("controllers and scheduler", [&leader] { return leader.stop(); });
     if (api.context.scope.node) SKIFF_CO_CHECK(co_await start_node(api));
