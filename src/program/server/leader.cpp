@@ -1,46 +1,12 @@
 #include "leader.hpp"
 
-#include <map>
-
 #include "aggregated_client.hpp"
 #include "builtins.hpp"
 #include "skiff/api/client/strand_client.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/program/joining/credentials.hpp"
-#include "skiff/program/membership/membership.hpp"
 
 namespace skiff::server {
-
-struct Leader::Components {
-  Components(Env env, registry::Registry& registry, http::Handler& api,
-             const etcd::Election* election)
-      : registry(registry),
-        api(api),
-        term(std::make_shared<membership::LeadershipTerm>(registry.store(), election)),
-        fenced{.leadership = term},
-        manager(registry, registry::component_user("system:kube-controller-manager"), fenced),
-        builtins_client(registry, registry::master_user("system:builtin-addons"), fenced),
-        informers(component_env(env, "leader-informers"), manager) {}
-
-  client::Client& controller_client(const std::string& account) {
-    const auto [at, added] = accounts.try_emplace(account, nullptr);
-    if (added) {
-      const registry::User user = registry::controller_user(account);
-      at->second = std::make_unique<AggregatedClient>(registry, api, user, fenced);
-    }
-    return *at->second;
-  }
-
-  registry::Registry& registry;
-  http::Handler& api;
-  std::shared_ptr<membership::LeadershipTerm> term;
-  registry::DirectClient::Options fenced;
-  registry::DirectClient manager;  // reads for all controllers
-  std::map<std::string, std::unique_ptr<client::Client>> accounts;
-  registry::DirectClient builtins_client;
-  client::InformerFactory informers;
-  std::unique_ptr<controllers::Controllers> controllers;
-};
 
 Leader::Leader(Env env, StrandPool& strands, registry::Registry& registry, http::Handler& api,
                const daemon::NodeOptions& options, scheduler::Options scheduler,
@@ -57,11 +23,9 @@ Leader::Leader(Env env, StrandPool& strands, registry::Registry& registry, http:
       scope_(scope),
       identity_(identity),
       election_(election),
+      controllers_(strands.make_strand("controllers-strand")),
       scheduler_(strands.make_strand("scheduler-strand")),
-      leader_tasks_(env.executor),
       election_tasks_(env.executor) {}
-
-Leader::~Leader() = default;
 
 void Leader::start() {
   Lifecycle lifecycle;
@@ -129,12 +93,16 @@ Names retained_controllers() {
 controllers::Options Leader::controller_options() const {
   controllers::Options o = controller_options_;
   o.ca_pem = identity_.published_ca_pem;
-  o.front_proxy = [this] { return joining::tls_identity(identity_.front_proxy); };
+  o.front_proxy = [this] {
+    return run_on(env_.executor, [this]() -> Task<http::TlsIdentity> {
+      co_return joining::tls_identity(identity_.front_proxy);
+    });
+  };
   o.cluster_cidr = options_.cluster.cluster_cidr.to_string();
   o.cluster_dns = daemon::comma_separated(options_.cluster_dns());
   o.rancher_local_path = !options_.disabled("local-storage");
   o.read_api = [this](std::string path, controllers::ApiQuery query) {
-    return autoscaler_api_.get(std::move(path), std::move(query));
+    return run_on(registry_.env().executor, [=, this] { return autoscaler_api_.get(path, query); });
   };
   if (options_.disabled("controllers")) o.disabled = all_except(retained_controllers());
   if (!scope_.controllers) o.disabled = all_except(apiserver_controllers());
@@ -156,9 +124,9 @@ controllers::Options Leader::controller_options() const {
 
 // Runs on the strand of `scope`: creating a client does not use the registry.
 client::Client& Leader::connect(StrandScope& scope, const registry::User& user) {
+  const registry::DirectClient::Options fenced{.leadership = term_};
   return scope.exits.make<client::StrandClient>(
-      registry_.env().executor,
-      std::make_unique<AggregatedClient>(registry_, api_, user, components_->fenced));
+      registry_.env().executor, std::make_unique<AggregatedClient>(registry_, api_, user, fenced));
 }
 
 void Leader::start_scheduler() {
@@ -179,52 +147,55 @@ void Leader::start_scheduler() {
   supervise(env, scheduler_.tasks, &instance, create);
 }
 
-void Leader::start_components() {
-  components_ = std::make_unique<Components>(env_, registry_, api_, election_);
-  for (const controllers::ControllerDescriptor& controller : controller_options_.additional) {
-    if (!controller.privileged) continue;
-    components_->accounts[controller.account] = std::make_unique<registry::DirectClient>(
-        registry_, registry::master_user("system:" + controller.account), components_->fenced);
-  }
+void Leader::start_controllers(controllers::Options options) {
+  const Env& env = controllers_.env;
+  daemon::ExitStack& exits = controllers_.exits;
+  auto& informers = exits.make<client::InformerFactory>(
+      component_env(env, "leader-informers"),
+      connect(controllers_, registry::component_user("system:kube-controller-manager")));
   const auto client_of = [this](const std::string& account) -> client::Client& {
-    return components_->controller_client(account);
-  };
-  components_->controllers = std::make_unique<controllers::Controllers>(
-      env_, client_of, components_->informers, controller_options());
-  supervise(env_, "leader-informers", leader_tasks_,
-            [this](TaskGroup& group) { components_->informers.start(group); });
-  components_->controllers->start(leader_tasks_);
-  if (scope_.addons) {
-    supervise(env_, "builtin-addons", leader_tasks_, [this](TaskGroup& group) {
-      group.spawn("built-in add-ons", maintain_builtins(env_, &components_->builtins_client,
-                                                        &components_->informers, &options_));
+    const bool privileged = std::ranges::any_of(controller_options_.additional, [&](const auto& c) {
+      return c.privileged && c.account == account;
     });
-  }
+    return connect(controllers_, privileged ? registry::master_user("system:" + account)
+                                            : registry::controller_user(account));
+  };
+  auto& addons = connect(controllers_, registry::master_user("system:builtin-addons"));
+  auto& all = exits.make<controllers::Controllers>(env, client_of, informers, std::move(options));
+  exits.defer_join("controllers", controllers_.tasks);
+  supervise(env, "leader-informers", controllers_.tasks,
+            [&informers](TaskGroup& group) { informers.start(group); });
+  all.start(controllers_.tasks);
+  if (!scope_.addons) return;
+  supervise(env, "builtin-addons", controllers_.tasks,
+            [this, &addons, &informers](TaskGroup& group) {
+              group.spawn("built-in add-ons",
+                          maintain_builtins(controllers_.env, &addons, &informers, &options_));
+            });
 }
 
 Task<void> Leader::run_terms() {
-  while (!stopping_) {
+  for (;;) {
     co_await await_leadership();
-    start_components();
+    term_ = std::make_shared<membership::LeadershipTerm>(registry_.store(), election_);
+    co_await call_on(controllers_.env.executor,
+                     std::bind_front(&Leader::start_controllers, this, controller_options()));
     if (!options_.disabled("scheduler"))
       co_await call_on(scheduler_.env.executor, [this] { start_scheduler(); });
     co_await await_leadership_loss();
     log::info("server", "leadership lost; stopping controllers");
     co_await stop_components();
-    // Joining a TaskGroup disables cancellation for this task, so enable it again.
-    co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
   }
 }
 
 Task<void> Leader::stop_components() {
-  if (components_) components_->term->end();
-  co_await leader_tasks_.cancel_and_join();
+  if (term_) term_->end();  // first, because the strands go on writing until they are stopped
+  co_await controllers_.stop();
   co_await scheduler_.stop();
-  components_.reset();
+  term_.reset();
 }
 
 Task<void> Leader::stop() {
-  stopping_ = true;
   co_await election_tasks_.cancel_and_join();
   co_await stop_components();
 }

@@ -12,6 +12,7 @@
 #include "skiff/controlplane/scheduler/scheduler.hpp"
 #include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/membership.hpp"
 #include "skiff/storage/etcd/etcd.hpp"
 #include "strand_scope.hpp"
 
@@ -25,20 +26,18 @@ class Leader {
          const daemon::NodeOptions& options, scheduler::Options scheduler,
          controllers::Options controllers, const membership::Identity& identity,
          etcd::Election* election, Feature::ServerScope scope);
-  ~Leader();
 
   void start();
   // Stops all components. After start(), must complete before destruction.
   Task<void> stop();
 
  private:
-  struct Components;
   Task<void> run_terms();
   Task<void> await_leadership();
   Task<void> await_leadership_loss();
   client::Client& connect(StrandScope& scope, const registry::User& user);
   void start_scheduler();
-  void start_components();
+  void start_controllers(controllers::Options options);
   controllers::Options controller_options() const;
   Task<void> stop_components();
 
@@ -52,10 +51,9 @@ class Leader {
   Feature::ServerScope scope_;
   const membership::Identity& identity_;
   etcd::Election* election_;
-  bool stopping_ = false;
-  std::unique_ptr<Components> components_;
+  std::shared_ptr<membership::LeadershipTerm> term_;  // changes only while both strands are empty
+  StrandScope controllers_;
   StrandScope scheduler_;
-  TaskGroup leader_tasks_;    // tasks that run while leader
   TaskGroup election_tasks_;  // watches for leadership changes
 };
 

@@ -15,7 +15,14 @@ from manifests import demo_pod, deployment, manifest, network_policy, service
 from networks import dns_query, exchange
 from node_state import children_of
 
-CONTAINED = {"main", "images", "tunnel", "node-strand", "scheduler-strand"}  # an exception ends only the operation that threw it
+CONTAINED = {
+    "main",
+    "images",
+    "tunnel",
+    "node-strand",
+    "scheduler-strand",
+    "controllers-strand",
+}  # an exception ends only the operation that threw it
 AGENT_COMPONENTS = """runtime kubelet proxy dns ingress pod-network network-policy node-informers certificates server-list
     incident-reporter""".split()
 SYMBOLS = SKIFF if SANITIZER else SKIFF + ".debug"  # only the release binary is stripped

@@ -44,7 +44,7 @@ struct Options {
   std::string cluster_dns;
   bool rancher_local_path = true;  // serve the StorageClasses of rancher.io/local-path
   // The client identity for APIService availability checks. If unset, they are disabled.
-  std::function<http::TlsIdentity()> front_proxy;
+  std::function<Task<http::TlsIdentity>()> front_proxy;
   // A node becomes Unknown if neither its Lease nor its status is renewed within this period.
   Duration node_grace = 50s;
   // Finished pods beyond this number are deleted, oldest first. 0: never.

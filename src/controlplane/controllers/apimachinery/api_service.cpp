@@ -77,7 +77,7 @@ constexpr std::size_t kAttempts = 5;
 
 class ApiServiceAvailability final : public LoopController {
  public:
-  ApiServiceAvailability(Context context, std::function<http::TlsIdentity()> front_proxy)
+  ApiServiceAvailability(Context context, std::function<Task<http::TlsIdentity>()> front_proxy)
       : LoopController(context, "apiservice-availability"), front_proxy_(std::move(front_proxy)) {
     slices_.add_index(kByService, service_of_slice);
     api_services_.add_index(kByService, [](APIService api_service) {
@@ -121,7 +121,7 @@ class ApiServiceAvailability final : public LoopController {
   }
   Task<Result<void>> probe(Ptr<APIService> api_service, std::vector<std::string> endpoints);
 
-  std::function<http::TlsIdentity()> front_proxy_;
+  std::function<Task<http::TlsIdentity>()> front_proxy_;
   CachedResource<APIService> api_services_ = resource<APIService>();
   CachedResource<corev1::Service> services_ = resource<corev1::Service>();
   CachedResource<api::discoveryv1::EndpointSlice> slices_ =
@@ -170,7 +170,7 @@ Task<Result<void>> ApiServiceAvailability::probe(Ptr<APIService> api_service,
   const auto spec = api_service->spec();
   http::ClientOptions options;
   options.connect_timeout = kTimeout;
-  options.tls.identity = front_proxy_();
+  options.tls.identity = co_await front_proxy_();
   options.tls.insecure_skip_verify = spec.insecure_skip_tls_verify();
   options.tls.server_name = spec.service().name() + "." + spec.service().namespace_() + ".svc";
   SKIFF_CO_TRY(options.tls.ca_pem, base64_decode(spec.ca_bundle()));
