@@ -71,7 +71,7 @@ class OwnerTallies {
                Factory make = construct)
       : pods_(pods),
         make_(std::move(make)),
-        scan_counter_(loop.context().env, std::string(loop.name())),
+        examined_(examined_objects(loop.context().env, std::string(loop.name()))),
         incremental_(sees_all_changes(loop.context().env)) {
     loop.on_change(pods.resource(), [this](const PodPtr& previous, const PodPtr& current) {
       if (tallies_.empty()) return;
@@ -80,31 +80,29 @@ class OwnerTallies {
     });
   }
 
-  // Returns the tally once it reflects the cache. Fails if the owner's selector is invalid.
-  Task<Result<TallyPtr>> current(OwnerPtr owner) {
+  // Returns the tally, which reflects the cache. Fails if the owner's selector is invalid.
+  Result<TallyPtr> current(OwnerPtr owner) {
     TallyPtr tally = find(owner->key());
     if (!incremental_ || !tally || !tally->applies_to(*owner)) {
-      SKIFF_CO_TRY(api::LabelSelector selector, pods_.selector_of(*owner));
+      SKIFF_TRY(api::LabelSelector selector, pods_.selector_of(*owner));
       tally = make_(owner, std::move(selector), pods_.candidates(*owner));
       tallies_.insert_or_assign(owner->key(), tally);
     }
-    co_await tally->catch_up(&scan_counter_);
-    co_return tally;
+    tally->catch_up(examined_);
+    return tally;
   }
 
   // Also adopts and releases pods. The result is then a copy that includes the adopted ones,
   // because the original must not get ahead of the cache.
   Task<Result<TallyPtr>> claim_pods(OwnerPtr owner, Outcome* outcome) {
-    SKIFF_CO_TRY(const TallyPtr tally, co_await current(owner));
+    SKIFF_CO_TRY(const TallyPtr tally, current(owner));
     const std::vector<PodPtr> candidates = tally->to_claim();
     if (candidates.empty()) co_return tally;
     const auto copy = std::make_shared<Tally>(*tally);
     SKIFF_CO_TRY(const std::vector<PodPtr> adopted,
                  co_await pods_.adopt_or_release(owner, candidates, outcome));
-    for (const PodPtr& pod : adopted) {
-      copy->set(pod->name(), pod);
-      if (scan_counter_.examine()) co_await yield();
-    }
+    for (const PodPtr& pod : adopted) copy->set(pod->name(), pod);
+    examined_.add(adopted.size());
     co_return copy;
   }
 
@@ -114,7 +112,7 @@ class OwnerTallies {
     return found == tallies_.end() ? nullptr : found->second;
   }
   void erase(const NamespacedName& owner) { tallies_.erase(owner); }
-  ScanCounter& scan_counter() { return scan_counter_; }
+  metrics::Counter& examined() { return examined_; }
 
  private:
   static TallyPtr construct(OwnerPtr owner, api::LabelSelector selector, std::vector<PodPtr> pods) {
@@ -138,7 +136,7 @@ class OwnerTallies {
 
   ControllerRefManager<corev1::Pod>& pods_;
   Factory make_;
-  ScanCounter scan_counter_;
+  metrics::Counter& examined_;
   const bool incremental_;
   std::map<NamespacedName, TallyPtr> tallies_;
 };

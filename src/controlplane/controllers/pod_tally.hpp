@@ -8,23 +8,11 @@
 
 #include "controller.hpp"
 #include "objects.hpp"
-#include "skiff/lib/base/pacer.hpp"
 
 namespace skiff::controllers {
 
-// Measures a controller's work in pods or endpoints that it examines, and tells a long scan when to
-// let other tasks run. Exported as skiff_controller_examined_objects_total.
-class ScanCounter {
- public:
-  ScanCounter(const Env& env, std::string controller);
-
-  // Counts `objects`. Returns true when a caller that can suspend should yield().
-  bool examine(std::size_t objects = 1);
-
- private:
-  metrics::Counter* examined_ = nullptr;
-  YieldCounter work_{500};  // a few milliseconds
-};
+// Measures a controller's work in the pods, nodes and endpoints that it examines.
+metrics::Counter& examined_objects(const Env& env, std::string controller);
 
 // False if informers skip the events or the index entries of a quarantined object. State that is
 // updated from events must then be rebuilt for each reconcile. Objects are quarantined only when
@@ -44,9 +32,8 @@ class PodTally {
   void record(std::string name, PodPtr pod) {
     changed_.insert_or_assign(std::move(name), std::move(pod));
   }
-  // Returns when the totals reflect the cache. Several tasks may call it at once; each must keep
-  // the tally alive.
-  Task<void> catch_up(ScanCounter* scan_counter);
+  // Makes the totals reflect the cache.
+  void catch_up(metrics::Counter& examined);
 
   // Replaces what the pod of this name contributes. `pod` is null if there is none.
   virtual void set(const std::string& name, const PodPtr& pod) = 0;

@@ -107,7 +107,7 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   }
   tally->fill(
       snapshot, [this](const std::string& node) { return nodes_.get("", node); }, now());
-  tallies_.scan_counter().examine(snapshot.nodes.size());
+  tallies_.examined().add(snapshot.nodes.size());
   snapshot.failure_delay = [this, key](const std::string& node) {
     return failure_delay(key, node);
   };

@@ -27,7 +27,7 @@ class ReplicaSetController final : public LoopController {
  private:
   using TallyPtr = std::shared_ptr<ReplicaTally>;
 
-  Task<PodsPerNode> count_sibling_pods(Ptr<appsv1::ReplicaSet> set);
+  PodsPerNode count_sibling_pods(Ptr<appsv1::ReplicaSet> set);
   Task<Result<void>> manage_replicas(Ptr<appsv1::ReplicaSet> set, TallyPtr tally,
                                      PodsPerNode related, Outcome* outcome,
                                      ReplicaFailure* failure);
@@ -49,7 +49,7 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
   SKIFF_CO_TRY(const TallyPtr tally, co_await tallies_.claim_pods(set, &outcome));
   PodsPerNode related;
   if (tally->counts(now()).replicas > replicas_or_default(set->spec())) {
-    related = co_await count_sibling_pods(set);
+    related = count_sibling_pods(set);
   }
   const ReplicaCounts counts = tally->counts(now());
   const TimePoint counted_at = context_.env.clock->now();
@@ -70,20 +70,18 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
 }
 
 // How many active pods of the other ReplicaSets of the same Deployment run on each node.
-Task<PodsPerNode> ReplicaSetController::count_sibling_pods(Ptr<appsv1::ReplicaSet> set) {
+PodsPerNode ReplicaSetController::count_sibling_pods(Ptr<appsv1::ReplicaSet> set) {
   PodsPerNode nodes;
   const metav1::OwnerReference parent = api::controller_of(*set);
-  if (!parent.is_set()) co_return nodes;
+  if (!parent.is_set()) return nodes;
   const auto siblings = sets_.by_index(kByController, parent.uid());
-  for (const Ptr<appsv1::ReplicaSet>& listed : siblings) {
-    // It may have been deleted or replaced while an earlier one was counted.
-    const Ptr<appsv1::ReplicaSet> sibling = sets_.get(listed->key());
-    if (!sibling || sibling->ns() != set->ns() || sibling->name() == set->name()) continue;
-    const Result<TallyPtr> tally = co_await tallies_.current(sibling);
+  for (const Ptr<appsv1::ReplicaSet>& sibling : siblings) {
+    if (sibling->ns() != set->ns() || sibling->name() == set->name()) continue;
+    const Result<TallyPtr> tally = tallies_.current(sibling);
     if (!tally) continue;
     for (const auto& [node, pods] : (*tally)->pods_per_node()) nodes[node] += pods;
   }
-  co_return nodes;
+  return nodes;
 }
 
 Task<Result<void>> ReplicaSetController::manage_replicas(Ptr<appsv1::ReplicaSet> set,

@@ -117,7 +117,7 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
     co_return co_await delete_if_expired(job);
   }
   SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(job, &outcome));
-  tallies_.scan_counter().examine(tally->finished().size());
+  tallies_.examined().add(tally->finished().size());
   const auto& [uid, recorded] = failures_[key];
   const JobFailures failures = uid == job->uid() ? recorded : JobFailures();
   JobPlan plan = plan_job(*job, *tally, failures, now());

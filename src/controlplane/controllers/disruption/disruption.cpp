@@ -72,7 +72,7 @@ class DisruptionController final : public LoopController {
       watches_replicas<corev1::ReplicationController>();
   CachedResource<appsv1::StatefulSet> stateful_sets_ = watches_replicas<appsv1::StatefulSet>();
   RestMapper mapper_{resource<Crd>()};
-  ScanCounter scan_counter_{context_.env, "disruption"};
+  metrics::Counter& examined_ = examined_objects(context_.env, "disruption");
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
 };
@@ -164,7 +164,7 @@ Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   const BudgetPtr budget = budgets_.get(key);
   if (!budget) co_return outcome;
   SKIFF_CO_TRY(const std::shared_ptr<BudgetTally> selected, tally_of(*budget));
-  co_await selected->catch_up(&scan_counter_);
+  selected->catch_up(examined_);
   if (selected->pods() == 0) event(*budget, "Normal", "NoPods", "No matching pods found");
   Result<std::int64_t> scale = 0;
   if (needs_scale(*budget)) scale = co_await expected_scale(key.ns, selected.get());

@@ -148,7 +148,7 @@ class GarbageCollector final : public LoopController {
   std::size_t built_in_count_ = 0;
   std::vector<std::unique_ptr<Sink>> sinks_;
   Signal sinks_changed_;
-  ScanCounter scan_counter_{context_.env, "garbagecollector"};
+  metrics::Counter& examined_ = examined_objects(context_.env, "garbagecollector");
   OwnerGraph graph_;
   std::set<std::string> unresolved_;  // the UIDs of objects with an owner of an unknown kind
   std::string last_not_found_;  // an owner's UID, so that its dependents do not all search for it
@@ -422,7 +422,7 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
 // Foreground deletion: the owner is deleted once it has no blocking dependents.
 Task<Result<void>> GarbageCollector::process_foreground_deletion(GraphNode node) {
   const std::vector<const GraphNode*> blocking = graph_.blocking_dependents(node.uid);
-  scan_counter_.examine(blocking.size());
+  examined_.add(blocking.size());
   if (blocking.empty()) {
     co_return co_await remove_finalizer(std::move(node), kForeground);
   }

@@ -113,7 +113,7 @@ class NamespaceController final : public LoopController {
   CachedResource<api::apiregistrationv1::APIService> api_services_ =
       resource<api::apiregistrationv1::APIService>();
   ReadApi read_api_;
-  ScanCounter scan_counter_{context_.env, "namespace"};
+  metrics::Counter& examined_ = examined_objects(context_.env, "namespace");
   std::map<std::string, Backoff> recheck_delays_;
   std::map<std::string, TimePoint> start_times_;  // of deleting the content
 };
@@ -192,7 +192,7 @@ Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
     any = any || !page.items.empty();
     options.continue_token = std::move(page.continue_token);
-    if (scan_counter_.examine(page.items.size())) co_await yield();
+    examined_.add(page.items.size());
     const Result<void> result = co_await delete_objects(ref, page.items);
     if (deleted) deleted = result;
   } while (!options.continue_token.empty());
@@ -212,7 +212,7 @@ Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingConten
         ++remaining->finalizers[finalizer];
       }
     }
-    if (scan_counter_.examine(page.items.size())) co_await yield();
+    examined_.add(page.items.size());
   } while (!options.continue_token.empty());
   co_return Result<void>{};
 }

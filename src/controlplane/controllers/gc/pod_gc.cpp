@@ -54,7 +54,7 @@ class PodGcController final : public LoopController {
   std::size_t limit_;
   CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
-  ScanCounter scan_counter_{context_.env, "podgc"};
+  metrics::Counter& examined_ = examined_objects(context_.env, "podgc");
   std::set<FinishedPodRank> finished_;
 };
 
@@ -122,7 +122,7 @@ Task<Result<Outcome>> PodGcController::delete_excess_finished() {
     finished.push_back(std::move(pod));
     ++at;
   }
-  scan_counter_.examine(finished.size());
+  examined_.add(finished.size());
   std::vector<Write> writes;
   for (const PodPtr& pod : finished) {
     writes.push_back(delete_write(resources::kPods, *pod));

@@ -63,11 +63,11 @@ void fill(Draft& draft, EndpointRefs& left, std::size_t keep) {
 
 class EndpointPlanner {
  public:
-  EndpointPlanner(const SliceInput& input, ScanCounter* scan_counter)
+  EndpointPlanner(const SliceInput& input, metrics::Counter& examined)
       : prototype_(*input.prototype),
         sets_annotations_(input.sets_annotations),
         changed_(input.changed),
-        scan_counter_(scan_counter) {
+        examined_(examined) {
     for (const Ptr<EndpointSlice>& slice : input.existing) {
       if (slice->deleting()) continue;
       const std::string key = group_key(slice->address_type().str(), slice->ports());
@@ -95,7 +95,7 @@ class EndpointPlanner {
   }
 
   // `desired` must outlive the planner.
-  Task<void> plan_group(const EndpointGroup* desired) {
+  void plan_group(const EndpointGroup* desired) {
     std::vector<Draft> drafts;
     if (auto found = drafts_.extract(group_key(desired->address_type, *desired->ports))) {
       drafts = std::move(found.mapped());
@@ -103,10 +103,10 @@ class EndpointPlanner {
     std::map<std::string, Endpoint> by_identity;
     for (const Document<Endpoint>& endpoint : desired->endpoints) {
       by_identity.insert_or_assign(identity(*endpoint), *endpoint);
-      if (scan_counter_->examine()) co_await yield();
+      examined_.add();
     }
     for (Draft& draft : drafts) {
-      if (scan_counter_->examine(refresh_endpoints(draft, by_identity))) co_await yield();
+      examined_.add(refresh_endpoints(draft, by_identity));
     }
     EndpointRefs left;
     for (const auto& [id, endpoint] : by_identity) left.push_back(endpoint);
@@ -119,13 +119,13 @@ class EndpointPlanner {
       ++families_[desired->address_type];
       if (!draft.changed || !reserve_copy(desired->ports)) continue;
       update(*draft.slice, make_slice(*desired, draft.kept, draft.planned));
-      if (scan_counter_->examine(draft.size())) co_await yield();
+      examined_.add(draft.size());
     }
     while (!left.empty()) {
       const std::size_t count = std::min(left.size(), kMaxPerSlice);
       add(*desired, std::span(left).last(count));
       left.erase(left.end() - static_cast<long>(count), left.end());
-      if (scan_counter_->examine(count)) co_await yield();
+      examined_.add(count);
     }
   }
 
@@ -236,7 +236,7 @@ class EndpointPlanner {
   EndpointSlice prototype_;
   bool sets_annotations_;
   const std::optional<ChangedPods>& changed_;
-  ScanCounter* scan_counter_;
+  metrics::Counter& examined_;
   std::map<std::string, std::vector<Draft>> drafts_;
   std::map<std::string, int> families_;              // kept and new slices, by address family
   std::vector<Document<EndpointSlice>> new_slices_;  // without metadata
@@ -255,11 +255,11 @@ std::vector<std::string> service_of_slice(EndpointSlice slice) {
   return {service_key(slice).to_string()};
 }
 
-Task<SliceChanges> plan_slices(SliceInput input, ScanCounter* scan_counter) {
-  EndpointPlanner planner(input, scan_counter);
+SliceChanges plan_slices(SliceInput input, metrics::Counter& examined) {
+  EndpointPlanner planner(input, examined);
   if (input.changed) planner.add_unchanged_groups(input.desired);
-  for (const EndpointGroup& group : input.desired) co_await planner.plan_group(&group);
-  co_return planner.finish(input.placeholders);
+  for (const EndpointGroup& group : input.desired) planner.plan_group(&group);
+  return planner.finish(input.placeholders);
 }
 
 }  // namespace skiff::controllers

@@ -53,9 +53,9 @@ SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod);
 // The zone of a pod's node, which may be "", or nullopt to leave the pod out.
 using ZoneOf = std::function<std::optional<std::string>(corev1::Pod pod)>;
 // The endpoints of those `pods` that `service` selects.
-Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service,
-                                                    std::vector<Ptr<corev1::Pod>> pods,
-                                                    ZoneOf zone_of, ScanCounter* scan_counter);
+std::vector<EndpointGroup> endpoint_groups_of(Ptr<corev1::Service> service,
+                                              std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
+                                              metrics::Counter& examined);
 // The endpoints of the slices that mirror a custom Endpoints object.
 std::vector<EndpointGroup> mirrored_groups(corev1::Endpoints endpoints);
 
@@ -84,7 +84,7 @@ struct SliceInput {
   bool sets_annotations = false;  // existing slices also get those of the prototype
 };
 
-Task<SliceChanges> plan_slices(SliceInput input, ScanCounter* scan_counter);
+SliceChanges plan_slices(SliceInput input, metrics::Counter& examined);
 
 inline constexpr std::size_t kMaxAddresses = 1000;  // per Endpoints object
 

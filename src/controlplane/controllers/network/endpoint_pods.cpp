@@ -178,16 +178,16 @@ SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod) {
   return to_list(std::move(out));
 }
 
-Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service,
-                                                    std::vector<Ptr<corev1::Pod>> pods,
-                                                    ZoneOf zone_of, ScanCounter* scan_counter) {
+std::vector<EndpointGroup> endpoint_groups_of(Ptr<corev1::Service> service,
+                                              std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
+                                              metrics::Counter& examined) {
   const auto selector = api::LabelSelector::from_map(service->spec().selector().json());
   std::map<std::string, EndpointGroup> groups;
   PortLists lists(*service);
   for (const auto& family : service->spec().ip_families()) {
     std::map<const PortLists::List*, EndpointGroup*> by_list;
     for (const Ptr<corev1::Pod>& pod : pods) {
-      if (scan_counter->examine()) co_await yield();
+      examined.add();
       if (!selector.matches(pod->labels().json()) || api::is_pod_terminal(*pod)) continue;
       const std::string ip = pod_ip(*pod, family);
       if (ip.empty()) continue;
@@ -205,7 +205,7 @@ Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service
   }
   std::vector<EndpointGroup> out;
   for (auto& [key, group] : groups) out.push_back(std::move(group));
-  co_return out;
+  return out;
 }
 
 std::vector<EndpointGroup> mirrored_groups(corev1::Endpoints endpoints) {

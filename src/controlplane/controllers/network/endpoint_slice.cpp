@@ -73,7 +73,9 @@ void set_trigger_time(SliceChanges& changes, std::optional<WallTime> time) {
 class SliceWriter : public LoopController {
  public:
   SliceWriter(Context context, const char* name, const char* manager)
-      : LoopController(context, name), manager_(manager), scan_counter_(context.env, name) {
+      : LoopController(context, name),
+        manager_(manager),
+        examined_(examined_objects(context.env, name)) {
     slices_.add_index(kSlicesByServiceAndManager, slices_keys);
   }
 
@@ -131,7 +133,7 @@ class SliceWriter : public LoopController {
 
   const char* manager_;
   CachedResource<EndpointSlice> slices_ = resource<EndpointSlice>();
-  ScanCounter scan_counter_;
+  metrics::Counter& examined_;
 
  private:
   // A batch occupies the event loop for its whole length.
@@ -207,10 +209,9 @@ class EndpointSliceController final : public SliceWriter {
       failure = fmt::format("the node of pod {} does not exist", pod.name());
       return std::nullopt;
     };
-    input.desired =
-        co_await endpoint_groups_of(service, std::move(pods), std::move(zone_of), &scan_counter_);
+    input.desired = endpoint_groups_of(service, std::move(pods), std::move(zone_of), examined_);
     add_zone_hints(*service, input.desired);
-    SliceChanges changes = co_await plan_slices(std::move(input), &scan_counter_);
+    SliceChanges changes = plan_slices(std::move(input), examined_);
     set_trigger_time(changes, trigger);
     Applied applied = co_await apply(*service, std::move(changes));
     if (applied.outcome.retry) failure = applied.outcome.retry->message;
@@ -336,7 +337,7 @@ class MirroringController final : public SliceWriter {
       if (!endpoints->annotations().empty()) metadata.set_annotations(endpoints->annotations());
       metadata.annotations().erase(kTriggerTime);
       metadata.annotations().erase("kubectl.kubernetes.io/last-applied-configuration");
-      changes = co_await plan_slices(std::move(input), &scan_counter_);
+      changes = plan_slices(std::move(input), examined_);
     } else {
       for (auto& slice : existing(key)) {
         if (!slice->deleting()) changes.remove.push_back(std::move(slice));

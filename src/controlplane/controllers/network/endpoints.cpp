@@ -125,7 +125,7 @@ class EndpointsController final : public LoopController {
   ServicePods service_pods_{*this, std::bind_front(&EndpointsController::record_change, this)};
   CachedResource<corev1::Endpoints> endpoints_ = resource<corev1::Endpoints>();
   CachedResource<EndpointSlice> slices_ = resource<EndpointSlice>();
-  ScanCounter scan_counter_{context_.env, "endpoints"};
+  metrics::Counter& examined_ = examined_objects(context_.env, "endpoints");
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<AddressTally>> tallies_;
 };
@@ -134,7 +134,7 @@ Document<corev1::Endpoints> EndpointsController::desired(corev1::Service service
                                                          AddressTally& tally,
                                                          const Ptr<corev1::Endpoints>& present) {
   const auto pods = tally.first_pods(service_pods_.pods());
-  scan_counter_.examine(pods.size());
+  examined_.add(pods.size());
   Document next = copy_or_new(present);
   const auto metadata = next.edit().metadata();
   metadata.set_name(service.name())
@@ -181,8 +181,7 @@ Task<Result<Outcome>> EndpointsController::sync(Ptr<corev1::Service> service) {
     tallies_.insert_or_assign(key, std::make_shared<AddressTally>(service, std::move(pods)));
   }
   const std::shared_ptr<AddressTally> tally = tallies_.at(key);
-  co_await tally->catch_up(&scan_counter_);
-  if (!tallies_.contains(key)) co_return outcome;  // the Service has changed, and is queued again
+  tally->catch_up(examined_);
   const auto present = endpoints_.get(key);
   if (present && !tally->changed() && tally->written_version == present->resource_version()) {
     co_return outcome;

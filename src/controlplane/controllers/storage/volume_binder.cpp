@@ -140,7 +140,7 @@ class PvcBinder final : public LoopController {
   CachedResource<Pv> volumes_ = resource<Pv>();
   CachedResource<StorageClass> classes_ = resource<StorageClass>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
-  ScanCounter scan_counter_{context_.env, "persistentvolume-binder"};
+  metrics::Counter& examined_ = examined_objects(context_.env, "persistentvolume-binder");
   // The volumes that are being bound, until the cache shows that. Otherwise concurrent reconciles
   // would all choose the same one.
   std::set<std::string> chosen_;
@@ -209,7 +209,7 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
       (chosen_.contains(v->name()) ? contended : candidates).push_back(std::move(v));
     }
   }
-  scan_counter_.examine(candidates.size());
+  examined_.add(candidates.size());
   Ptr<Pv> volume = best_volume(*claim, candidates);
   // The other binding may fail. If it succeeds, this one is retried after a conflict.
   if (!volume) volume = best_volume(*claim, contended);

@@ -51,25 +51,15 @@ std::vector<EndpointGroup> one(EndpointGroup g) {
   return out;
 }
 
-Task<void> store_plan(SliceInput input, ScanCounter* scan_counter,
-                      std::optional<SliceChanges>* out) {
-  *out = co_await plan_slices(std::move(input), scan_counter);
-}
-
 SliceChanges plan(std::vector<EndpointGroup> desired, std::vector<Ptr<EndpointSlice>> existing,
                   const Value& prototype, std::vector<std::string> placeholders) {
-  test::Loop loop;
-  ScanCounter scan_counter(loop.env, "test");
-  std::optional<SliceChanges> changes;
+  metrics::Counter examined;
   SliceInput input{std::move(desired),
                    std::move(existing),
                    Document<EndpointSlice>(prototype),
                    std::move(placeholders),
                    {}};
-  test::Tasks tasks(loop);
-  tasks.group.spawn("plan", store_plan(std::move(input), &scan_counter, &changes));
-  loop.run();
-  return changes.value();
+  return plan_slices(std::move(input), examined);
 }
 
 }  // namespace
