@@ -163,22 +163,13 @@ Task<void> process_key(std::shared_ptr<Loop> loop, const api::NamespacedName* ke
 
 Task<void> worker(std::shared_ptr<Loop> loop) {
   co_await loop->informers->wait_synced();
-  // Neither a non-empty queue nor a reconciler has to suspend.
-  constexpr std::size_t kKeysPerYield = 64;
-  constexpr Duration kTimeSlice = 2ms;
-  Duration busy{};
-  for (std::size_t count = 1;; ++count) {
-    if (count % kKeysPerYield == 0 || busy >= kTimeSlice) {
-      co_await yield();
-      busy = {};
-    }
+  for (;;) {
     const std::optional<api::NamespacedName> key = co_await loop->queue.get();
     if (!key) co_return;
     loop->pending.erase(*key);
-    const TimePoint began = loop->env.clock->now();
     if (!loop->must_wait(*key)) co_await process_key(loop, &*key);
     loop->queue.done(*key);
-    busy += loop->env.clock->now() - began;
+    co_await yield();  // neither a non-empty queue nor a reconciler has to suspend
   }
 }
 

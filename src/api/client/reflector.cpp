@@ -89,7 +89,7 @@ Task<Result<std::string>> list_into(Client* client, Ref ref, ListOptions options
     SKIFF_CO_TRY(List page, co_await client->list(ref, options));
     revision = page.resource_version;
     options.continue_token = std::move(page.continue_token);
-    // The sink parses and handles every object, and a list within the process need not suspend.
+    // The sink parses and handles every object.
     std::vector<ObjectPtr> part;
     std::size_t bytes = 0;
     for (ObjectPtr& object : page.items) {

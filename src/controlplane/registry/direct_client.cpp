@@ -2,7 +2,6 @@
 #include "skiff/controlplane/registry/direct_client.hpp"
 
 #include "skiff/controlplane/registry/admission.hpp"
-#include "skiff/lib/base/pacer.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -112,12 +111,6 @@ Task<Result<ObjectPtr>> DirectClient::get(client::Ref ref) {
   const auto seat = co_await acquire_seat("get", &target);
   const auto item = co_await registry_.fetch(target, ListOptions());
   if (!item) co_return item.error();
-  // The caller may loop over references that a user has listed, and parses what it gets.
-  constexpr std::size_t kMaxUnpacedBytes = 256 * 1024;
-  unpaced_bytes_ += (*item)->value.size();
-  if (unpaced_bytes_ >= kMaxUnpacedBytes) {
-    co_await registry_.pacer().take_turn(std::exchange(unpaced_bytes_, 0));
-  }
   co_return object_of(*item);
 }
 

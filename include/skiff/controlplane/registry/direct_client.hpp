@@ -44,7 +44,6 @@ class DirectClient final : public client::Client {
   Registry& registry_;
   UserPtr user_;
   Options options_;
-  std::size_t unpaced_bytes_ = 0;  // that reads have returned without suspending
 };
 
 // Identities of the server's components.

@@ -200,7 +200,6 @@ Task<void> GatewayController::check_certificates(const GatewayInputs* inputs) {
   const client::Resource<corev1::Secret> secrets(*context_.client);
   certificate_errors_.clear();
   for (const NamespacedName& key : keys) {
-    co_await yield();  // an in-process client does not have to suspend
     const auto secret = co_await secrets.get(key);
     if (!secret) {
       certificate_errors_[key] = "Secret not found";
