@@ -27,6 +27,8 @@ namespace scheduler { struct Options; }
 // An instance holds the values of its flags, so each NodeOptions has instances of its own. All
 // hooks run on the main thread, feature by feature in the order of registration, and may block
 // unless they say otherwise. An error is one line for the user, and ends the start.
+// Controllers, scheduler plugins and add_node_controllers() run on other strands
+// (docs/decisions/0001-strands.md), so they may share only immutable data with the feature.
 class Feature {
  public:
   // The flags, output and files of an experimental feature may change in any release. Help marks
