@@ -24,6 +24,9 @@ class Worker {
                          StepPlacement placement) {
     Result<void> result;
     fiber_.flow = std::move(flow);
+    // So few expensive functions run in one iteration of the loop. Not after the function, whose
+    // caller relies on the state that it saw last.
+    if (fiber_.allowance && fiber_.allowance->spent() > LoopAllowance::kWork / 8) co_await yield();
     fiber_.allowance.reset();
     if (placement == StepPlacement::loop_first && !pause_) fiber_.allowance.emplace();
     fiber_.assign([&] { result = function(); });
@@ -37,8 +40,6 @@ class Worker {
       }
     }
     if (const std::exception_ptr error = fiber_.take_error()) std::rethrow_exception(error);
-    // The worker stays taken, so only a few such functions run in one iteration of the loop.
-    if (fiber_.allowance && fiber_.allowance->spent() > LoopAllowance::kWork / 8) co_await yield();
     co_return result;
   }
 
