@@ -77,7 +77,7 @@ StrandPool::~StrandPool() = default;
 
 Env StrandPool::make_strand(std::string_view name) {
   const ComponentState* main = component_of(state_->env.executor);
-  SKIFF_ENSURE(main != nullptr, "a strand needs a Supervisor");
+  if (main == nullptr) return state_->env;
   asio::io_context& io = state_->has_threads ? state_->io : *main->supervisor->loop;
   // A strand with more work then stays on its thread, instead of waking another.
   const LoopExecutor inner =

@@ -35,8 +35,9 @@ Task<Result<void>> run_control_plane(Env env, store::Store* store, const Preview
   apiserver::ApiServer api(env, registry, nullptr, std::move(api_options));
   membership::Identity identity;
   identity.published_ca_pem = preview->ca_pem;
-  Leader leader(env, registry, api, node, scheduler::Options(), std::move(controllers), identity,
-                nullptr, {.addons = false, .reaches_cluster = false});
+  StrandPool strands(env, 0);
+  Leader leader(env, strands, registry, api, node, scheduler::Options(), std::move(controllers),
+                identity, nullptr, {.addons = false, .reaches_cluster = false});
   registry::DirectClient client(registry, registry::master_user("system:builtin-addons"));
   const auto controller = preview->make_controller(env, registry);
   if (started) {
