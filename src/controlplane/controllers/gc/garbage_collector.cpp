@@ -1,6 +1,8 @@
 // Garbage collector: deletes objects whose owners are gone, and carries out foreground and
 // orphaning deletion. The rules are upstream's ("Garbage Collection" in the documentation; the
 // finalizers foregroundDeletion and orphan are part of the API).
+#include <cstring>
+
 #include "controller.hpp"
 #include "custom_resources.hpp"
 #include "gc/owner_graph.hpp"
@@ -158,8 +160,10 @@ class GarbageCollector final : public LoopController {
 // values the quotes are escaped, so they do not match.
 bool may_need_graph_node(const api::Object& object) {
   const std::string_view json = object.json();
-  return json.find("\"ownerReferences\"") != std::string_view::npos ||
-         json.find("\"deletionTimestamp\"") != std::string_view::npos;
+  const auto contains = [&](std::string_view name) {  // find() would stop at each quote
+    return ::memmem(json.data(), json.size(), name.data(), name.size()) != nullptr;
+  };
+  return contains("\"ownerReferences\"") || contains("\"deletionTimestamp\"");
 }
 
 void GarbageCollector::Sink::observe(const ObjectPtr& object) const {
