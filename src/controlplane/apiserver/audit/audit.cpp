@@ -215,10 +215,8 @@ void AuditEntry::completed() {
 Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
              std::unique_ptr<AuditWebhookBackend> webhook)
     : env_(env), policy_(std::move(policy)), log_(std::move(log)), webhook_(std::move(webhook)) {
-  if (env_.metrics) {
-    events_ =
-        &env_.metrics->counter("apiserver_audit_event_total", "Number of audit events generated.");
-  }
+  events_ =
+      &env_.metrics->counter("apiserver_audit_event_total", "Number of audit events generated.");
 }
 
 std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& audited) {
@@ -229,7 +227,7 @@ std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& audited) {
 }
 
 void Audit::record(std::string line, std::string_view tenant) {
-  if (events_) events_->add();
+  events_->add();
   if (log_) log_->write(line);
   if (webhook_) webhook_->send(std::move(line), tenant);
 }

@@ -126,11 +126,9 @@ Result<std::unique_ptr<AuditLogBackend>> AuditLogBackend::open(Env env,
 
 AuditLogBackend::AuditLogBackend(Env env, std::shared_ptr<File> file)
     : env_(env), file_(std::move(file)), unwritten_(std::make_shared<std::atomic<std::size_t>>(0)) {
-  if (env_.metrics) {
-    dropped_ =
-        &env_.metrics->counter("apiserver_audit_error_total",
-                               "Number of audit events that were dropped or failed to be written.");
-  }
+  dropped_ =
+      &env_.metrics->counter("apiserver_audit_error_total",
+                             "Number of audit events that were dropped or failed to be written.");
 }
 
 AuditLogBackend::~AuditLogBackend() {
@@ -141,7 +139,7 @@ AuditLogBackend::~AuditLogBackend() {
 
 void AuditLogBackend::write(std::string_view line) {
   if (*unwritten_ > kMaxUnwritten) {
-    if (dropped_) dropped_->add();
+    dropped_->add();
     return;
   }
   const bool first = pending_.empty();

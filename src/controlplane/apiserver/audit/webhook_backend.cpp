@@ -21,22 +21,20 @@ AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
       url_(access.server),
       buffer_(kMaxQueued, Shares::WhenLargest::refuse),
       arrived_(env.executor) {
-  if (env_.metrics) {
-    dropped_ =
-        &env_.metrics->counter("apiserver_audit_error_total",
-                               "Number of audit events that were dropped or failed to be written.");
-  }
+  dropped_ =
+      &env_.metrics->counter("apiserver_audit_error_total",
+                             "Number of audit events that were dropped or failed to be written.");
 }
 
 void AuditWebhookBackend::send(std::string event, std::string_view tenant) {
   Shares::Lease lease = buffer_.acquire(tenant);
   if (!lease) {
-    if (dropped_) dropped_->add();
+    dropped_->add();
     return;
   }
   const auto at = queue_.insert(queue_.end(), QueuedEvent{std::move(event), std::move(lease)});
   at->lease.on_revoked([this, at] {
-    if (dropped_) dropped_->add();
+    dropped_->add();
     queue_.erase(at);
   });
   if (queue_.size() == 1) arrived_.notify_all();

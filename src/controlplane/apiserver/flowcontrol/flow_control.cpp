@@ -116,13 +116,13 @@ class FlowControl::WaitGuard {
  public:
   WaitGuard(FlowControl* self, Ticket* ticket) : self_(self), ticket_(ticket) {
     ++self_->waiting_;
-    if (ticket_->schema->queued) ticket_->schema->queued->add(1);
+    ticket_->schema->queued->add(1);
   }
   WaitGuard(const WaitGuard&) = delete;
   WaitGuard& operator=(const WaitGuard&) = delete;
   ~WaitGuard() {
     --self_->waiting_;
-    if (ticket_->schema->queued) ticket_->schema->queued->add(-1);
+    ticket_->schema->queued->add(-1);
     if (!ticket_->admitted) {
       ticket_->schema->level->waiting->remove(ticket_);
     } else if (!ticket_->seat_transferred) {
@@ -206,7 +206,6 @@ void FlowControl::rebuild() {
     // Those whose level does not exist match nothing.
     if (levels_.contains(rules.level)) schemas_.push_back(make_schema(std::move(rules)));
   }
-  if (!env_.metrics) return;
   for (const PriorityLevel* l : all) {
     env_.metrics
         ->gauge("apiserver_flowcontrol_nominal_limit_seats",
@@ -219,7 +218,6 @@ FlowControl::SchemaPtr FlowControl::make_schema(FlowSchema rules) const {
   auto schema = std::make_shared<Schema>();
   schema->level = levels_.find(rules.level)->second;
   schema->rules = std::move(rules);
-  if (!env_.metrics) return schema;
   const std::vector<std::string> names{"priority_level", "flow_schema"};
   const metrics::LabelValues values{schema->rules.level, schema->rules.name};
   schema->dispatched = &env_.metrics->counter(
@@ -253,7 +251,6 @@ void FlowControl::begin(const Schema& schema, int seats) {
   seats_.take(*schema.level, seats);
   ++schema.level->started;
   if (++started_ == kStartsPerLatencyCheck) check_latency_.notify_all();
-  if (!schema.dispatched) return;
   schema.dispatched->add();
   schema.executing->add(1);
 }
@@ -273,14 +270,12 @@ FlowControl::Seat FlowControl::try_enter(const SchemaPtr& schema, int seats) {
 }
 
 Error FlowControl::reject(const Schema& schema, std::string_view reason) {
-  if (env_.metrics) {
-    env_.metrics
-        ->counter("apiserver_flowcontrol_rejected_requests_total",
-                  "Number of requests rejected by API Priority and Fairness.",
-                  {"priority_level", "flow_schema", "reason"},
-                  {schema.level->name, schema.rules.name, std::string(reason)})
-        .add();
-  }
+  env_.metrics
+      ->counter("apiserver_flowcontrol_rejected_requests_total",
+                "Number of requests rejected by API Priority and Fairness.",
+                {"priority_level", "flow_schema", "reason"},
+                {schema.level->name, schema.rules.name, std::string(reason)})
+      .add();
   auto details = std::make_shared<ErrorDetails>();
   details->retry_after_seconds = 1;
   return {Code::too_many_requests, "Too many requests, please try again later.", details};
@@ -325,7 +320,7 @@ Task<FlowControl::Seat> FlowControl::enter_in_process(const registry::User* user
 
 void FlowControl::leave(const Schema& schema, int seats) {
   seats_.release(*schema.level, seats);
-  if (schema.executing) schema.executing->add(-1);
+  schema.executing->add(-1);
   if (waiting_ != 0) dispatch();
 }
 

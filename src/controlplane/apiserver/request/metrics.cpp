@@ -36,7 +36,6 @@ metrics::Counter& terminations(metrics::Registry& registry, int status) {
 }  // namespace
 
 RequestMetrics::RequestMetrics(Env env) : env_(env) {
-  if (!env_.metrics) return;
   terminations(*env_.metrics, 429);  // rate() needs a sample from before the first burst
   // The error budget rules add failed requests to slow ones, and have no result without this term.
   for (const char* verb : {"GET", "POST"}) requests(*env_.metrics, {verb, "", "", "", "", ""}, 500);
@@ -83,7 +82,6 @@ RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_re
 }
 
 void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
-  if (!env_.metrics) return;
   const double seconds = std::chrono::duration<double>(env_.clock->now() - begin).count();
   // Only served resources are used as label values.
   const std::string& subresource = c.info.subresource;
@@ -100,8 +98,6 @@ void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
   }
 }
 
-void RequestMetrics::record_termination(int status) {
-  if (env_.metrics) terminations(*env_.metrics, status).add();
-}
+void RequestMetrics::record_termination(int status) { terminations(*env_.metrics, status).add(); }
 
 }  // namespace skiff::apiserver
