@@ -9,8 +9,8 @@ namespace skiff {
 // Create and destroy it on the thread of the event loop.
 class StrandPool {
  public:
-  // `env` must come from a Supervisor that outlives this. With zero threads, its event loop runs
-  // the strands.
+  // The Supervisor of `env` must outlive this. Without one, or with zero threads, the event loop
+  // runs the strands.
   StrandPool(Env env, std::size_t threads);
   ~StrandPool();  // waits for the threads, so the tasks of all strands must have ended
 
