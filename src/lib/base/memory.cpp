@@ -5,9 +5,11 @@
 #include <sys/resource.h>
 
 #include <cstdio>
+#include <cstdlib>
 #include <mutex>
 
 #include "skiff/lib/base/architecture.hpp"
+#include "skiff/lib/base/heap.hpp"
 
 namespace skiff {
 namespace {
@@ -29,7 +31,53 @@ void read_rlimit(int resource, std::size_t& limit) {
 
 std::size_t saturating_minus(std::size_t a, std::size_t b) { return a - std::min(a, b); }
 
+// malloc_trim() skips the free end of a thread's arena, which can be 64 MiB. glibc releases that
+// only when 64 KiB of the arena are freed, which any thread can cause by resizing a block in it.
+struct ArenaBlock {
+  static constexpr std::size_t kBytes = 2048;  // too large for a thread's cache of foreign blocks
+  static inline std::mutex mutex;              // NOLINT: guards the list and its blocks
+  static inline ArenaBlock* first = nullptr;   // NOLINT
+
+  ArenaBlock() {
+    const std::lock_guard lock(mutex);
+    next = std::exchange(first, this);
+  }
+  ~ArenaBlock() {
+    const std::lock_guard lock(mutex);
+    ArenaBlock** link = &first;
+    while (*link != this) link = &(*link)->next;
+    *link = next;
+    std::free(memory);
+  }
+  void resize(std::size_t bytes) {
+    if (void* moved = std::realloc(memory, bytes)) memory = moved;
+  }
+
+  void* memory = std::malloc(kBytes);
+  ArenaBlock* next = nullptr;
+};
+
 }  // namespace
+
+void register_thread_arena() { static thread_local ArenaBlock block; }
+
+void release_free_memory() {
+  // With 32 bits, an arena keeps at most 1 MiB.
+  if (sizeof(void*) == 8 && MemoryMonitor::limit() > kSingleArenaLimit) {
+    const std::lock_guard lock(ArenaBlock::mutex);
+    // Setting a threshold stops glibc from raising both with use, so they get their final values.
+    ::mallopt(M_MMAP_THRESHOLD, 32 << 20);
+    ::mallopt(M_TRIM_THRESHOLD, 0);
+    ::mallopt(M_TOP_PAD, 0);
+    for (ArenaBlock* block = ArenaBlock::first; block != nullptr; block = block->next) {
+      block->resize(96U << 10U);
+      block->resize(ArenaBlock::kBytes);
+    }
+    ::mallopt(M_TOP_PAD, 128 << 10);
+    ::mallopt(M_TRIM_THRESHOLD, 64 << 20);
+  }
+  ::malloc_trim(0);
+}
 
 MemoryMonitor::MemoryMonitor(std::function<std::size_t()> machine_limit)
     : machine_limit_(std::move(machine_limit)),

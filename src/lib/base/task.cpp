@@ -17,6 +17,7 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/base/heap.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "stack_dump.hpp"
 
@@ -214,7 +215,10 @@ void BlockingPool::join() {
 
 void BlockingPool::post(std::function<void()> work) {
   if (!pool_) return work();
-  asio::post(*pool_, std::move(work));
+  asio::post(*pool_, [work = std::move(work)] {
+    register_thread_arena();
+    work();
+  });
 }
 
 void BlockingPool::post_after(std::chrono::nanoseconds wait, std::function<void()> work) {
@@ -234,6 +238,7 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
       // A crash on this thread counts against the object that the waiting task works on.
       use_signal_stack();
       set_waiting_context(context);
+      register_thread_arena();
       w();
       set_waiting_context(nullptr);
       asio::post(caller_executor, std::move(handler));

@@ -1,7 +1,6 @@
 #include "skiff/program/daemon/process.hpp"
 
 #include <fcntl.h>
-#include <malloc.h>
 #include <sys/file.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -19,6 +18,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/crash_report.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/heap.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -113,9 +113,8 @@ Task<void> trim_memory(Clock* clock) {
   };
   co_await clock->sleep_for(kPeriod);
   for (bool work_ended = true, was_busy = false;;) {
-    // By itself, malloc returns only the free end of a heap to the kernel.
     const TimePoint began = clock->now();
-    ::malloc_trim(0);
+    release_free_memory();
     // Trimming takes longer on a large heap, so the pauses grow with it.
     const Duration took = clock->now() - began;
     const TimePoint earliest = began + 200 * took;

@@ -114,12 +114,16 @@ Task<void> Pager::page_in(Range range, std::size_t limit) {
 Task<void> Pager::page_out(const History* history) {
   if (retry_in_ > 0) --retry_in_;
   std::vector<Write> writes;
+  std::size_t bytes = 0;
   for (auto& [key, entry] : entries_) {
     if (entry.item->value.empty()) continue;
     entry.unused_for = has_readers(entry.item, *history) ? 0 : entry.unused_for + 1;
-    if (entry.unused_for > entry.wait && entry.extent.size == 0 && retry_in_ == 0)
-      writes.push_back({entry.item, {}});
+    if (entry.unused_for <= entry.wait || entry.extent.size != 0 || retry_in_ > 0) continue;
+    writes.push_back({entry.item, {}});
+    bytes += entry.size;
   }
+  constexpr std::size_t kMinFirstBytes = 512U << 10U;  // the threads take memory too
+  if (!threads_ && bytes < kMinFirstBytes) co_return;
   if (!writes.empty() || has_new_gaps_) co_await write_all(std::move(writes));
   for (auto it = entries_.begin(); it != entries_.end();) {
     Entry& entry = (it++)->second;

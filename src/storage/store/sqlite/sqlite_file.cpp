@@ -214,6 +214,9 @@ Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) 
     metadata_ = metadata;
     if (syncs_every_commit() && !rows.empty())
       durable_revision_.write(rows.back().record->item->modified);
+    last_write_ = records.back().time;
+  } else if (records.back().time - last_write_ > std::chrono::seconds(5)) {
+    sqlite3_db_release_memory(db_);  // an idle server only renews Leases, and needs no page cache
   }
   last_revision_ = records.back().item->modified;
   apply(std::move(changes));

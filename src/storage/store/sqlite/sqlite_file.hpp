@@ -190,6 +190,7 @@ class SqliteFile final : private Connection {
   std::optional<WallTime>
       oldest_block_time_;  // when the last version in the oldest block was superseded
   std::unordered_map<std::string_view, BufferedRecord> buffered_;  // by the item's key
+  WallTime last_write_{};
   std::vector<ItemPtr> flush_queue_;  // keys due to be written, if still buffered
   std::size_t tail_rows_ = 0;         // appended since the last round
   bool tail_supersedes_ = true;       // the tail may supersede some row

@@ -8,7 +8,7 @@
 
 namespace skiff::store::testing::pager_test {
 
-constexpr std::size_t kSize = 2 * kMinPagedBytes;
+constexpr std::size_t kSize = 512U << 10U;  // enough to start paging
 
 std::string large(char c) { return std::string(kSize, c); }
 
