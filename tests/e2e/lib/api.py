@@ -29,10 +29,11 @@ PATCH_TYPES = {"merge": "merge-patch+json", "strategic": "strategic-merge-patch+
 
 
 class _Loader(yaml.CSafeLoader):
-    """Leaves timestamps as strings."""
+    """Leaves timestamps and `=` as strings."""
 
 
 _Loader.add_constructor("tag:yaml.org,2002:timestamp", _Loader.construct_scalar)
+_Loader.add_constructor("tag:yaml.org,2002:value", _Loader.construct_scalar)
 
 
 def objects(*manifests):
