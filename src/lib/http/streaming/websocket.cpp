@@ -172,8 +172,10 @@ Task<Result<void>> WebSocket::write(Buffers message, bool text) {
   std::vector<asio::const_buffer> pieces;
   for (const Buffer& b : message) pieces.emplace_back(b.bytes().data(), b.size());
   impl_->stream.text(text);
+  if (!message.empty()) impl_->stream.next_layer().payload = message.back();
   beast::error_code error;
   co_await impl_->stream.async_write(pieces, error_into(error));
+  impl_->stream.next_layer().payload = Buffer();
   if (error) co_return closed_error();
   if (const auto& client = impl_->stream.next_layer().client) co_return client->sent;
   co_return Result<void>{};

@@ -4,6 +4,7 @@
 #include <boost/asio/async_result.hpp>
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/post.hpp>
+#include <boost/beast/core/buffers_range.hpp>
 #include <boost/beast/core/error.hpp>
 #include <boost/beast/websocket/rfc6455.hpp>
 #include <boost/beast/websocket/teardown.hpp>
@@ -38,6 +39,7 @@ class WebSocketLower {
     Result<void> sent;  // the first failure of the handshake or of a write
   };
   std::unique_ptr<ClientSide> client;
+  Buffer payload;  // a part of the message that is being written, to be sent without a copy
 
   template <class MutableBuffers, class Handler>
   auto async_read_some(const MutableBuffers& buffers, Handler&& handler) {
@@ -52,11 +54,14 @@ class WebSocketLower {
 
   template <class ConstBuffers, class Handler>
   auto async_write_some(const ConstBuffers& buffers, Handler&& handler) {
-    // A copy, because a connection thread may go on sending after this write was cancelled.
-    std::string bytes(asio::buffer_size(buffers), '\0');
-    asio::buffer_copy(asio::buffer(bytes), buffers);
+    // Owned, because a connection thread may go on sending after this write was cancelled.
     Buffers out;
-    out.emplace_back(std::move(bytes));
+    for (const asio::const_buffer piece : boost::beast::buffers_range_ref(buffers)) {
+      const auto* data = static_cast<const char*>(piece.data());
+      const bool shared = data == payload.bytes().data() && piece.size() == payload.size();
+      if (piece.size() > 0)
+        out.push_back(shared ? payload : Buffer(std::string(data, piece.size())));
+    }
     return start(write(std::move(out)), handler);
   }
 
