@@ -105,6 +105,16 @@ bool allows_value(const LabelRequirement& r, const std::string& value) {
 
 bool needs_label(const LabelRequirement& r) { return !api::LabelSelector::matches(r, {}); }
 
+// Text that begins with the object of the labels, if there is one. Only scalars precede it in most
+// objects, and finding two braces is much faster than skipping those.
+std::string_view from_labels(std::string_view json) {
+  const std::size_t metadata = json.find('{', 1), labels = json.find('{', metadata + 1);
+  const std::string_view before = json.substr(0, labels);
+  const bool typical = json.substr(0, metadata).ends_with(R"(,"metadata":)") &&
+                       before.ends_with(R"(,"labels":)") && before.find('}') == before.npos;
+  return typical ? json.substr(before.size()) : scan::find(json, {"metadata", "labels"});
+}
+
 // Strings without quotes, other values as JSON, and "" for null. Empty if the field is absent.
 std::optional<std::string> field_text(const store::Item& item,
                                       std::span<const std::string_view> path) {
@@ -182,7 +192,7 @@ bool Selection::labels_match(std::string_view json) const {
   const auto key_of = [](const LabelRequirement& r) { return std::string_view(r.key); };
   bool allowed = true;
   std::ptrdiff_t found = 0;
-  scan::members(scan::find(json, {"metadata", "labels"}), [&](auto name, auto value) {
+  scan::members(from_labels(json), [&](auto name, auto value) {
     const auto key = name.substr(1, name.size() - 2);  // label keys have no escapes
     for (const LabelRequirement& r : std::ranges::equal_range(requirements, key, {}, key_of)) {
       allowed = allowed && allows_value(r, scan::text(value));

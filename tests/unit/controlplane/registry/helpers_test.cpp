@@ -121,6 +121,13 @@ TEST_CASE("selectors are evaluated on encoded objects") {
     REQUIRE(selection.has_value());
     CHECK(selection->matches(item) == c.match);
   }
+  const auto has_label = [&](std::string metadata) {
+    const auto labeled = make_item("", R"({"kind":"K","metadata":)" + metadata + "}", 1, 1);
+    return Selection::make(*pods, "a=b", "").value().matches(*labeled);
+  };
+  CHECK(has_label(R"({"name":"{}","labels":{"a":"b"}})"));
+  CHECK_FALSE(has_label(R"({"name":"n"},"labels":{"a":"b"})"));
+  CHECK_FALSE(has_label(R"({"name":"n","labels":{},"a":"b"})"));
   const auto named = Selection::make(*pods, "", "metadata.name=p").value();
   CHECK(named.range(*pods, "d").begin == "/core/pods/d/p");
   CHECK(named.range(*pods, "").begin == "/core/pods/");
