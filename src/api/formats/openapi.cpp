@@ -6,6 +6,7 @@
 #include "formats/formats.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
 
 namespace skiff::api {
 namespace {
@@ -97,7 +98,10 @@ bool is_credit_card(std::string_view text) {
 }  // namespace
 
 bool matches_regex(const std::string& pattern, std::string_view text) {
-  return Regex::cached(pattern, RegexUse::schema)->partial_match(text);
+  if (!is_small_regex(pattern)) LoopAllowance::charge(SIZE_MAX);  // such as that of "hostname"
+  const auto regex = Regex::cached(pattern, RegexUse::schema);
+  LoopAllowance::charge(regex->match_steps(text));
+  return regex->partial_match(text);
 }
 
 bool is_known_openapi_format(std::string_view format) {

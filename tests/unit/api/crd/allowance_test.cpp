@@ -46,6 +46,11 @@ TEST_CASE("each product of a schema and an object is charged to the loop's allow
   }
 }
 
+TEST_CASE("a format with a large pattern is not checked on the loop") {
+  CHECK(fits_on_loop(Value::object({{"format", "date-time"}}), "2026-01-01T00:00:00Z"));
+  CHECK_FALSE(fits_on_loop(Value::object({{"format", "hostname"}}), "a"));
+}
+
 TEST_CASE("defaulting that the allowance has stopped can be repeated") {
   const Value schema = expand(
       R"({"items":{"properties":{"a":{"default":[*],"items":{"properties":{"b":{"default":1}}}}}}})",
