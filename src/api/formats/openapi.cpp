@@ -98,10 +98,7 @@ bool is_credit_card(std::string_view text) {
 }  // namespace
 
 bool matches_regex(const std::string& pattern, std::string_view text) {
-  if (!is_small_regex(pattern)) LoopAllowance::charge(SIZE_MAX);  // such as that of "hostname"
-  const auto regex = Regex::cached(pattern, RegexUse::schema);
-  LoopAllowance::charge(regex->match_steps(text));
-  return regex->partial_match(text);
+  return Regex::cached(pattern, RegexUse::schema)->partial_match(text);
 }
 
 bool is_known_openapi_format(std::string_view format) {
@@ -126,7 +123,10 @@ bool has_openapi_format(std::string_view format, const std::string& text) {
   if (name == "isbn") return is_isbn10(text) || is_isbn13(text);
   if (name == "creditcard") return is_credit_card(text);
   for (const Pattern& p : patterns()) {
-    if (p.name == name) return matches_regex(p.pattern, text);
+    if (p.name != name) continue;
+    // That of "hostname" is large.
+    LoopAllowance::charge(is_small_regex(p.pattern) ? p.pattern.size() * text.size() : SIZE_MAX);
+    return matches_regex(p.pattern, text);
   }
   return true;
 }
