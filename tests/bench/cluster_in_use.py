@@ -81,6 +81,15 @@ class ClusterInUse:
         self.write("Create of a Secret of 300 KB", "POST", self.api.path("secret"), secrets)
         self.write("Create by a single client", "POST", self.api.path("configmap"), copies({}, 500), clients=1)
 
+    def other_lists(self):
+        """Of large binary values, and of a kind that no controller reads."""
+        self.read(
+            "List of 100 such Secrets in protobuf", 10, self.api.path("secret", resourceVersion=0), PROTOBUF, clients=1
+        )
+        path = self.api.path("podtemplate")
+        self.send("POST", path, copies({"template": self.operator.deployment["spec"]["template"]}))
+        self.read("List of PodTemplates in protobuf", LISTS, path + "?resourceVersion=0", PROTOBUF)
+
     def informers(self, command):
         with self.cost("Start of a client-go informer", INFORMERS):
             process = subprocess.Popen([*command, str(INFORMERS)], stdout=subprocess.PIPE)

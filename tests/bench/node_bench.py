@@ -233,6 +233,7 @@ def objects():
     load.custom_resources()
     load.built_in_kinds()
     memory_at_rest("With all these objects")
+    load.other_lists()
     load.informers([os.environ["INFORMERS"], "kubeconfig"])
 
 
