@@ -3,7 +3,6 @@
 // from absent ones (`emptyDir: {}`).
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <cstring>
 #include <protozero/varint.hpp>
@@ -38,8 +37,7 @@ class Writer {
     pair(number << 3U | 2U, size);
   }
   [[gnu::always_inline]] void raw(std::string_view text) {
-    std::ranges::copy(text, reserve(text.size()));
-    size_ += text.size();
+    size_ += text.copy(reserve(text.size()), text.size());
   }
 
   std::size_t size() const noexcept { return size_; }
