@@ -84,7 +84,7 @@ class ClusterInUse:
     def other_lists(self):
         """Of large binary values, and of a kind that no controller reads."""
         self.read(
-            "List of 100 such Secrets in protobuf", 10, self.api.path("secret", resourceVersion=0), PROTOBUF, clients=1
+            "List of 100 large Secrets in protobuf", 10, self.api.path("secret", resourceVersion=0), PROTOBUF, clients=1
         )
         path = self.api.path("podtemplate")
         self.send("POST", path, copies({"template": self.operator.deployment["spec"]["template"]}))
