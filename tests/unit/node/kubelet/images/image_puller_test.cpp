@@ -77,7 +77,7 @@ TEST_CASE("images are pulled in parallel") {
   OneImage images;
   images.slow = &node.loop.clock;
   ImagePuller puller(node.loop.env, node.api, images, node.objects, node.events, node.options);
-  for (const std::string name : {"one", "two"}) {
+  for (const std::string name : {"r.test/one", "r.test/two"}) {
     Value pod =
         builders::pod("{containers: [{name: a, imagePullPolicy: Always, image: " + name + "}]}");
     pod.member("metadata").set("uid", name);
