@@ -234,10 +234,7 @@ std::string decode_field(std::string_view text) {
 
 }  // namespace
 
-void use_signal_stack() {
-  if (crash_settings == nullptr) return;
-  static thread_local const SignalStack stack;
-}
+void use_signal_stack() { static thread_local const SignalStack stack; }
 
 void install_crash_handler(std::string path, std::string version) {
   std::string directory = std::filesystem::path(path).parent_path();

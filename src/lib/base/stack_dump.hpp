@@ -11,8 +11,8 @@ void dump_thread(pthread_t thread, const char* cause) noexcept;
 // Has `thread` abort, so that the crash report shows its activity and stack.
 void abort_thread(pthread_t thread, const char* cause) noexcept;
 
-// Gives the calling thread a separate stack for the crash handler, if that is installed, so that a
-// stack overflow can be reported.
+// Gives the calling thread a separate stack for the crash handler, which may be installed later,
+// so that a stack overflow can be reported.
 void use_signal_stack();
 
 }  // namespace skiff
