@@ -37,6 +37,9 @@ struct Crossing {
       co_await std::move(task);
     } catch (...) {
       error = std::current_exception();
+      // So would the branches of a cancelled race(). ThreadSanitizer cannot see that count.
+      if (failure_message(error)) co_return;
+      error = std::make_exception_ptr(boost::system::system_error(asio::error::operation_aborted));
     }
   }
 };
