@@ -75,11 +75,13 @@ def online():
 
 
 def log_tails():
-    """Yields a title and the last lines of each recent log."""
+    """Yields a title and the last lines of each recent log, or its sanitizer report."""
     for log in logs[-8:]:
         if callable(log) or os.path.exists(log):
             text = log() if callable(log) else pathlib.Path(log).read_text(errors="replace")
-            yield f"end of {log}", "\n".join(line[:400] for line in text.splitlines()[-30:])
+            lines = text.splitlines()
+            start = next((i for i, line in enumerate(lines) if "Sanitizer: " in line), -30)
+            yield f"end of {log}", "\n".join(line[:400] for line in lines[start:][:300])
 
 
 @contextlib.contextmanager
