@@ -5,8 +5,8 @@
 
 #include "formats/formats.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {
