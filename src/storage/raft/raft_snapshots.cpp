@@ -113,10 +113,9 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
   chunk.records = encoded;
   chunk.last = true;
   SKIFF_CO_CHECK(co_await send_chunk(to, outgoing, chunk));
-  std::string last = outgoing->unacknowledged().back();
   SKIFF_CO_CHECK(co_await wait_acked(to, outgoing, 0));
   if (repair) co_return Result<void>();
-  co_return co_await wait_installed(to, outgoing, std::move(last));
+  co_return co_await wait_installed(to, outgoing, encode_chunk(chunk));
 }
 
 // Damage that the database has suffered since the start must not reach another server. One mismatch
