@@ -240,8 +240,9 @@ Result<UniqueFd> Server::connect_in_process() {
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) != 0) {
     return errno_error(errno, "failed to create a socket pair");
   }
-  // The default holds less than one batch of a relay. It still works if this fails.
-  const int bytes = 256 * 1024;
+  // A stalled stream holds twice this in each direction. That counts against the memory cgroup, but
+  // against no budget, and unlike TCP it does not shrink under pressure.
+  const int bytes = 32 * 1024;
   for (const int end : ends) ::setsockopt(end, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes);
   UniqueFd client(ends[0]);
   impl_->adopt_in_process(UniqueFd(ends[1]));
