@@ -27,7 +27,7 @@ if(SKIFF_WERROR)
   add_compile_options(-Werror)
 endif()
 
-# Exploit mitigations (docs/security.md). e2e.hardening checks them in the binary.
+# Exploit mitigations (docs/reference/security.md). e2e.hardening checks them in the binary.
 add_compile_options(-fPIE -fstack-protector-strong -ftrivial-auto-var-init=zero)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
   add_compile_options(-fstack-clash-protection -mbranch-protection=standard)

@@ -1,4 +1,4 @@
-# Drafts a release for a tag such as v0.1.0. See docs/guides/releases.md.
+# Drafts a release for a tag such as v0.1.0. See docs/internals/releases.md.
 name: Release
 on:
   push:

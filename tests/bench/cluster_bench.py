@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """A whole server, measured from outside: size, starts, time to Ready, memory, idle CPU and writes, durable creates.
-docs/comparison.md has its figures."""
+docs/reference/comparison.md has its figures."""
 import os
 import pathlib
 import re

@@ -112,7 +112,7 @@ class TrafficCheck {
         });
     if (builtin && unsupported.refuses()) {
       blame("Refused", "is refused by the Ingress proxy: " + unsupported.rejection_message(),
-            "see docs/guides/ingress-annotations.md");
+            "see docs/reference/ingress-annotations.md");
     } else if (object.status().load_balancer().ingress().empty()) {
       const std::string name = ingress::ingress_class_of(object);
       blame("NoAddress",

@@ -1,4 +1,4 @@
-"""The release binary has the exploit mitigations that docs/security.md claims, and loads no library of the host."""
+"""The release binary has the exploit mitigations that docs/reference/security.md claims, and loads no library of the host."""
 import json
 import pathlib
 import platform
