@@ -1,5 +1,5 @@
 """Runs the commands in the documentation: code blocks marked <!-- run: PERSON --> are executed
-verbatim, in order."""
+verbatim, in order, and must print what a following block marked <!-- output --> shows."""
 import pathlib
 import re
 import sys
@@ -22,31 +22,66 @@ DOCUMENTS = {
     "vault": "secrets-encryption",
     "dual": "networking",
 }
+BLOCK = r"```.*\n((?:(?!```).*\n)*)```\n"
+MARKED = re.compile(rf"^<!-- run: ([\w ]+) -->\n{BLOCK}(?:\n*<!-- output -->\n{BLOCK})?", re.M)
 # Matches the commands of job steps in GitHub Actions and GitLab CI files.
 STEP = re.compile(r"^( *)(?:- )?run: (?:\|\n((?:\1  .*\n)+)|(.*)\n)|^  - (.*)\n", re.M)
 
 
 def marked_blocks():
-    """Yields (person, document, code)."""
+    """Yields (person, document, code, shown output)."""
     for path in ROOT / "README.md", *(ROOT / "docs").rglob("*.md"):
-        for people, code in re.findall(r"^<!-- run: ([\w ]+) -->\n```[^\n]*\n(.*?)^```", path.read_text(), re.M | re.S):
-            yield from ((person, path.stem, code) for person in people.split())
+        blocks = MARKED.findall(text := path.read_text())
+        checked = sum(bool(shown) for *_, shown in blocks)
+        assert checked == text.count("<!-- output -->"), f"{path}: an output block does not follow a run block"
+        for people, code, shown in blocks:
+            yield from ((person, path.stem, code, shown) for person in people.split())
+
+
+def comparable(line):
+    """Removes what differs between runs: spacing, generated name suffixes, numbers, ages, addresses and IDs."""
+    line = re.sub(r"-[bcdfghjklmnpqrstvwxz2-9]{5,10}\b", "-0", line)
+    line = re.sub(r"\w*\d\w*( (ms|s|min|[kKMG]i?B|B)\b)?", "0", line)
+    return "".join(re.sub(r"0([.:-]+0)+", "0", line).split())
+
+
+def missing_line(shown, printed):
+    """Returns the first shown line that was not printed after the previous one. `...` stands for any text."""
+    rest = map(comparable, printed.splitlines())
+    for line in shown.splitlines():
+        pattern = ".*".join(re.escape(comparable(part)) for part in line.split("..."))
+        if pattern not in ("", ".*") and not any(re.fullmatch(pattern, each) for each in rest):
+            return line
 
 
 def follow(user, person, replacements=None, prelude=""):
-    """Runs the person's commands, and returns the output for each document."""
-    blocks, output = list(marked_blocks()), dict.fromkeys(DOCUMENTS[person].split(), "")
+    """Runs the person's commands, checks the output that is shown, and returns the output for each document."""
+    blocks, output, wrong = list(marked_blocks()), dict.fromkeys(DOCUMENTS[person].split(), ""), []
     for document in output:
-        for code in (code for *mark, code in blocks if mark == [person, document]):
+        for code, shown in (block[2:] for block in blocks if block[:2] == (person, document)):
             for old, new in (replacements or {}).items():
                 code = code.replace(old, new)
-            output[document] += user.shell(prelude + code)
+            printed = user.shell(("exec 2>&1\n" if shown else "") + prelude + code)
+            print(f"--- {document}\n{code}--- printed\n{printed}")
+            output[document] += printed
+            if line := missing_line(shown, printed):
+                wrong.append(f"--- {document}\n{code}--- did not print\n{line}\n--- but\n{printed}")
+    if wrong:
+        pytest.fail("\n".join(wrong), pytrace=False)
     return output
+
+
+def test_shown_output_is_compared_without_what_varies():
+    printed = "NAME  STATUS  AGE\nweb-7d9c5b6f4-xkcdq  Running  2m3s\nready in 1.2 s at 10.42.0.7:80\n"
+    assert not missing_line("NAME STATUS AGE\nweb-bcdfghjk-2b4zz Running 5s\nready in 80 ms at 10.0.0.1:8", printed)
+    assert not missing_line("...\nready in ...", printed)
+    for wrong in "web-7d9c5b6f4-xkcdq Pending 5s", "NAME STATUS", "ready in ...\nNAME STATUS AGE":
+        assert missing_line(wrong, printed)
 
 
 def test_every_marked_block_is_run():
     listed = {(person, document) for person, documents in DOCUMENTS.items() for document in documents.split()}
-    assert {(person, document) for person, document, _ in marked_blocks()} == listed
+    assert {(person, document) for person, document, *_ in marked_blocks()} == listed
     assert set(re.findall(r'follow\(\w+, "(\w+)"', pathlib.Path(__file__).read_text())) == set(DOCUMENTS)
 
 

@@ -1,0 +1,87 @@
+# The manual as a site. ./dev docs builds it into build/site.
+site_name: skiff
+site_dir: build/site
+strict: true
+theme:
+  name: material
+nav:
+- Home: README.md
+- Tutorials:
+  - tutorials/laptop.md
+  - tutorials/edge.md
+  - tutorials/three-servers.md
+- Guides:
+  - Develop and test:
+    - guides/local-clusters.md
+    - guides/docker.md
+    - guides/save-and-clone.md
+    - guides/history-and-undo.md
+    - guides/dashboard.md
+    - guides/kubectl.md
+    - guides/ci.md
+    - guides/envtest.md
+    - guides/simulated-nodes.md
+    - guides/embedding.md
+  - Run workloads:
+    - guides/images-and-private-registries.md
+    - guides/manifests-and-helm.md
+    - guides/networking.md
+    - guides/ingress.md
+    - guides/storage.md
+    - guides/storage-version-migration.md
+    - guides/gpus-and-devices.md
+    - guides/container-runtimes.md
+    - guides/scheduling.md
+    - guides/controllers.md
+    - guides/pod-host-requirements.md
+  - Operate a cluster:
+    - guides/install-and-upgrade.md
+    - guides/upgrading.md
+    - guides/kubernetes-versions.md
+    - guides/agent-nodes.md
+    - guides/unattended-nodes.md
+    - guides/high-availability.md
+    - guides/join-another-cluster.md
+    - guides/upstream-components.md
+    - guides/external-etcd.md
+    - guides/backup-and-restore.md
+    - guides/monitoring-and-logging.md
+    - guides/scalability.md
+  - Secure a cluster:
+    - guides/hardened-installation.md
+    - guides/certificates.md
+    - guides/authentication-and-authorization.md
+    - guides/admission-control.md
+    - guides/secrets-encryption.md
+  - Migrate:
+    - migrating-from-kind.md
+    - migrating-from-k3s.md
+- Troubleshooting: troubleshooting.md
+- Known issues: known-issues.md
+- Reference:
+  - reference/flags.md
+  - reference/requirements.md
+  - reference/limits.md
+  - reference/differences.md
+  - reference/compatibility.md
+  - reference/comparison.md
+  - reference/security.md
+  - reference/default-roles.md
+  - reference/deletion.md
+  - reference/ingress-annotations.md
+- Contributors:
+  - ARCHITECTURE.md
+  - Internals:
+    - internals/apiserver.md
+    - internals/etcd.md
+    - internals/event-loop.md
+    - internals/fuzzing.md
+    - internals/profiles.md
+    - internals/raft.md
+    - internals/registry.md
+    - internals/releases.md
+    - internals/simulation.md
+    - internals/store.md
+    - internals/streams.md
+    - internals/upstream.md
+  - Decisions: decisions/README.md
