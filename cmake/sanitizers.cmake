@@ -1,4 +1,4 @@
-# See docs/decisions/0036-sanitizers-and-fuzzing.md.
+# See docs/internals/fuzzing.md.
 set(SKIFF_SANITIZER "" CACHE STRING "address (with UBSan), fuzzer (the same, with coverage for libFuzzer) or thread")
 if(NOT SKIFF_SANITIZER)
   return()

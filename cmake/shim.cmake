@@ -1,4 +1,4 @@
-# Links the shim as a small program, and embeds that in skiff. See docs/decisions/0076-shim-program.md.
+# Links the shim as a small program, and embeds that in skiff. See docs/internals/node.md.
 add_executable(skiff-shim src/program/shim_main.cpp cmake/no_host_libraries.c)
 target_link_libraries(skiff-shim PRIVATE skiff_runtime)
 target_link_options(skiff-shim PRIVATE -s -Wl,--wrap=dlopen,--wrap=__libc_dlopen_mode)

@@ -47,7 +47,7 @@ FORBIDDEN = [
     (re.compile(r"asio::detached"), "a detached task"),
     (re.compile(r"\b(TODO|FIXME|XXX)\b"), "unfinished work"),
 ]
-# The memory budgets are the only state that connection threads share (docs/decisions/0049-connection-threads.md).
+# The memory budgets are the only state that connection threads share (docs/decisions/0001-strands.md).
 ALLOWED = {("src/lib/http/server/memory_budget.cpp", "a mutex outside base")}
 # A cache of pure results, which all strands share (docs/decisions/0001-strands.md).
 ALLOWED |= {("src/api/regex.cpp", "a mutex outside base")}

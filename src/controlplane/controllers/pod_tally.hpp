@@ -1,5 +1,5 @@
 // Totals over an object's pods that are updated from changes, so that the cost of a reconcile does
-// not depend on the number of pods (docs/decisions/0051-incremental-controllers.md).
+// not depend on the number of pods (docs/internals/controllers.md).
 #pragma once
 
 #include <map>

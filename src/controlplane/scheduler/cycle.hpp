@@ -1,5 +1,5 @@
 // The scheduling cycle: runs a profile's filter and score plugins for a pod, and reuses the results
-// for later pods of the same template (docs/decisions/0022-scheduler-templates.md).
+// for later pods of the same template (docs/internals/controllers.md).
 #pragma once
 
 #include <list>

@@ -15,7 +15,7 @@ inline constexpr std::string_view kUndoManager = "skiff-undo";
 
 // The same, for a write that restores the state of `revision`. The history records it, so the next
 // undo continues from there. In a dry run of a creation, admission takes a missing namespace or
-// ServiceAccount from `revision` (docs/decisions/0048-undo-dry-run.md).
+// ServiceAccount from `revision` (docs/decisions/0054-access-to-history.md).
 std::string undo_manager(store::Revision revision);
 // The inverse of undo_manager(); 0 for any other field manager.
 store::Revision restored_revision(std::string_view manager);

@@ -1,4 +1,4 @@
-// How `skiff undo` finds the revision to restore (docs/decisions/0072-undo-position.md).
+// How `skiff undo` finds the revision to restore (docs/decisions/0054-access-to-history.md).
 #pragma once
 
 #include "history_reads.hpp"

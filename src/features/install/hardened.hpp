@@ -1,6 +1,6 @@
 // The hardened installation: the usual service runs an agent, and a second one runs the control
 // plane without root. Root never acts on what is in the control plane's data directory. See
-// docs/decisions/0086-hardened-installation.md. All functions block.
+// docs/internals/installation.md. All functions block.
 #pragma once
 
 #include <string>

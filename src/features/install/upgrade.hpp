@@ -1,5 +1,5 @@
 // The binaries of an installed service, and the rollback of an upgrade, which also works after a
-// power failure. All functions block. See docs/decisions/0037-interrupted-upgrades.md.
+// power failure. All functions block. See docs/internals/installation.md.
 #pragma once
 
 #include <string>

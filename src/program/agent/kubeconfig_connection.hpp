@@ -3,7 +3,7 @@
 // loop.
 //
 // The node acts only with its own client certificate, which it keeps in DATA_DIR/kubeconfig. Any
-// other credential in --kubeconfig serves only to request one. See decision 0074.
+// other credential in --kubeconfig serves only to request one.
 #pragma once
 
 #include <functional>

@@ -1,6 +1,6 @@
 // Compares the servers' state, and repairs a server whose state is wrong. The leader names a log
 // index, every server reports its digest when it has applied exactly that index, and the leader
-// sends each its verdict. Nothing is written to disk. See docs/decisions/0062-state-comparison.md.
+// sends each its verdict. Nothing is written to disk. See docs/internals/raft.md.
 #include "raft_log.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/storage/store/format.hpp"

@@ -1,5 +1,5 @@
 // Static pods in kube-system in whose network namespaces components of the node listen, so that a
-// CNI plugin's NetworkPolicies can select them. See docs/decisions/0078-component-pods.md.
+// CNI plugin's NetworkPolicies can select them. See docs/internals/node.md.
 #pragma once
 
 #include <string>

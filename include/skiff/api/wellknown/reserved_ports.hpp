@@ -1,5 +1,5 @@
 // The ports on a node's addresses that skiff itself uses. No pod or Service gets them there
-// (docs/decisions/0067-node-networks.md).
+// (docs/internals/node.md).
 #pragma once
 
 #include <fmt/format.h>

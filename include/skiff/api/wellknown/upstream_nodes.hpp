@@ -1,5 +1,5 @@
 // Nodes that run upstream's kubelet instead of skiff. They have no Ingress proxy, DNS server or
-// NetworkPolicy enforcement of their own. See docs/decisions/0069-upstream-components.md.
+// NetworkPolicy enforcement of their own. See docs/internals/node.md.
 #pragma once
 
 #include <cstdint>

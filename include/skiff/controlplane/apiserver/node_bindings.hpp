@@ -1,4 +1,4 @@
-// Binds each node name to one machine (docs/decisions/0028-node-identity.md).
+// Binds each node name to one machine (docs/internals/apiserver.md).
 //
 // An agent's name is bound to the public key of its client certificate, and a server's name to the
 // servers as a group. Bindings are kept in the store under /skiff/node-names/ and written with

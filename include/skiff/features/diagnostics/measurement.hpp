@@ -1,5 +1,5 @@
 // Measures a cluster's nodes with test pods, for `skiff status` and `skiff check network`.
-// See docs/decisions/0068-measured-health.md.
+// See docs/internals/node.md.
 #pragma once
 
 #include <chrono>

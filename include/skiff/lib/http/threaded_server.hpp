@@ -1,6 +1,6 @@
 // An HTTP server (server.hpp) whose connections run on other threads than its handler. Accepting,
 // TLS, HTTP framing and socket I/O happen on connection threads. The handler stays on the event
-// loop, and needs no locks. See docs/decisions/0049-connection-threads.md.
+// loop, and needs no locks. See docs/decisions/0001-strands.md.
 //
 // With threads, these rules apply in addition to those of Server:
 // - BodyHandler::reads_body(), ServerOptions::format_rejection and env.clock are called on the

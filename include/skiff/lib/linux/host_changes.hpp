@@ -1,5 +1,5 @@
 // A record of what skiff changes on its host, from which `skiff uninstall` undoes the changes
-// (docs/decisions/0057-host-changes.md).
+// (docs/internals/installation.md).
 //
 // A change is recorded before it is made, so the record is complete even if the process is killed.
 // All functions block.

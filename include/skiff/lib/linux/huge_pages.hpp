@@ -1,5 +1,5 @@
 // Backs a large heap with transparent huge pages. With 4 KiB pages, most accesses to the objects of
-// a large cluster miss the TLB. See docs/decisions/0052-large-heaps.md.
+// a large cluster miss the TLB. See docs/decisions/0050-allocator-and-request-cost.md.
 #pragma once
 
 #include <cstddef>

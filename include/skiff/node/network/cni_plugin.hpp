@@ -1,5 +1,5 @@
 // The built-in pod network as a CNI plugin, so that Multus can delegate to it and other plugins can
-// be chained after it (docs/decisions/0067-node-networks.md).
+// be chained after it (docs/internals/node.md).
 //
 // The plugin is a copy of skiff's program. It passes each request to the node's process over a Unix
 // socket, because that process allocates the addresses. Until the plugin is needed, nothing is

@@ -1,5 +1,5 @@
 // Network probes, which run inside a test pod (test_pods.hpp), and their JSON form.
-// See docs/decisions/0068-measured-health.md.
+// See docs/internals/node.md.
 #pragma once
 
 #include <chrono>

@@ -1,6 +1,6 @@
 // Short-lived pods with which `skiff status` and `skiff check` measure a node. They have a real
 // sandbox, container and network attachment, but no API object unless a CNI plugin may need one.
-// See docs/decisions/0068-measured-health.md.
+// See docs/internals/node.md.
 //
 // The kubelet serves these paths to those who may create and delete `nodes/proxy`:
 //

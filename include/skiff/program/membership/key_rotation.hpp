@@ -5,7 +5,7 @@
 //   root key   wrap the data keys with the new root key too; wait until every server reports that
 //              it has that key; rotate the data key, and wrap with the new root key alone
 //
-// See docs/decisions/0093-data-keys.md.
+// See docs/internals/store.md.
 #pragma once
 
 #include "skiff/lib/base/isolated_calls.hpp"

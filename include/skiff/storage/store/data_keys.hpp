@@ -1,6 +1,6 @@
 // The keys that encrypt a store's values are a record in that store. A database, a log and a
 // snapshot each encrypt with the newest version of that record that they contain themselves, so
-// none depends on a key that it lacks. See docs/decisions/0093-data-keys.md.
+// none depends on a key that it lacks. See docs/internals/store.md.
 #pragma once
 
 #include "skiff/storage/store/log.hpp"

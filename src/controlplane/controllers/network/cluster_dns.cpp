@@ -3,7 +3,7 @@
 // same address. A node with upstream's kubelet does not. While there is one, that endpoint is not
 // ready, which only skiff's service proxy disregards, and a second slice lists the servers.
 // Otherwise the same is done with the nodes' DNS pods, if there are any, for CNI plugins that
-// translate Service addresses themselves. See docs/decisions/0078-component-pods.md.
+// translate Service addresses themselves. See docs/internals/node.md.
 //
 // Other Services that select the DNS pods get the same endpoints while there are no such pods.
 //

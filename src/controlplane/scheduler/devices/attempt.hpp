@@ -1,6 +1,6 @@
 // The device searches of one scheduling attempt, by node. Filter plugins cannot suspend, so a
 // search that is too expensive for the event loop is postponed, and the scheduler runs it on a
-// worker thread before it filters again (docs/decisions/0046-loop-allowance.md).
+// worker thread before it filters again (docs/decisions/0026-memory-and-offloading.md).
 #pragma once
 
 #include "devices/devices.hpp"

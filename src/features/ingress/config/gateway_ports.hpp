@@ -1,5 +1,5 @@
 // Decides which ports of the nodes serve each listener, so that no Gateway gets another's traffic
-// (docs/decisions/0077-gateway-addresses.md). Pure.
+// (docs/decisions/0016-ingress-proxy.md). Pure.
 //
 // A listener gets the port of its spec, its shared port, unless another Gateway has that port for
 // an overlapping hostname or another protocol. A Gateway that lacks a shared port gets own ports,

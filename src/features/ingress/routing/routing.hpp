@@ -1,5 +1,5 @@
 // Finds the routes of requests without letting expensive regular expressions hold the proxy's event
-// loop (docs/decisions/0046-loop-allowance.md). Use only on that loop.
+// loop (docs/decisions/0026-memory-and-offloading.md). Use only on that loop.
 #pragma once
 
 #include "routing/router.hpp"

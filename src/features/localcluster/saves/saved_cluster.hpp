@@ -1,5 +1,5 @@
-// The saved state of a local cluster (docs/decisions/0070-saved-clusters.md). It is a directory
-// whose files are never changed in place, so that saves can share them:
+// The saved state of a local cluster (docs/decisions/0032-local-cluster-boundary.md). It is a
+// directory whose files are never changed in place, so that saves can share them:
 //
 //   save.json        when, where and on which architecture it was saved
 //   cluster.yaml     the cluster's settings

@@ -1,4 +1,4 @@
-// Chooses the executable that a shim runs (docs/decisions/0076-shim-program.md).
+// Chooses the executable that a shim runs (docs/internals/node.md).
 #pragma once
 
 #include <sys/types.h>

@@ -2,7 +2,7 @@
 //
 // A container with CAP_SYS_PTRACE controls every process in its PID namespace. So the shim's child
 // does the privileged set-up outside, and forks into the namespace only when it has the container's
-// root, credentials and seccomp filter. See docs/decisions/0035-pid-namespace-entry.md.
+// root, credentials and seccomp filter. See docs/internals/node.md.
 #pragma once
 
 #include <sys/types.h>
