@@ -2,8 +2,41 @@
 site_name: skiff
 site_dir: build/site
 strict: true
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+exclude_docs: |
+  /site/
+  *.py
+  __pycache__/
+not_in_nav: |
+  /decisions/0*
+hooks: [docs/site/hooks.py]
 theme:
   name: material
+  font: false  # the theme would download its fonts
+  icon:
+    logo: material/sail-boat
+  features: [content.code.copy, navigation.footer, navigation.tabs, search.highlight]
+  palette:
+  - {media: "(prefers-color-scheme: light)", scheme: default}
+  - {media: "(prefers-color-scheme: dark)", scheme: slate}
+plugins:
+- offline
+- search:
+    separator: '[\s\-,:;!?=\[\]()"`/.]+'
+    pipeline: [stemmer, stopWordFilter, trimmer]
+extra:
+  # hooks.py writes it. Without a script of this name, the offline plugin would download one.
+  polyfills: [assets/iframe-worker.js]
+markdown_extensions:
+- pymdownx.superfences
+- toc:
+    permalink: true
+    # The anchors of code hosts, which tests/tidy/documents.py checks.
+    slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
 nav:
 - Home: README.md
 - Tutorials:
@@ -19,7 +52,6 @@ nav:
     - guides/dashboard.md
     - guides/kubectl.md
     - guides/ci.md
-    - guides/envtest.md
     - guides/simulated-nodes.md
     - guides/embedding.md
   - Run workloads:
@@ -28,12 +60,8 @@ nav:
     - guides/networking.md
     - guides/ingress.md
     - guides/storage.md
-    - guides/storage-version-migration.md
-    - guides/gpus-and-devices.md
     - guides/container-runtimes.md
     - guides/scheduling.md
-    - guides/controllers.md
-    - guides/pod-host-requirements.md
   - Operate a cluster:
     - guides/install-and-upgrade.md
     - guides/upgrading.md
@@ -68,8 +96,12 @@ nav:
   - reference/security.md
   - reference/default-roles.md
   - reference/deletion.md
+  - reference/networking.md
   - reference/ingress-annotations.md
+  - SECURITY.md
+  - CHANGELOG.md
 - Contributors:
+  - CONTRIBUTING.md
   - ARCHITECTURE.md
   - Internals:
     - internals/apiserver.md

@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [test --strict-skips, lint, asan, tsan]
+        command: [test --strict-skips, lint, docs, asan, tsan]
     runs-on: ubuntu-24.04
     container:
       image: buildpack-deps:bookworm-scm
