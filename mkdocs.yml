@@ -26,11 +26,14 @@ theme:
 plugins:
 - offline
 - search:
-    separator: '[\s\-,:;!?=\[\]()"`/.]+'
-    pipeline: [stemmer, stopWordFilter, trimmer]
+    separator: '\W+'
+    pipeline: [stopWordFilter, trimmer]
+    fields:
+      title: {boost: 3}
 extra:
   # hooks.py writes it. Without a script of this name, the offline plugin would download one.
   polyfills: [assets/iframe-worker.js]
+extra_css: [assets/site.css]
 markdown_extensions:
 - pymdownx.superfences
 - toc:
@@ -69,17 +72,14 @@ nav:
     - guides/agent-nodes.md
     - guides/unattended-nodes.md
     - guides/high-availability.md
-    - guides/join-another-cluster.md
     - guides/upstream-components.md
     - guides/external-etcd.md
     - guides/backup-and-restore.md
     - guides/monitoring-and-logging.md
-    - guides/scalability.md
   - Secure a cluster:
     - guides/hardened-installation.md
     - guides/certificates.md
     - guides/authentication-and-authorization.md
-    - guides/admission-control.md
     - guides/secrets-encryption.md
   - Migrate:
     - migrating-from-kind.md
@@ -96,6 +96,8 @@ nav:
   - reference/security.md
   - reference/default-roles.md
   - reference/deletion.md
+  - reference/operations.md
+  - reference/k3s.md
   - reference/networking.md
   - reference/ingress-annotations.md
   - SECURITY.md

@@ -1,4 +1,4 @@
-"""MkDocs hooks. The pages are written for a checkout, so they link to files outside docs/, which the site does not have."""
+"""MkDocs hooks for links to files outside docs/, and for the search."""
 import json
 import logging
 import os
@@ -9,17 +9,12 @@ from mkdocs.structure.files import File
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 ROOT_PAGES = ["CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
-# Search ranks these below the tutorials and guides.
+# Search ranks these last, after the guides and the reference.
 BACKGROUND = ("ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "decisions/", "internals/")
 # A code block, which has no links, or a link without a scheme.
 LINK = re.compile(r"^```.*?^```|\[((?:[^][]|\[\])*)\]\(([^)\s#:]+)(#[^)\s]*)?\)", re.M | re.S)
 # Browsers do not start a worker from a file:// URL, but do from a blob. The search is the theme's only worker.
-WORKER = """if (location.protocol === "file:") {
-  window.Worker = class extends Worker {
-    constructor() { super(URL.createObjectURL(new Blob([%s]))) }
-  }
-}
-"""
+WORKER = "window.Worker = class extends Worker { constructor() { super(URL.createObjectURL(new Blob([%s]))) } }"
 log = logging.getLogger("mkdocs.hooks")
 
 
@@ -27,7 +22,7 @@ def on_files(files, config):
     for name in ROOT_PAGES:
         files.append(File.generated(config, name, abs_src_path=str(ROOT / name)))
     [search] = [file for file in files if re.search(r"workers/search\.\w+\.min\.js$", file.src_uri)]
-    worker = WORKER % json.dumps(search.content_string)
+    worker = WORKER % json.dumps((ROOT / "docs/site/search.js").read_text() + ";" + search.content_string)
     files.append(File.generated(config, config.extra["polyfills"][0], content=worker))
 
 
@@ -51,4 +46,7 @@ def on_page_markdown(markdown, page, config, files):
 
     if page.file.src_uri.startswith(BACKGROUND):
         page.meta["search"] = {"boost": 0.1}
+    elif page.file.src_uri.startswith("reference/"):
+        page.meta["search"] = {"boost": 0.5}
+    markdown = markdown.replace("<!-- output -->\n```text", '```text title="Output"')
     return LINK.sub(rewrite, markdown)
