@@ -107,9 +107,12 @@ nav:
   - ARCHITECTURE.md
   - Internals:
     - internals/apiserver.md
+    - internals/controllers.md
     - internals/etcd.md
     - internals/event-loop.md
     - internals/fuzzing.md
+    - internals/installation.md
+    - internals/node.md
     - internals/profiles.md
     - internals/raft.md
     - internals/registry.md
