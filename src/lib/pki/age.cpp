@@ -35,7 +35,7 @@ using Nonce = std::array<std::uint8_t, kNonceLength>;
 const unsigned char* raw(std::string_view s) {
   return reinterpret_cast<const unsigned char*>(s.data());
 }
-unsigned char* raw(std::string& s) { return reinterpret_cast<unsigned char*>(s.data()); }
+unsigned char* raw(std::string& s) { return writable_octets(s); }
 
 // Bytes that are wiped on destruction.
 struct Secret {
@@ -190,10 +190,9 @@ Result<Header> parse_header(std::string_view text) {
   }
   stanza.remove_prefix(kStanza.size());
   SKIFF_TRY(h.salt, from_unpadded_base64(next_token(stanza, ' '), kSaltLength));
-  const bool is_number = !stanza.empty() && stanza.size() <= 2 && stanza.front() != '0' &&
-                         stanza.find_first_not_of("0123456789") == std::string_view::npos;
-  if (!is_number) return damaged;
-  for (const char digit : stanza) h.work = h.work * 10 + (digit - '0');
+  const auto work = parse_integer<unsigned>(stanza);
+  if (!work || stanza.size() > 2 || stanza.front() == '0') return damaged;
+  h.work = static_cast<int>(*work);
   if (h.work > kMaxAgeWorkFactor) {
     return Error{Code::invalid, "decrypting the file would require more than 1 GiB of memory"};
   }
@@ -274,8 +273,7 @@ Result<bool> AgeDecryptor::read_header() {
   }
   const Secret mac_key(hkdf_sha256(file_key, "", "header"));
   const std::string mac = unpadded_base64(hmac(mac_key.text, header.covered));
-  if (mac.size() != header.mac.size() ||
-      CRYPTO_memcmp(mac.data(), header.mac.data(), mac.size()) != 0) {
+  if (!constant_time_equal(mac, header.mac)) {
     return Error{Code::invalid, "the encrypted file's header was altered"};
   }
   const Secret payload(

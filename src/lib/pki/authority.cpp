@@ -188,7 +188,7 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
     return Error{Code::bad_request, "a certificate needs a common name"};
   }
   SKIFF_TRY(const NamesPtr names, alternative_names(options));
-  const X509Ptr x509 = new_certificate(random);
+  X509Ptr x509 = new_certificate(random);
   X509* x = x509.get();
   X509* issuer = certificate_.impl().x509.get();
   set_validity(x, clock.wall(), options.backdate, options.lifetime, certificate_.not_after());
@@ -212,9 +212,7 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
     ensure_openssl(X509_add1_ext_i2d(x, NID_subject_alt_name, names.get(), 0, 0) == 1, "add names");
   }
   sign_with(x, key_);
-  const BioPtr bio = memory_bio();
-  ensure_openssl(PEM_write_bio_X509(bio.get(), x) == 1, "encode a certificate");
-  return text_of(bio.get());
+  return to_certificate(std::move(x509)).to_pem();
 }
 
 Result<KeyPair> CertificateAuthority::issue(const Clock& clock, Random& random,
@@ -224,8 +222,7 @@ Result<KeyPair> CertificateAuthority::issue(const Clock& clock, Random& random,
   // signature.
   EVP_PKEY* same = key.impl().key.get();
   ensure_openssl(EVP_PKEY_up_ref(same) == 1, "reference a key");
-  const PublicKey subject(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{PkeyPtr(same)}));
-  SKIFF_TRY(std::string certificate, sign(clock, random, subject, options));
+  SKIFF_TRY(std::string certificate, sign(clock, random, to_public_key(PkeyPtr(same)), options));
   return KeyPair{std::move(certificate), key.to_pem()};
 }
 

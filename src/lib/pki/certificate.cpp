@@ -152,14 +152,7 @@ std::string Certificate::to_pem() const {
   return text_of(bio.get());
 }
 
-std::string Certificate::der() const {
-  unsigned char* bytes = nullptr;
-  const int size = i2d_X509(impl_->x509.get(), &bytes);
-  ensure_openssl(size > 0, "encode a certificate");
-  std::string out(reinterpret_cast<char*>(bytes), static_cast<std::size_t>(size));
-  OPENSSL_free(bytes);
-  return out;
-}
+std::string Certificate::der() const { return to_der(i2d_X509, impl_->x509.get()); }
 
 Subject Certificate::subject() const {
   return subject_of(X509_get_subject_name(impl_->x509.get()));
@@ -200,7 +193,7 @@ std::string Certificate::fingerprint() const { return sha256_hex(der()); }
 PublicKey Certificate::public_key() const {
   PkeyPtr key(X509_get_pubkey(impl_->x509.get()));
   ensure_openssl(key != nullptr, "read a certificate's key");
-  return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
+  return to_public_key(std::move(key));
 }
 
 WallTime Certificate::renew_at() const {
@@ -229,9 +222,7 @@ Result<SigningRequest> SigningRequest::from_pem(std::string_view pem) {
     for (const std::string& value : entries(subject, nid))
       out.subject_details.emplace_back(nid, value);
   }
-  const PublicKey public_key(
-      std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
-  out.public_key_pem = public_key.to_pem();
+  out.public_key_pem = to_public_key(std::move(key)).to_pem();
   STACK_OF(X509_EXTENSION)* extensions = X509_REQ_get_extensions(request.get());
   const NamesPtr names(static_cast<GENERAL_NAMES*>(
       X509V3_get_d2i(extensions, NID_subject_alt_name, nullptr, nullptr)));

@@ -22,14 +22,13 @@ void Sha256::update(std::string_view data) {
 
 std::string Sha256::finish() {
   std::string digest(SHA256_DIGEST_LENGTH, '\0');
-  EVP_DigestFinal_ex(context_->md.get(), reinterpret_cast<unsigned char*>(digest.data()), nullptr);
+  EVP_DigestFinal_ex(context_->md.get(), writable_octets(digest), nullptr);
   return to_hex(digest);
 }
 
 std::string sha256(std::string_view bytes) {
   std::string digest(SHA256_DIGEST_LENGTH, '\0');
-  SHA256(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
-         reinterpret_cast<unsigned char*>(digest.data()));
+  SHA256(octets(bytes), bytes.size(), writable_octets(digest));
   return digest;
 }
 

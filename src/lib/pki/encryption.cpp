@@ -164,7 +164,7 @@ std::string EncryptionKeys::encrypt(Random& random, std::string_view name,
   out.resize(value.size() + kEncryptionOverhead);
   out[0] = static_cast<char>(kVersion);
   std::copy(key.id.begin(), key.id.end(), out.begin() + 1);
-  auto* data = reinterpret_cast<unsigned char*>(out.data());
+  auto* data = writable_octets(out);
   unsigned char* nonce = data + 1 + kIdBytes;
   random.fill({nonce, kNonceBytes});
   const CipherPtr context(EVP_CIPHER_CTX_new());
@@ -204,7 +204,7 @@ Result<std::string> EncryptionKeys::decrypt(std::string_view name,
   std::array<unsigned char, kTagBytes> tag{};
   std::copy(encrypted.end() - kTagBytes, encrypted.end(), reinterpret_cast<char*>(tag.data()));
   std::string out(ciphertext.size(), '\0');
-  auto* data = reinterpret_cast<unsigned char*>(out.data());
+  auto* data = writable_octets(out);
   const CipherPtr context(EVP_CIPHER_CTX_new());
   ensure_openssl(
       context && EVP_DecryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key->bytes.data(),

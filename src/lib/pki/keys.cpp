@@ -4,7 +4,6 @@
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
 #include <openssl/ec.h>
-#include <openssl/param_build.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 
@@ -19,23 +18,12 @@ constexpr std::size_t kScalarBytes = 32;  // bytes of a coordinate, and of a pri
 
 using GroupPtr = std::unique_ptr<EC_GROUP, OpensslFree<EC_GROUP_free>>;
 using PointPtr = std::unique_ptr<EC_POINT, OpensslFree<EC_POINT_free>>;
-using ParamBuildPtr = std::unique_ptr<OSSL_PARAM_BLD, OpensslFree<OSSL_PARAM_BLD_free>>;
-using ParamsPtr = std::unique_ptr<OSSL_PARAM, OpensslFree<OSSL_PARAM_free>>;
 
 Result<void> check_key_type(const EVP_PKEY* key) {
   const int bits = EVP_PKEY_get_bits(key);
   const bool rsa = EVP_PKEY_is_a(key, "RSA") == 1 && bits >= 2048 && bits <= 8192;
   if (rsa || coordinate_size(key) != 0) return {};
   return invalid("unsupported key; use ECDSA P-256, P-384 or P-521, or RSA with 2048 to 8192 bits");
-}
-
-std::string public_der(EVP_PKEY* key) {
-  unsigned char* der = nullptr;
-  const int size = i2d_PUBKEY(key, &der);
-  ensure_openssl(size > 0, "encode a public key");
-  std::string out(reinterpret_cast<char*>(der), static_cast<std::size_t>(size));
-  OPENSSL_free(der);
-  return out;
 }
 
 }  // namespace
@@ -99,8 +87,7 @@ std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t siz
   ensure_openssl(EVP_PKEY_get_bn_param(key, name, &raw) == 1, "read a public key");
   const BnPtr number(raw);
   std::string bytes(size != 0 ? size : static_cast<std::size_t>(BN_num_bytes(raw)), '\0');
-  ensure_openssl(BN_bn2binpad(raw, reinterpret_cast<unsigned char*>(bytes.data()),
-                              static_cast<int>(bytes.size())) > 0,
+  ensure_openssl(BN_bn2binpad(raw, writable_octets(bytes), static_cast<int>(bytes.size())) > 0,
                  "read a public key");
   return bytes;
 }
@@ -167,11 +154,11 @@ std::string PrivateKey::to_pem() const {
 }
 
 PublicKey PrivateKey::public_key() const {
-  const std::string der = public_der(impl_->key.get());
-  const auto* in = reinterpret_cast<const unsigned char*>(der.data());
+  const std::string der = to_der(i2d_PUBKEY, impl_->key.get());
+  const auto* in = octets(der);
   PkeyPtr key(d2i_PUBKEY(nullptr, &in, static_cast<long>(der.size())));
   ensure_openssl(key != nullptr, "decode a public key");
-  return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
+  return to_public_key(std::move(key));
 }
 
 Result<PublicKey> PublicKey::from_pem(std::string_view pem) {
@@ -186,7 +173,7 @@ Result<PublicKey> PublicKey::from_pem(std::string_view pem) {
   }
   ERR_clear_error();
   if (!key) return Error{Code::invalid, "not a PEM public key or certificate"};
-  return PublicKey(std::make_shared<const Impl>(Impl{std::move(key)}));
+  return to_public_key(std::move(key));
 }
 
 Result<std::vector<PublicKey>> PublicKey::all_from_pem(std::string_view pem) {
@@ -211,7 +198,9 @@ std::string PublicKey::to_pem() const {
   return text_of(bio.get());
 }
 
-std::string PublicKey::id() const { return base64url_encode(sha256(public_der(impl_->key.get()))); }
+std::string PublicKey::id() const {
+  return base64url_encode(sha256(to_der(i2d_PUBKEY, impl_->key.get())));
+}
 
 PublicKey::Point PublicKey::point() const {
   const EVP_PKEY* key = impl_->key.get();

@@ -5,6 +5,7 @@
 #include <openssl/bn.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
+#include <openssl/param_build.h>
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
 
@@ -25,6 +26,8 @@ struct OpensslFree {
 };
 using BioPtr = std::unique_ptr<BIO, OpensslFree<BIO_free_all>>;
 using BnPtr = std::unique_ptr<BIGNUM, OpensslFree<BN_clear_free>>;
+using ParamBuildPtr = std::unique_ptr<OSSL_PARAM_BLD, OpensslFree<OSSL_PARAM_BLD_free>>;
+using ParamsPtr = std::unique_ptr<OSSL_PARAM, OpensslFree<OSSL_PARAM_free>>;
 using PkeyPtr = std::unique_ptr<EVP_PKEY, OpensslFree<EVP_PKEY_free>>;
 using PkeyCtxPtr = std::unique_ptr<EVP_PKEY_CTX, OpensslFree<EVP_PKEY_CTX_free>>;
 using MdCtxPtr = std::unique_ptr<EVP_MD_CTX, OpensslFree<EVP_MD_CTX_free>>;
@@ -59,6 +62,25 @@ int no_pass_phrase(char* buffer, int size, int writing, void* arg);
 
 inline const unsigned char* octets(std::string_view text) {
   return reinterpret_cast<const unsigned char*>(text.data());
+}
+
+inline unsigned char* writable_octets(std::string& text) {
+  return reinterpret_cast<unsigned char*>(text.data());
+}
+
+// `encode` is the i2d function for the type of `object`.
+template <class T>
+std::string to_der(int (*encode)(const T*, unsigned char**), const T* object) {
+  unsigned char* bytes = nullptr;
+  const int size = encode(object, &bytes);
+  ensure_openssl(size > 0, "encode as DER");
+  std::string out(reinterpret_cast<char*>(bytes), static_cast<std::size_t>(size));
+  OPENSSL_free(bytes);
+  return out;
+}
+
+inline PublicKey to_public_key(PkeyPtr key) {
+  return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
 }
 
 }  // namespace skiff::pki

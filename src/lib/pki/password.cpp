@@ -101,9 +101,7 @@ bool verify_password(std::string_view password, std::string_view hash) {
     return false;
   }
   init_openssl();
-  const std::string computed = hash_with_setting(std::string(password), hash);
-  return computed.size() == hash.size() &&
-         CRYPTO_memcmp(computed.data(), hash.data(), hash.size()) == 0;
+  return constant_time_equal(hash_with_setting(std::string(password), hash), hash);
 }
 
 }  // namespace skiff::pki

@@ -3,7 +3,6 @@
 
 #include <openssl/core_names.h>
 #include <openssl/ec.h>
-#include <openssl/param_build.h>
 #include <openssl/rsa.h>
 
 #include <algorithm>
@@ -19,8 +18,6 @@ constexpr int kMinBits = 2048;
 constexpr int kMaxBits = 16384;
 
 using SignaturePtr = std::unique_ptr<ECDSA_SIG, OpensslFree<ECDSA_SIG_free>>;
-using ParamBuildPtr = std::unique_ptr<OSSL_PARAM_BLD, OpensslFree<OSSL_PARAM_BLD_free>>;
-using ParamsPtr = std::unique_ptr<OSSL_PARAM, OpensslFree<OSSL_PARAM_free>>;
 
 struct Algorithm {
   std::string_view name;
@@ -41,8 +38,7 @@ constexpr std::array<Algorithm, 9> kAlgorithms = {{{"RS256", EVP_sha256, Kind::p
                                                    {"ES512", EVP_sha512, Kind::ecdsa, 66}}};
 
 const Algorithm* algorithm_of(std::string_view name) noexcept {
-  const auto at = std::find_if(kAlgorithms.begin(), kAlgorithms.end(),
-                               [&](const Algorithm& a) { return a.name == name; });
+  const auto at = std::ranges::find(kAlgorithms, name, &Algorithm::name);
   return at == kAlgorithms.end() ? nullptr : &*at;
 }
 
@@ -69,12 +65,7 @@ std::string der_of(std::string_view raw, std::size_t scalar_bytes) {
   BnPtr s = to_bignum(raw.substr(scalar_bytes));
   ensure_openssl(ECDSA_SIG_set0(signature.get(), r.release(), s.release()) == 1,
                  "build a signature");
-  unsigned char* der = nullptr;
-  const int size = i2d_ECDSA_SIG(signature.get(), &der);
-  ensure_openssl(size > 0, "build a signature");
-  std::string out(reinterpret_cast<char*>(der), static_cast<std::size_t>(size));
-  OPENSSL_free(der);
-  return out;
+  return to_der(i2d_ECDSA_SIG, signature.get());
 }
 
 std::string raw_of(const std::string& der, std::size_t scalar_bytes) {
@@ -82,7 +73,7 @@ std::string raw_of(const std::string& der, std::size_t scalar_bytes) {
   const SignaturePtr signature(d2i_ECDSA_SIG(nullptr, &in, static_cast<long>(der.size())));
   ensure_openssl(signature != nullptr, "read a signature");
   std::string raw(2 * scalar_bytes, '\0');
-  auto* out = reinterpret_cast<unsigned char*>(raw.data());
+  auto* out = writable_octets(raw);
   BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), out, static_cast<int>(scalar_bytes));
   BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), out + scalar_bytes,
                static_cast<int>(scalar_bytes));
@@ -108,8 +99,8 @@ std::string sign_message(const PrivateKey& private_key, std::string_view message
   std::string signature(size, '\0');
   ensure_openssl(
       EVP_DigestSignInit(context.get(), nullptr, algorithm.digest(), nullptr, key) == 1 &&
-          EVP_DigestSign(context.get(), reinterpret_cast<unsigned char*>(signature.data()), &size,
-                         octets(message), message.size()) == 1,
+          EVP_DigestSign(context.get(), writable_octets(signature), &size, octets(message),
+                         message.size()) == 1,
       "sign");
   signature.resize(size);
   return algorithm.kind == Kind::ecdsa ? raw_of(signature, algorithm.scalar_bytes) : signature;

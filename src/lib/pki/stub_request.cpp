@@ -60,7 +60,7 @@ Result<PublicKey> verify_stub_request(std::string_view der) {
         "the key must be Ed25519, ECDSA P-256, P-384 or P-521, or RSA with 3072 or 4096 bits");
   }
   if (!verified) return Error{Code::invalid, "the request is not signed with its own key"};
-  return PublicKey(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{std::move(key)}));
+  return to_public_key(std::move(key));
 }
 
 }  // namespace skiff::pki
