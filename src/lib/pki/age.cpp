@@ -27,15 +27,9 @@ constexpr std::string_view kSaltLabel = "age-encryption.org/v1/scrypt";
 constexpr std::string_view kStanza = "-> scrypt ";
 constexpr std::string_view kFooter = "---";
 
-using CipherPtr = std::unique_ptr<EVP_CIPHER_CTX, OpensslFree<EVP_CIPHER_CTX_free>>;
 using KdfPtr = std::unique_ptr<EVP_KDF, OpensslFree<EVP_KDF_free>>;
 using KdfCtxPtr = std::unique_ptr<EVP_KDF_CTX, OpensslFree<EVP_KDF_CTX_free>>;
 using Nonce = std::array<std::uint8_t, kNonceLength>;
-
-const unsigned char* raw(std::string_view s) {
-  return reinterpret_cast<const unsigned char*>(s.data());
-}
-unsigned char* raw(std::string& s) { return writable_octets(s); }
 
 // Bytes that are wiped on destruction.
 struct Secret {
@@ -48,7 +42,7 @@ struct Secret {
 
 std::string random_bytes(Random& random, std::size_t size) {
   std::string out(size, '\0');
-  random.fill({raw(out), size});
+  random.fill({writable_octets(out), size});
   return out;
 }
 
@@ -68,7 +62,8 @@ std::string hkdf_sha256(const Secret& key, std::string_view salt, std::string_vi
       salt.empty() ? OSSL_PARAM_construct_end() : octets(OSSL_KDF_PARAM_SALT, salt),
       OSSL_PARAM_construct_end()};
   std::string out(32, '\0');
-  ensure_openssl(EVP_KDF_derive(context.get(), raw(out), out.size(), params.data()) == 1, "HKDF");
+  ensure_openssl(
+      EVP_KDF_derive(context.get(), writable_octets(out), out.size(), params.data()) == 1, "HKDF");
   return out;
 }
 
@@ -79,8 +74,8 @@ std::string derive_scrypt(std::string_view passphrase, std::string_view salt, in
   constexpr std::uint64_t kBlockSize = 8;
   const std::uint64_t n = std::uint64_t{1} << static_cast<unsigned>(work);
   const std::uint64_t memory = 128 * kBlockSize * (n + 64);
-  ensure_openssl(EVP_PBE_scrypt(passphrase.data(), passphrase.size(), raw(full), full.size(), n,
-                                kBlockSize, 1, memory, raw(out), out.size()) == 1,
+  ensure_openssl(EVP_PBE_scrypt(passphrase.data(), passphrase.size(), octets(full), full.size(), n,
+                                kBlockSize, 1, memory, writable_octets(out), out.size()) == 1,
                  "scrypt");
   return out;
 }
@@ -90,7 +85,7 @@ class Cipher {
  public:
   Cipher(const Secret& key, bool encrypts) : context_(EVP_CIPHER_CTX_new()), encrypts_(encrypts) {
     ensure_openssl(context_ && EVP_CipherInit_ex(context_.get(), EVP_chacha20_poly1305(), nullptr,
-                                                 raw(key.text), nullptr, encrypts ? 1 : 0) == 1,
+                                                 octets(key.text), nullptr, encrypts ? 1 : 0) == 1,
                    "initialize a cipher");
   }
 
@@ -98,7 +93,7 @@ class Cipher {
     std::string out(text.size() + kTagLength, '\0');
     SKIFF_ENSURE(encrypts_ && run(nonce, text, out), "encryption failed");
     ensure_openssl(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTagLength,
-                                       raw(out) + text.size()) == 1,
+                                       writable_octets(out) + text.size()) == 1,
                    "encrypt");
     return out;
   }
@@ -111,7 +106,8 @@ class Cipher {
     out.assign(text.size(), '\0');
     ensure_openssl(
         EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1 &&
-            EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_SET_TAG, kTagLength, raw(tag)) == 1,
+            EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_SET_TAG, kTagLength,
+                                writable_octets(tag)) == 1,
         "open");
     if (run(nonce, text, out)) return true;
     ERR_clear_error();
@@ -129,10 +125,10 @@ class Cipher {
     }
     int n = 0;
     int rest = 0;
-    ensure_openssl(EVP_CipherUpdate(context_.get(), raw(out), &n, raw(text),
+    ensure_openssl(EVP_CipherUpdate(context_.get(), writable_octets(out), &n, octets(text),
                                     static_cast<int>(text.size())) == 1,
                    "run a cipher");
-    return EVP_CipherFinal_ex(context_.get(), raw(out) + n, &rest) == 1;
+    return EVP_CipherFinal_ex(context_.get(), writable_octets(out) + n, &rest) == 1;
   }
 
   CipherPtr context_;

@@ -23,8 +23,6 @@ constexpr std::size_t kTagBytes = 16;
 constexpr std::size_t kHeaderBytes = 1 + kIdBytes + kNonceBytes;
 constexpr std::string_view kIdContext{"skiff seal key\0", 15};
 
-using CipherPtr = std::unique_ptr<EVP_CIPHER_CTX, OpensslFree<EVP_CIPHER_CTX_free>>;
-
 // Wiped on destruction.
 struct Key {
   std::array<std::uint8_t, kKeyBytes> bytes{};
@@ -68,21 +66,24 @@ Result<Key> parse_key(std::string_view line, std::size_t number) {
   return key;
 }
 
-const unsigned char* bytes(std::string_view s) {
-  return reinterpret_cast<const unsigned char*>(s.data());
-}
 int length(std::string_view s) { return static_cast<int>(s.size()); }
 
-// Adds the associated data: version, key ID and name.
-void authenticate(EVP_CIPHER_CTX* context, std::string_view head, std::string_view name,
-                  bool encrypting) {
+// Starts to encrypt or decrypt with the nonce in `envelope`, and adds the associated data: version,
+// key ID and name.
+CipherPtr begin_cipher(const Key& key, std::string_view envelope, std::string_view name,
+                       bool encrypting) {
+  CipherPtr context(EVP_CIPHER_CTX_new());
+  ensure_openssl(
+      context && EVP_CipherInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key.bytes.data(),
+                                   octets(envelope) + 1 + kIdBytes, encrypting ? 1 : 0) == 1,
+      "initialize a cipher");
   int ignored = 0;
-  for (const std::string_view part : {head, name}) {
-    const int done = encrypting
-                         ? EVP_EncryptUpdate(context, nullptr, &ignored, bytes(part), length(part))
-                         : EVP_DecryptUpdate(context, nullptr, &ignored, bytes(part), length(part));
-    ensure_openssl(done == 1, "authenticate");
+  for (const std::string_view part : {envelope.substr(0, 1 + kIdBytes), name}) {
+    ensure_openssl(
+        EVP_CipherUpdate(context.get(), nullptr, &ignored, octets(part), length(part)) == 1,
+        "authenticate");
   }
+  return context;
 }
 
 }  // namespace
@@ -98,9 +99,7 @@ Result<EncryptionKeys> EncryptionKeys::parse(std::string_view text) {
   std::set<std::string> seen;
   std::size_t number = 0;
   while (!text.empty()) {
-    const std::size_t end = text.find('\n');
-    const std::string_view line = trim(text.substr(0, end));
-    text.remove_prefix(end == std::string_view::npos ? text.size() : end + 1);
+    const std::string_view line = trim(next_token(text, '\n'));
     ++number;
     if (line.empty() || line.front() == '#') continue;
     SKIFF_TRY(const Key key, parse_key(line, number));
@@ -111,9 +110,7 @@ Result<EncryptionKeys> EncryptionKeys::parse(std::string_view text) {
 }
 
 EncryptionKeys EncryptionKeys::generate(Random& random) {
-  auto impl = std::make_shared<Impl>();
-  impl->keys.push_back(new_key(random));
-  return EncryptionKeys(std::move(impl));
+  return EncryptionKeys(std::make_shared<Impl>(Impl{{new_key(random)}}));
 }
 
 std::string EncryptionKeys::to_text() const {
@@ -165,16 +162,12 @@ std::string EncryptionKeys::encrypt(Random& random, std::string_view name,
   out[0] = static_cast<char>(kVersion);
   std::copy(key.id.begin(), key.id.end(), out.begin() + 1);
   auto* data = writable_octets(out);
-  unsigned char* nonce = data + 1 + kIdBytes;
-  random.fill({nonce, kNonceBytes});
-  const CipherPtr context(EVP_CIPHER_CTX_new());
-  ensure_openssl(context && EVP_EncryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr,
-                                               key.bytes.data(), nonce) == 1,
-                 "initialize encryption");
-  authenticate(context.get(), std::string_view(out).substr(0, 1 + kIdBytes), name, true);
+  random.fill({data + 1 + kIdBytes, kNonceBytes});
+
+  const CipherPtr context = begin_cipher(key, out, name, true);
   int n = 0;
   ensure_openssl(
-      EVP_EncryptUpdate(context.get(), data + kHeaderBytes, &n, bytes(value), length(value)) == 1,
+      EVP_EncryptUpdate(context.get(), data + kHeaderBytes, &n, octets(value), length(value)) == 1,
       "encrypt");
   int rest = 0;
   ensure_openssl(EVP_EncryptFinal_ex(context.get(), data + kHeaderBytes + n, &rest) == 1,
@@ -193,8 +186,7 @@ Result<std::string> EncryptionKeys::decrypt(std::string_view name,
                                     " is corrupt, or was written by a newer version of skiff"};
   }
   const std::string_view id = encrypted.substr(1, kIdBytes);
-  const auto key = std::find_if(impl_->keys.begin(), impl_->keys.end(),
-                                [&](const Key& k) { return k.id == id; });
+  const auto key = std::ranges::find(impl_->keys, id, &Key::id);
   if (key == impl_->keys.end()) {
     return Error{Code::not_found, std::string(name) + " is encrypted with the key " + *key_id +
                                       ", which is missing"};
@@ -205,15 +197,10 @@ Result<std::string> EncryptionKeys::decrypt(std::string_view name,
   std::copy(encrypted.end() - kTagBytes, encrypted.end(), reinterpret_cast<char*>(tag.data()));
   std::string out(ciphertext.size(), '\0');
   auto* data = writable_octets(out);
-  const CipherPtr context(EVP_CIPHER_CTX_new());
-  ensure_openssl(
-      context && EVP_DecryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key->bytes.data(),
-                                    bytes(encrypted.substr(1 + kIdBytes))) == 1,
-      "initialize decryption");
-  authenticate(context.get(), encrypted.substr(0, 1 + kIdBytes), name, false);
+  const CipherPtr context = begin_cipher(*key, encrypted, name, false);
   int n = 0;
   ensure_openssl(
-      EVP_DecryptUpdate(context.get(), data, &n, bytes(ciphertext), length(ciphertext)) == 1,
+      EVP_DecryptUpdate(context.get(), data, &n, octets(ciphertext), length(ciphertext)) == 1,
       "open");
   ensure_openssl(
       EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_GCM_SET_TAG, kTagBytes, tag.data()) == 1, "open");
