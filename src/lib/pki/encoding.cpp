@@ -34,8 +34,6 @@ std::string sha256(std::string_view bytes) {
 
 std::string sha256_hex(std::string_view bytes) { return to_hex(sha256(bytes)); }
 
-std::string to_hex(std::string_view bytes) { return skiff::to_hex(bytes); }
-
 bool constant_time_equal(std::string_view a, std::string_view b) noexcept {
   // The lengths of tokens are no secret.
   return a.size() == b.size() && CRYPTO_memcmp(a.data(), b.data(), a.size()) == 0;

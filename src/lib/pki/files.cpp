@@ -6,7 +6,6 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/pki/certificate.hpp"
-#include "skiff/lib/pki/key_pairs.hpp"
 
 namespace skiff::pki {
 

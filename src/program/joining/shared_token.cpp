@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/kdf.hpp"
 #include "skiff/program/daemon/settings.hpp"
@@ -55,7 +56,7 @@ DerivedToken derive_token(const std::string& key, const std::string& cluster_id,
   for (const char byte : pki::hmac(key, "token for " + out.token.id).substr(0, kLength)) {
     out.token.secret += kAlphabet[static_cast<unsigned char>(byte) % kAlphabet.size()];
   }
-  out.proof = pki::to_hex(pki::hmac(key, fmt::format("proof for {} {}", out.token.id, cluster_id)));
+  out.proof = to_hex(pki::hmac(key, fmt::format("proof for {} {}", out.token.id, cluster_id)));
   return out;
 }
 

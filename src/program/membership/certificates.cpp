@@ -6,7 +6,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
-#include "skiff/lib/pki/key_pairs.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/membership/trust.hpp"
 

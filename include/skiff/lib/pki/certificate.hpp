@@ -5,6 +5,7 @@
 // when choosing the end of the validity period.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -157,5 +158,11 @@ Result<void> save_key_pair(const std::string& directory, const std::string& name
 // (one is missing, or a renewal was interrupted); the caller should regenerate both. Other errors
 // name the file and a remedy.
 Result<KeyPair> load_key_pair(const std::string& directory, const std::string& name);
+
+// Like save_key_pair() for each name, with fewer disk flushes. Each file is replaced atomically,
+// but after a crash a key and its certificate may not match, so this is only for pairs that can be
+// issued again. A pair that fails does not stop the others; the first error is returned. Blocking.
+Result<void> save_replaceable_key_pairs(const std::string& directory,
+                                        const std::map<std::string, KeyPair>& pairs);
 
 }  // namespace skiff::pki

@@ -73,7 +73,6 @@ class Sha256 {
 
 std::string sha256(std::string_view bytes);      // 32 raw bytes
 std::string sha256_hex(std::string_view bytes);  // 64 lower-case digits
-std::string to_hex(std::string_view bytes);
 
 // Constant-time comparison, for tokens and passwords.
 bool constant_time_equal(std::string_view a, std::string_view b) noexcept;

@@ -1,5 +1,4 @@
 #include "skiff/lib/pki/certificate.hpp"
-#include "skiff/lib/pki/key_pairs.hpp"
 
 #include <sys/stat.h>
 #include <unistd.h>
