@@ -87,7 +87,7 @@ void check_trust_bundle(const Subject& s) {
              trust_bundle_name_errors(bundle.name(), signer));
   if (!signer.empty()) check_signer_name(s.errors, "spec.signerName", signer);
   if (s.old && signer != old.spec().signer_name())
-    s.errors.invalid("spec.signerName", signer, std::string(kImmutable));
+    s.errors.invalid("spec.signerName", signer, kImmutable);
   check_max_bytes(s.errors, "spec.trustBundle", bundle.spec().trust_bundle(), kMaxBundleBytes);
 }
 

@@ -104,7 +104,7 @@ void check_lease(const Subject& s) {
     s.errors.invalid("spec.leaseDurationSeconds", spec.lease_duration_seconds(),
                      "must be greater than 0");
   if (spec.lease_transitions() < 0)
-    s.errors.invalid("spec.leaseTransitions", spec.lease_transitions(), std::string(kNotNegative));
+    s.errors.invalid("spec.leaseTransitions", spec.lease_transitions(), kNotNegative);
 }
 
 void check_priority_class(const Subject& s) {
@@ -155,8 +155,7 @@ void check_subject(FieldErrors& errors, const Path& path, rbacv1::Subject subjec
                    bool namespaced) {
   if (subject.name().empty()) errors.required(child(path, "name"));
   if (subject.kind() == "ServiceAccount") {
-    if (!subject.name().empty())
-      check_text(errors, child(path, "name"), subject.name(), dns1123_subdomain_errors);
+    check_optional_text(errors, child(path, "name"), subject.name(), dns1123_subdomain_errors);
     if (!subject.api_group().empty())
       errors.not_supported(child(path, "apiGroup"), subject.api_group(), {""});
     if (!namespaced && subject.namespace_().empty()) errors.required(child(path, "namespace"));
@@ -196,7 +195,7 @@ void check_budget_value(FieldErrors& errors, const Path& path, const Value& v) {
     if (messages.empty() && std::strtoll(std::string(v.as_string()).c_str(), nullptr, 10) > 100)
       errors.invalid(path, v, "must not be greater than 100%");
   } else if (v.as_int() < 0) {
-    errors.invalid(path, v, std::string(kNotNegative));
+    errors.invalid(path, v, kNotNegative);
   }
 }
 

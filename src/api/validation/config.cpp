@@ -248,7 +248,7 @@ void check_quota(const Subject& s) {
   validate_quota_scopes(s.errors, "spec.scopes", scopes_of(spec), spec.hard());
   validate_quota_scopes(s.errors, "spec.scopeSelector.matchExpressions", selected, spec.hard());
   if (s.old && scopes_of(spec) != scopes_of(corev1::ResourceQuota(*s.old).spec()))
-    s.errors.invalid("spec.scopes", spec.scopes().json(), std::string(kImmutable));
+    s.errors.invalid("spec.scopes", spec.scopes().json(), kImmutable);
 }
 
 void check_quota_status(const Subject& s) {

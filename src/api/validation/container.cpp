@@ -112,8 +112,7 @@ void validate_volume_devices(FieldErrors& errors, const Path& path, corev1::Cont
 void validate_http_get(FieldErrors& errors, const Path& path, corev1::HTTPGetAction action) {
   check_port_number_or_name(errors, child(path, "port"), action.port());
   for (const auto& [here, header] : elements(path, "httpHeaders", action.http_headers()))
-    if (!header.name().empty())
-      check_text(errors, child(here, "name"), header.name(), http_header_errors);
+    check_optional_text(errors, child(here, "name"), header.name(), http_header_errors);
 }
 
 // `handler` is a Probe or a LifecycleHandler, which must have exactly one action.

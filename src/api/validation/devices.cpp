@@ -48,8 +48,7 @@ void check_selectors(FieldErrors& errors, const Path& path,
 
 void check_toleration(FieldErrors& errors, const Path& path,
                       resourcev1::DeviceToleration toleration) {
-  if (!toleration.key().empty())
-    check_text(errors, child(path, "key"), toleration.key(), label_key_errors);
+  check_optional_text(errors, child(path, "key"), toleration.key(), label_key_errors);
   if (toleration.operator_() != resourcev1::DeviceTolerationOperator::kExists) {
     check_text(errors, child(path, "value"), toleration.value(), label_value_errors);
   } else if (!toleration.value().empty()) {
@@ -61,17 +60,15 @@ void check_toleration(FieldErrors& errors, const Path& path,
 template <class Request>
 void check_request_spec(FieldErrors& errors, const Path& path, Request request) {
   using Mode = resourcev1::DeviceAllocationMode;
-  if (!request.device_class_name().empty()) {
-    check_text(errors, child(path, "deviceClassName"), request.device_class_name(),
-               dns1123_subdomain_errors);
-  }
+  check_optional_text(errors, child(path, "deviceClassName"), request.device_class_name(),
+                      dns1123_subdomain_errors);
   check_selectors(errors, child(path, "selectors"), request.selectors());
   if (request.allocation_mode() == Mode::kAll && request.count() != 0) {
     errors.invalid(child(path, "count"), request.count(),
                    "must not be specified when allocationMode is 'All'");
   }
   if (request.allocation_mode() == Mode::kExactCount && request.count() <= 0) {
-    errors.invalid(child(path, "count"), request.count(), std::string(kPositive));
+    errors.invalid(child(path, "count"), request.count(), kPositive);
   }
   const Path list = child(path, "tolerations");
   if (!check_max_items(errors, list, request.tolerations(), kMaxTolerations)) return;
@@ -80,8 +77,7 @@ void check_request_spec(FieldErrors& errors, const Path& path, Request request) 
 }
 
 void check_request(FieldErrors& errors, const Path& path, resourcev1::DeviceRequest request) {
-  if (!request.name().empty())
-    check_text(errors, child(path, "name"), request.name(), dns1123_label_errors);
+  check_optional_text(errors, child(path, "name"), request.name(), dns1123_label_errors);
   const auto subrequests = request.first_available();
   constexpr const char* kExactlyOne = "exactly one of `exactly` or `firstAvailable` is required";
   if (!request.has_exactly() && subrequests.empty()) return errors.required(path, kExactlyOne);
@@ -92,8 +88,7 @@ void check_request(FieldErrors& errors, const Path& path, resourcev1::DeviceRequ
   if (request.has_exactly())
     return check_request_spec(errors, child(path, "exactly"), request.exactly());
   const auto check_subrequest = [&](const Path& here, resourcev1::DeviceSubRequest subrequest) {
-    if (!subrequest.name().empty())
-      check_text(errors, child(here, "name"), subrequest.name(), dns1123_label_errors);
+    check_optional_text(errors, child(here, "name"), subrequest.name(), dns1123_label_errors);
     check_request_spec(errors, here, subrequest);
   };
   validate_set(errors, child(path, "firstAvailable"), subrequests, kMaxSubrequests,
@@ -296,7 +291,7 @@ void check_container_claims(FieldErrors& errors, Elements<corev1::ResourceClaim>
     const auto& name = claim.name();
     if (name.empty()) continue;  // reported by schema validation
     const auto& request = claim.request();
-    if (!request.empty()) check_text(errors, child(here, "request"), request, dns1123_label_errors);
+    check_optional_text(errors, child(here, "request"), request, dns1123_label_errors);
     const std::string reference = request.empty() ? name : name + "/" + request;
     const auto next = seen.lower_bound(name + "/");
     const bool overlaps_request =
@@ -356,16 +351,10 @@ void check_driver(FieldErrors& errors, const Path& path, std::string_view name) 
 
 void check_pool_name(FieldErrors& errors, const Path& path, std::string_view name) {
   constexpr std::size_t kMaxLength = 253;
-  std::string_view rest = name;
-  if (rest.empty()) return errors.required(path);
-  if (rest.size() > kMaxLength) errors.too_long(path, kMaxLength);
-  for (;;) {
-    const auto slash = rest.find('/');
-    const std::string_view part = rest.substr(0, slash);
+  if (name.empty()) return errors.required(path);
+  check_max_bytes(errors, path, name, kMaxLength);
+  for (const std::string_view part : split(name, '/'))
     check_text(errors, path, part, dns1123_subdomain_errors);
-    if (slash == std::string_view::npos) return;
-    rest.remove_prefix(slash + 1);
-  }
 }
 
 void check_attribute_name(FieldErrors& errors, const Path& path, std::string_view name) {

@@ -123,13 +123,11 @@ void validate_resource_field_ref(FieldErrors& errors, const Path& path,
 
 void validate_env(FieldErrors& errors, const Path& path, corev1::Container container) {
   for (const auto& [here, variable] : elements(path, "env", container.env())) {
-    if (!variable.name().empty())
-      check_text(errors, child(here, "name"), variable.name(), env_name_errors);
+    check_optional_text(errors, child(here, "name"), variable.name(), env_name_errors);
     validate_value_from(errors, here, variable);
   }
   for (const auto& [here, source] : elements(path, "envFrom", container.env_from())) {
-    if (!source.prefix().empty())
-      check_text(errors, child(here, "prefix"), source.prefix(), env_name_errors);
+    check_optional_text(errors, child(here, "prefix"), source.prefix(), env_name_errors);
     if (source.has_config_map_ref())
       check_required_text(errors, child(here, "configMapRef.name"), source.config_map_ref().name(),
                           dns1123_subdomain_errors);

@@ -109,8 +109,7 @@ void validate_crd_versions(FieldErrors& errors,
   for (std::size_t i = 0; i < versions.size(); ++i) {
     const auto version = versions[i];
     const Path here = at("spec.versions", i);
-    if (!version.name().empty())
-      check_text(errors, child(here, "name"), version.name(), dns1035_label_errors);
+    check_optional_text(errors, child(here, "name"), version.name(), dns1035_label_errors);
     if (!names.insert(version.name()).second)
       errors.invalid("spec.versions", version.name(), "must contain unique version names");
     if (version.storage()) ++storage_versions;
@@ -136,10 +135,8 @@ void validate_crd_versions(FieldErrors& errors,
 
 void validate_crd_names(FieldErrors& errors, const Path& path,
                         apiextensionsv1::CustomResourceDefinitionNames names) {
-  if (!names.plural().empty())
-    check_text(errors, child(path, "plural"), names.plural(), dns1035_label_errors);
-  if (!names.singular().empty())
-    check_text(errors, child(path, "singular"), names.singular(), dns1035_label_errors);
+  check_optional_text(errors, child(path, "plural"), names.plural(), dns1035_label_errors);
+  check_optional_text(errors, child(path, "singular"), names.singular(), dns1035_label_errors);
   const auto check_kind = [&](std::string_view field, std::string_view kind) {
     if (!kind.empty())
       add_errors(errors, child(path, field), kind, dns1035_label_errors(lower(kind)));
@@ -191,15 +188,14 @@ void check_crd(const Subject& s) {
                      "must be false in order to use defaults in the schema");
   if (!s.old) return;
   if (spec.group() != before.group())
-    s.errors.invalid("spec.group", as_encoded(spec, spec.group()), std::string(kImmutable));
+    s.errors.invalid("spec.group", as_encoded(spec, spec.group()), kImmutable);
   if (spec.scope() != before.scope())
-    s.errors.invalid("spec.scope", spec.scope().json(), std::string(kImmutable));
+    s.errors.invalid("spec.scope", spec.scope().json(), kImmutable);
   if (spec.names().plural() != before.names().plural())
     s.errors.invalid("spec.names.plural", as_encoded(spec.names(), spec.names().plural()),
-                     std::string(kImmutable));
+                     kImmutable);
   if (spec.names().kind() != before.names().kind())
-    s.errors.invalid("spec.names.kind", as_encoded(spec.names(), spec.names().kind()),
-                     std::string(kImmutable));
+    s.errors.invalid("spec.names.kind", as_encoded(spec.names(), spec.names().kind()), kImmutable);
 }
 
 void check_api_service(const Subject& s) {
@@ -243,8 +239,8 @@ void check_migration(const Subject& s) {
   const auto spec = storagemigrationv1::StorageVersionMigration(s.doc).spec();
   check_required_text(s.errors, "spec.resource.resource", spec.resource().resource(),
                       dns1035_label_errors);
-  if (const auto& group = spec.resource().group(); !group.empty())
-    check_text(s.errors, "spec.resource.group", group, dns1123_subdomain_errors);
+  check_optional_text(s.errors, "spec.resource.group", spec.resource().group(),
+                      dns1123_subdomain_errors);
   if (s.old) {
     check_immutable(s.errors, "spec", spec.json(),
                     storagemigrationv1::StorageVersionMigration(*s.old).spec().json());
@@ -256,7 +252,7 @@ void check_migration_status(const Subject& s) {
   const auto old = storagemigrationv1::StorageVersionMigration(s.before()).status();
   const auto& version = status.resource_version();
   if (!old.resource_version().empty() && version != old.resource_version())
-    s.errors.invalid("status.resourceVersion", version, std::string(kImmutable));
+    s.errors.invalid("status.resourceVersion", version, kImmutable);
   else if (version.starts_with('0') || version.find_first_not_of("0123456789") != std::string::npos)
     s.errors.invalid("status.resourceVersion", version, "must be a positive integer");
   validate_conditions(s.errors, "status.conditions", status.conditions());

@@ -8,14 +8,7 @@ namespace {
 std::string format_message(std::string_view error_type, const Value* value,
                            std::string_view detail) {
   std::string out(error_type);
-  if (value) {
-    out += ": ";
-    if (value->is_null()) {
-      out += "null";
-    } else {
-      append_json(out, *value);
-    }
-  }
+  if (value) append_json(out += ": ", *value);
   if (!detail.empty()) {
     out += ": ";
     out += detail;

@@ -54,16 +54,13 @@ void check_indexed(FieldErrors& errors, const Path& path, batchv1::JobSpec spec)
   if (spec.has_max_failed_indexes() && !spec.has_backoff_limit_per_index())
     errors.required(child(path, "backoffLimitPerIndex"), "when maxFailedIndexes is specified");
   if (!is_indexed(spec)) {
-    constexpr std::string_view kDetail = "requires indexed completion mode";
+    constexpr const char* kDetail = "requires indexed completion mode";
     if (spec.has_backoff_limit_per_index())
-      errors.invalid(child(path, "backoffLimitPerIndex"), spec.backoff_limit_per_index(),
-                     std::string(kDetail));
+      errors.invalid(child(path, "backoffLimitPerIndex"), spec.backoff_limit_per_index(), kDetail);
     if (spec.has_max_failed_indexes())
-      errors.invalid(child(path, "maxFailedIndexes"), spec.max_failed_indexes(),
-                     std::string(kDetail));
+      errors.invalid(child(path, "maxFailedIndexes"), spec.max_failed_indexes(), kDetail);
     if (spec.has_success_policy())
-      errors.invalid(child(path, "successPolicy"), spec.success_policy().json(),
-                     std::string(kDetail));
+      errors.invalid(child(path, "successPolicy"), spec.success_policy().json(), kDetail);
     return;
   }
   if (!spec.has_completions())
@@ -118,8 +115,7 @@ void check_failure_policy(FieldErrors& errors, const Path& path, batchv1::JobSpe
       check_exit_codes(errors, child(here, "onExitCodes"), rule.on_exit_codes(),
                        spec.template_().spec());
     const auto patterns = rule.on_pod_conditions();
-    if (patterns.size() > kMaxPodConditionPatterns)
-      errors.too_many(child(here, "onPodConditions"), patterns.size(), kMaxPodConditionPatterns);
+    check_max_items(errors, child(here, "onPodConditions"), patterns, kMaxPodConditionPatterns);
     for (const auto& [pattern_path, pattern] : elements(here, "onPodConditions", patterns))
       check_one_of(errors, child(pattern_path, "status"), pattern.status(),
                    {"False", "True", "Unknown"});
@@ -178,8 +174,7 @@ void check_success_policy(FieldErrors& errors, const Path& path, batchv1::JobSpe
     }
     const auto count = if_set(rule.has_succeeded_count(), rule.succeeded_count());
     if (rule.succeeded_count() < 0)
-      errors.invalid(child(here, "succeededCount"), rule.succeeded_count(),
-                     std::string(kNotNegative));
+      errors.invalid(child(here, "succeededCount"), rule.succeeded_count(), kNotNegative);
     check_at_most(
         errors, child(here, "succeededCount"), count, completions,
         fmt::format("must be less than or equal to {} (the number of specified completions)",
@@ -268,10 +263,9 @@ void check_job_update(FieldErrors& errors, batchv1::JobSpec spec, batchv1::Job o
   const bool elastic =
       is_indexed(spec) && completions == if_set(spec.has_parallelism(), spec.parallelism());
   if (!elastic && completions != if_set(before.has_completions(), before.completions()))
-    errors.invalid("spec.completions", completions ? Value(*completions) : Value(),
-                   std::string(kImmutable));
+    errors.invalid("spec.completions", completions ? Value(*completions) : Value(), kImmutable);
   if (!is_allowed_template_update(spec.template_(), old))
-    errors.invalid("spec.template", spec.template_().json(), std::string(kImmutable));
+    errors.invalid("spec.template", spec.template_().json(), kImmutable);
 }
 
 void check_status_indexes(FieldErrors& errors, batchv1::JobSpec spec, batchv1::JobStatus status) {
@@ -324,7 +318,7 @@ void check_job_status(const Subject& s) {
        {std::pair("active", status.active()), std::pair("succeeded", status.succeeded()),
         std::pair("failed", status.failed()), std::pair("ready", status.ready()),
         std::pair("terminating", status.terminating())})
-    if (count < 0) s.errors.invalid(child("status", field), count, std::string(kNotNegative));
+    if (count < 0) s.errors.invalid(child("status", field), count, kNotNegative);
   if (has_true_condition(status, "Complete") && has_true_condition(status, "Failed"))
     s.errors.invalid("status.conditions", Value(),
                      "cannot set Complete=True and Failed=true conditions");

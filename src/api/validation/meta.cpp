@@ -160,7 +160,7 @@ void validate_meta_update(metav1::ObjectMeta meta, metav1::ObjectMeta old, Field
   if (meta.generation() != 0 && meta.generation() < old.generation())
     errors.invalid("metadata.generation", meta.generation(), "must not be decremented");
   const auto report_change = [&](std::string_view field, const Value& value) {
-    errors.invalid(child("metadata", field), value, std::string(kImmutable));
+    errors.invalid(child("metadata", field), value, kImmutable);
   };
   if (meta.name() != old.name()) report_change("name", as_encoded(meta, meta.name()));
   if (meta.namespace_() != old.namespace_())
@@ -213,7 +213,7 @@ void validate_conditions(FieldErrors& errors, const Path& path,
     check_one_of(errors, child(here, "status"), condition.status(), {"False", "True", "Unknown"});
     if (condition.observed_generation() < 0)
       errors.invalid(child(here, "observedGeneration"), condition.observed_generation(),
-                     std::string(kNotNegative));
+                     kNotNegative);
     if (condition.last_transition_time().empty())
       errors.required(child(here, "lastTransitionTime"));
     if (condition.reason().empty())
@@ -237,8 +237,7 @@ void validate_metadata(const Resource& resource, const Value& doc, const Value* 
     validate_name(resource, meta.name(), errors);
     validate_namespace(resource, meta.namespace_(), errors);
   }
-  if (meta.generation() < 0)
-    errors.invalid("metadata.generation", meta.generation(), std::string(kNotNegative));
+  if (meta.generation() < 0) errors.invalid("metadata.generation", meta.generation(), kNotNegative);
   if (!meta.labels().empty()) validate_labels(errors, "metadata.labels", meta.labels());
   if (!meta.annotations().empty())
     validate_annotations(errors, "metadata.annotations", meta.annotations());

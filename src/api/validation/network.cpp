@@ -21,8 +21,7 @@ void validate_backend(FieldErrors& errors, const Path& path, networkingv1::Ingre
   }
   const networkingv1::IngressServiceBackend service = backend.service();
   if (!service.is_set()) return errors.required(path, "resource or service backend is required");
-  if (!service.name().empty())
-    check_text(errors, child(path, "service.name"), service.name(), service_name_errors);
+  check_optional_text(errors, child(path, "service.name"), service.name(), service_name_errors);
   const networkingv1::ServiceBackendPort port = service.port();
   if (!port.name().empty() && port.number() != 0)
     errors.invalid(path, service.json(), "cannot set both port name & port number");
@@ -92,8 +91,8 @@ void check_ingress(const Subject& s) {
   for (const auto& [here, tls] : elements("spec.tls", spec.tls())) {
     for (const auto& [path, host] : elements(here, "hosts", tls.hosts()))
       check_text(s.errors, path, host, host_pattern_errors);
-    if (!tls.secret_name().empty())
-      check_text(s.errors, child(here, "secretName"), tls.secret_name(), dns1123_subdomain_errors);
+    check_optional_text(s.errors, child(here, "secretName"), tls.secret_name(),
+                        dns1123_subdomain_errors);
   }
   if (!spec.has_ingress_class_name()) return;
   check_text(s.errors, "spec.ingressClassName", spec.ingress_class_name(),
@@ -163,8 +162,7 @@ void check_ingress_class(const Subject& s) {
   check_required_text(s.errors, "spec.controller", spec.controller(), domain_prefixed_path_errors);
   check_max_bytes(s.errors, "spec.controller", spec.controller(), kMaxControllerLength);
   if (s.old && spec.controller() != networkingv1::IngressClass(*s.old).spec().controller())
-    s.errors.invalid("spec.controller", as_encoded(spec, spec.controller()),
-                     std::string(kImmutable));
+    s.errors.invalid("spec.controller", as_encoded(spec, spec.controller()), kImmutable);
 }
 
 void check_ip_address(const Subject& s) {
@@ -191,7 +189,7 @@ void check_service_cidr(const Subject& s) {
   // A range of the other family may be added.
   const auto before = networkingv1::ServiceCIDR(s.before()).spec().cidrs();
   if (std::ranges::mismatch(before, cidrs).in1 != before.end())
-    s.errors.invalid("spec.cidrs", cidrs.json(), std::string(kImmutable));
+    s.errors.invalid("spec.cidrs", cidrs.json(), kImmutable);
 }
 
 constexpr KindRule kNetworkRules[] = {

@@ -57,8 +57,7 @@ void check_key_selector(FieldErrors& errors, const Path& path, Selector selector
 
 void check_file_key(FieldErrors& errors, const Path& path, corev1::FileKeySelector selector) {
   check_relative_path(errors, child(path, "path"), selector.path());
-  if (!selector.key().empty())
-    check_text(errors, child(path, "key"), selector.key(), env_name_errors);
+  check_optional_text(errors, child(path, "key"), selector.key(), env_name_errors);
 }
 
 template <class Profile>

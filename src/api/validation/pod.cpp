@@ -61,7 +61,7 @@ void validate_dns(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
 
 void validate_host_aliases(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
   for (const auto& [here, alias] : elements(path, "hostAliases", spec.host_aliases())) {
-    if (!alias.ip().empty()) check_text(errors, child(here, "ip"), alias.ip(), ip_errors);
+    check_optional_text(errors, child(here, "ip"), alias.ip(), ip_errors);
     for (const auto& [name_path, name] : elements(here, "hostnames", alias.hostnames()))
       check_text(errors, name_path, name, dns1123_subdomain_errors);
   }

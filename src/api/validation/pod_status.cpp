@@ -118,7 +118,7 @@ void check_pod_status(const Subject& s) {
     s.errors.forbidden("status.nodeName", "may not be changed directly");
   if (pod.status().qos_class() != old.status().qos_class())
     s.errors.invalid("status.qosClass", as_encoded(pod.status(), pod.status().qos_class()),
-                     std::string(kImmutable));
+                     kImmutable);
   check_ip_families(s.errors, "status.podIPs", pod.status().pod_ips(), old.status().pod_ips());
   check_ip_families(s.errors, "status.hostIPs", pod.status().host_ips(), old.status().host_ips());
   validate_pod_annotation_update(s.errors, pod, old);

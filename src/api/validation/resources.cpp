@@ -46,7 +46,7 @@ void validate_huge_pages(FieldErrors& errors, const Path& path,
 
 void validate_quantity_not_negative(FieldErrors& errors, const Path& path, const Value& quantity) {
   auto q = Quantity::parse(quantity.as_string());
-  if (q && q->negative()) errors.invalid(path, quantity, std::string(kNotNegative));
+  if (q && q->negative()) errors.invalid(path, quantity, kNotNegative);
 }
 
 bool is_native_resource(std::string_view name) {

@@ -155,7 +155,7 @@ void validate_topology_spread(FieldErrors& errors, const Path& path,
   std::set<std::string> seen;
   for (const auto& [here, constraint] : elements(path, constraints)) {
     if (constraint.max_skew() <= 0)
-      errors.invalid(child(here, "maxSkew"), constraint.max_skew(), std::string(kPositive));
+      errors.invalid(child(here, "maxSkew"), constraint.max_skew(), kPositive);
     if (constraint.topology_key().empty())
       errors.required(child(here, "topologyKey"), "can not be empty");
     const auto action = constraint.when_unsatisfiable();
@@ -164,7 +164,7 @@ void validate_topology_spread(FieldErrors& errors, const Path& path,
       errors.duplicate(child(here, "{topologyKey, whenUnsatisfiable}"), pair);
     if (!constraint.has_min_domains()) continue;
     if (constraint.min_domains() <= 0)
-      errors.invalid(child(here, "minDomains"), constraint.min_domains(), std::string(kPositive));
+      errors.invalid(child(here, "minDomains"), constraint.min_domains(), kPositive);
     if (action != corev1::UnsatisfiableConstraintAction::kDoNotSchedule)
       errors.invalid(
           child(here, "minDomains"), constraint.min_domains(),

@@ -150,8 +150,7 @@ void validate_addresses(FieldErrors& errors, corev1::ServiceSpec spec) {
     check_text(errors, here, trim(range), legacy_network_errors);
   const auto families = spec.ip_families();
   for (std::size_t i = 0; i < families.size(); ++i) {
-    if (families[i] != "IPv4" && families[i] != "IPv6")
-      errors.not_supported(at("spec.ipFamilies", i), families[i], {"IPv4", "IPv6"});
+    check_one_of(errors, at("spec.ipFamilies", i), families[i], {"IPv4", "IPv6"});
     if (i > 0 && families[i] == families[i - 1])
       errors.duplicate(at("spec.ipFamilies", i), families[i]);
   }
@@ -179,7 +178,7 @@ void check_service_update(FieldErrors& errors, corev1::ServiceSpec now,
                           corev1::ServiceSpec before) {
   if (now.health_check_node_port() != 0 && before.health_check_node_port() != 0 &&
       now.health_check_node_port() != before.health_check_node_port())
-    errors.forbidden("spec.healthCheckNodePort", std::string(kImmutable));
+    errors.forbidden("spec.healthCheckNodePort", kImmutable);
   if (now.type() == ServiceType::kExternalName || before.type() == ServiceType::kExternalName)
     return;
   if (before.cluster_ip().empty()) return;
@@ -228,8 +227,7 @@ void check_service_status(const Subject& s) {
       check_text(s.errors, child(here, "ip"), list[i].ip(), ip_errors);
     else if (list[i].has_ip_mode())
       s.errors.forbidden(child(here, "ipMode"), "may not be specified when `ip` is not set");
-    if (!list[i].hostname().empty())
-      check_text(s.errors, child(here, "hostname"), list[i].hostname(), host_name_errors);
+    check_optional_text(s.errors, child(here, "hostname"), list[i].hostname(), host_name_errors);
   }
 }
 
@@ -249,8 +247,7 @@ void validate_endpoint_port(FieldErrors& errors, const Path& path, corev1::Endpo
 void validate_endpoint_addresses(FieldErrors& errors, Elements<corev1::EndpointAddress> addresses) {
   for (const auto& [path, address] : addresses) {
     check_text(errors, child(path, "ip"), address.ip(), endpoint_ip_errors);
-    if (!address.hostname().empty())
-      check_text(errors, child(path, "hostname"), address.hostname(), dns1123_label_errors);
+    check_optional_text(errors, child(path, "hostname"), address.hostname(), dns1123_label_errors);
   }
 }
 
@@ -306,8 +303,7 @@ void check_endpoint_slice(const Subject& s) {
   check_max_items(s.errors, "ports", slice.ports(), kMaxEndpointPorts);
   std::set<std::string_view> names;
   for (const auto& [here, port] : elements("ports", slice.ports())) {
-    if (!port.name().empty())
-      check_text(s.errors, child(here, "name"), port.name(), dns1123_label_errors);
+    check_optional_text(s.errors, child(here, "name"), port.name(), dns1123_label_errors);
     if (!names.insert(port.name()).second) s.errors.duplicate(child(here, "name"), port.name());
   }
 }

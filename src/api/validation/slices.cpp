@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "skiff/api/quantity.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "validation/devices.hpp"
 
 namespace skiff::api::devices {
@@ -35,10 +36,8 @@ void check_attribute(FieldErrors& errors, const Path& path, resourcev1::DeviceAt
                          attribute.has_version()};
   if (std::ranges::count(is_set, true) != 1)
     errors.invalid(path, attribute.json(), "exactly one value must be specified");
-  if (attribute.string().size() > kMaxValueLength)
-    errors.too_long(child(path, "string"), kMaxValueLength);
-  if (attribute.version().size() > kMaxValueLength)
-    errors.too_long(child(path, "version"), kMaxValueLength);
+  check_max_bytes(errors, child(path, "string"), attribute.string(), kMaxValueLength);
+  check_max_bytes(errors, child(path, "version"), attribute.version(), kMaxValueLength);
   static const re2::RE2 pattern(kSemverPattern);
   if (attribute.has_version() && !re2::RE2::PartialMatch(attribute.version().view(), pattern)) {
     errors.invalid(child(path, "version"), attribute.version(),
@@ -75,7 +74,7 @@ void check_multiple_of_step(FieldErrors& errors, const Path& path,
                             resourcev1::CapacityRequestPolicyRange range, const Value& value) {
   const std::int64_t step = quantity(range.step()).value();
   const std::int64_t offset = quantity(value).value() - quantity(range.min()).value();
-  if (step <= 0) return errors.invalid(path, range.step(), std::string(kPositive));
+  if (step <= 0) return errors.invalid(path, range.step(), kPositive);
   if (offset % step == 0) return;
   errors.invalid(path, value,
                  "value is not a multiple of a given step (" + range.step().as_string() +
@@ -138,7 +137,7 @@ void check_capacity(FieldErrors& errors, const Path& path, resourcev1::DeviceCap
 }
 
 void check_device_taint(FieldErrors& errors, const Path& path, resourcev1::DeviceTaint taint) {
-  if (!taint.key().empty()) check_text(errors, child(path, "key"), taint.key(), label_key_errors);
+  check_optional_text(errors, child(path, "key"), taint.key(), label_key_errors);
   check_text(errors, child(path, "value"), taint.value(), label_value_errors);
 }
 
@@ -187,9 +186,7 @@ void check_exactly_one(FieldErrors& errors, const Path& path,
                        const std::vector<std::string>& fields, const std::string& rule) {
   if (fields.empty()) return errors.required(path, rule);
   if (fields.size() == 1) return;
-  std::string all;
-  for (const std::string& field : fields) all += (all.empty() ? "" : ", ") + field;
-  errors.invalid(path, Value("{" + all + "}"), rule + ", but multiple fields are set");
+  errors.invalid(path, "{" + join(fields, ", ") + "}", rule + ", but multiple fields are set");
 }
 
 void check_counters(FieldErrors& errors, const Path& path, MapView<resourcev1::Counter> counters) {
@@ -200,8 +197,7 @@ void check_counters(FieldErrors& errors, const Path& path, MapView<resourcev1::C
 void check_device(FieldErrors& errors, const Path& path, resourcev1::Device device,
                   bool per_device_node_selection) {
   using Consumption = resourcev1::DeviceCounterConsumption;
-  if (!device.name().empty())
-    check_text(errors, child(path, "name"), device.name(), dns1123_label_errors);
+  check_optional_text(errors, child(path, "name"), device.name(), dns1123_label_errors);
   const std::size_t entries = device.attributes().size() + device.capacity().size();
   if (entries > kMaxEntries) {
     errors.invalid(path, Value(entries),
@@ -241,15 +237,14 @@ void check_pool(const Subject& s) {
   const resourcev1::ResourcePool pool = resourcev1::ResourceSlice(s.doc).spec().pool();
   check_pool_name(s.errors, "spec.pool.name", pool.name());
   if (pool.resource_slice_count() <= 0) {
-    s.errors.invalid("spec.pool.resourceSliceCount", pool.resource_slice_count(),
-                     std::string(kPositive));
+    s.errors.invalid("spec.pool.resourceSliceCount", pool.resource_slice_count(), kPositive);
   }
   if (pool.generation() < 0) {
     s.errors.invalid("spec.pool.generation", pool.generation(),
                      "must be greater than or equal to zero");
   }
   if (s.old && pool.name() != resourcev1::ResourceSlice(*s.old).spec().pool().name()) {
-    s.errors.invalid("spec.pool.name", pool.name(), std::string(kImmutable));
+    s.errors.invalid("spec.pool.name", pool.name(), kImmutable);
   }
 }
 
@@ -272,8 +267,7 @@ void check_slice(const Subject& s) {
                  check_device(s.errors, here, device, spec.per_device_node_selection());
                });
   const auto check_counter_set = [&](const Path& here, resourcev1::CounterSet set) {
-    if (!set.name().empty())
-      check_text(s.errors, child(here, "name"), set.name(), dns1123_label_errors);
+    check_optional_text(s.errors, child(here, "name"), set.name(), dns1123_label_errors);
     check_counters(s.errors, child(here, "counters"), set.counters());
   };
   validate_set(s.errors, "spec.sharedCounters", spec.shared_counters(), kMaxCounterSets,

@@ -26,7 +26,7 @@ void validate_access_modes(FieldErrors& errors, const Path& path,
 
 void validate_positive(FieldErrors& errors, const Path& path, const Value& quantity) {
   auto q = Quantity::parse(quantity.as_string());
-  if (q && *q <= Quantity()) errors.invalid(path, quantity, std::string(kPositive));
+  if (q && *q <= Quantity()) errors.invalid(path, quantity, kPositive);
 }
 
 // The class may be set once, or moved from the beta annotation to the field. Reports other changes
@@ -41,7 +41,7 @@ bool check_claim_class_update(FieldErrors& errors, corev1::PersistentVolumeClaim
                      claim.spec().storage_class_name() == old_class;
   if (claim.annotations()[kBetaClassAnnotation] != old_class && !(moved && !has_annotation))
     errors.invalid(key("metadata.annotations", kBetaClassAnnotation),
-                   claim.annotations().json()[kBetaClassAnnotation], std::string(kImmutable));
+                   claim.annotations().json()[kBetaClassAnnotation], kImmutable);
   return moved || (!had_field && !had_annotation);
 }
 
@@ -243,7 +243,7 @@ void check_csi_node(const Subject& s) {
       s.errors.invalid(here, driver.json(), "only allocatable may change");
     if (old != before.end() && !feature_enabled("MutableCSINodeAllocatableCount") &&
         old->second.allocatable().json() != driver.allocatable().json())
-      s.errors.invalid(here, driver.json(), std::string(kImmutable));
+      s.errors.invalid(here, driver.json(), kImmutable);
   }
 }
 
@@ -292,10 +292,10 @@ void validate_claim_spec(FieldErrors& errors, const Path& path,
     errors.required(storage);
   else
     validate_positive(errors, storage, amount);
-  if (const auto& name = spec.storage_class_name(); !name.empty())
-    check_text(errors, child(path, "storageClassName"), name, dns1123_subdomain_errors);
-  if (const auto& name = spec.volume_attributes_class_name(); !name.empty())
-    check_text(errors, child(path, "volumeAttributesClassName"), name, dns1123_subdomain_errors);
+  check_optional_text(errors, child(path, "storageClassName"), spec.storage_class_name(),
+                      dns1123_subdomain_errors);
+  check_optional_text(errors, child(path, "volumeAttributesClassName"),
+                      spec.volume_attributes_class_name(), dns1123_subdomain_errors);
 }
 
 std::span<const KindRule> storage_rules() { return kStorageRules; }

@@ -115,7 +115,7 @@ class SchemaValidator {
     }
     static const Value kNull;
     if (update && f.immutable && !in_job_template_ && !same(f, now, before))
-      errors_.invalid(frame.text(), now ? *now : kNull, std::string(kImmutable));
+      errors_.invalid(frame.text(), now ? *now : kNull, kImmutable);
     if (!now) return;
     switch (f.kind) {
       case Kind::object:
@@ -207,7 +207,7 @@ class SchemaValidator {
     if (f.minimum > 1)
       return errors_.invalid(frame.text(), v,
                              fmt::format("must be greater than or equal to {}", f.minimum));
-    errors_.invalid(frame.text(), v, std::string(f.minimum == 0 ? kNotNegative : kPositive));
+    errors_.invalid(frame.text(), v, f.minimum == 0 ? kNotNegative : kPositive);
   }
 
   FieldErrors& errors_;
@@ -318,7 +318,7 @@ void check_required_text(FieldErrors& errors, const Path& path, std::string_view
 }
 
 void check_immutable(FieldErrors& errors, const Path& path, const Value& now, const Value& before) {
-  if (now != before) errors.invalid(path, now, std::string(kImmutable));
+  if (now != before) errors.invalid(path, now, kImmutable);
 }
 
 void check_port_number_or_name(FieldErrors& errors, const Path& path, const Value& port) {

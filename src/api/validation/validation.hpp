@@ -14,9 +14,9 @@
 
 namespace skiff::api {
 
-constexpr std::string_view kImmutable = "field is immutable";
-constexpr std::string_view kNotNegative = "must be greater than or equal to 0";
-constexpr std::string_view kPositive = "must be greater than zero";
+constexpr const char* kImmutable = "field is immutable";
+constexpr const char* kNotNegative = "must be greater than or equal to 0";
+constexpr const char* kPositive = "must be greater than zero";
 // Fields of the three kinds of affinity, for error paths.
 constexpr std::string_view kRequiredTerms = "requiredDuringSchedulingIgnoredDuringExecution";
 constexpr std::string_view kPreferredTerms = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -91,6 +91,11 @@ inline void check_text(FieldErrors& errors, const Path& path, std::string_view t
 // Reports Required if the text is empty, and otherwise checks its format.
 void check_required_text(FieldErrors& errors, const Path& path, std::string_view text,
                          FormatCheck format);
+// Checks the format unless the text is empty.
+inline void check_optional_text(FieldErrors& errors, const Path& path, std::string_view text,
+                                FormatCheck format) {
+  if (!text.empty()) check_text(errors, path, text, format);
+}
 inline void check_port_number(FieldErrors& errors, const Path& path, std::int64_t port) {
   add_errors(errors, path, port, port_number_errors(port));
 }

@@ -35,7 +35,7 @@ std::optional<IntOrPercent> check_int_or_percent(FieldErrors& errors, const Path
     return IntOrPercent{std::strtoll(std::string(v.as_string()).c_str(), nullptr, 10), true};
   }
   if (v.as_int() < 0) {
-    errors.invalid(path, v, std::string(kNotNegative));
+    errors.invalid(path, v, kNotNegative);
     return std::nullopt;
   }
   return IntOrPercent{v.as_int(), false};
