@@ -101,7 +101,9 @@ void merge_string_data(const Type& type, Value& value) {
   if (!members.empty()) set_field(type, value, "data", Value::object(std::move(members)));
 }
 
-constexpr TypeDefault kCoreDefaults[] = {
+}  // namespace
+
+const TypeDefaults kCoreDefaults = {
     {"io.k8s.api.core.v1.Secret", merge_string_data},
     {"io.k8s.api.core.v1.Service", default_service},
     {"io.k8s.api.core.v1.ServiceSpec", default_service_spec},
@@ -111,9 +113,5 @@ constexpr TypeDefault kCoreDefaults[] = {
     {"io.k8s.api.core.v1.NodeStatus", default_node_status},
     {"io.k8s.api.core.v1.Namespace", default_namespace},
 };
-
-}  // namespace
-
-std::span<const TypeDefault> core_defaults() { return kCoreDefaults; }
 
 }  // namespace skiff::api

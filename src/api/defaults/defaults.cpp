@@ -21,7 +21,7 @@ struct Tables {
     for (const Type* type : types())
       for (const Field& f : type->fields)
         if (!f.default_json.empty()) values.emplace(&f, parse_json(f.default_json).value());
-    for (auto list : {core_defaults(), pod_defaults(), group_defaults()})
+    for (auto list : {kCoreDefaults, kPodDefaults, kGroupDefaults})
       for (const TypeDefault& d : list) hooks.emplace(find_type(d.type), d.hook);
   }
 };

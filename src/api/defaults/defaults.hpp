@@ -1,7 +1,7 @@
 // Defaulting by type: schema defaults first, then defaults that depend on other fields.
 #pragma once
 
-#include <span>
+#include <initializer_list>
 
 #include "skiff/api/editor.hpp"
 #include "skiff/api/schema.hpp"
@@ -26,8 +26,9 @@ struct TypeDefault {
   DefaultHook hook;
 };
 
-std::span<const TypeDefault> core_defaults();
-std::span<const TypeDefault> pod_defaults();
-std::span<const TypeDefault> group_defaults();
+using TypeDefaults = std::initializer_list<TypeDefault>;
+extern const TypeDefaults kCoreDefaults;
+extern const TypeDefaults kPodDefaults;
+extern const TypeDefaults kGroupDefaults;
 
 }  // namespace skiff::api

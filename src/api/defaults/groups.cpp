@@ -167,7 +167,9 @@ void default_device_request(const Type& type, Value& request) {
     default_field(type, request, "count", 1);
 }
 
-constexpr TypeDefault kGroupDefaults[] = {
+}  // namespace
+
+const TypeDefaults kGroupDefaults = {
     {"io.k8s.api.apps.v1.DeploymentStrategy", default_deployment_strategy},
     {"io.k8s.api.apps.v1.DaemonSetUpdateStrategy", default_daemon_set_strategy},
     {"io.k8s.api.apps.v1.StatefulSetUpdateStrategy", default_stateful_set_strategy},
@@ -188,9 +190,5 @@ constexpr TypeDefault kGroupDefaults[] = {
     {"io.k8s.api.resource.v1.DeviceSubRequest",
      default_device_request<resourcev1::DeviceSubRequest>},
 };
-
-}  // namespace
-
-std::span<const TypeDefault> group_defaults() { return kGroupDefaults; }
 
 }  // namespace skiff::api

@@ -117,7 +117,9 @@ void default_pod(const Type& type, Value& pod) {
   default_field(spec_type, spec.json(), "enableServiceLinks", true);
 }
 
-constexpr TypeDefault kPodDefaults[] = {
+}  // namespace
+
+const TypeDefaults kPodDefaults = {
     {"io.k8s.api.core.v1.Container", default_container},
     {"io.k8s.api.core.v1.EphemeralContainer", default_container},
     {"io.k8s.api.core.v1.Volume", default_volume},
@@ -125,9 +127,5 @@ constexpr TypeDefault kPodDefaults[] = {
     {"io.k8s.api.core.v1.PodSpec", default_pod_spec},
     {"io.k8s.api.core.v1.Pod", default_pod},
 };
-
-}  // namespace
-
-std::span<const TypeDefault> pod_defaults() { return kPodDefaults; }
 
 }  // namespace skiff::api

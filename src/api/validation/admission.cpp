@@ -286,7 +286,9 @@ void check_actions(FieldErrors& errors, const Path& path,
     errors.invalid(here, actions.json(), "must not contain both Deny and Warn");
 }
 
-constexpr KindRule kAdmissionRules[] = {
+}  // namespace
+
+const KindRules kAdmissionRules = {
     {"io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration",
      check_webhooks<admissionregistrationv1::ValidatingWebhookConfiguration>},
     {"io.k8s.api.admissionregistration.v1.MutatingWebhookConfiguration",
@@ -296,7 +298,7 @@ constexpr KindRule kAdmissionRules[] = {
     {"io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicyBinding", check_mutating_binding},
 };
 
-constexpr StructRule kAdmissionStructRules[] = {
+constexpr StructRules kAdmissionStructRules = {
     {"io.k8s.api.admissionregistration.v1.WebhookClientConfig",
      with_view<validate_webhook_client<admissionregistrationv1::WebhookClientConfig>>},
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.WebhookClientConfig",
@@ -310,10 +312,5 @@ constexpr StructRule kAdmissionStructRules[] = {
     {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBindingSpec",
      with_view<check_actions>},
 };
-
-}  // namespace
-
-std::span<const KindRule> admission_rules() { return kAdmissionRules; }
-std::span<const StructRule> admission_struct_rules() { return kAdmissionStructRules; }
 
 }  // namespace skiff::api

@@ -103,18 +103,15 @@ void check_scaling_rules(FieldErrors& errors, const Path& path,
     validate_quantity_not_negative(errors, child(path, "tolerance"), rules.tolerance());
 }
 
-constexpr KindRule kAutoscalingRules[] = {
+}  // namespace
+
+const KindRules kAutoscalingRules = {
     {"io.k8s.api.autoscaling.v2.HorizontalPodAutoscaler", check_autoscaler},
 };
 
-constexpr StructRule kAutoscalingStructRules[] = {
+constexpr StructRules kAutoscalingStructRules = {
     {"io.k8s.api.autoscaling.v2.MetricSpec", with_view<check_metric>},
     {"io.k8s.api.autoscaling.v2.HPAScalingRules", with_view<check_scaling_rules>},
 };
-
-}  // namespace
-
-std::span<const KindRule> autoscaling_rules() { return kAutoscalingRules; }
-std::span<const StructRule> autoscaling_struct_rules() { return kAutoscalingStructRules; }
 
 }  // namespace skiff::api

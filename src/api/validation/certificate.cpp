@@ -143,15 +143,6 @@ void check_pod_certificate_request_status(const Subject& s) {
   }
 }
 
-constexpr KindRule kCertificateRules[] = {
-    {"io.k8s.api.certificates.v1.ClusterTrustBundle", check_trust_bundle},
-    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request},
-    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request_status,
-     true},
-    {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request},
-    {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request_status, true},
-};
-
 }  // namespace
 
 void check_signer_name(FieldErrors& errors, const Path& path, const std::string& signer) {
@@ -188,6 +179,13 @@ void check_user_annotations(FieldErrors& errors, const Path& path,
   }
 }
 
-std::span<const KindRule> certificate_rules() { return kCertificateRules; }
+const KindRules kCertificateRules = {
+    {"io.k8s.api.certificates.v1.ClusterTrustBundle", check_trust_bundle},
+    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request},
+    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request_status,
+     true},
+    {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request},
+    {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request_status, true},
+};
 
 }  // namespace skiff::api

@@ -220,7 +220,9 @@ void check_runtime_class(const Subject& s) {
   }
 }
 
-constexpr KindRule kClusterRules[] = {
+}  // namespace
+
+const KindRules kClusterRules = {
     {"io.k8s.api.core.v1.Node", check_node},
     {"io.k8s.api.core.v1.Node", check_node_status, true},
     {"io.k8s.api.core.v1.Namespace", check_namespace},
@@ -234,9 +236,5 @@ constexpr KindRule kClusterRules[] = {
     {"io.k8s.api.policy.v1.PodDisruptionBudget", check_disruption_budget},
     {"io.k8s.api.node.v1.RuntimeClass", check_runtime_class},
 };
-
-}  // namespace
-
-std::span<const KindRule> cluster_rules() { return kClusterRules; }
 
 }  // namespace skiff::api

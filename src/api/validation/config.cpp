@@ -257,16 +257,14 @@ void check_quota_status(const Subject& s) {
   validate_quota_amounts(s.errors, "status.used", status.used());
 }
 
-constexpr KindRule kConfigRules[] = {
+}  // namespace
+
+const KindRules kConfigRules = {
     {"io.k8s.api.core.v1.ConfigMap", check_config_map},
     {"io.k8s.api.core.v1.Secret", check_secret},
     {"io.k8s.api.core.v1.LimitRange", check_limit_range},
     {"io.k8s.api.core.v1.ResourceQuota", check_quota},
     {"io.k8s.api.core.v1.ResourceQuota", check_quota_status, true},
 };
-
-}  // namespace
-
-std::span<const KindRule> config_rules() { return kConfigRules; }
 
 }  // namespace skiff::api

@@ -276,13 +276,6 @@ void check_device_class(const Subject& s) {
   }
 }
 
-constexpr KindRule kClaimRules[] = {
-    {"io.k8s.api.resource.v1.DeviceClass", check_device_class},
-    {"io.k8s.api.resource.v1.ResourceClaim", check_resource_claim},
-    {"io.k8s.api.resource.v1.ResourceClaim", check_claim_status, true},
-    {"io.k8s.api.resource.v1.ResourceClaimTemplate", check_resource_claim_template},
-};
-
 // A container may be given a claim as a whole, or single requests of it, each once.
 void check_container_claims(FieldErrors& errors, Elements<corev1::ResourceClaim> claims,
                             const std::set<std::string>& known) {
@@ -413,6 +406,11 @@ void check_binding_conditions(FieldErrors& errors, const Path& path,
   }
 }
 
-std::span<const KindRule> claim_rules() { return kClaimRules; }
+const KindRules kClaimRules = {
+    {"io.k8s.api.resource.v1.DeviceClass", check_device_class},
+    {"io.k8s.api.resource.v1.ResourceClaim", check_resource_claim},
+    {"io.k8s.api.resource.v1.ResourceClaim", check_claim_status, true},
+    {"io.k8s.api.resource.v1.ResourceClaimTemplate", check_resource_claim_template},
+};
 
 }  // namespace skiff::api::devices

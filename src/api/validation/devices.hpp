@@ -38,7 +38,7 @@ void check_binding_conditions(FieldErrors& errors, const Path& path,
 // Validates a pod's spec.resourceClaims and its containers' references to them.
 void validate_pod_claims(FieldErrors& errors, const Path& path, corev1::PodSpec spec);
 
-std::span<const KindRule> claim_rules();
-std::span<const KindRule> slice_rules();
+extern const KindRules kClaimRules;
+extern const KindRules kSliceRules;
 
 }  // namespace skiff::api::devices

@@ -62,13 +62,11 @@ void check_event(const Subject& s) {
   }
 }
 
-constexpr KindRule kEventRules[] = {
+}  // namespace
+
+const KindRules kEventRules = {
     {"io.k8s.api.core.v1.Event", check_core_event},
     {"io.k8s.api.events.v1.Event", check_event},
 };
-
-}  // namespace
-
-std::span<const KindRule> event_rules() { return kEventRules; }
 
 }  // namespace skiff::api

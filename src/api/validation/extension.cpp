@@ -265,7 +265,9 @@ void check_migration_status(const Subject& s) {
   }
 }
 
-constexpr KindRule kExtensionRules[] = {
+}  // namespace
+
+const KindRules kExtensionRules = {
     {"io.k8s.api.storagemigration.v1.StorageVersionMigration", check_migration},
     {"io.k8s.api.storagemigration.v1.StorageVersionMigration", check_migration_status, true},
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
@@ -276,9 +278,5 @@ constexpr KindRule kExtensionRules[] = {
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
      check_crd_status, true},
 };
-
-}  // namespace
-
-std::span<const KindRule> extension_rules() { return kExtensionRules; }
 
 }  // namespace skiff::api

@@ -116,7 +116,9 @@ void check_limit_response(FieldErrors& errors, const Path& path,
     errors.invalid(child(here, "handSize"), hand_size, "is too large for this number of queues");
 }
 
-constexpr KindRule kFlowControlRules[] = {
+}  // namespace
+
+const KindRules kFlowControlRules = {
     {"io.k8s.api.flowcontrol.v1.FlowSchema", check_flow_schema},
     {"io.k8s.api.flowcontrol.v1.FlowSchema", check_flow_status<flowcontrolv1::FlowSchema>, true},
     {"io.k8s.api.flowcontrol.v1.PriorityLevelConfiguration", check_priority_level},
@@ -124,17 +126,12 @@ constexpr KindRule kFlowControlRules[] = {
      check_flow_status<flowcontrolv1::PriorityLevelConfiguration>, true},
 };
 
-constexpr StructRule kFlowControlStructRules[] = {
+constexpr StructRules kFlowControlStructRules = {
     {"io.k8s.api.flowcontrol.v1.PolicyRulesWithSubjects", with_view<check_flow_rule>},
     {"io.k8s.api.flowcontrol.v1.Subject", with_view<check_flow_subject>},
     {"io.k8s.api.flowcontrol.v1.ResourcePolicyRule", with_view<check_flow_resources>},
     {"io.k8s.api.flowcontrol.v1.NonResourcePolicyRule", with_view<check_flow_urls>},
     {"io.k8s.api.flowcontrol.v1.LimitResponse", with_view<check_limit_response>},
 };
-
-}  // namespace
-
-std::span<const KindRule> flow_control_rules() { return kFlowControlRules; }
-std::span<const StructRule> flow_control_struct_rules() { return kFlowControlStructRules; }
 
 }  // namespace skiff::api

@@ -1,6 +1,4 @@
 // Validates Jobs and CronJobs.
-#include "validation/job.hpp"
-
 #include <algorithm>
 #include <charconv>
 #include <optional>
@@ -13,6 +11,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/time_zone.hpp"
 #include "skiff/api/views/batch.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -292,8 +291,6 @@ void check_schedule(FieldErrors& errors, const Path& path, std::string_view sche
     errors.invalid(path, schedule, parsed.error().message);
 }
 
-}  // namespace
-
 void check_job(const Subject& s) {
   const batchv1::Job job(s.doc);
   const batchv1::JobSpec spec = job.spec();
@@ -367,5 +364,13 @@ void check_cron_job(const Subject& s) {
   else if (auto known = TimeZone::find(zone); !known)
     s.errors.invalid("spec.timeZone", zone, known.error().message);
 }
+
+}  // namespace
+
+const KindRules kJobRules = {
+    {"io.k8s.api.batch.v1.Job", check_job},
+    {"io.k8s.api.batch.v1.Job", check_job_status, true},
+    {"io.k8s.api.batch.v1.CronJob", check_cron_job},
+};
 
 }  // namespace skiff::api

@@ -192,16 +192,14 @@ void check_service_cidr(const Subject& s) {
     s.errors.invalid("spec.cidrs", cidrs.json(), kImmutable);
 }
 
-constexpr KindRule kNetworkRules[] = {
+}  // namespace
+
+const KindRules kNetworkRules = {
     {"io.k8s.api.networking.v1.Ingress", check_ingress},
     {"io.k8s.api.networking.v1.NetworkPolicy", check_network_policy},
     {"io.k8s.api.networking.v1.IngressClass", check_ingress_class},
     {"io.k8s.api.networking.v1.IPAddress", check_ip_address},
     {"io.k8s.api.networking.v1.ServiceCIDR", check_service_cidr},
 };
-
-}  // namespace
-
-std::span<const KindRule> network_rules() { return kNetworkRules; }
 
 }  // namespace skiff::api

@@ -195,7 +195,9 @@ void check_volume_error(FieldErrors& errors, const Path& path, storagev1::Volume
   check_max_bytes(errors, child(path, "message"), error.message(), kMaxMessage);
 }
 
-constexpr StructRule kStructRules[] = {
+}  // namespace
+
+constexpr StructRules kStructRules = {
     {"io.k8s.api.core.v1.PodAffinityTerm", with_view<check_affinity_term>},
     {"io.k8s.api.core.v1.TopologySpreadConstraint", with_view<check_spread_constraint>},
     {"io.k8s.api.core.v1.ConfigMapKeySelector",
@@ -220,9 +222,5 @@ constexpr StructRule kStructRules[] = {
     {"io.k8s.api.storage.v1.VolumeAttachmentSource", with_view<check_attachment_source>},
     {"io.k8s.api.storage.v1.VolumeError", with_view<check_volume_error>},
 };
-
-}  // namespace
-
-std::span<const StructRule> struct_rules() { return kStructRules; }
 
 }  // namespace skiff::api

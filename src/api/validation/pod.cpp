@@ -484,12 +484,6 @@ void check_binding(const Subject& s) {
   if (target.name().empty()) s.errors.required("target.name");
 }
 
-constexpr KindRule kPodRules[] = {
-    {"io.k8s.api.core.v1.Pod", check_pod},
-    {"io.k8s.api.core.v1.PodTemplate", check_pod_template},
-    {"io.k8s.api.core.v1.Binding", check_binding},
-};
-
 }  // namespace
 
 void validate_pod_template(FieldErrors& errors, const Path& path,
@@ -504,6 +498,10 @@ void validate_pod_template(FieldErrors& errors, const Path& path,
                      "ephemeral containers not allowed in pod template");
 }
 
-std::span<const KindRule> pod_rules() { return kPodRules; }
+const KindRules kPodRules = {
+    {"io.k8s.api.core.v1.Pod", check_pod},
+    {"io.k8s.api.core.v1.PodTemplate", check_pod_template},
+    {"io.k8s.api.core.v1.Binding", check_binding},
+};
 
 }  // namespace skiff::api

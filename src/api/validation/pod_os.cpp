@@ -94,10 +94,6 @@ void check_windows_options(FieldErrors& errors, const Path& path,
                    "must be a Windows user name, optionally after a domain and a backslash");
 }
 
-constexpr StructRule kPodOsRules[] = {
-    {"io.k8s.api.core.v1.WindowsSecurityContextOptions", with_view<check_windows_options>},
-};
-
 }  // namespace
 
 void validate_pod_os(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
@@ -106,6 +102,8 @@ void validate_pod_os(FieldErrors& errors, const Path& path, corev1::PodSpec spec
   if (spec.os().name() == corev1::OSName::kWindows) validate_windows_pod(errors, path, spec);
 }
 
-std::span<const StructRule> pod_os_struct_rules() { return kPodOsRules; }
+constexpr StructRules kPodOsRules = {
+    {"io.k8s.api.core.v1.WindowsSecurityContextOptions", with_view<check_windows_options>},
+};
 
 }  // namespace skiff::api

@@ -147,12 +147,10 @@ void check_pod_status(const Subject& s) {
                           pod.status().container_statuses(), &spec);
 }
 
-constexpr KindRule kPodStatusRules[] = {
-    {"io.k8s.api.core.v1.Pod", check_pod_status, true},
-};
-
 }  // namespace
 
-std::span<const KindRule> pod_status_rules() { return kPodStatusRules; }
+const KindRules kPodStatusRules = {
+    {"io.k8s.api.core.v1.Pod", check_pod_status, true},
+};
 
 }  // namespace skiff::api

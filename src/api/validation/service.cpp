@@ -308,15 +308,13 @@ void check_endpoint_slice(const Subject& s) {
   }
 }
 
-constexpr KindRule kServiceRules[] = {
+}  // namespace
+
+const KindRules kServiceRules = {
     {"io.k8s.api.core.v1.Service", check_service},
     {"io.k8s.api.core.v1.Service", check_service_status, true},
     {"io.k8s.api.core.v1.Endpoints", check_endpoints},
     {"io.k8s.api.discovery.v1.EndpointSlice", check_endpoint_slice},
 };
-
-}  // namespace
-
-std::span<const KindRule> service_rules() { return kServiceRules; }
 
 }  // namespace skiff::api

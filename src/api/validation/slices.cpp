@@ -295,14 +295,12 @@ void check_taint_rule_status(const Subject& s) {
   validate_conditions(s.errors, "status.conditions", conditions);
 }
 
-constexpr KindRule kSliceRules[] = {
+}  // namespace
+
+const KindRules kSliceRules = {
     {"io.k8s.api.resource.v1.ResourceSlice", check_slice},
     {"io.k8s.api.resource.v1.DeviceTaintRule", check_taint_rule},
     {"io.k8s.api.resource.v1.DeviceTaintRule", check_taint_rule_status, true},
 };
-
-}  // namespace
-
-std::span<const KindRule> slice_rules() { return kSliceRules; }
 
 }  // namespace skiff::api::devices

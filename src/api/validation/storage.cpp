@@ -263,16 +263,6 @@ void validate_data_source(FieldErrors& errors, const Path& path, Reference sourc
                    "must be 'PersistentVolumeClaim' when referencing the default apiGroup");
 }
 
-constexpr KindRule kStorageRules[] = {
-    {"io.k8s.api.core.v1.PersistentVolumeClaim", check_claim},
-    {"io.k8s.api.core.v1.PersistentVolumeClaim", check_volume_claim_status, true},
-    {"io.k8s.api.storage.v1.CSIStorageCapacity", check_storage_capacity},
-    {"io.k8s.api.core.v1.PersistentVolume", check_volume},
-    {"io.k8s.api.storage.v1.StorageClass", check_storage_class},
-    {"io.k8s.api.storage.v1.VolumeAttributesClass", check_attributes_class},
-    {"io.k8s.api.storage.v1.CSINode", check_csi_node},
-};
-
 }  // namespace
 
 void validate_claim_spec(FieldErrors& errors, const Path& path,
@@ -298,6 +288,14 @@ void validate_claim_spec(FieldErrors& errors, const Path& path,
                       spec.volume_attributes_class_name(), dns1123_subdomain_errors);
 }
 
-std::span<const KindRule> storage_rules() { return kStorageRules; }
+const KindRules kStorageRules = {
+    {"io.k8s.api.core.v1.PersistentVolumeClaim", check_claim},
+    {"io.k8s.api.core.v1.PersistentVolumeClaim", check_volume_claim_status, true},
+    {"io.k8s.api.storage.v1.CSIStorageCapacity", check_storage_capacity},
+    {"io.k8s.api.core.v1.PersistentVolume", check_volume},
+    {"io.k8s.api.storage.v1.StorageClass", check_storage_class},
+    {"io.k8s.api.storage.v1.VolumeAttributesClass", check_attributes_class},
+    {"io.k8s.api.storage.v1.CSINode", check_csi_node},
+};
 
 }  // namespace skiff::api

@@ -32,11 +32,10 @@ struct PathFrame {
   }
 };
 
-struct StructRules {
-  StructRules() {
-    for (auto list :
-         {struct_rules(), admission_struct_rules(), autoscaling_struct_rules(),
-          flow_control_struct_rules(), pod_os_struct_rules(), volume_source_struct_rules()})
+struct StructRuleIndex {
+  StructRuleIndex() {
+    for (auto list : {kStructRules, kAdmissionStructRules, kAutoscalingStructRules,
+                      kFlowControlStructRules, kPodOsRules, kVolumeSourceRules})
       for (const StructRule& r : list) by_type.emplace(find_type(r.type), &r);
     // Older releases lack some of the types.
     SKIFF_ASSERT(release() < kDefaultRelease || !by_type.contains(nullptr),
@@ -46,7 +45,7 @@ struct StructRules {
 };
 
 const StructRule* find_struct_rule(const Type& type) {
-  const auto& rules = per_release<StructRules>().by_type;
+  const auto& rules = per_release<StructRuleIndex>().by_type;
   const auto found = rules.find(&type);
   return found == rules.end() ? nullptr : found->second;
 }
@@ -215,13 +214,12 @@ class SchemaValidator {
   bool in_stateful_set_ = false;  // its controller overwrites the pod's hostname and subdomain
 };
 
-struct KindRules {
-  KindRules() {
-    for (auto list :
-         {pod_rules(), pod_status_rules(), event_rules(), autoscaling_rules(), flow_control_rules(),
-          service_rules(), workload_rules(), config_rules(), cluster_rules(), network_rules(),
-          storage_rules(), extension_rules(), admission_rules(), certificate_rules(),
-          warning_rules(), devices::claim_rules(), devices::slice_rules()})
+struct KindRuleIndex {
+  KindRuleIndex() {
+    for (auto list : {kPodRules, kPodStatusRules, kEventRules, kAutoscalingRules, kFlowControlRules,
+                      kServiceRules, kWorkloadRules, kJobRules, kConfigRules, kClusterRules,
+                      kNetworkRules, kStorageRules, kExtensionRules, kAdmissionRules,
+                      kCertificateRules, kWarningRules, devices::kClaimRules, devices::kSliceRules})
       for (const KindRule& r : list) by_type.emplace(find_type(r.type), &r);
   }
   std::unordered_multimap<const Type*, const KindRule*> by_type;
@@ -275,7 +273,7 @@ void validate_custom(const Subject& s) {
 void validate_built_in(const Subject& s) {
   validate_metadata(s.resource, s.doc, s.old, s.errors);
   validate_against_schema(s);
-  auto [first, last] = per_release<KindRules>().by_type.equal_range(s.resource.type);
+  auto [first, last] = per_release<KindRuleIndex>().by_type.equal_range(s.resource.type);
   for (auto rule = first; rule != last; ++rule)
     if (rule->second->for_status == writes_status(s.subresource)) rule->second->check(s);
 }

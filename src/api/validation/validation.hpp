@@ -1,9 +1,9 @@
 // Shared validation helpers.
 #pragma once
 
+#include <initializer_list>
 #include <optional>
 #include <set>
-#include <span>
 #include <string>
 #include <string_view>
 
@@ -226,21 +226,23 @@ struct KindRule {
   void (*check)(const Subject&);
   bool for_status = false;  // runs for the status and approval subresources, else for the rest
 };
-std::span<const KindRule> pod_rules();
-std::span<const KindRule> pod_status_rules();
-std::span<const KindRule> event_rules();
-std::span<const KindRule> autoscaling_rules();
-std::span<const KindRule> flow_control_rules();
-std::span<const KindRule> service_rules();
-std::span<const KindRule> workload_rules();
-std::span<const KindRule> config_rules();
-std::span<const KindRule> cluster_rules();
-std::span<const KindRule> network_rules();
-std::span<const KindRule> storage_rules();
-std::span<const KindRule> extension_rules();
-std::span<const KindRule> admission_rules();
-std::span<const KindRule> certificate_rules();
-std::span<const KindRule> warning_rules();  // these only warn
+using KindRules = std::initializer_list<KindRule>;
+extern const KindRules kPodRules;
+extern const KindRules kPodStatusRules;
+extern const KindRules kEventRules;
+extern const KindRules kAutoscalingRules;
+extern const KindRules kFlowControlRules;
+extern const KindRules kServiceRules;
+extern const KindRules kWorkloadRules;
+extern const KindRules kJobRules;
+extern const KindRules kConfigRules;
+extern const KindRules kClusterRules;
+extern const KindRules kNetworkRules;
+extern const KindRules kStorageRules;
+extern const KindRules kExtensionRules;
+extern const KindRules kAdmissionRules;
+extern const KindRules kCertificateRules;
+extern const KindRules kWarningRules;  // these only warn
 
 // A rule for a struct type, wherever it appears. `path` is the path of the value.
 struct StructRule {
@@ -256,11 +258,12 @@ void with_view(FieldErrors& errors, const Path& path, const Value& value) {
   kCheck(errors, path, decltype(viewed_type(kCheck))(value));
 }
 
-std::span<const StructRule> struct_rules();
-std::span<const StructRule> admission_struct_rules();
-std::span<const StructRule> autoscaling_struct_rules();
-std::span<const StructRule> flow_control_struct_rules();
-std::span<const StructRule> pod_os_struct_rules();
-std::span<const StructRule> volume_source_struct_rules();
+using StructRules = std::initializer_list<StructRule>;
+extern const StructRules kStructRules;
+extern const StructRules kAdmissionStructRules;
+extern const StructRules kAutoscalingStructRules;
+extern const StructRules kFlowControlStructRules;
+extern const StructRules kPodOsRules;
+extern const StructRules kVolumeSourceRules;
 
 }  // namespace skiff::api

@@ -109,7 +109,9 @@ void check_quobyte(FieldErrors& errors, const Path& path, corev1::QuobyteVolumeS
                    "must be a comma-separated list of host:port pairs");
 }
 
-constexpr StructRule kVolumeSourceRules[] = {
+}  // namespace
+
+constexpr StructRules kVolumeSourceRules = {
     {"io.k8s.api.core.v1.HostPathVolumeSource",
      with_view<check_host_directory<corev1::HostPathVolumeSource>>},
     {"io.k8s.api.core.v1.LocalVolumeSource",
@@ -135,9 +137,5 @@ constexpr StructRule kVolumeSourceRules[] = {
     {"io.k8s.api.core.v1.AzureFilePersistentVolumeSource", with_view<check_azure_file>},
     {"io.k8s.api.core.v1.QuobyteVolumeSource", with_view<check_quobyte>},
 };
-
-}  // namespace
-
-std::span<const StructRule> volume_source_struct_rules() { return kVolumeSourceRules; }
 
 }  // namespace skiff::api

@@ -105,7 +105,9 @@ void warn_for_ingress(const Subject& s) {
                 R"(please use 'spec.ingressClassName' instead)");
 }
 
-constexpr KindRule kWarningRules[] = {
+}  // namespace
+
+const KindRules kWarningRules = {
     {"io.k8s.api.core.v1.Pod", warn_for_pod},
     {"io.k8s.api.core.v1.PodTemplate", warn_for_pod_template},
     {"io.k8s.api.core.v1.PersistentVolume", warn_for_volume},
@@ -122,9 +124,5 @@ constexpr KindRule kWarningRules[] = {
     {"io.k8s.api.core.v1.Service", warn_for_service},
     {"io.k8s.api.networking.v1.Ingress", warn_for_ingress},
 };
-
-}  // namespace
-
-std::span<const KindRule> warning_rules() { return kWarningRules; }
 
 }  // namespace skiff::api

@@ -3,7 +3,7 @@
 
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/selector.hpp"
-#include "validation/job.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -254,7 +254,15 @@ void check_controller_revision(const Subject& s) {
     s.errors.required("data", "data must be a valid JSON object");
 }
 
-constexpr KindRule kWorkloadRules[] = {
+}  // namespace
+
+void report_selector_mismatch(FieldErrors& errors, corev1::PodTemplateSpec pod_template) {
+  const auto labels = pod_template.labels();
+  errors.invalid("spec.template.metadata.labels", labels.is_set() ? labels.json() : Value::object(),
+                 "`selector` does not match template `labels`");
+}
+
+const KindRules kWorkloadRules = {
     {"io.k8s.api.apps.v1.Deployment", check_deployment},
     {"io.k8s.api.apps.v1.Deployment", check_deployment_status, true},
     {"io.k8s.api.apps.v1.ReplicaSet", check_replica_set},
@@ -269,19 +277,6 @@ constexpr KindRule kWorkloadRules[] = {
     {"io.k8s.api.apps.v1.DaemonSet", check_collision_count<appsv1::DaemonSet>, true},
     {"io.k8s.api.apps.v1.StatefulSet", check_collision_count<appsv1::StatefulSet>, true},
     {"io.k8s.api.apps.v1.ControllerRevision", check_controller_revision},
-    {"io.k8s.api.batch.v1.Job", check_job},
-    {"io.k8s.api.batch.v1.Job", check_job_status, true},
-    {"io.k8s.api.batch.v1.CronJob", check_cron_job},
 };
-
-}  // namespace
-
-void report_selector_mismatch(FieldErrors& errors, corev1::PodTemplateSpec pod_template) {
-  const auto labels = pod_template.labels();
-  errors.invalid("spec.template.metadata.labels", labels.is_set() ? labels.json() : Value::object(),
-                 "`selector` does not match template `labels`");
-}
-
-std::span<const KindRule> workload_rules() { return kWorkloadRules; }
 
 }  // namespace skiff::api
