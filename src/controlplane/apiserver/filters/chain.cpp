@@ -1,8 +1,8 @@
 #include "filters/chain.hpp"
 
 #include "access/state.hpp"
-#include "filters/audit.hpp"
-#include "filters/authorization.hpp"
+#include "audit/audit.hpp"
+#include "authz/authorizer.hpp"
 #include "filters/consistency.hpp"
 #include "filters/impersonation.hpp"
 #include "handlers/router.hpp"
@@ -11,15 +11,40 @@
 namespace skiff::apiserver {
 namespace {
 
+// Sets c.user and c.reason, or fails. The result is provisional while checks.pending().
 Result<void> impersonate_and_authorize(Context& c, AccessChecks& checks) {
   c.user = nullptr;  // an earlier, provisional pass may have set it
   SKIFF_TRY(c.user, impersonate(c, checks));
-  return authorize_request(c, checks);
+  if (!c.info.is_resource && is_public_path(c.info.path)) return {};
+  return checks.require(*c.user, attributes_of(c), &c.reason);
 }
 
 void set_route_attributes(Context& c) {
   if (!c.route || !c.route->attributes) return;
   c.route_attributes = std::make_unique<const Attributes>(c.route->attributes(c.request));
+}
+
+// Returns the client's Audit-ID, truncated to 64 bytes, or a new one.
+std::string audit_id_of(const http::Request& request, Random& random) {
+  const std::string_view given = request.headers.get("Audit-ID");
+  return given.empty() ? random.uuid() : std::string(given.substr(0, 64));
+}
+
+// Returns null if the request is not audited. `access` may be null. `allowed` is the result of
+// authentication and authorization.
+std::unique_ptr<AuditEntry> begin_audit(Access* access, const Context& c,
+                                        const Result<void>& allowed) {
+  Audit* audit = access ? access->state().audit.get() : nullptr;
+  if (!audit) return nullptr;
+  AuditedRequest audited;
+  audited.request = &c.request;
+  audited.info = &c.info;
+  audited.user = c.real_user.get();
+  if (c.user && c.user != c.real_user) audited.impersonated = c.user.get();
+  audited.id = c.audit_id;
+  audited.allowed = allowed.has_value();
+  audited.reason = c.reason;
+  return audit->begin(audited);
 }
 
 }  // namespace
