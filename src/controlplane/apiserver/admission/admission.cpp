@@ -23,6 +23,15 @@ using api::certificatesv1::CertificateSigningRequest;
 using registry::AdmissionRequest;
 using registry::Plugin;
 
+Attributes attributes_for(std::string_view verb, const registry::Target& target) {
+  return {.verb = std::string(verb),
+          .group = std::string(target.resource->group),
+          .resource = std::string(target.resource->plural),
+          .subresource = target.subresource,
+          .ns = target.ns,
+          .name = target.name};
+}
+
 // Who may start a local-path volume with the retained data of a deleted one.
 // A PermissionRule: a PersistentVolumeClaim may newly ask for a deleted volume's data only if the
 // user may read the history of that volume. The node knows the volume's namespace only by name,
@@ -46,16 +55,7 @@ Result<void> admit_creation(AccessChecks& checks, const AdmissionRequest& reques
   const registry::Target& target = *request.target;
   const bool by_name = !target.name.empty() && target.subresource.empty();
   if (request.operation != registry::Operation::create || !by_name) return {};
-  const Attributes a{.verb = "create",
-                     .group = std::string(target.resource->group),
-                     .resource = std::string(target.resource->plural),
-                     .ns = target.ns,
-                     .name = target.name};
-  return checks.require(*request.context->user, a);
-}
-
-Error reject(const AdmissionRequest& request, const std::string& reason) {
-  return rejection(request, Code::forbidden, reason);
+  return checks.require(*request.context->user, attributes_for("create", target));
 }
 
 bool is_csr(const AdmissionRequest& request) {
@@ -84,8 +84,8 @@ Result<void> admit_csr_subject(AccessChecks&, const AdmissionRequest& request) {
   SKIFF_TRY(const pki::SigningRequest requested, parse_csr(request));
   for (const std::string& group : requested.subject.organizations) {
     if (group != kMasters && group != kServersGroup) continue;
-    return reject(request, "use of " + std::string(kSigner) + " signer with " + group +
-                               " group is not allowed");
+    return forbidden(request, "use of " + std::string(kSigner) + " signer with " + group +
+                                  " group is not allowed");
   }
   return {};
 }
@@ -152,16 +152,8 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
   const bool status_of_pod = request.resource->is("", "pods") && target.subresource == "status";
   if (status_of_pod || owners.json() == before.json() || (owners.empty() && before.empty()))
     return {};
-  if (request.old) {
-    const Attributes a{.verb = "delete",
-                       .group = std::string(target.resource->group),
-                       .resource = std::string(target.resource->plural),
-                       .subresource = target.subresource,
-                       .ns = target.ns,
-                       .name = target.name};
-    if (!checks.allows(user, a)) {
-      return reject(request, "cannot set an ownerRef on a resource you can't delete");
-    }
+  if (request.old && !checks.allows(user, attributes_for("delete", target))) {
+    return forbidden(request, "cannot set an ownerRef on a resource you can't delete");
   }
   for (const auto owner : newly_blocked(request)) {
     const auto& version = owner.api_version();
@@ -171,8 +163,8 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
         group, slash == std::string::npos ? version : version.substr(slash + 1), owner.kind());
     const std::string owner_type = version + ' ' + owner.kind();
     if (!resource) {
-      return reject(request,
-                    "cannot set blockOwnerDeletion in this case because there is no " + owner_type);
+      return forbidden(
+          request, "cannot set blockOwnerDeletion in this case because there is no " + owner_type);
     }
     const Attributes a{.verb = "update",
                        .group = group,
@@ -181,9 +173,10 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
                        .ns = resource->namespaced ? target.ns : "",
                        .name = owner.name()};
     if (!checks.allows(user, a)) {
-      return reject(request,
-                    "cannot set blockOwnerDeletion if an ownerReference refers to a resource you "
-                    "can't set finalizers on");
+      return forbidden(
+          request,
+          "cannot set blockOwnerDeletion if an ownerReference refers to a resource you "
+          "can't set finalizers on");
     }
   }
   return {};
@@ -309,12 +302,7 @@ ServerAdmission::ServerAdmission(Env env, registry::Registry& registry, Authoriz
 Task<Result<void>> ServerAdmission::authorize(const User* user, std::string_view verb,
                                               const registry::Target* target,
                                               const registry::ListOptions* options) {
-  Attributes a{.verb = std::string(verb),
-               .group = std::string(target->resource->group),
-               .resource = std::string(target->resource->plural),
-               .subresource = target->subresource,
-               .ns = target->ns,
-               .name = target->name};
+  Attributes a = attributes_for(verb, *target);
   a.narrow(options ? options->label_selector : "", options ? options->field_selector : "");
   const Authorization result = co_await authorizer_.authorize_in_process(user, &a);
   if (result.allowed()) co_return Result<void>();
@@ -344,7 +332,7 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
   const auto restrict_node = [this](AccessChecks& checks, const AdmissionRequest& request) {
     const User& user = *request.context->user;
     if (user.name == "system:node:" && std::ranges::count(user.groups, "system:nodes") > 0) {
-      return Result<void>(rejection(request, Code::forbidden, "the node has no name"));
+      return Result<void>(forbidden(request, "the node has no name"));
     }
     const std::string node = NodeAuthorizer::node_of(user);
     if (node.empty()) return Result<void>();

@@ -27,6 +27,9 @@ struct VersionedAttributes {
 
 // `pods "web" is forbidden: REASON`, with `reason` as its cause.
 Error rejection(const registry::AdmissionRequest& request, Code code, const std::string& reason);
+inline Error forbidden(const registry::AdmissionRequest& request, const std::string& reason) {
+  return rejection(request, Code::forbidden, reason);
+}
 
 // The AdmissionRequest without its objects. `matched` is the version that a rule matched.
 api::Value request_document(const api::Resource& matched,

@@ -25,10 +25,6 @@ namespace resourcev1 = api::resourcev1;
 using api::Value;
 using registry::AdmissionRequest;
 
-Error forbidden(const AdmissionRequest& r, const std::string& reason) {
-  return rejection(r, Code::forbidden, reason);
-}
-
 // `key` is "pods/NAMESPACE/NAME" or the like. Null if there is no such object.
 template <class T>
 api::Ptr<T> find_core_object(const store::Store& store, const std::string& key) {

@@ -50,8 +50,7 @@ Result<void> admit_trust_bundle(AccessChecks& checks, const registry::AdmissionR
   const auto& signer = bundle.spec().signer_name();
   if (same || signer.empty() || may_use_signer(checks, *request.context->user, "attest", signer))
     return {};
-  return rejection(request, Code::forbidden,
-                   "user not permitted to attest for signerName \"" + signer + "\"");
+  return forbidden(request, "user not permitted to attest for signerName \"" + signer + "\"");
 }
 
 Result<pki::PublicKey> requested_key(PodCertificateRequest request) {

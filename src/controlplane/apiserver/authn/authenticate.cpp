@@ -57,12 +57,8 @@ Authenticator::Authenticator(Env env, registry::Registry& registry, ServiceAccou
 }
 
 UserPtr Authenticator::anonymous() {
-  static const UserPtr user = [] {
-    auto u = std::make_shared<User>();
-    u->name = "system:anonymous";
-    u->groups = {"system:unauthenticated"};
-    return u;
-  }();
+  static const UserPtr user = std::make_shared<const User>(
+      User{.name = "system:anonymous", .groups = {"system:unauthenticated"}});
   return user;
 }
 
@@ -155,13 +151,11 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
   user->name = "system:bootstrap:" + id;
   user->groups = {std::string(kBootstrappers)};
   // A token may grant only groups with the prefix system:bootstrappers:.
-  std::string extra_groups = field("auth-extra-groups");
-  for (std::size_t at = 0; at < extra_groups.size();) {
-    const std::size_t end = std::min(extra_groups.find(',', at), extra_groups.size());
-    std::string group = extra_groups.substr(at, end - at);
+  const std::string extra_groups = field("auth-extra-groups");
+  for (std::string_view rest = extra_groups; !rest.empty();) {
+    const std::string_view group = next_token(rest, ',');
     if (!group.starts_with(std::string(kBootstrappers) + ":")) return unauthorized();
-    user->groups.push_back(std::move(group));
-    at = end + 1;
+    user->groups.emplace_back(group);
   }
   user->groups.emplace_back(kAuthenticated);
   return UserPtr(std::move(user));

@@ -71,9 +71,6 @@ Result<ParsedToken> ParsedToken::parse(std::string_view token) {
 
 Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& document,
                                                    std::vector<std::string> algorithms) {
-  const auto config_error = [](const std::string& reason) {
-    return Error{Code::bad_request, reason};
-  };
   SKIFF_TRY(ClaimRules rules, ClaimRules::parse(document));
   std::unique_ptr<JwtIssuer> out(new JwtIssuer(env, std::move(rules)));
   const auto issuer = api::configv1::JWTAuthenticator(document).issuer();
@@ -86,17 +83,17 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   }
   for (const std::string* url : {&out->url_, &out->discovery_url_}) {
     if (!url->starts_with("https://") || !http::Url::parse(*url)) {
-      return config_error("issuer.url \"" + *url + "\": expected an https:// URL");
+      return bad_request("issuer.url \"" + *url + "\": expected an https:// URL");
     }
   }
   for (const auto& audience : issuer.audiences()) out->audiences_.push_back(audience);
-  if (out->audiences_.empty()) return config_error("issuer.audiences: at least one is required");
+  if (out->audiences_.empty()) return bad_request("issuer.audiences: at least one is required");
   if (out->audiences_.size() > 1 && issuer.audience_match_policy() != "MatchAny") {
-    return config_error("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences");
+    return bad_request("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences");
   }
   for (const std::string& name : algorithms) {
     if (!pki::is_signing_algorithm(name)) {
-      return config_error("signing algorithm \"" + name + "\" is not supported");
+      return bad_request("signing algorithm \"" + name + "\" is not supported");
     }
   }
   out->algorithms_ = std::move(algorithms);

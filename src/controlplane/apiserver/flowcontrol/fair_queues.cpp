@@ -29,12 +29,8 @@ std::vector<std::size_t> FairQueues::hand(std::uint64_t flow) const {
 }
 
 bool FairQueues::push(QueuedRequest* request, bool force) {
-  std::size_t best = 0;
-  bool first = true;
-  for (const std::size_t q : hand(request->flow)) {
-    if (first || queues_[q].seats < queues_[best].seats) best = q;
-    first = false;
-  }
+  const std::size_t best =
+      std::ranges::min(hand(request->flow), {}, [&](std::size_t q) { return queues_[q].seats; });
   Queue& queue = queues_[best];
   if (queue.waiting.size() >= shape_.length && !force) return false;
   // An idle queue does not accumulate credit.
