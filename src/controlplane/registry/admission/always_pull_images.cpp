@@ -3,7 +3,6 @@
 #include <set>
 
 #include "admission/steps.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 
@@ -29,8 +28,8 @@ bool adds_images(const Value& pod, const Value* old) {
 
 }  // namespace
 
-void force_pull_policy_always(Value& pod, const Value* old) {
-  if (!adds_images(pod, old)) return;
+Result<void> force_pull_policy_always(Call&, Value& pod, const Value* old) {
+  if (!adds_images(pod, old)) return {};
   constexpr auto kAlways = corev1::PullPolicy::kAlways;
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   for (const auto c : spec.containers().items()) c.set_image_pull_policy(kAlways);
@@ -39,13 +38,14 @@ void force_pull_policy_always(Value& pod, const Value* old) {
   for (const auto volume : spec.volumes().items()) {
     if (volume.view().has_image()) volume.image().set_pull_policy(kAlways);
   }
+  return {};
 }
 
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old) {
   if (!adds_images(pod, old)) return {};
   const auto reject = [&](const std::string& field, corev1::PullPolicy policy) {
-    return errors::forbidden(
-        call.resource, api::object_meta(pod).name(),
+    return forbid(
+        call, pod,
         field + ": Unsupported value: \"" + policy.str() + "\": supported values: \"Always\"");
   };
   const auto spec = corev1::Pod(pod).spec();

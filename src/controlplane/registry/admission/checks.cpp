@@ -2,7 +2,6 @@
 // PodResizeValidator, and LimitRanger's check of a resized pod or claim.
 
 #include "admission/steps.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/views/storage.hpp"
@@ -21,16 +20,12 @@ Quantity amount(const api::ResourceList& amounts, std::string_view name) {
   return at == amounts.end() ? Quantity() : at->second;
 }
 
-Error reject(const Call& call, const Value& doc, std::string_view reason) {
-  return errors::forbidden(call.resource, api::object_meta(doc).name(), reason);
-}
-
 // externalIPs let anyone who can create a Service intercept traffic (CVE-2020-8554).
 Result<void> deny_new_external_ips(const Call& call, const Value& doc, const Value* old) {
   const auto known = api::view_or_null<corev1::Service>(old).spec().external_ips();
   for (const auto& ip : corev1::Service(doc).spec().external_ips()) {
     if (known.contains(ip)) continue;
-    return reject(call, doc, "Use of external IPs is denied by admission control");
+    return forbid(call, doc, "Use of external IPs is denied by admission control");
   }
   return {};
 }
@@ -43,7 +38,7 @@ Result<void> check_claim_expandable(const Call& call, const Value& doc, const Va
   };
   if (!(size(doc) > size(old))) return {};
   if (corev1::PersistentVolumeClaim(old).status().phase() != "Bound") {
-    return reject(call, doc, "Only bound persistent volume claims can be expanded");
+    return forbid(call, doc, "Only bound persistent volume claims can be expanded");
   }
   const std::string name = api::storage_class_of(corev1::PersistentVolumeClaim(doc));
   const ItemPtr item =
@@ -51,14 +46,14 @@ Result<void> check_claim_expandable(const Call& call, const Value& doc, const Va
           ? nullptr
           : call.core.find("storage.k8s.io", "storageclasses", "", name);
   if (item && storagev1::StorageClass(object_of(item)->root()).allow_volume_expansion()) return {};
-  return reject(call, doc,
+  return forbid(call, doc,
                 "only dynamically provisioned pvc can be resized and the storageclass that "
                 "provisions the pvc must support resize");
 }
 
 Error reject_resize(const Call& call, const Value& pod, const std::string& reason,
                     std::string_view cause) {
-  Error error = reject(call, pod, reason);
+  Error error = forbid(call, pod, reason);
   auto details = std::make_shared<ErrorDetails>(*error.details);
   details->causes.push_back({std::string(cause), "", ""});
   error.details = std::move(details);
@@ -71,7 +66,7 @@ Result<void> check_resize_fits_node(const Call& call, const Value& pod, const Va
   if (name.empty() || api::object_meta(pod).generation() == api::object_meta(old).generation())
     return {};
   const ItemPtr item = call.core.find("", "nodes", "", name);
-  if (!item) return reject(call, pod, "node \"" + name + "\" not found");
+  if (!item) return forbid(call, pod, "node \"" + name + "\" not found");
   const ObjectPtr node = object_of(item);
   const std::string_view os = api::object_meta(node->root()).labels()["kubernetes.io/os"];
   if (!os.empty() && os != "linux") {

@@ -1,7 +1,6 @@
 // The LimitRanger admission plugin: defaults for containers, then the minima, maxima and ratios of
 // every LimitRange of the namespace.
 #include "admission/steps.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
@@ -174,8 +173,7 @@ Result<void> check_cost(const Call& call, const Value& doc, const std::vector<Ob
       for (const api::Member& field : limit.json().members())
         bounds += field.value.members().size();
       if (comparisons.spend(bounds * std::max<std::size_t>(containers, 1) + amounts)) continue;
-      return errors::forbidden(call.resource, api::object_meta(doc).name(),
-                               "too many containers and LimitRange items to compare; use fewer");
+      return forbid(call, doc, "too many containers and LimitRange items to compare; use fewer");
     }
   }
   return {};
@@ -217,8 +215,7 @@ Result<void> check_limit_ranges(Call& call, const Value& doc) {
   constexpr std::size_t kMaxRejections = 256;
   if (rejections.size() > kMaxRejections) rejections.resize(kMaxRejections);
   const std::string all = join(rejections, ", ");
-  return errors::forbidden(call.resource, api::object_meta(doc).name(),
-                           rejections.size() == 1 ? all : "[" + all + "]");
+  return forbid(call, doc, rejections.size() == 1 ? all : "[" + all + "]");
 }
 
 }  // namespace skiff::registry::admission

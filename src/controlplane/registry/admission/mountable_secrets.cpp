@@ -4,7 +4,6 @@
 #include <set>
 
 #include "admission/steps.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/helpers/views.hpp"
 
 namespace skiff::registry::admission {
@@ -96,7 +95,7 @@ Result<void> check_mountable_secrets(const Call& call, const Value& pod, bool on
     checker.check_pull_secrets(spec);
   }
   if (checker.problem().empty()) return {};
-  return errors::forbidden(call.resource, api::object_meta(pod).name(), checker.problem());
+  return forbid(call, pod, checker.problem());
 }
 
 }  // namespace skiff::registry::admission

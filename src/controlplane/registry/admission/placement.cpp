@@ -5,7 +5,6 @@
 #include <set>
 
 #include "admission/steps.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/feature_gates.hpp"
@@ -27,10 +26,6 @@ constexpr std::string_view kTopology[] = {"topology.kubernetes.io/zone",
                                           "topology.kubernetes.io/region"};
 
 using Labels = std::map<std::string, std::string, std::less<>>;
-
-Error forbid_pod(const Call& call, const Value& pod, std::string_view reason) {
-  return errors::forbidden(call.resource, api::object_meta(pod).name(), reason);
-}
 
 // Parses `a=b,c=d`. Other selector operators are not supported here.
 Result<Labels> parse_labels(const std::string& text) {
@@ -130,8 +125,8 @@ Result<void> apply_node_selector(const Call& call, Value& pod) {
   for (const auto& [name, value] : wanted) {
     const auto own = corev1::Pod(pod).spec().node_selector();
     if (own.contains(name) && own[name] != value) {
-      return forbid_pod(call, pod,
-                        "pod node label selector conflicts with its namespace node label selector");
+      return forbid(call, pod,
+                    "pod node label selector conflicts with its namespace node label selector");
     }
     api::edit<corev1::Pod>(pod).spec().node_selector().set(name, value);
   }
@@ -139,8 +134,8 @@ Result<void> apply_node_selector(const Call& call, Value& pod) {
   for (const api::Member& m : corev1::Pod(pod).spec().node_selector().members()) {
     const auto at = allowed.find(m.name);
     if (at != allowed.end() && at->second == m.value.as_string()) continue;
-    return forbid_pod(call, pod,
-                      "pod node label selector labels conflict with its namespace whitelist");
+    return forbid(call, pod,
+                  "pod node label selector labels conflict with its namespace whitelist");
   }
   return {};
 }
@@ -174,11 +169,10 @@ Result<void> check_tolerations(const Call& call, const Value& pod) {
     const auto wide = [&](const Value& a) { return covers(a, toleration.json()); };
     if (std::any_of(list.begin(), list.end(), wide)) continue;
     const char* scope = annotations.has(kAllowedTolerations) ? "namespace" : "cluster";
-    return forbid_pod(
-        call, pod,
-        "pod tolerations (possibly merged with namespace default tolerations) conflict "
-        "with its " +
-            std::string(scope) + " whitelist");
+    return forbid(call, pod,
+                  "pod tolerations (possibly merged with namespace default tolerations) conflict "
+                  "with its " +
+                      std::string(scope) + " whitelist");
   }
   return {};
 }
@@ -210,9 +204,9 @@ Result<void> limit_anti_affinity(Call& call, Value& pod, const Value*) {
   for (const auto term : anti_affinity.required_during_scheduling_ignored_during_execution()) {
     const auto& key = term.topology_key();
     if (key == kHost) continue;
-    return forbid_pod(call, pod,
-                      "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey " + key +
-                          " but only key " + std::string(kHost) + " is allowed");
+    return forbid(call, pod,
+                  "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey " + key +
+                      " but only key " + std::string(kHost) + " is allowed");
   }
   return {};
 }

@@ -66,11 +66,6 @@ Result<void> validate_tolerations(Call& call, const AdmissionRequest& request) {
   return check_tolerations(call, *request.object);
 }
 
-Result<void> set_pull_policies(Call&, Value& pod, const Value* old) {
-  force_pull_policy_always(pod, old);
-  return {};
-}
-
 Result<void> validate_pull_policies(Call& call, const AdmissionRequest& request) {
   if (!request.object || !call.target.subresource.empty()) return {};
   return check_pull_policies(call, *request.object, request.old);
@@ -109,7 +104,7 @@ constexpr Steps kSteps[] = {
     {Plugin::limit_ranger, has_limit_ranges, apply_limit_ranges, check_resized_limits},
     {Plugin::service_account, is_pods, on_create<apply_service_account>, validate_secrets},
     {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
-    {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
+    {Plugin::always_pull_images, is_pods, force_pull_policy_always, validate_pull_policies},
     {Plugin::pod_security, any_resource, nullptr, check_pod_security},
     {Plugin::pod_node_selector, is_pods, on_create<apply_node_selector>, validate_node_selector},
     {Plugin::priority, has_priority, apply_priority, nullptr},

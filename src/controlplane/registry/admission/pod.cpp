@@ -1,6 +1,5 @@
 // Admission plugins for new pods: ServiceAccount, Priority, DefaultTolerationSeconds.
 #include "admission/steps.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -23,8 +22,6 @@ constexpr std::string_view kRootCertificates = "kube-root-ca.crt";
 constexpr std::int64_t kTokenSeconds = 3607;
 constexpr std::int64_t kTolerationSeconds = 300;
 constexpr std::int64_t kTokenVolumeMode = 0644;
-
-const api::String& pod_name(const Value& pod) { return api::object_meta(pod).name(); }
 
 bool is_mirror(const Value& pod) {
   return api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror");
@@ -86,8 +83,7 @@ Result<ObjectPtr> priority_class_for(Call& call, const Value& pod) {
   if (!name.empty()) {
     const ItemPtr item = call.core.find("scheduling.k8s.io", "priorityclasses", "", name);
     if (item) return object_of(item);
-    return errors::forbidden(call.resource, pod_name(pod),
-                             "no PriorityClass with name " + name + " was found");
+    return forbid(call, pod, "no PriorityClass with name " + name + " was found");
   }
   ObjectPtr lowest;
   for (const ItemPtr& item : call.core.all("scheduling.k8s.io", "priorityclasses", "")) {
@@ -113,9 +109,9 @@ Result<void> apply_service_account(Call& call, Value& pod) {
   const std::string& ns = call.target.ns;
   const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", ns, name);
   if (!item) {
-    return errors::forbidden(call.resource, pod_name(pod),
-                             "error looking up service account " + ns + "/" + name +
-                                 ": serviceaccount \"" + name + "\" not found");
+    return forbid(call, pod,
+                  "error looking up service account " + ns + "/" + name + ": serviceaccount \"" +
+                      name + "\" not found");
   }
   const ObjectPtr object = object_of(item);
   const corev1::ServiceAccount account(object->root());
@@ -139,16 +135,16 @@ Result<void> resolve_priority(Call& call, Value& pod) {
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   const corev1::PodSpec view = spec.view();
   if (view.has_priority() && view.priority() != chosen.value()) {
-    return errors::forbidden(
-        call.resource, pod_name(pod),
+    return forbid(
+        call, pod,
         fmt::format("the integer value of priority ({}) must not be provided in pod spec; priority "
                     "admission controller computed {} from the given PriorityClass name",
                     view.priority(), chosen.value()));
   }
   const auto& policy = view.preemption_policy().str();
   if (!policy.empty() && policy != preemption.str()) {
-    return errors::forbidden(
-        call.resource, pod_name(pod),
+    return forbid(
+        call, pod,
         "the string value of PreemptionPolicy (" + policy +
             ") must not be provided in pod spec; priority admission controller computed " +
             preemption.str() + " from the given PriorityClass name");

@@ -1,7 +1,6 @@
 // RuntimeClass admission: copies a class's overhead and scheduling constraints to its pods
 // (KEP-585, KEP-688).
 #include "admission/steps.hpp"
-#include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/node.hpp"
@@ -13,7 +12,7 @@ namespace corev1 = api::corev1;
 namespace nodev1 = api::nodev1;
 
 Error rejected(const Call& call, const Value& pod, const std::string& reason) {
-  return errors::forbidden(call.resource, api::object_meta(pod).name(), "pod rejected: " + reason);
+  return forbid(call, pod, "pod rejected: " + reason);
 }
 
 // Null if the pod names none.

@@ -3,8 +3,15 @@
 #pragma once
 
 #include "core/core.hpp"
+#include "core/errors.hpp"
+#include "skiff/api/helpers/views.hpp"
 
 namespace skiff::registry::admission {
+
+// Rejects the write of `doc`.
+inline Error forbid(const Call& call, const Value& doc, std::string_view reason) {
+  return errors::forbidden(call.resource, api::object_meta(doc).name(), reason);
+}
 
 Result<void> check_default_priority_class(Call& call, const Value& doc);
 Result<void> taint_unready_node(Call& call, Value& doc);
@@ -25,7 +32,7 @@ void tolerate_extended_resources(Value& pod);
 // Copies the node's zone and region to the labels of a Pod or Binding.
 void copy_topology(const Core& core, std::string_view node, Value& doc);
 // `old` is null for a new pod.
-void force_pull_policy_always(Value& pod, const Value* old);
+Result<void> force_pull_policy_always(Call& call, Value& pod, const Value* old);
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
 // Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
 // ephemeral containers.
