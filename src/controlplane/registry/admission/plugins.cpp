@@ -1,10 +1,14 @@
 #include "admission/plugins.hpp"
 
-#include "admission/event_rate_limit.hpp"
+#include <algorithm>
+#include <deque>
+
 #include "admission/steps.hpp"
 #include "core/errors.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/lib/base/lru_map.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry::admission {
@@ -201,21 +205,91 @@ class DefaultAccountWait final : public AdmissionPlugin {
   Core& core_;
 };
 
+std::string bucket_key(EventLimit::Type type, const AdmissionRequest& request) {
+  const api::corev1::Event event(*request.object);
+  switch (type) {
+    case EventLimit::Type::server:
+      return {};
+    case EventLimit::Type::per_namespace:
+      return request.target->ns;
+    case EventLimit::Type::per_user:
+      return request.context->user ? request.context->user->name : "";
+    case EventLimit::Type::per_source_and_object:
+      break;
+  }
+  std::string key;
+  const auto source = event.source();
+  const auto object = event.involved_object();
+  for (const api::String* part :
+       {&source.component(), &source.host(), &object.kind(), &object.namespace_(), &object.name(),
+        &object.uid(), &object.api_version()}) {
+    key += *part + '\n';
+  }
+  return key;
+}
+
+const char* limit_type_name(EventLimit::Type type) {
+  switch (type) {
+    case EventLimit::Type::server:
+      return "Server";
+    case EventLimit::Type::per_namespace:
+      return "Namespace";
+    case EventLimit::Type::per_user:
+      return "User";
+    case EventLimit::Type::per_source_and_object:
+      break;
+  }
+  return "SourceAndObject";
+}
+
+// Limits Event writes globally or per writer. Each write takes a token from every limit.
 class EventRateLimit final : public AdmissionPlugin {
  public:
-  explicit EventRateLimit(Core& core)
-      : core_(core), limiter_(core.options.admission->event_limits) {}
+  explicit EventRateLimit(Core& core) : core_(core) {
+    for (const EventLimit& limit : core.options.admission->event_limits)
+      limits_.push_back({limit, LruMap<Bucket>(limit.buckets)});
+  }
 
   bool handles(const api::Resource& r) const override { return r.is("", "events"); }
+
   Result<Verdict> validate(const AdmissionRequest& request) override {
-    if (!request.object || !request.target->subresource.empty()) return Verdict::admitted;
-    SKIFF_CHECK(limiter_.admit(request, core_.env.clock->now()));
-    return Verdict::admitted;
+    const bool event = request.object && request.resource->is("", "events");
+    if (!event || !request.target->subresource.empty() || request.context->dry_run)
+      return Verdict::admitted;
+    std::vector<std::string> exceeded;
+    for (Buckets& buckets : limits_) {
+      const std::string key = bucket_key(buckets.limit.type, request);
+      if (buckets.take(key, core_.env.clock->now())) continue;
+      exceeded.push_back(fmt::format("limit reached on type {} for key {}",
+                                     limit_type_name(buckets.limit.type), key));
+    }
+    if (exceeded.empty()) return Verdict::admitted;
+    return Error{Code::too_many_requests, join(exceeded, ", ")};
   }
 
  private:
+  struct Bucket {
+    double tokens = 0;
+    TimePoint refilled_at{};
+  };
+  struct Buckets {
+    EventLimit limit;
+    LruMap<Bucket> by_key;
+
+    bool take(const std::string& key, TimePoint now) {
+      if (!by_key.find(key)) by_key[key] = {limit.burst, now};
+      Bucket& bucket = by_key[key];
+      const std::chrono::duration<double> since = now - bucket.refilled_at;
+      bucket.tokens = std::min(limit.burst, bucket.tokens + since.count() * limit.per_second);
+      bucket.refilled_at = now;
+      if (bucket.tokens < 1) return false;
+      bucket.tokens -= 1;
+      return true;
+    }
+  };
+
   Core& core_;
-  EventRateLimiter limiter_;
+  std::deque<Buckets> limits_;
 };
 
 // A pod gets the labels of its Binding.
