@@ -4,8 +4,10 @@
 #include "admission/admission_review.hpp"
 #include "common/status.hpp"
 #include "skiff/api/editors/admission.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -19,7 +21,39 @@ namespace metav1 = api::metav1;
 using api::Value;
 using registry::AdmissionRequest;
 
+namespace admissionregistrationv1 = api::admissionregistrationv1;
+
 constexpr std::string_view kReview = "AdmissionReview";
+
+constexpr std::string_view kMutating =
+    "/admissionregistration.k8s.io/mutatingwebhookconfigurations/";
+constexpr std::string_view kValidating =
+    "/admissionregistration.k8s.io/validatingwebhookconfigurations/";
+
+// Also for a ValidatingWebhook, which lacks only reinvocationPolicy.
+WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
+                   const std::string& configuration) {
+  auto out = std::make_shared<Webhook>();
+  out->name = hook.name();
+  out->configuration = configuration;
+  out->rules = WriteRule::parse(hook.rules());
+  out->set_match_criteria(hook.match_policy(), hook.namespace_selector(), hook.object_selector());
+  out->fails_closed = hook.failure_policy() != admissionregistrationv1::FailurePolicyType::kIgnore;
+  out->reinvoke_if_needed =
+      hook.reinvocation_policy() == admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
+  const auto effects = hook.side_effects();
+  out->supports_dry_run = effects == admissionregistrationv1::SideEffectClass::kNone ||
+                          effects == admissionregistrationv1::SideEffectClass::kNoneOnDryRun;
+  out->timeout = std::chrono::seconds(hook.has_timeout_seconds() ? hook.timeout_seconds() : 10);
+  out->client_config = hook.client_config().json();
+  out->review_version = review_version(hook.admission_review_versions().json());
+  for (const auto c : hook.match_conditions()) {
+    auto program = api::cel::Program::compile(c.expression(),
+                                              {"object", "oldObject", "request", "authorizer"});
+    if (program) out->conditions.push_back(std::move(*program));  // validation rejects invalid ones
+  }
+  return out;
+}
 
 Code code_of(metav1::Status status) {
   const Code general = code_of_status(status.code(), Code::bad_request);
@@ -107,6 +141,45 @@ Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
 }
 
 }  // namespace
+
+void Webhooks::apply(const store::Item& item, bool erased) {
+  if (!item.key.starts_with(kMutating) && !item.key.starts_with(kValidating)) return;
+  by_key_.erase(item.key);
+  const auto parsed = erased ? Result<Value>(Value()) : api::parse_json(item.value);
+  if (!parsed) return;
+  std::vector<WebhookPtr> hooks;
+  for (const auto hook :
+       admissionregistrationv1::MutatingWebhookConfiguration(*parsed).webhooks()) {
+    hooks.push_back(compile(hook, api::object_meta(*parsed).name()));
+  }
+  if (!hooks.empty()) by_key_.emplace(item.key, std::move(hooks));
+}
+
+void Webhooks::refresh() {
+  const auto clear = [&] { by_key_.clear(); };
+  mirror_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+}
+
+bool Webhooks::may_match(registry::Operation operation, const registry::Target& target) {
+  refresh();
+  if (by_key_.empty() || !target.resource || is_exempt_from_dynamic_admission(*target.resource))
+    return false;
+  for (const auto& [key, hooks] : by_key_) {
+    for (const WebhookPtr& hook : hooks) {
+      if (hook->may_match(operation, target, registry_.catalog())) return true;
+    }
+  }
+  return false;
+}
+
+std::vector<WebhookPtr> Webhooks::with_key_prefix(std::string_view prefix) {
+  refresh();
+  std::vector<WebhookPtr> out;
+  for (const auto& [key, hooks] : by_key_) {
+    if (key.starts_with(prefix)) out.insert(out.end(), hooks.begin(), hooks.end());
+  }
+  return out;
+}
 
 struct Webhooks::WebhookCall {
   WebhookPtr hook;
@@ -205,7 +278,7 @@ Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* call) {
 }
 
 Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
-  const std::vector<WebhookPtr> hooks = rules_.mutating();
+  const std::vector<WebhookPtr> hooks = with_key_prefix(kMutating);
   for (std::size_t i = 0; i < hooks.size(); ++i) {
     const std::string id = "webhook/" + hooks[i]->configuration + "/" + hooks[i]->name;
     if (!rounds->should_run(id)) continue;
@@ -234,7 +307,7 @@ Task<void> Webhooks::call_into(WebhookCall* call, Result<void>* result) {
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
   std::vector<WebhookCall> calls;
-  for (const WebhookPtr& hook : rules_.validating())
+  for (const WebhookPtr& hook : with_key_prefix(kValidating))
     calls.push_back({hook, request, false, 0, calls.size()});
   std::vector<Result<void>> results(calls.size());
   TaskGroup group(env_.executor);

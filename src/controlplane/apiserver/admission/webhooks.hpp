@@ -1,12 +1,29 @@
 // Admission webhooks: sends AdmissionReview requests and applies the responses ("Dynamic Admission
-// Control", admission.k8s.io/v1).
+// Control", admission.k8s.io/v1). Their compiled rules follow the configurations in the store.
 #pragma once
 
+#include <map>
+
 #include "admission/converter.hpp"
-#include "admission/webhook_rules.hpp"
+#include "admission/write_matcher.hpp"
 #include "authz/authorizer.hpp"
+#include "skiff/api/cel.hpp"
 
 namespace skiff::apiserver {
+
+struct Webhook : WriteMatcher {
+  std::string name;
+  std::string configuration;
+  bool fails_closed = true;         // failurePolicy
+  bool reinvoke_if_needed = false;  // reinvocationPolicy IfNeeded
+  bool supports_dry_run = false;    // has no side effects on dry runs
+  Duration timeout = std::chrono::seconds(10);
+  api::Value client_config;
+  std::string review_version;
+  std::vector<api::cel::Program> conditions;
+};
+
+using WebhookPtr = std::shared_ptr<const Webhook>;
 
 class Webhooks {
  public:
@@ -15,13 +32,12 @@ class Webhooks {
       : env_(env),
         registry_(registry),
         authorizer_(authorizer),
-        rules_(registry),
+        mirror_(registry.store(), kAdmissionKeyPrefix),
         client_(client),
         converter_(converter) {}
 
-  bool may_match(registry::Operation operation, const registry::Target& target) {
-    return rules_.may_match(operation, target);
-  }
+  // Whether any webhook's rules match; selectors are looked at when the object is known.
+  bool may_match(registry::Operation operation, const registry::Target& target);
   // Calls the mutating webhooks in sequence for one round; each sees the earlier mutations.
   Task<Result<void>> mutate(const registry::AdmissionRequest* request, ReinvocationState* rounds);
   // Calls the validating webhooks concurrently.
@@ -29,6 +45,10 @@ class Webhooks {
 
  private:
   struct WebhookCall;
+  void refresh();
+  void apply(const store::Item& item, bool erased);
+  // In the order of their configurations' names.
+  std::vector<WebhookPtr> with_key_prefix(std::string_view prefix);
   Task<Result<void>> call_webhook(WebhookCall* call);
   Task<void> call_into(WebhookCall* call, Result<void>* result);
   Task<Result<void>> apply_response_patch(WebhookCall* call);
@@ -36,9 +56,10 @@ class Webhooks {
   Env env_;
   registry::Registry& registry_;
   Authorizer& authorizer_;
-  WebhookRules rules_;
+  store::Mirror mirror_;
   WebhookClient& client_;
   Converter& converter_;
+  std::map<std::string, std::vector<WebhookPtr>> by_key_;  // by store key
 };
 
 }  // namespace skiff::apiserver
