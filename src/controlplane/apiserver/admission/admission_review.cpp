@@ -33,25 +33,6 @@ void set_kind(api::Editor<admissionv1::GroupVersionKind> out, const api::Resourc
   }
 }
 
-struct OperationName {
-  admissionv1::Operation::Constant name;
-  std::string_view options;
-};
-
-OperationName operation_name(Operation operation) {
-  switch (operation) {
-    case Operation::create:
-      return {admissionv1::Operation::kCREATE, "CreateOptions"};
-    case Operation::update:
-      return {admissionv1::Operation::kUPDATE, "UpdateOptions"};
-    case Operation::remove:
-      return {admissionv1::Operation::kDELETE, "DeleteOptions"};
-    case Operation::connect:
-      return {admissionv1::Operation::kCONNECT, ""};
-  }
-  return {};
-}
-
 Value options_of(const AdmissionRequest& request, std::string_view kind) {
   Value out;
   // UpdateOptions has the same fields, and DeleteOptions all but fieldManager.
@@ -77,6 +58,20 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
 }
 
 }  // namespace
+
+OperationName operation_name(Operation operation) {
+  switch (operation) {
+    case Operation::create:
+      return {admissionv1::Operation::kCREATE, "CreateOptions"};
+    case Operation::update:
+      return {admissionv1::Operation::kUPDATE, "UpdateOptions"};
+    case Operation::remove:
+      return {admissionv1::Operation::kDELETE, "DeleteOptions"};
+    case Operation::connect:
+      return {admissionv1::Operation::kCONNECT, ""};
+  }
+  return {};
+}
 
 Result<void> VersionedAttributes::accept_mutation(Value next) {
   const metav1::PartialObjectMetadata before(object);

@@ -25,6 +25,12 @@ struct VersionedAttributes {
   Result<void> accept_mutation(api::Value next);
 };
 
+struct OperationName {
+  api::admissionv1::Operation::Constant name;
+  std::string_view options;  // the kind of its options
+};
+OperationName operation_name(registry::Operation operation);
+
 // `pods "web" is forbidden: REASON`, with `reason` as its cause.
 Error rejection(const registry::AdmissionRequest& request, Code code, const std::string& reason);
 inline Error forbidden(const registry::AdmissionRequest& request, const std::string& reason) {

@@ -1,7 +1,9 @@
 #include "admission/write_matcher.hpp"
 
 #include "admission/admission_review.hpp"
+#include "common/request_info.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -12,34 +14,11 @@ namespace metav1 = api::metav1;
 using api::Value;
 using registry::Operation;
 
-bool rule_lists(const std::vector<std::string>& list, std::string_view wanted) {
-  return std::any_of(list.begin(), list.end(),
-                     [&](const std::string& s) { return s == "*" || s == wanted; });
-}
-
-std::string_view name_of(Operation operation) {
-  switch (operation) {
-    case Operation::create:
-      return "CREATE";
-    case Operation::update:
-      return "UPDATE";
-    case Operation::remove:
-      return "DELETE";
-    case Operation::connect:
-      return "CONNECT";
-  }
-  return "";
-}
-
 // "pods" is the resource alone, "pods/*" also its subresources, "*/*" everything, "*" all but
 // subresources.
 bool resource_matches(std::string_view rule, std::string_view plural, std::string_view sub) {
-  const auto slash = rule.find('/');
-  const std::string_view wanted = rule.substr(0, slash);
-  const std::string_view wanted_sub =
-      slash == std::string_view::npos ? std::string_view() : rule.substr(slash + 1);
-  if (wanted != "*" && wanted != plural) return false;
-  return wanted_sub == sub || wanted_sub == "*";
+  const std::string_view wanted = next_token(rule, '/');
+  return (wanted == "*" || wanted == plural) && (rule == sub || rule == "*");
 }
 
 }  // namespace
@@ -72,8 +51,10 @@ std::vector<WriteRule> WriteRule::parse(
 
 bool WriteRule::matches(Operation operation, const api::Resource& resource,
                         std::string_view subresource, std::optional<std::string_view> name) const {
-  if (!rule_lists(operations, name_of(operation))) return false;
-  if (!rule_lists(groups, resource.group) || !rule_lists(versions, resource.version)) return false;
+  if (!matches_or_wildcard(operations, operation_name(operation).name.text)) return false;
+  if (!matches_or_wildcard(groups, resource.group) ||
+      !matches_or_wildcard(versions, resource.version))
+    return false;
   if (scope == "Cluster" && resource.namespaced) return false;
   if (scope == "Namespaced" && !resource.namespaced) return false;
   if (name && !names.empty() && std::ranges::count(names, *name) == 0) return false;

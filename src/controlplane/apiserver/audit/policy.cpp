@@ -45,14 +45,6 @@ bool resource_matches(const std::vector<std::string>& wanted, const RequestInfo&
   });
 }
 
-bool audit_url_matches(const std::vector<std::string>& wanted, std::string_view path) {
-  return std::any_of(wanted.begin(), wanted.end(), [&](const std::string& entry) {
-    if (entry == "*" || entry == path) return true;
-    return entry.ends_with('*') &&
-           path.starts_with(std::string_view(entry).substr(0, entry.size() - 1));
-  });
-}
-
 constexpr std::string_view kDefault = R"(
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -160,7 +152,7 @@ bool AuditPolicy::Rule::matches(const registry::User& user, const RequestInfo& r
                                     [&](const std::string& g) { return contains(groups, g); });
   if (!groups.empty() && !in_group) return false;
   if (!verbs.empty() && !contains(verbs, r.verb)) return false;
-  if (!urls.empty()) return !r.is_resource && audit_url_matches(urls, r.path);
+  if (!urls.empty()) return !r.is_resource && url_matches(urls, r.path);
   if (resources.empty() && namespaces.empty()) return true;
   if (!r.is_resource) return false;
   if (!namespaces.empty() && !contains(namespaces, r.ns)) return false;

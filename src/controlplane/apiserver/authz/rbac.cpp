@@ -1,6 +1,7 @@
 #include "authz/rbac.hpp"
 #include <unordered_set>
 
+#include "common/request_info.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -13,10 +14,6 @@ using api::Value;
 
 constexpr std::string_view kPrefix = Rbac::kKeyPrefix;
 
-bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view what) {
-  return contains(list, what) || contains(list, "*");
-}
-
 bool resource_matches(const std::vector<std::string>& list, std::string_view resource,
                       std::string_view subresource) {
   for (const std::string& r : list) {
@@ -25,16 +22,6 @@ bool resource_matches(const std::vector<std::string>& list, std::string_view res
     const std::string_view main = next_token(sub, '/');
     if (main == resource && sub == subresource) return true;
     if (main == "*" && !subresource.empty() && sub == subresource) return true;  // "*/scale"
-  }
-  return false;
-}
-
-bool url_matches(const std::vector<std::string>& list, std::string_view path) {
-  for (const std::string& u : list) {
-    if (u == "*" || u == path) return true;
-    if (u.ends_with('*') && path.starts_with(std::string_view(u).substr(0, u.size() - 1))) {
-      return true;
-    }
   }
   return false;
 }

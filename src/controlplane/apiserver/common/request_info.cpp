@@ -95,4 +95,14 @@ Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query,
                      std::string(name) + ")");
 }
 
+bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view what) {
+  return contains(list, what) || contains(list, "*");
+}
+
+bool url_matches(const std::vector<std::string>& list, std::string_view path) {
+  return std::ranges::any_of(list, [&](std::string_view url) {
+    return url == path || (url.ends_with('*') && path.starts_with(url.substr(0, url.size() - 1)));
+  });
+}
+
 }  // namespace skiff::apiserver

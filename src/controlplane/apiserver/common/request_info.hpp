@@ -38,4 +38,9 @@ bool is_large_body(const http::Request& request);
 Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query,
                                                       std::string_view name);
 
+// For the rules of roles, webhooks and policies. Whether `list` has `what` or "*".
+bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view what);
+// Whether `list` has `path`, or a prefix of it that is followed by '*'.
+bool url_matches(const std::vector<std::string>& list, std::string_view path);
+
 }  // namespace skiff::apiserver
