@@ -119,7 +119,7 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
   if (audited.info->is_resource) append_object_reference(fields_, *audited.info);
   const std::string now = format_micro_time(audit_.env_.clock->wall());
   append_event_field(fields_, "requestReceivedTimestamp", now);
-  received();
+  emit(AuditStage::request_received);
   if (audited.user) {
     annotations_.emplace("authorization.k8s.io/decision", audited.allowed ? "allow" : "forbid");
     annotations_.emplace("authorization.k8s.io/reason", audited.reason);
@@ -151,8 +151,6 @@ void AuditEntry::set_body(std::string_view field, const Result<void>& parsed, Va
   if (decision_.omit_managed_fields) strip_managed_fields(body);
   append_event_document(fields_, field, body);
 }
-
-void AuditEntry::received() { emit(AuditStage::request_received); }
 
 void AuditEntry::emit(AuditStage stage) {
   if (decision_.omits(stage)) return;
@@ -242,17 +240,9 @@ Task<Result<void>> AuditedExchange::start(http::Response response) {
   return inner_.start(std::move(response));
 }
 
-Task<Result<void>> AuditedExchange::write(http::Buffers part) {
-  return inner_.write(std::move(part));
-}
-
-void AuditedExchange::abort() noexcept { inner_.abort(); }
-
 Task<Result<http::ByteStream*>> AuditedExchange::upgrade(http::Headers headers) {
   entry_.responded(http::Response{.status = 101}, false);
   return inner_.upgrade(std::move(headers));
 }
-
-bool AuditedExchange::responded() const noexcept { return inner_.responded(); }
 
 }  // namespace skiff::apiserver

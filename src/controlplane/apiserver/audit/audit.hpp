@@ -28,7 +28,6 @@ class AuditEntry {
   AuditEntry(class Audit& audit, AuditPolicy::AuditDecision decision,
              const AuditedRequest& audited);
 
-  void received();
   // Records the request body if the level asks for it. A large one is parsed on a worker thread.
   Task<void> capture_request(const http::Request* request, std::string user_name);
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
@@ -82,10 +81,10 @@ class AuditedExchange final : public http::Exchange, public http::BodyReader {
 
   void respond(http::Response response) override;
   Task<Result<void>> start(http::Response response) override;
-  Task<Result<void>> write(http::Buffers part) override;
-  void abort() noexcept override;
+  Task<Result<void>> write(http::Buffers part) override { return inner_.write(std::move(part)); }
+  void abort() noexcept override { inner_.abort(); }
   Task<Result<http::ByteStream*>> upgrade(http::Headers headers) override;
-  bool responded() const noexcept override;
+  bool responded() const noexcept override { return inner_.responded(); }
   void cancel_on_disconnect() override { inner_.cancel_on_disconnect(); }
   void mark_authenticated() override { inner_.mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { inner_.set_read_ahead(bytes); }

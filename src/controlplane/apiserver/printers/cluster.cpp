@@ -265,7 +265,9 @@ Cells priority_level(const Value& o, WallTime now) {
              if_queued(queuing.queue_length_limit()), age(o, now));
 }
 
-constexpr KindPrinter kClusterPrinters[] = {
+}  // namespace
+
+constexpr KindPrinters kClusterKinds = {
     {"Node", node},
     {"Event", event},
     {"Namespace", namespace_},
@@ -296,9 +298,5 @@ constexpr KindPrinter kClusterPrinters[] = {
     {"DeviceClass", name_and_age},
     {"ResourceClaimTemplate", name_and_age},
 };
-
-}  // namespace
-
-const std::span<const KindPrinter> kClusterKinds = kClusterPrinters;
 
 }  // namespace skiff::apiserver::print

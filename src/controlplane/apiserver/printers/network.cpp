@@ -11,15 +11,6 @@ namespace {
 
 namespace networkingv1 = api::networkingv1;
 
-// The first three, then how many more.
-std::string first_three(std::vector<std::string> all) {
-  constexpr std::size_t kShown = 3;
-  if (all.size() <= kShown) return join(all, ",");
-  const std::size_t more = all.size() - kShown;
-  all.resize(kShown);
-  return join(all, ",") + " + " + to_string(more) + " more...";
-}
-
 // `Status` is that of a Service or an Ingress.
 template <class Status>
 std::string load_balancer_addresses(Status status) {
@@ -88,7 +79,7 @@ Cells endpoints(const Value& o, WallTime now) {
       for (const auto a : subset.addresses()) all.push_back(with_port(a.ip(), to_string(p.port())));
     }
   }
-  return row(name(o), or_none(first_three(std::move(all))), age(o, now));
+  return row(name(o), or_none(first_few(std::move(all))), age(o, now));
 }
 
 Cells endpoint_slice(const Value& o, WallTime now) {
@@ -98,8 +89,8 @@ Cells endpoint_slice(const Value& o, WallTime now) {
   for (const auto endpoint : slice.endpoints()) {
     for (const auto& address : endpoint.addresses()) addresses.push_back(address);
   }
-  return row(name(o), slice.address_type().str(), text_or(first_three(std::move(ports)), kUnset),
-             text_or(first_three(std::move(addresses)), kUnset), age(o, now));
+  return row(name(o), slice.address_type().str(), text_or(first_few(std::move(ports)), kUnset),
+             text_or(first_few(std::move(addresses)), kUnset), age(o, now));
 }
 
 Cells ingress(const Value& o, WallTime now) {
@@ -112,7 +103,7 @@ Cells ingress(const Value& o, WallTime now) {
   std::vector<std::string> ports = host_ports(ingress.status(), standard);
   if (ports.empty()) ports = standard;
   return row(name(o), or_none(ingress.spec().ingress_class_name()),
-             text_or(first_three(std::move(hosts)), "*"), load_balancer_addresses(ingress.status()),
+             text_or(first_few(std::move(hosts)), "*"), load_balancer_addresses(ingress.status()),
              ingress.spec().tls().empty() ? ports[0] : join(ports, ", "), age(o, now));
 }
 
@@ -144,7 +135,9 @@ Cells ip_address(const Value& o, WallTime) {
   return row(name(o), or_none(parent));
 }
 
-constexpr KindPrinter kNetworkPrinters[] = {
+}  // namespace
+
+constexpr KindPrinters kNetworkKinds = {
     {"Service", service},
     {"Ingress", ingress},
     {"IngressClass", ingress_class},
@@ -154,9 +147,5 @@ constexpr KindPrinter kNetworkPrinters[] = {
     {"ServiceCIDR", service_cidr},
     {"IPAddress", ip_address},
 };
-
-}  // namespace
-
-const std::span<const KindPrinter> kNetworkKinds = kNetworkPrinters;
 
 }  // namespace skiff::apiserver::print

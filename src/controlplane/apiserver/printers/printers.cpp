@@ -62,6 +62,12 @@ std::string text_or(std::string_view text, std::string_view fallback) {
   return std::string(text.empty() ? fallback : text);
 }
 
+std::string first_few(std::vector<std::string> all, std::size_t shown, std::string_view separator) {
+  if (all.size() <= shown) return join(all, separator);
+  return fmt::format("{} + {} more...", join(std::span(all).first(shown), separator),
+                     all.size() - shown);
+}
+
 std::string labels(api::MapView<std::string> map) {
   std::vector<std::string> parts;
   for (const auto [key, value] : map) parts.push_back(std::string(key) + "=" + value);

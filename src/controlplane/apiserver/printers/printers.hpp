@@ -47,6 +47,9 @@ const api::String& name(const Value& object);
 std::string age(const Value& object, WallTime now);
 std::string text_or(std::string_view text, std::string_view fallback);
 inline std::string or_none(std::string_view text) { return text_or(text, kNone); }
+// Joins the first `shown` of `all`, and says how many more there are.
+std::string first_few(std::vector<std::string> all, std::size_t shown = 3,
+                      std::string_view separator = ",");
 // "a=b,c=d" in order of keys.
 std::string labels(api::MapView<std::string> map);
 std::string label_selector(api::metav1::LabelSelector selector);
@@ -58,8 +61,8 @@ struct KindPrinter {
   std::string_view kind;
   Printer* printer;
 };
-extern const std::span<const KindPrinter> kWorkloadKinds, kNetworkKinds, kClusterKinds,
-    kStorageKinds;
+using KindPrinters = std::initializer_list<KindPrinter>;
+extern const KindPrinters kWorkloadKinds, kNetworkKinds, kClusterKinds, kStorageKinds;
 
 }  // namespace print
 

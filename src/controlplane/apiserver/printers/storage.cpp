@@ -99,7 +99,9 @@ Cells resource_slice(const Value& o, WallTime now) {
              age(o, now));
 }
 
-constexpr KindPrinter kStoragePrinters[] = {
+}  // namespace
+
+constexpr KindPrinters kStorageKinds = {
     {"PersistentVolume", volume},
     {"PersistentVolumeClaim", claim},
     {"StorageClass", storage_class},
@@ -111,9 +113,5 @@ constexpr KindPrinter kStoragePrinters[] = {
     {"ResourceClaim", resource_claim},
     {"ResourceSlice", resource_slice},
 };
-
-}  // namespace
-
-const std::span<const KindPrinter> kStorageKinds = kStoragePrinters;
 
 }  // namespace skiff::apiserver::print

@@ -121,11 +121,7 @@ std::string autoscaler_targets(const Value& o) {
   std::vector<std::string> parts;
   for (const auto m : v2.spec().metrics())
     parts.push_back(metric_cell(m, v2.status().current_metrics()));
-  constexpr std::size_t kShown = 2;
-  if (parts.size() <= kShown) return or_none(join(parts, ", "));
-  const std::size_t more = parts.size() - kShown;
-  parts.resize(kShown);
-  return join(parts, ", ") + " + " + to_string(more) + " more...";
+  return or_none(first_few(std::move(parts), 2, ", "));
 }
 
 std::string int_or_string(const Value& v) {
@@ -227,7 +223,9 @@ Cells disruption_budget(const Value& o, WallTime now) {
              age(o, now));
 }
 
-constexpr KindPrinter kWorkloadPrinters[] = {
+}  // namespace
+
+constexpr KindPrinters kWorkloadKinds = {
     {"PodTemplate", pod_template},
     {"PodDisruptionBudget", disruption_budget},
     {"ReplicationController", replication_controller},
@@ -241,9 +239,5 @@ constexpr KindPrinter kWorkloadPrinters[] = {
     {"ControllerRevision", controller_revision},
     {"Scale", scale},
 };
-
-}  // namespace
-
-const std::span<const KindPrinter> kWorkloadKinds = kWorkloadPrinters;
 
 }  // namespace skiff::apiserver::print
