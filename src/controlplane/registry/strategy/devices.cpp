@@ -1,9 +1,8 @@
 // Strategies for ResourceClaims and ResourceSlices (resource.k8s.io).
-#include "strategy/devices.hpp"
-
 #include <set>
 
 #include "skiff/api/editors/resource.hpp"
+#include "strategy/strategy.hpp"
 
 namespace skiff::registry::devices {
 namespace {

@@ -5,7 +5,7 @@
 #include "skiff/api/selector.hpp"
 #include "strategy/strategy.hpp"
 
-namespace skiff::registry::kinds {
+namespace skiff::registry::jobs {
 namespace {
 
 using api::batchv1::Job;
@@ -116,4 +116,4 @@ void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErro
     check_status_change(Job(doc), Job(*old), errors);
 }
 
-}  // namespace skiff::registry::kinds
+}  // namespace skiff::registry::jobs

@@ -87,25 +87,18 @@ Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 }  // namespace services
 
-namespace kinds {
-Result<void> namespace_create(Call& call, Value& doc);
-Result<void> namespace_update(Call& call, Value& doc, const Value& old);
-Result<void> node_create(Call& call, Value& doc);
-Result<void> check_namespace_delete(Call& call, const Value& doc);
-Result<void> service_account_create(Call& call, Value& doc);
-Result<void> pv_create(Call& call, Value& doc);
-void pv_status(Call& call, Value& doc, const Value& old);
-Result<void> api_service_create(Call& call, Value& doc);
-Result<void> csr_create(Call& call, Value& doc);
-Result<void> csr_update(Call& call, Value& doc, const Value& old);
-void csr_status(Call& call, Value& doc, const Value& old);
+namespace jobs {
 Result<void> job_create(Call& call, Value& doc);
 void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
-Result<void> crd_create(Call& call, Value& doc);
-void crd_delete(Call& call, Value& doc);
-void deployment_status(Call& call, Value& doc, const Value& old);
-Result<void> check_priority_class_delete(Call& call, const Value& doc);
-void pvc_before_admission(Call& call, Value& doc, const Value* old);
-}  // namespace kinds
+}  // namespace jobs
+
+namespace devices {
+void check_claim(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
+void check_template(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
+void claim_status(Call& call, Value& doc, const Value& old);
+Result<void> taint_rule_create(Call& call, Value& doc);
+Result<void> taint_rule_update(Call& call, Value& doc, const Value& old);
+Result<void> slice_create(Call& call, Value& doc);
+}  // namespace devices
 
 }  // namespace skiff::registry

@@ -1,6 +1,11 @@
-// The table of per-kind strategies.
+// The table of per-kind strategies, and the hooks of the kinds that need only a few.
 #include <algorithm>
 
+#include "core/errors.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/api/editors/apiregistration.hpp"
+#include "skiff/api/editors/certificates.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apps.hpp"
@@ -9,11 +14,195 @@
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "storage/keys.hpp"
-#include "strategy/devices.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry {
 namespace {
+
+namespace corev1 = api::corev1;
+using api::apiextensionsv1::CustomResourceDefinition;
+using api::certificatesv1::CertificateSigningRequest;
+
+void set_name_label(Value& ns) {
+  edit_metadata(ns).labels().set("kubernetes.io/metadata.name", api::object_meta(ns).name());
+}
+
+// Keeps podCIDR and podCIDRs[0] consistent. podCIDR takes precedence.
+void normalize_pod_cidrs(api::Editor<corev1::Node> node) {
+  const std::string primary = node.view().spec().pod_cidr();
+  const std::string first = node.view().spec().pod_cidrs()[0];
+  if (!primary.empty() && primary != first) node.spec().set_pod_cidrs(std::vector{primary});
+  if (primary.empty() && !first.empty()) node.spec().set_pod_cidr(first);
+}
+
+// Keeps dataSource and dataSourceRef consistent, because provisioners read either. dataSource
+// supports only PVCs and snapshots (KEP-1495).
+void normalize_data_source(Call& call, api::Editor<corev1::PersistentVolumeClaimSpec> spec) {
+  const corev1::PersistentVolumeClaimSpec given = spec.view();
+  if (!given.data_source_ref().namespace_().empty() &&
+      !api::feature_enabled("CrossNamespaceVolumeDataSource")) {
+    call.warn("spec.dataSourceRef was dropped: sources in other namespaces are not supported");
+    spec.clear_data_source_ref();
+  }
+  if (const auto source_ref = given.data_source_ref(); source_ref.is_set()) {
+    if (!given.has_data_source() && source_ref.namespace_().empty()) {
+      spec.set_data_source(corev1::TypedLocalObjectReference(source_ref.json()));
+    }
+    return;
+  }
+  const auto source = given.data_source();
+  const std::string group_kind = source.api_group() + "/" + source.kind();
+  if (group_kind == "/PersistentVolumeClaim" ||
+      group_kind == "snapshot.storage.k8s.io/VolumeSnapshot") {
+    spec.set_data_source_ref(corev1::TypedObjectReference(source.json()));
+  } else {
+    spec.clear_data_source();
+  }
+}
+
+Result<void> namespace_create(Call&, Value& doc) {
+  constexpr std::string_view kFinalizer = "kubernetes";
+  const auto finalizers = api::edit<corev1::Namespace>(doc).spec().finalizers();
+  if (!finalizers.view().contains(kFinalizer)) finalizers.add(kFinalizer);
+  set_name_label(doc);
+  return {};
+}
+
+Result<void> namespace_update(Call&, Value& doc, const Value& old) {
+  // Only the finalize subresource removes finalizers.
+  api::edit<corev1::Namespace>(doc).spec().set_finalizers(
+      if_set(corev1::Namespace(old).spec().finalizers()));
+  set_name_label(doc);
+  return {};
+}
+
+Result<void> check_namespace_delete(Call& call, const Value& doc) {
+  const auto& name = api::object_meta(doc).name();
+  if (name != "default" && name != "kube-system" && name != "kube-public") return {};
+  return errors::forbidden(call.resource, name, "this namespace may not be deleted");
+}
+
+Result<void> node_create(Call&, Value& doc) {
+  normalize_pod_cidrs(api::edit<corev1::Node>(doc));
+  return {};
+}
+
+// Only the names of its Secrets are kept.
+Result<void> service_account_create(Call&, Value& doc) {
+  for (const auto secret : api::edit<corev1::ServiceAccount>(doc).secrets().items()) {
+    const std::string name = secret.view().name();
+    secret.json() = Value::object();
+    secret.set_name(api::omit_empty(name));
+  }
+  return {};
+}
+
+Result<void> pv_create(Call& call, Value& doc) {
+  api::edit<corev1::PersistentVolume>(doc).status().set_last_phase_transition_time(call.core.now());
+  return {};
+}
+
+// The time of a phase change is filled in unless the writer gives a new one.
+void pv_status(Call& call, Value& doc, const Value& old) {
+  const auto now = corev1::PersistentVolume(doc).status();
+  const auto before = corev1::PersistentVolume(old).status();
+  std::string time = now.last_phase_transition_time();
+  if (time.empty()) time = before.last_phase_transition_time();
+  if (now.phase() != before.phase() && time == before.last_phase_transition_time())
+    time = call.core.now();
+  if (time.empty()) return;
+  api::edit<corev1::PersistentVolume>(doc).status().set_last_phase_transition_time(time);
+}
+
+void pvc_before_admission(Call& call, Value& doc, const Value* old) {
+  using Claim = corev1::PersistentVolumeClaim;
+  if (old && Claim(doc).spec() == Claim(*old).spec()) return;
+  normalize_data_source(call, api::edit<Claim>(doc).spec());
+}
+
+// A local APIService is available immediately.
+Result<void> api_service_create(Call& call, Value& doc) {
+  const auto service = api::edit<api::apiregistrationv1::APIService>(doc);
+  if (service.view().spec().has_service()) return {};
+  service.status()
+      .conditions()
+      .add()
+      .set_type("Available")
+      .set_status("True")
+      .set_last_transition_time(call.core.now())
+      .set_reason("Local")
+      .set_message("Local APIServices are always available");
+  return {};
+}
+
+// The requester's identity comes from authentication, not from the request body.
+Result<void> csr_create(Call& call, Value& doc) {
+  const User user = call.context.user ? *call.context.user : User();
+  const auto spec = api::edit<CertificateSigningRequest>(doc).spec();
+  spec.set_username(user.name).set_uid(api::omit_empty(user.uid)).set_groups(user.groups);
+  spec.clear_extra();
+  for (const auto& [key, values] : user.extra) spec.extra().set(key, values);
+  return {};
+}
+
+Result<void> csr_update(Call&, Value& doc, const Value& old) {
+  api::edit<CertificateSigningRequest>(doc).set_spec(CertificateSigningRequest(old).spec());
+  return {};
+}
+
+void csr_status(Call& call, Value& doc, const Value& old) {
+  const auto status = api::edit<CertificateSigningRequest>(doc).status();
+  // Only a signer sets the certificate.
+  if (call.target.subresource == "approval") {
+    status.set_certificate(api::omit_empty(CertificateSigningRequest(old).status().certificate()));
+  }
+  const std::string now = call.core.now();
+  for (const auto condition : status.conditions().items()) {
+    if (condition.view().last_update_time().empty()) condition.set_last_update_time(now);
+    if (condition.view().last_transition_time().empty()) condition.set_last_transition_time(now);
+  }
+}
+
+void deployment_status(Call&, Value& doc, const Value& old) {
+  edit_metadata(doc).set_labels(if_set(api::object_meta(old).labels()));
+}
+
+Result<void> check_priority_class_delete(Call& call, const Value& doc) {
+  const auto& name = api::object_meta(doc).name();
+  if (name != "system-node-critical" && name != "system-cluster-critical") return {};
+  return errors::forbidden(call.resource, name,
+                           "this is a system priority class and cannot be deleted");
+}
+
+// Objects may still be stored in any version that has ever been the storage version.
+void record_stored_version(Value& doc) {
+  const auto crd = api::edit<CustomResourceDefinition>(doc);
+  // Validation rejects a second storage version.
+  const auto version = crd.view().spec().versions().find_if([](auto v) { return v.storage(); });
+  if (!version.is_set()) return;
+  const std::string name = version.name();
+  const auto stored = crd.status().stored_versions();
+  if (!stored.view().contains(name)) stored.add(name);
+}
+
+Result<void> crd_create(Call&, Value& doc) {
+  record_stored_version(doc);
+  return {};
+}
+
+void crd_delete(Call& call, Value& doc) {
+  // The controller removes it when no object of the kind is left.
+  add_finalizer(doc, "customresourcecleanup.apiextensions.k8s.io");
+  const auto conditions = api::edit<CustomResourceDefinition>(doc).status().conditions();
+  conditions.erase_if([](auto c) { return c.type() == "Terminating"; });
+  conditions.add()
+      .set_type("Terminating")
+      .set_status("True")
+      .set_last_transition_time(call.core.now())
+      .set_reason("InstanceDeletionPending")
+      .set_message(
+          "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon");
+}
 
 constexpr std::string_view kDaemonSetStatus =
     R"({"currentNumberScheduled":0,"desiredNumberScheduled":0,)"
@@ -113,24 +302,24 @@ void add_core(StrategyTable& rows) {
   service.on_update = services::on_update;
 
   Strategy& ns = with_status(rows, "", "namespaces", R"({"phase":"Active"})");
-  ns.on_create = kinds::namespace_create;
-  ns.on_update = kinds::namespace_update;
-  ns.check_delete = kinds::check_namespace_delete;
+  ns.on_create = namespace_create;
+  ns.on_update = namespace_update;
+  ns.check_delete = check_namespace_delete;
   ns.deletes_contents_first = true;
 
   Strategy& node = row(rows, "", "nodes");
   node.keeps_status = true;
-  node.on_create = kinds::node_create;
-  node.on_update = as_on_create<kinds::node_create>;
+  node.on_create = node_create;
+  node.on_update = as_on_create<node_create>;
 
   Strategy& claim = with_status(rows, "", "persistentvolumeclaims", R"({"phase":"Pending"})");
   claim.returns_deleted = true;
-  claim.before_admission = kinds::pvc_before_admission;
+  claim.before_admission = pvc_before_admission;
 
   Strategy& volume = with_status(rows, "", "persistentvolumes", R"({"phase":"Pending"})");
   volume.returns_deleted = true;
-  volume.on_create = kinds::pv_create;
-  volume.on_status = kinds::pv_status;
+  volume.on_create = pv_create;
+  volume.on_status = pv_status;
 
   Strategy& controller = with_generation(rows, "", "replicationcontrollers", R"({"replicas":0})");
   controller.orphans_by_default = true;
@@ -144,8 +333,8 @@ void add_core(StrategyTable& rows) {
 
   Strategy& account = row(rows, "", "serviceaccounts");
   account.returns_deleted = true;
-  account.on_create = kinds::service_account_create;
-  account.on_update = as_on_create<kinds::service_account_create>;
+  account.on_create = service_account_create;
+  account.on_update = as_on_create<service_account_create>;
   Strategy& pod_template = with_generation(rows, "", "podtemplates");
   pod_template.returns_deleted = true;
   created_on_update(rows, "", "endpoints");
@@ -154,7 +343,7 @@ void add_core(StrategyTable& rows) {
 
 void add_workloads(StrategyTable& rows) {
   Strategy& deployment = with_generation(rows, "apps", "deployments", "{}");
-  deployment.on_status = kinds::deployment_status;
+  deployment.on_status = deployment_status;
   // Its annotations are copied to the ReplicaSet.
   deployment.raises_generation = [](const Value& doc, const Value& old, bool spec_changed) {
     return spec_changed ||
@@ -168,8 +357,8 @@ void add_workloads(StrategyTable& rows) {
   Strategy& job = with_generation(rows, "batch", "jobs", "{}");
   job.orphans_by_default = true;
   job.warns_of_orphans = true;
-  job.on_create = kinds::job_create;
-  job.validate = kinds::validate_job;
+  job.on_create = jobs::job_create;
+  job.validate = jobs::validate_job;
   job.inherits_labels = true;
   with_generation(rows, "batch", "cronjobs", "{}");
   Strategy& autoscaler = with_status(rows, "autoscaling", "horizontalpodautoscalers",
@@ -178,7 +367,7 @@ void add_workloads(StrategyTable& rows) {
   with_generation(rows, "policy", "poddisruptionbudgets", kBudgetStatus);
   Strategy& priority = with_generation(rows, "scheduling.k8s.io", "priorityclasses");
   priority.raises_generation = [](const Value&, const Value&, bool) { return false; };
-  priority.check_delete = kinds::check_priority_class_delete;
+  priority.check_delete = check_priority_class_delete;
 }
 
 void add_others(StrategyTable& rows) {
@@ -208,11 +397,11 @@ void add_others(StrategyTable& rows) {
   with_generation(rows, "flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "{}");
   Strategy& crd = with_generation(rows, "apiextensions.k8s.io", "customresourcedefinitions",
                                   R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
-  crd.on_create = kinds::crd_create;
-  crd.on_update = as_on_create<kinds::crd_create>;
-  crd.on_delete = kinds::crd_delete;
+  crd.on_create = crd_create;
+  crd.on_update = as_on_create<crd_create>;
+  crd.on_delete = crd_delete;
   Strategy& api_service = with_status(rows, "apiregistration.k8s.io", "apiservices", "{}");
-  api_service.on_create = kinds::api_service_create;
+  api_service.on_create = api_service_create;
   with_status(rows, "storagemigration.k8s.io", "storageversionmigrations", "{}");
   for (const std::string_view plural : {"csinodes", "csidrivers", "storageclasses"}) {
     Strategy& s = row(rows, "storage.k8s.io", plural);
@@ -228,9 +417,9 @@ void add_others(StrategyTable& rows) {
 
 void add_certificates(StrategyTable& rows) {
   Strategy& csr = with_status(rows, "certificates.k8s.io", "certificatesigningrequests", "{}");
-  csr.on_create = kinds::csr_create;
-  csr.on_update = kinds::csr_update;
-  csr.on_status = kinds::csr_status;
+  csr.on_create = csr_create;
+  csr.on_update = csr_update;
+  csr.on_status = csr_status;
   with_status(rows, "certificates.k8s.io", "podcertificaterequests", "{}");
 }
 
