@@ -20,7 +20,9 @@ class ChangeCounter {
     while (count_ == seen) co_await signal_.wait();
   }
   // The same, or when `clock` reaches `when`.
-  Task<void> wait_until(std::uint64_t seen, Clock* clock, TimePoint when);
+  Task<void> wait_until(std::uint64_t seen, Clock* clock, TimePoint when) {
+    if (count_ == seen) co_await race(wait(seen), clock->sleep_until(when));
+  }
 
  private:
   Signal signal_;

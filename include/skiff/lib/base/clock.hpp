@@ -2,6 +2,8 @@
 // control plane in simulated time.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <chrono>
@@ -73,7 +75,12 @@ class VirtualClock final : public Clock {
 
 // Cancels `task` after `limit` and returns Code::timeout with `what` in the message.
 template <class T>
-Task<Result<T>> with_timeout(Clock& clock, Duration limit, std::string what, Task<Result<T>> task);
+Task<Result<T>> with_timeout(Clock& clock, Duration limit, std::string what, Task<Result<T>> task) {
+  auto outcome = co_await race_for(std::move(task), clock.sleep_for(limit));
+  if (outcome) co_return std::move(*outcome);
+  const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(limit).count();
+  co_return Error{Code::timeout, fmt::format("{}: timed out after {} ms", what, ms)};
+}
 
 // RFC 3339 in UTC. Seconds: metav1.Time ("2026-11-23T18:15:48Z"); micros: metav1.MicroTime.
 std::string format_time(WallTime t);
@@ -82,5 +89,3 @@ std::string format_micro_time(WallTime t);
 Result<WallTime> parse_time(std::string_view text);
 
 }  // namespace skiff
-
-#include "skiff/lib/base/with_timeout.ipp"
