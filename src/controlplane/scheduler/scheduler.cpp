@@ -2,7 +2,7 @@
 #include "skiff/controlplane/scheduler/scheduler.hpp"
 
 #include "plugins/args.hpp"
-#include "plugins/dynamic_resources.hpp"
+#include "plugins/plugins.hpp"
 #include "scheduler_impl.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -87,12 +87,9 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
   for (const ExtenderOptions& extender : options_.configuration.extenders) {
     extenders_.push_back(std::make_unique<Extender>(env, extender));
   }
-  options_.plugins.try_emplace(
-      "DynamicResources", [this](const api::Value& args) -> Result<PluginPtr> {
-        SKIFF_TRY(const auto parsed, plugins::DynamicResourcesArgs::parse(args));
-        devices_.set_binding_timeout(parsed.binding_timeout);
-        return PluginPtr(std::make_unique<plugins::DynamicResources>(devices_));
-      });
+  options_.plugins.try_emplace("DynamicResources", [this](const api::Value& args) {
+    return plugins::make_dynamic_resources(args, devices_);
+  });
   for (Profile profile : options_.configuration.profiles) {
     ignore_extender_resources(options_.configuration.extenders, profile);
     profile_states_.push_back(std::make_unique<ProfileState>(ProfileState{

@@ -6,8 +6,9 @@
 #include "skiff/controlplane/scheduler/plugin.hpp"
 
 namespace skiff::scheduler {
+class Devices;  // devices/devices.hpp
 class Storage;  // storage.hpp
-}
+}  // namespace skiff::scheduler
 
 namespace skiff::scheduler::plugins {
 
@@ -15,6 +16,8 @@ namespace skiff::scheduler::plugins {
 // (PrioritySort, NodeName, DefaultBinder, DefaultPreemption), for DynamicResources, and for volume
 // plugins without `storage`. Fails with bad_request for an unknown name or invalid args.
 Result<PluginPtr> make(const std::string& name, const api::Value& args, const Storage* storage);
+// `devices` must outlive the plugin.
+Result<PluginPtr> make_dynamic_resources(const api::Value& args, Devices& devices);
 // All of them, with upstream's order and weights.
 std::vector<PluginRef> defaults();
 
