@@ -30,8 +30,7 @@ Result<StubRequest> make_stub_request(std::string_view key_type) {
   init_openssl();
   const PkeyPtr key(generate_pod_key(key_type));
   ERR_clear_error();
-  if (!key)
-    return Error{Code::invalid, "failed to generate a key of type " + std::string(key_type)};
+  if (!key) return invalid("failed to generate a key of type " + std::string(key_type));
   const RequestPtr request(X509_REQ_new());
   const EVP_MD* digest = is_ed25519(key.get()) ? nullptr : EVP_sha256();
   ensure_openssl(request && X509_REQ_set_pubkey(request.get(), key.get()) == 1 &&
@@ -54,12 +53,12 @@ Result<PublicKey> verify_stub_request(std::string_view der) {
   const bool verified = supported && X509_REQ_verify(request.get(), key.get()) == 1;
   ERR_clear_error();
   if (!key || in != octets(der) + der.size())
-    return Error{Code::invalid, "must be a PKCS #10 request in DER form"};
+    return invalid("must be a PKCS #10 request in DER form");
   if (!supported) {
     return invalid(
         "the key must be Ed25519, ECDSA P-256, P-384 or P-521, or RSA with 3072 or 4096 bits");
   }
-  if (!verified) return Error{Code::invalid, "the request is not signed with its own key"};
+  if (!verified) return invalid("the request is not signed with its own key");
   return to_public_key(std::move(key));
 }
 

@@ -105,7 +105,7 @@ Task<Result<Duration>> EtcdElection::grant_lease() {
   const auto id = parse_int(*response, "ID");
   const auto granted_ttl = parse_int(*response, "TTL");
   if (!id || !granted_ttl || *id == 0 || *granted_ttl <= 0 || *granted_ttl > 1'000'000) {
-    co_return Error{Code::invalid, "etcd's response is malformed: no lease"};
+    co_return invalid("etcd's response is malformed: no lease");
   }
   body = put_body(keys_.servers + candidate_, metadata_, *id);
   response = co_await gateway_.call("/v3/kv/put", std::move(body));
@@ -140,8 +140,7 @@ Task<Result<bool>> EtcdElection::try_acquire() {
     // An attempt without a response may have created the key. Renewing its lease would leave the
     // cluster without a leader.
     abandoned_lease_ = std::exchange(candidate_lease_, 0);
-    co_return read ? Error{Code::unavailable, "the outcome of the election is not known"}
-                   : read.error();
+    co_return read ? unavailable("the outcome of the election is not known") : read.error();
   }
   observed_revision_ = read->revision;
   bool won = read->succeeded;
@@ -183,8 +182,7 @@ Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
   const std::string body = fmt::format("{{\"ID\":\"{}\"}}", lease);
   SKIFF_CO_TRY(const auto response, co_await gateway_.call("/v3/lease/keepalive", body));
   const auto ttl = parse_int(response["result"], "TTL");
-  if (!ttl || *ttl > 1'000'000)
-    co_return Error{Code::invalid, "etcd's response is malformed: no TTL"};
+  if (!ttl || *ttl > 1'000'000) co_return invalid("etcd's response is malformed: no TTL");
   co_return Duration(std::chrono::seconds(std::max<std::int64_t>(*ttl, 0)));
 }
 
@@ -256,7 +254,7 @@ Result<std::unique_ptr<Election>> open_election(Env env, EtcdOptions options, st
                                                 std::string metadata) {
   SKIFF_CHECK(check_options(options));
   if (candidate.empty() || candidate.size() > 253) {
-    return Error{Code::bad_request, "etcd: a candidate name must have 1 to 253 characters"};
+    return bad_request("etcd: a candidate name must have 1 to 253 characters");
   }
   return std::unique_ptr<Election>(std::make_unique<EtcdElection>(
       env, std::move(options), std::move(candidate), std::move(metadata)));

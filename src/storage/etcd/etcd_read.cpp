@@ -14,9 +14,7 @@ constexpr std::int64_t kMaxPageKeys = 8192;
 constexpr std::size_t kSmallPageBytes = 2U << 20U;  // pages grow while they are smaller
 constexpr std::size_t kLargePageBytes = 8U << 20U;
 
-Error malformed_page() {
-  return {Code::invalid, "etcd's response is malformed: a page without progress"};
-}
+Error malformed_page() { return invalid("etcd's response is malformed: a page without progress"); }
 
 // skiff would start an empty cluster among another program's keys, and compact their history.
 Task<Result<void>> check_prefix_is_own(Gateway* gateway, std::string prefix) {
@@ -89,10 +87,10 @@ Task<Result<void>> EtcdLog::claim_prefix() {
   const std::string wanted = fmt::to_string(kFormat);
   SKIFF_CO_TRY(const std::string format, co_await put_if_absent(name, wanted));
   if (format != wanted) {
-    co_return Error{Code::invalid, "etcd at " + gateway_.endpoint() + ": \"" + name +
-                                       "\" contains \"" + format.substr(0, 40) +
-                                       "\", not \"1\": it belongs to a newer skiff or another "
-                                       "application; choose another prefix or upgrade"};
+    co_return invalid("etcd at " + gateway_.endpoint() + ": \"" + name + "\" contains \"" +
+                      format.substr(0, 40) +
+                      "\", not \"1\": it belongs to a newer skiff or another "
+                      "application; choose another prefix or upgrade");
   }
   const std::string random = fmt::to_string(env_.random->next());
   SKIFF_CO_TRY(instance_, co_await put_if_absent(codec_.keys.instance, random));
@@ -258,9 +256,10 @@ Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range ran
       if (at >= until || (limit != 0 && out.size() >= limit)) co_return out;
     }
     if (assembled.foreign_revision != 0) {
-      co_return Error{Code::unavailable, fmt::format("another client modified skiff's keys in etcd "
-                                                     "at revision {}; that history is unavailable",
-                                                     assembled.foreign_revision)};
+      co_return unavailable(
+          fmt::format("another client modified skiff's keys in etcd "
+                      "at revision {}; that history is unavailable",
+                      assembled.foreign_revision));
     }
   }
 }

@@ -9,7 +9,7 @@ namespace {
 constexpr std::string_view kFull = "etcd's database is full";
 
 Error malformed(std::string_view what) {
-  return {Code::invalid, "etcd's response is malformed: " + std::string(what)};
+  return invalid("etcd's response is malformed: " + std::string(what));
 }
 
 // A revision, a count or a lease ID. None that skiff reads this way is negative.
@@ -224,9 +224,8 @@ RpcError rpc_error_of(int http_status, std::string_view body) {
     const std::int64_t code = value ? (*value)["code"].as_int() : 0;
     if (code >= 1 && code <= 16) return parse_status(*value);
     const bool overloaded = http_status == 502 || http_status == 503 || http_status == 504;
-    return {Error{Code::unavailable,
-                  fmt::format("the endpoint is not an etcd v3 gateway: it returned HTTP {}",
-                              http_status)},
+    return {unavailable(fmt::format("the endpoint is not an etcd v3 gateway: it returned HTTP {}",
+                                    http_status)),
             overloaded};
   }
   if (error->is_object()) return parse_status(*error);
@@ -243,7 +242,7 @@ RpcError rpc_error_of_status(std::int64_t code, std::string_view text) {
     return {Error{Code::expired, "etcd has compacted that revision"}};
   }
   if (contains(text, "future revision")) {
-    return {Error{Code::bad_request, "that revision is in the future"}};
+    return {bad_request("that revision is in the future")};
   }
   if (contains(text, "request is too large") || contains(text, "larger than max")) {
     return {Error{Code::too_large, "the request exceeds etcd's size limit (--max-request-bytes)"}};

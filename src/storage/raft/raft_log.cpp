@@ -138,9 +138,9 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
   if (options_.inner_open_error) co_return *options_.inner_open_error;
   if (options_.start == Start::join) co_return loaded;
   if (options_.start == Start::reset) {
-    co_return Error{Code::invalid,
-                    "failed to reset the cluster: this server has no cluster state; start a new "
-                    "cluster instead"};
+    co_return invalid(
+        "failed to reset the cluster: this server has no cluster state; start a new "
+        "cluster instead");
   }
   Entries::Batch batch;
   Server self;
@@ -287,15 +287,15 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
 // --- Writing.
 
 Error RaftLogImpl::write_rejection() const {
-  if (closing_) return {Code::unavailable, "the server is stopping; nothing was written"};
-  if (!apply_error_.empty()) return {Code::unavailable, apply_error_};
+  if (closing_) return unavailable("the server is stopping; nothing was written");
+  if (!apply_error_.empty()) return unavailable(apply_error_);
   if (!integrity_problem_.empty()) return unavailable("nothing was written: " + integrity_problem_);
-  if (!disk_.failure().empty()) return {Code::unavailable, disk_.failure()};
+  if (!disk_.failure().empty()) return unavailable(disk_.failure());
   if (is_stuck()) return unavailable("nothing was written: " + local_failure());
   if (leading())
-    return {Code::unavailable, "this server is still becoming the leader; nothing was written"};
+    return unavailable("this server is still becoming the leader; nothing was written");
   if (leader_role() == LeaderRole::follower) {
-    return {Code::unavailable, "another server is the leader; nothing was written"};
+    return unavailable("another server is the leader; nothing was written");
   }
   return unavailable("no quorum: a majority of the servers cannot be reached; nothing was written");
 }
@@ -321,7 +321,7 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
   }
   const Revision newest_revision = std::max(appends_.submitted(), applied_revision_);
   if (records->front().item->modified <= newest_revision) {
-    co_return Error{Code::unavailable, "another server has written since; nothing was written"};
+    co_return unavailable("another server has written since; nothing was written");
   }
   const std::span<const Record> all(*records);
   LocalAppends::Span span;
@@ -408,9 +408,9 @@ Task<Result<void>> RaftLogImpl::sync() {
 }
 
 Task<Result<void>> RaftLogImpl::replace(Recovered, std::vector<Record>) {
-  co_return Error{Code::invalid,
-                  "cannot replace the state of a high-availability cluster; stop all servers, "
-                  "restore one, and rejoin the others"};
+  co_return invalid(
+      "cannot replace the state of a high-availability cluster; stop all servers, "
+      "restore one, and rejoin the others");
 }
 
 // --- Stop.
@@ -441,7 +441,6 @@ Task<Result<void>> RaftLogImpl::close() {
 }
 
 Result<std::unique_ptr<RaftLog>> make_raft_log(Env env, RaftOptions options) {
-  const auto invalid = [](std::string what) { return Error{Code::invalid, std::move(what)}; };
   if (options.id == 0) return invalid("the server ID must not be 0");
   if (!is_address(options.address)) {
     return invalid("'" + options.address +

@@ -18,9 +18,7 @@ constexpr std::array<std::string_view, 4> kLevels = {"None", "Metadata", "Reques
 constexpr std::array<std::string_view, 4> kStages = {"RequestReceived", "ResponseStarted",
                                                      "ResponseComplete", "Panic"};
 
-Error invalid_policy(const std::string& what) {
-  return {Code::bad_request, "audit policy: " + what};
-}
+Error invalid_policy(const std::string& what) { return bad_request("audit policy: " + what); }
 
 Result<std::uint8_t> read_stages(api::ListView<std::string> list) {
   unsigned out = 0;

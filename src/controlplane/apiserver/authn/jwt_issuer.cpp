@@ -30,7 +30,7 @@ Result<pki::VerificationKey> key_of(const Value& key) {
     SKIFF_TRY(const std::string y, number("y"));
     return pki::VerificationKey::ec(key["crv"].as_string(), x, y);
   }
-  return Error{Code::invalid, "unsupported key type"};
+  return invalid("unsupported key type");
 }
 
 Result<Value> decode_part(std::string_view text) {
@@ -42,7 +42,7 @@ Result<Value> decode_part(std::string_view text) {
 
 Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json) {
   SKIFF_TRY(const Value document, api::parse_json(json, {.max_bytes = kMaxIssuerDocument}));
-  if (!document["keys"].is_array()) return Error{Code::bad_request, "not a JSON Web Key Set"};
+  if (!document["keys"].is_array()) return bad_request("not a JSON Web Key Set");
   std::vector<JsonWebKey> out;
   for (const Value& one : document["keys"].items()) {
     const auto& use = one["use"].as_string();
@@ -176,7 +176,7 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
   const auto response = co_await client_->request(std::move(request));
   if (!response) co_return annotate(response.error(), url);
   if (response->status != 200) {
-    co_return Error{Code::unavailable, fmt::format("{} returned {}", url, response->status)};
+    co_return unavailable(fmt::format("{} returned {}", url, response->status));
   }
   auto document = api::parse_json(response->body, {.max_bytes = kMaxIssuerDocument});
   if (!document) co_return annotate(document.error(), url);
@@ -186,12 +186,11 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
 Task<Result<void>> JwtIssuer::fetch() {
   SKIFF_CO_TRY(const Value document, co_await get(discovery_url_));
   if (document["issuer"].as_string() != url_) {
-    co_return Error{Code::invalid, "the discovery document has a different issuer: \"" +
-                                       document["issuer"].as_string() + "\""};
+    co_return invalid("the discovery document has a different issuer: \"" +
+                      document["issuer"].as_string() + "\"");
   }
   std::string jwks_uri = document["jwks_uri"].as_string();
-  if (!jwks_uri.starts_with("https://"))
-    co_return Error{Code::invalid, "jwks_uri is not an https:// URL"};
+  if (!jwks_uri.starts_with("https://")) co_return invalid("jwks_uri is not an https:// URL");
   SKIFF_CO_TRY(const Value set, co_await get(std::move(jwks_uri)));
   SKIFF_CO_TRY(keys_, parse_key_set(api::to_json(set)));
   co_return Result<void>();

@@ -32,8 +32,7 @@ Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration tim
     request.max_body = kMaxReviewResponse;
     const auto response = co_await client->request(std::move(request));
     if (response && response->status / 100 == 2) co_return api::parse_json(response->body);
-    reason = response ? Error{Code::unavailable, fmt::format("status {}", response->status)}
-                      : response.error();
+    reason = response ? unavailable(fmt::format("status {}", response->status)) : response.error();
     if (response && response->status < 500) break;
   }
   co_return reason;

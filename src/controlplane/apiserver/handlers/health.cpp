@@ -36,8 +36,7 @@ std::vector<std::pair<std::string, Result<void>>> HealthHandler::run_checks(
   results.emplace_back("store", failing ? Result<void>(*failing) : read);
   if (!live) {
     results.emplace_back(
-        "startup", ready_ ? Result<void>()
-                          : Result<void>(Error{Code::unavailable, "not started, or stopping"}));
+        "startup", ready_ ? Result<void>() : Result<void>(unavailable("not started, or stopping")));
   }
   for (const HealthCheck& check : checks_) {
     if (!live || check.live) results.emplace_back(check.name, check.check());

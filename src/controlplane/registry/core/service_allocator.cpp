@@ -77,9 +77,8 @@ Result<ServiceAllocator::Pool> ServiceAllocator::parse_pool(std::string_view cid
   }
   const int limit = parsed && parsed->is_v4() ? 32 : 128;
   if (!parsed || bits < 0 || bits > limit - 2) {
-    return Error{Code::invalid,
-                 "service CIDR \"" + std::string(cidr) +
-                     "\" is not a range of at least four addresses, such as 10.96.0.0/16"};
+    return invalid("service CIDR \"" + std::string(cidr) +
+                   "\" is not a range of at least four addresses, such as 10.96.0.0/16");
   }
   Pool pool;
   pool.family = parsed->is_v4() ? IpFamily::v4 : IpFamily::v6;
@@ -105,7 +104,7 @@ Result<ServiceAllocator> ServiceAllocator::make(store::Store& store, Random& ran
     const auto comma = cidrs.find(',');
     SKIFF_TRY(Pool pool, parse_pool(cidrs.substr(0, comma)));
     if (!out.cidr(pool.family).empty()) {
-      return Error{Code::invalid, "two service CIDRs of the same address family"};
+      return invalid("two service CIDRs of the same address family");
     }
     out.families_.push_back(pool.family);
     out.pools_.push_back(std::move(pool));
@@ -216,22 +215,21 @@ Result<address> ServiceAllocator::choose_ip(IpFamily family) const {
       }
     }
   }
-  return Error{Code::unavailable, "range is full"};
+  return unavailable("range is full");
 }
 
 Result<address> ServiceAllocator::check_ip(const std::string& text) const {
   const std::optional<address> ip = parse_address(text);
-  if (!ip) return Error{Code::invalid, "must be a valid IP address"};
+  if (!ip) return invalid("must be a valid IP address");
   const IpFamily family = ip->is_v4() ? IpFamily::v4 : IpFamily::v6;
   for (const Pool& pool : pools_of(family)) {
     if (*ip < address_at(pool, 1) || *ip > address_at(pool, pool.end() - 1)) continue;
     if (!is_free(*ip)) return Error{Code::already_exists, "provided IP is already allocated"};
     return *ip;
   }
-  return Error{
-      Code::invalid,
+  return invalid(
       fmt::format("the provided IP ({}) is not in the valid range. The range of valid IPs is {}",
-                  text, cidr(family))};
+                  text, cidr(family)));
 }
 
 Result<std::string> ServiceAllocator::take_ip(const std::string& requested, IpFamily family,
@@ -257,7 +255,7 @@ Result<int> ServiceAllocator::choose_port(const std::set<int>& own) const {
       if (!ports_.contains(port) && !own.contains(port)) return port;
     }
   }
-  return Error{Code::unavailable, "range is full"};
+  return unavailable("range is full");
 }
 
 Result<int> ServiceAllocator::take_port(int requested, const std::set<int>& own,
@@ -265,10 +263,9 @@ Result<int> ServiceAllocator::take_port(int requested, const std::set<int>& own,
   SKIFF_CHECK(refresh());
   SKIFF_TRY(const int port, requested == 0 ? choose_port(own) : Result<int>(requested));
   if (port < port_min_ || port > port_max_) {
-    return Error{
-        Code::invalid,
+    return invalid(
         fmt::format("provided port is not in the valid range. The range of valid ports is {}-{}",
-                    port_min_, port_max_)};
+                    port_min_, port_max_));
   }
   if (ports_.contains(port) || own.contains(port)) {
     return Error{Code::already_exists, "provided port is already allocated"};
