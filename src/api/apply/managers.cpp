@@ -118,8 +118,8 @@ std::string write_managers(Managers managers) {
 
 Manager* find_manager(Managers& managers, const Manager& identity) {
   StepLimit::check_time();
-  const auto found = std::find_if(managers.begin(), managers.end(),
-                                  [&](const Manager& m) { return m.same_as(identity); });
+  const auto found =
+      std::ranges::find_if(managers, [&](const Manager& m) { return m.same_as(identity); });
   return found == managers.end() ? nullptr : &*found;
 }
 
@@ -134,8 +134,8 @@ void cap_updaters(Managers& managers) {
     return std::make_tuple(m.name != kAncientChanges, std::string_view(m.time),
                            std::string_view(m.name));
   };
-  std::sort(updaters.begin(), updaters.end(),
-            [&](std::size_t a, std::size_t b) { return sort_key(a) < sort_key(b); });
+  std::ranges::sort(updaters,
+                    [&](std::size_t a, std::size_t b) { return sort_key(a) < sort_key(b); });
   std::size_t left = updaters.size();
   // Merge entries into the oldest one of their API version until the limit is met.
   std::vector<Manager*> oldest;
@@ -143,9 +143,8 @@ void cap_updaters(Managers& managers) {
   for (const std::size_t i : updaters) {
     if (left <= kMaxUpdaters) break;
     Manager& m = managers[i];
-    const auto first = std::find_if(oldest.begin(), oldest.end(), [&](const Manager* o) {
-      return o->api_version == m.api_version;
-    });
+    const auto first = std::ranges::find_if(
+        oldest, [&](const Manager* o) { return o->api_version == m.api_version; });
     if (first == oldest.end()) {
       oldest.push_back(&m);
       continue;

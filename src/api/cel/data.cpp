@@ -26,13 +26,13 @@ constexpr std::string_view kReserved[] = {
 std::string unescape(const std::string& name) {
   if (name.starts_with("__") && name.ends_with("__") && name.size() > 4) {
     const std::string_view inner = std::string_view(name).substr(2, name.size() - 4);
-    if (std::find(std::begin(kReserved), std::end(kReserved), inner) != std::end(kReserved)) {
+    if (std::ranges::find(kReserved, inner) != std::end(kReserved)) {
       return std::string(inner);
     }
   }
   std::string out;
   for (std::size_t i = 0; i < name.size();) {
-    const auto* e = std::find_if(std::begin(kEscapes), std::end(kEscapes), [&](const Escape& x) {
+    const auto* e = std::ranges::find_if(kEscapes, [&](const Escape& x) {
       return std::string_view(name).substr(i).starts_with(x.escaped_form);
     });
     if (e == std::end(kEscapes)) {
@@ -329,14 +329,13 @@ std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& nam
 }
 
 std::optional<std::string> escaped(std::string_view field) {
-  if (std::find(std::begin(kReserved), std::end(kReserved), field) != std::end(kReserved)) {
+  if (std::ranges::find(kReserved, field) != std::end(kReserved)) {
     return "__" + std::string(field) + "__";
   }
   std::string out;
   for (std::size_t i = 0; i < field.size();) {
-    const auto* e = std::find_if(std::begin(kEscapes), std::end(kEscapes), [&](const Escape& x) {
-      return field.substr(i).starts_with(x.original);
-    });
+    const auto* e = std::ranges::find_if(
+        kEscapes, [&](const Escape& x) { return field.substr(i).starts_with(x.original); });
     if (e != std::end(kEscapes)) {
       out += e->escaped_form;
       i += e->original.size();

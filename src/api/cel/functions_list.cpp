@@ -77,8 +77,7 @@ Result<Data> distinct(EvalContext& context, Arguments a) {
   if (!charge_pairs(context, items)) return cost_limit_error();
   std::vector<Data> out;
   for (const Data& d : items) {
-    const bool known =
-        std::any_of(out.begin(), out.end(), [&](const Data& o) { return equal(o, d); });
+    const bool known = std::ranges::any_of(out, [&](const Data& o) { return equal(o, d); });
     if (!known) out.push_back(d);
   }
   return make_list(std::move(out));
@@ -163,8 +162,8 @@ Result<bool> contains_all(EvalContext& context, const Data& whole, const Data& p
   const std::vector<Data> items = items_of(whole);
   const std::vector<Data> wanted = items_of(part);
   if (!context.charge_cost(clamp_product(items.size(), wanted.size()))) return cost_limit_error();
-  return std::all_of(wanted.begin(), wanted.end(), [&](const Data& w) {
-    return std::any_of(items.begin(), items.end(), [&](const Data& d) { return equal(d, w); });
+  return std::ranges::all_of(wanted, [&](const Data& w) {
+    return std::ranges::any_of(items, [&](const Data& d) { return equal(d, w); });
   });
 }
 
@@ -184,8 +183,8 @@ Result<Data> sets_intersects(EvalContext& context, Arguments a) {
   const std::vector<Data> x = items_of(a[0]);
   const std::vector<Data> y = items_of(a[1]);
   if (!context.charge_cost(clamp_product(x.size(), y.size()))) return cost_limit_error();
-  return Data(std::any_of(x.begin(), x.end(), [&](const Data& d) {
-    return std::any_of(y.begin(), y.end(), [&](const Data& e) { return equal(d, e); });
+  return Data(std::ranges::any_of(x, [&](const Data& d) {
+    return std::ranges::any_of(y, [&](const Data& e) { return equal(d, e); });
   }));
 }
 

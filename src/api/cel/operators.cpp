@@ -33,8 +33,7 @@ Result<Data> in(EvalContext& context, Arguments a) {
   if (!is_list(a[1])) return no_overload();
   const std::vector<Data> items = items_of(a[1]);
   context.charge_cost(items.size());
-  return Data(
-      std::any_of(items.begin(), items.end(), [&](const Data& d) { return equal(d, a[0]); }));
+  return Data(std::ranges::any_of(items, [&](const Data& d) { return equal(d, a[0]); }));
 }
 
 Result<Data> not_(EvalContext&, Arguments a) {
@@ -235,8 +234,8 @@ Result<Data> to_bool(EvalContext&, Arguments a) {
   if (!s) return no_overload();
   static constexpr std::string_view kTrue[] = {"1", "t", "T", "true", "TRUE", "True"};
   static constexpr std::string_view kFalse[] = {"0", "f", "F", "false", "FALSE", "False"};
-  if (std::find(std::begin(kTrue), std::end(kTrue), *s) != std::end(kTrue)) return Data(true);
-  if (std::find(std::begin(kFalse), std::end(kFalse), *s) != std::end(kFalse)) return Data(false);
+  if (std::ranges::find(kTrue, *s) != std::end(kTrue)) return Data(true);
+  if (std::ranges::find(kFalse, *s) != std::end(kFalse)) return Data(false);
   return evaluation_error("strconv.ParseBool: parsing \"" + *s + "\": invalid syntax");
 }
 

@@ -81,8 +81,7 @@ void default_namespace(const Type& type, Value& value) {
   Value labels = ns.labels().json();
   labels.set(kLabel, ns.name());
   auto& members = labels.mutable_members();
-  std::sort(members.begin(), members.end(),
-            [](const Member& a, const Member& b) { return a.name < b.name; });
+  std::ranges::sort(members, [](const Member& a, const Member& b) { return a.name < b.name; });
   set_field(*type.field("metadata")->type, edit<corev1::Namespace>(value).metadata().json(),
             "labels", std::move(labels));
 }

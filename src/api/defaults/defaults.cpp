@@ -116,8 +116,7 @@ Value with_default_entries(MapView<Value> entries, MapView<Value> defaults) {
   for (const auto [name, value] : defaults)
     if (!merged.has(name)) merged.set(name, value);
   auto& members = merged.mutable_members();
-  std::sort(members.begin(), members.end(),
-            [](const Member& a, const Member& b) { return a.name < b.name; });
+  std::ranges::sort(members, [](const Member& a, const Member& b) { return a.name < b.name; });
   return merged;
 }
 

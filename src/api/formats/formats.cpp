@@ -60,7 +60,7 @@ bool is_alnum(char c) noexcept { return is_lower_alnum(c) || is_upper(c); }
 
 template <class F>
 bool all(std::string_view s, F f) {
-  return std::all_of(s.begin(), s.end(), f);
+  return std::ranges::all_of(s, f);
 }
 
 bool is_dns_label(std::string_view s) noexcept {
@@ -79,8 +79,8 @@ bool is_subdomain(std::string_view s) noexcept {
 
 bool is_name(std::string_view s) noexcept {
   return !s.empty() && is_alnum(s.front()) && is_alnum(s.back()) &&
-         std::all_of(s.begin(), s.end(),
-                     [](char c) { return is_alnum(c) || c == '-' || c == '_' || c == '.'; });
+         std::ranges::all_of(
+             s, [](char c) { return is_alnum(c) || c == '-' || c == '_' || c == '.'; });
 }
 
 std::string too_long(std::size_t max) { return fmt::format("must be no more than {} bytes", max); }
@@ -130,8 +130,7 @@ ErrorMessages port_name_errors(std::string_view s) {
   if (s.size() > kMaxPortName) out.push_back(too_long(kMaxPortName));
   if (s.empty() || !all(s, [](char c) { return is_lower_alnum(c) || c == '-'; }))
     out.emplace_back("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)");
-  if (std::none_of(s.begin(), s.end(), is_lower))
-    out.emplace_back("must contain at least one letter (a-z)");
+  if (std::ranges::none_of(s, is_lower)) out.emplace_back("must contain at least one letter (a-z)");
   if (s.find("--") != std::string_view::npos)
     out.emplace_back("must not contain consecutive hyphens");
   if (!s.empty() && (s.front() == '-' || s.back() == '-'))

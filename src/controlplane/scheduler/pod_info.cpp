@@ -98,7 +98,7 @@ std::vector<std::string> required_node_names(const std::vector<api::NodeSelector
     const auto names = names_of(term);
     if (!names) return {};
     for (const std::string& name : *names) {
-      if (std::find(out.begin(), out.end(), name) == out.end()) out.push_back(name);
+      if (std::ranges::find(out, name) == out.end()) out.push_back(name);
     }
   }
   return out;
@@ -210,8 +210,7 @@ bool PodInfo::same_template(const PodInfo& other) const {
 }
 
 bool PodInfo::tolerates(const Taint& taint) const {
-  return std::any_of(tolerations.begin(), tolerations.end(),
-                     [&](const Toleration& t) { return t.tolerates(taint); });
+  return std::ranges::any_of(tolerations, [&](const Toleration& t) { return t.tolerates(taint); });
 }
 
 }  // namespace skiff::scheduler

@@ -48,8 +48,7 @@ void NodeInfo::add_pod(PodInfoPtr pod) {
 }
 
 PodInfoPtr NodeInfo::remove_pod(const std::string& uid) {
-  const auto it =
-      std::find_if(pods.begin(), pods.end(), [&](const PodInfoPtr& p) { return p->uid == uid; });
+  const auto it = std::ranges::find_if(pods, [&](const PodInfoPtr& p) { return p->uid == uid; });
   if (it == pods.end()) return nullptr;
   requested.add((*it)->requests, -1);
   nonzero_requested.add((*it)->nonzero_requests, -1);
@@ -273,8 +272,7 @@ std::int64_t Snapshot::nodes_with_image(const std::string& image) const {
 
 bool term_matches(const AffinityTerm& term, const PodInfo& pod, const Snapshot& snapshot) {
   const bool in_namespace =
-      std::find(term.namespaces.begin(), term.namespaces.end(), pod.key.ns) !=
-          term.namespaces.end() ||
+      std::ranges::find(term.namespaces, pod.key.ns) != term.namespaces.end() ||
       (term.ns_selector && term.ns_selector->matches(snapshot.namespace_labels(pod.key.ns)));
   return in_namespace && term.selector.matches(pod.labels);
 }

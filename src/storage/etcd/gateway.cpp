@@ -224,9 +224,8 @@ Task<Result<void>> Gateway::authenticate() {
   }
   SKIFF_CO_TRY(const auto value, parse_response_json(response->body));
   token_ = value["token"].as_string();
-  const bool usable =
-      !token_.empty() && token_.size() <= 16 * 1024 &&
-      std::all_of(token_.begin(), token_.end(), [](char c) { return c > ' ' && c < '\x7f'; });
+  const bool usable = !token_.empty() && token_.size() <= 16 * 1024 &&
+                      std::ranges::all_of(token_, [](char c) { return c > ' ' && c < '\x7f'; });
   if (usable) co_return Result<void>{};
   token_.clear();
   co_return Error{Code::invalid, "etcd's response is malformed: it has no token"};

@@ -171,8 +171,7 @@ class Impl final : public HttpNetwork, public http::Handler {
   void set_peers(const Servers& peers) override {
     std::erase_if(peers_, [&](const auto& entry) {
       return !entry.second->sending &&
-             std::none_of(peers.begin(), peers.end(),
-                          [&](const Server& s) { return s.id == entry.first; });
+             std::ranges::none_of(peers, [&](const Server& s) { return s.id == entry.first; });
     });
   }
   http::Handler& handler() override { return *this; }
@@ -317,7 +316,7 @@ Result<void> check_peer(const http::Request& request, std::string_view organizat
                                       (reason.empty() ? std::string() : ": " + reason)};
   }
   const auto& groups = certificate->organizations;
-  if (std::find(groups.begin(), groups.end(), organization) == groups.end()) {
+  if (std::ranges::find(groups, organization) == groups.end()) {
     return Error{Code::forbidden, "the certificate of " + certificate->common_name +
                                       " is not a server certificate of this cluster"};
   }

@@ -16,8 +16,7 @@ constexpr Duration kMinTransferTimeout = std::chrono::seconds(2);
 constexpr Duration kMaxTransferTimeout = std::chrono::seconds(5);  // it delays a shutdown
 
 Server* find_in(Servers& servers, Id id) {
-  const auto it =
-      std::find_if(servers.begin(), servers.end(), [&](const Server& s) { return s.id == id; });
+  const auto it = std::ranges::find_if(servers, [&](const Server& s) { return s.id == id; });
   return it == servers.end() ? nullptr : &*it;
 }
 

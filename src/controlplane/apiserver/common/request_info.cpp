@@ -68,8 +68,7 @@ RequestInfo parse_request(const http::Request& request) {
 bool is_public_path(std::string_view path) {
   constexpr std::string_view kPublicPaths[] = {"/healthz", "/livez", "/readyz", "/version"};
   while (path.size() > 1 && path.ends_with('/')) path.remove_suffix(1);
-  return std::find(std::begin(kPublicPaths), std::end(kPublicPaths), path) !=
-         std::end(kPublicPaths);
+  return std::ranges::find(kPublicPaths, path) != std::end(kPublicPaths);
 }
 
 bool allows_stale(const http::Request& request) {

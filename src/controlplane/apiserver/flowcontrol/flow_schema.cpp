@@ -16,7 +16,7 @@ using api::to_vector;
 // Validation ensures that "*" is the only element of its list.
 bool matches_or_sole_wildcard(const std::vector<std::string>& list, std::string_view wanted) {
   if (list.size() == 1 && list.front() == "*") return true;
-  return std::find(list.begin(), list.end(), wanted) != list.end();
+  return std::ranges::find(list, wanted) != list.end();
 }
 
 bool covers(const std::string& rule, const std::string& path) {
@@ -41,15 +41,14 @@ void add_subject(flowcontrolv1::Subject s, FlowSchema::Subjects& out) {
 
 bool FlowSchema::Subjects::contain(const registry::User& user) const {
   const auto is = [&](const std::string& name) { return name == "*" || name == user.name; };
-  if (std::any_of(users.begin(), users.end(), is)) return true;
+  if (std::ranges::any_of(users, is)) return true;
   for (const std::string& group : groups) {
     if (group == "*") return true;
-    if (std::find(user.groups.begin(), user.groups.end(), group) != user.groups.end()) return true;
+    if (std::ranges::find(user.groups, group) != user.groups.end()) return true;
   }
-  return std::any_of(
-      service_accounts.begin(), service_accounts.end(), [&](const std::string& account) {
-        return account.ends_with(':') ? user.name.starts_with(account) : user.name == account;
-      });
+  return std::ranges::any_of(service_accounts, [&](const std::string& account) {
+    return account.ends_with(':') ? user.name.starts_with(account) : user.name == account;
+  });
 }
 
 bool FlowSchema::ResourceRule::matches(const RequestInfo& info) const {
@@ -65,8 +64,7 @@ bool FlowSchema::ResourceRule::matches(const RequestInfo& info) const {
 
 bool FlowSchema::PathRule::matches(const RequestInfo& info) const {
   const auto covered = [&](const std::string& rule) { return covers(rule, info.path); };
-  return matches_or_sole_wildcard(verbs, info.verb) &&
-         std::any_of(paths.begin(), paths.end(), covered);
+  return matches_or_sole_wildcard(verbs, info.verb) && std::ranges::any_of(paths, covered);
 }
 
 FlowSchema FlowSchema::parse(const api::Value& doc) {
@@ -99,8 +97,8 @@ bool FlowSchema::matches(const registry::User& user, const RequestInfo& info) co
   const auto fits = [&](const auto& rule) { return rule.matches(info); };
   for (const Rule& rule : rules) {
     if (!rule.subjects.contain(user)) continue;
-    if (info.is_resource ? std::any_of(rule.resources.begin(), rule.resources.end(), fits)
-                         : std::any_of(rule.paths.begin(), rule.paths.end(), fits)) {
+    if (info.is_resource ? std::ranges::any_of(rule.resources, fits)
+                         : std::ranges::any_of(rule.paths, fits)) {
       return true;
     }
   }

@@ -73,8 +73,7 @@ void complete_embedded_resources(Dialect dialect, Value& schema) {
   Value& required = schema.member("required");
   for (const std::string_view name : {"kind", "apiVersion"}) {
     const auto existing = required.items();
-    if (std::find(existing.begin(), existing.end(), Value(name)) == existing.end())
-      required.push_back(name);
+    if (std::ranges::find(existing, Value(name)) == existing.end()) required.push_back(name);
   }
 }
 

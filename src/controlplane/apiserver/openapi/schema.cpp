@@ -137,8 +137,7 @@ void add_kind(KindsByType& into, const Type* type, std::string_view group, std::
   Value gvk = Value::object({{"group", group}, {"kind", kind}, {"version", version}});
   Value& list = into[type];
   const auto existing = list.items();
-  if (std::find(existing.begin(), existing.end(), gvk) == existing.end())
-    list.push_back(std::move(gvk));
+  if (std::ranges::find(existing, gvk) == existing.end()) list.push_back(std::move(gvk));
 }
 
 struct BuiltInKinds {

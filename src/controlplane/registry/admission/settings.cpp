@@ -78,9 +78,8 @@ std::string all_names() {
 }
 
 Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
-  const auto at = std::find_if(kPlugins.begin(), kPlugins.end(), [&](const PluginInfo& row) {
-    return !name.empty() && row.name == name;
-  });
+  const auto at = std::ranges::find_if(
+      kPlugins, [&](const PluginInfo& row) { return !name.empty() && row.name == name; });
   if (at != kPlugins.end()) return static_cast<std::size_t>(at - kPlugins.begin());
   return bad_request(std::string(flag) + ": unknown admission plugin " + std::string(name) +
                      "; available plugins: " + all_names());
@@ -89,9 +88,7 @@ Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
 Result<void> set_enabled(const std::vector<std::string>& names, bool enabled, std::string_view flag,
                          AdmissionSettings& out) {
   for (const std::string& name : names) {
-    if (std::find(std::begin(kInactivePlugins), std::end(kInactivePlugins), name) !=
-        std::end(kInactivePlugins))
-      continue;
+    if (std::ranges::find(kInactivePlugins, name) != std::end(kInactivePlugins)) continue;
     SKIFF_TRY(const std::size_t index, index_of(name, flag));
     out.plugins.set(index, enabled);
   }
@@ -195,7 +192,7 @@ Result<AdmissionSettings> admission_settings(const std::vector<std::string>& ena
   SKIFF_CHECK(set_enabled(disable, false, "--disable-admission-plugins", out));
   SKIFF_CHECK(set_enabled(enable, true, "--enable-admission-plugins", out));
   for (const std::string& name : enable) {
-    if (std::find(disable.begin(), disable.end(), name) == disable.end()) continue;
+    if (std::ranges::find(disable, name) == disable.end()) continue;
     return bad_request("--enable-admission-plugins and --disable-admission-plugins both contain " +
                        name);
   }

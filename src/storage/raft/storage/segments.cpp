@@ -127,8 +127,7 @@ Result<void> Segments::list() {
     if (segment.seq != 0) segments_.push_back(segment);
   }
   ::closedir(directory);
-  std::sort(segments_.begin(), segments_.end(),
-            [](const Segment& a, const Segment& b) { return a.seq < b.seq; });
+  std::ranges::sort(segments_, [](const Segment& a, const Segment& b) { return a.seq < b.seq; });
   for (std::size_t i = 1; i < segments_.size(); ++i) {
     if (segments_[i].seq != segments_[i - 1].seq + 1) {
       return Error{Code::internal,
