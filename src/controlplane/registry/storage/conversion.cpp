@@ -246,10 +246,9 @@ void autoscaler_from_v1(Value& doc) {
 }
 
 void set_type(Value& doc, const api::Resource& resource) {
-  const api::GroupVersion version{std::string(resource.group), std::string(resource.version)};
   api::edit<api::metav1::PartialObjectMetadata>(doc)
       .set_kind(resource.kind)
-      .set_api_version(version.to_string());
+      .set_api_version(api::api_version_of(resource));
 }
 
 // See store::Item::conforms_to.

@@ -60,8 +60,7 @@ store::ItemPtr salvage_record(const api::Resource& resource, const store::Item& 
   if (!api::decode(*resource.type, doc, nullptr)) doc = api::Value::object();
   const auto object = api::edit<api::metav1::PartialObjectMetadata>(doc).set_kind(resource.kind);
   if (object.view().api_version().empty()) {
-    const api::GroupVersion version{std::string(resource.group), std::string(resource.version)};
-    object.set_api_version(version.to_string());
+    object.set_api_version(api::api_version_of(resource));
   }
   const auto metadata = object.metadata().set_name(keys::name_of(item.key));
   if (resource.namespaced) metadata.set_namespace(keys::namespace_of(item.key));

@@ -201,8 +201,7 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
                        std::string(resource.kind) + "): it is not a JSON object");
   }
   std::string_view kind = resource.kind;
-  std::string api_version =
-      api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
+  std::string api_version = api::api_version_of(resource);
   if (const api::Subresource* sub = resource.subresource(target.subresource)) {
     kind = sub->kind;
     if (!sub->version.empty()) {

@@ -114,10 +114,9 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
   }
   if (!scale.name().empty()) SKIFF_CHECK(check_name(target, request));
   SKIFF_CHECK(check_update_preconditions(served, request, object_of(plan.replaces)->root()));
-  const api::GroupVersion version{std::string(served.group), std::string(served.version)};
   Value config;
   api::edit<api::metav1::PartialObjectMetadata>(config)
-      .set_api_version(version.to_string())
+      .set_api_version(api::api_version_of(served))
       .set_kind(served.kind)
       .set_metadata(scale.metadata());
   // The request is not decoded: an absent count gives up ownership, and a wrong type is refused.
