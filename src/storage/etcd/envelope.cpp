@@ -21,15 +21,6 @@ std::int64_t non_negative(store::WireReader& in) {
   return static_cast<std::int64_t>(std::in_range<std::int64_t>(n) ? n : in.fail());
 }
 
-void read_attributes(store::WireReader& in, store::Attributes& out) {
-  const std::uint64_t count = in.count();
-  for (std::uint64_t i = 0; i < count && in.ok(); ++i) {
-    std::string name(in.bytes());
-    std::string value(in.bytes());
-    out.emplace_back(std::move(name), std::move(value));
-  }
-}
-
 }  // namespace
 
 std::string encode(const Envelope& e) {
@@ -52,11 +43,7 @@ std::string encode(const Envelope& e) {
   }
   store::put_bytes(out, e.author);
   if (e.slot != store::kNoSlot) store::put_number(out, e.slot);
-  store::put_number(out, e.attributes.size());
-  for (const auto& [name, value] : e.attributes) {
-    store::put_bytes(out, name);
-    store::put_bytes(out, value);
-  }
+  store::put_attributes(out, e.attributes);
   out += e.value;
   return out;
 }
@@ -90,7 +77,7 @@ Result<Envelope> decode(std::string_view bytes) {
     if (slot >= store::kNoSlot) in.fail();
     e.slot = static_cast<std::uint32_t>(slot);
   }
-  read_attributes(in, e.attributes);
+  e.attributes = store::get_attributes(in);
   e.value = in.rest();
   if (!e.encrypted && e.slot != store::kNoSlot && e.slot > e.value.size()) in.fail();
   if (!in.ok()) return Error{Code::invalid, "it is corrupt"};

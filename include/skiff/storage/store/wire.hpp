@@ -5,6 +5,8 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/storage/store/item.hpp"
+
 namespace skiff::store {
 
 // Fixed-width numbers are little-endian.
@@ -89,5 +91,21 @@ class WireReader {
   std::string_view rest_;
   bool ok_ = true;
 };
+
+inline void put_attributes(std::string& out, const Attributes& attributes) {
+  put_number(out, attributes.size());
+  for (const auto& [name, value] : attributes) {
+    put_bytes(out, name);
+    put_bytes(out, value);
+  }
+}
+inline Attributes get_attributes(WireReader& in) {
+  Attributes out;
+  for (std::size_t left = in.count(); left > 0 && in.ok(); --left) {
+    const std::string_view name = in.bytes();
+    out.emplace_back(name, in.bytes());
+  }
+  return out;
+}
 
 }  // namespace skiff::store

@@ -25,24 +25,6 @@ constexpr std::uint64_t kAuthor = 8;
 
 Error damaged(std::string_view what) { return {Code::internal, std::string(what) + " is corrupt"}; }
 
-void put_attributes(std::string& out, const store::Attributes& attributes) {
-  store::put_number(out, attributes.size());
-  for (const auto& [name, value] : attributes) {
-    store::put_bytes(out, name);
-    store::put_bytes(out, value);
-  }
-}
-
-store::Attributes get_attributes(store::WireReader& in) {
-  store::Attributes out;
-  const std::size_t n = in.count();
-  for (std::size_t i = 0; i < n && in.ok(); ++i) {
-    std::string name(in.bytes());
-    out.emplace_back(std::move(name), std::string(in.bytes()));
-  }
-  return out;
-}
-
 void put_record(std::string& out, const Record& record, const store::Encryptor* encryptor) {
   const store::Item& item = *record.item;
   const bool encrypted = encryptor != nullptr && encryptor->covers(item.key);
@@ -54,7 +36,7 @@ void put_record(std::string& out, const Record& record, const store::Encryptor* 
   store::put_signed(out, record.previous);
   store::put_signed(out, record.time.time_since_epoch().count());
   if (record.author) store::put_bytes(out, *record.author);
-  put_attributes(out, item.attributes);
+  store::put_attributes(out, item.attributes);
   store::put_bytes(out, encrypted ? encryptor->encrypt(item.key, item.value) : item.value);
 }
 
@@ -70,7 +52,7 @@ Result<Record> get_record(store::WireReader& in, const store::Encryptor* encrypt
   if ((flags & kAuthor) != 0) {
     record.author = std::make_shared<const std::string>(std::string(in.bytes()));
   }
-  item->attributes = get_attributes(in);
+  item->attributes = store::get_attributes(in);
   const std::string_view value = in.bytes();
   if (!in.ok() || flags > 15) return damaged("a record");
   if ((flags & kEncrypted) != 0) {
@@ -159,7 +141,7 @@ void put_ops(std::string& out, const std::vector<store::Op>& ops) {
     if (op.expect) store::put_signed(out, *op.expect);
     if (op.author) store::put_bytes(out, *op.author);
     if (op.revision_slot != store::kNoSlot) store::put_number(out, op.revision_slot);
-    put_attributes(out, op.attributes);
+    store::put_attributes(out, op.attributes);
     store::put_bytes(out, op.value);
     if (!op.guards.empty()) store::put_number(out, op.guards.size());
     for (const store::Guard& guard : op.guards) {
@@ -199,7 +181,7 @@ std::vector<store::Op> read_ops(store::WireReader& in, std::uint64_t allowed_fla
       const std::uint64_t slot = in.number();
       op.revision_slot = slot < store::kNoSlot ? static_cast<std::uint32_t>(slot) : 0;
     }
-    op.attributes = get_attributes(in);
+    op.attributes = store::get_attributes(in);
     op.value = in.bytes();
     if (op.revision_slot != store::kNoSlot && op.revision_slot > op.value.size()) in.fail();
     const std::size_t guards = (flags & 32U) != 0 ? in.count() : 0;
