@@ -197,7 +197,7 @@ struct Informer::State final : WatchSink {
     put(key, object);
   }
 
-  // The first list is handled in parts, so that a large one does not occupy the event loop. A later
+  // The first list is handled in parts, so that a large one does not occupy the strand. A later
   // one is applied at once, because readers rely on a synced cache to show one state.
   void list_begin() override {
     listing.clear();

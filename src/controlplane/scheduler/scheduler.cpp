@@ -16,8 +16,7 @@ namespace {
 
 using client::TypedInformer;
 
-constexpr Duration kMaxTimeSlice =
-    std::chrono::milliseconds(5);  // between yields to the event loop
+constexpr Duration kMaxTimeSlice = std::chrono::milliseconds(5);  // between yields of the strand
 constexpr const char* kPodsByResourceClaim = "scheduler: pods by ResourceClaim";
 
 // Returns the events of a Node update that may make pods schedulable. Ignores heartbeats.

@@ -1,5 +1,5 @@
 // Tracks whether the cluster has nodes with upstream's kubelet, whose pods query the servers' DNS
-// over the nodes' network, and who may send such queries. Use only on the event loop.
+// over the nodes' network, and who may send such queries. Use only on the node's strand.
 #pragma once
 
 #include <set>

@@ -1,4 +1,4 @@
-// Compiles NetworkPolicies into incremental nftables changes. Loop thread only.
+// Compiles NetworkPolicies into incremental nftables changes. Use only on the node's strand.
 //
 // Two maps lead from the address of a pod of this node to a chain: `egress` for what it sends,
 // `ingress` for what it is sent. A pod that no policy selects is in neither. Pods that the same

@@ -1,5 +1,5 @@
 // Tracks the addresses and ports that external IPs, load balancers and host ports must not take.
-// Use on the event loop.
+// Use on the node's strand.
 #pragma once
 
 #include "model/local_node.hpp"

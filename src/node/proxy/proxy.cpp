@@ -283,8 +283,8 @@ Task<void> Proxy::State::update_services() {
 }
 
 // Returns the number of endpoints. Only this task uses the tables, so a large Service is computed
-// on a worker thread. The first sync stays on the loop, where a crash is attributed to its Service,
-// which can then be quarantined.
+// on a worker thread. The first sync stays on the strand, where a crash is attributed to its
+// Service, which can then be quarantined.
 Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
   if (const auto local = local_services.find(*key); local != local_services.end()) {
     const auto& [own, values] = local->second;
@@ -295,7 +295,6 @@ Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
   const Ptr<Service> service = services.get(*key);
   const std::vector<Ptr<EndpointSlice>> service_slices =
       slices.by_index(kSlicesByService, key->to_string());
-  // Objects are parsed on first use, which must happen on the loop.
   std::vector<EndpointSlice> views;
   std::size_t endpoints = 0;
   for (const Ptr<EndpointSlice>& slice : service_slices) {

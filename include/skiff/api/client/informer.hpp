@@ -1,9 +1,9 @@
 // Informer: a local cache of one resource, kept current by list and watch.
 //
-// start() spawns the list-and-watch task. Handlers run on the event loop for every change, in
-// order, after the cache is updated. Readers share ObjectPtr with the rest of the process. A broken
-// watch resumes from the last revision seen. An expired one causes a relist, whose differences from
-// the cache reach the handlers as ordinary changes.
+// start() spawns the list-and-watch task. Handlers run on the informer's strand for every change,
+// in order, after the cache is updated. Readers share ObjectPtr with the rest of the process. A
+// broken watch resumes from the last revision seen. An expired one causes a relist, whose
+// differences from the cache reach the handlers as ordinary changes.
 //
 // CustomResourceDefinitions are cached without their schemas, which can take megabytes.
 #pragma once

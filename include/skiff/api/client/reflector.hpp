@@ -9,7 +9,7 @@
 
 namespace skiff::client {
 
-// Receives one resource's state and changes, on the event loop, in revision order.
+// Receives one resource's state and changes, on its strand, in revision order.
 class WatchSink {
  public:
   virtual ~WatchSink() = default;

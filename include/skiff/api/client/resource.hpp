@@ -1,5 +1,5 @@
 // Typed access to one resource: `Resource<corev1::Pod> pods(client); co_await pods.get(key);`.
-// Errors are those of Client. Everything here runs on the event loop.
+// Errors are those of Client. Everything here runs on the caller's strand.
 #pragma once
 
 #include <string>

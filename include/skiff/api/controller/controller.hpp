@@ -39,7 +39,7 @@ class Controller {
 //
 // The declarations take effect when the loop starts, which it does once; each cached object then
 // counts as created. They use the shared informer of T, unless they are given another one. For
-// `filter`, see filters.hpp. Use only on the event loop.
+// `filter`, see filters.hpp. Use only on the strand of its Env.
 class LoopController : public Controller, public client::Reconciler {
  public:
   using Keys = std::vector<api::NamespacedName>;

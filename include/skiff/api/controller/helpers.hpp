@@ -17,7 +17,7 @@ api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView 
 void append_canonical_json(std::string& out, const api::Value& value);
 
 // Returns the batching delay for an object whose reconcile visits `parts` others, such as its pods.
-// It is about ten times the reconcile's cost, so that the event loop is never saturated.
+// It is about ten times the reconcile's cost, so that the strand is never saturated.
 inline Duration batch_period(std::size_t parts) {
   constexpr std::size_t kFew = 200;
   return parts < kFew ? Duration{}

@@ -1,5 +1,5 @@
 // The node addresses at which clients outside the cluster reach ports that every node serves. They
-// are selected as for a Service of type LoadBalancer. Use only on the event loop.
+// are selected as for a Service of type LoadBalancer. Use only on the informers' strand.
 #pragma once
 
 #include <cstdint>

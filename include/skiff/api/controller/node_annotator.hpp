@@ -1,5 +1,5 @@
 // Keeps annotations of a node's own Node at the values that the node's components set. Use only on
-// the event loop.
+// the node's strand.
 #pragma once
 
 #include <map>

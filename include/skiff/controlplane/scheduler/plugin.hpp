@@ -8,8 +8,8 @@
 //     return scheduler::PluginPtr(std::make_unique<OnlyMondays>(args));
 //   };
 //
-// Everything runs on the event loop. Methods that are not coroutines must not block, and are called
-// for many nodes: work that is the same for all of them belongs in pre_filter().
+// Everything runs on the scheduler's strand. Methods that are not coroutines must not block, and
+// are called for many nodes: work that is the same for all of them belongs in pre_filter().
 #pragma once
 
 #include <functional>

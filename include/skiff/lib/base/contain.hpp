@@ -1,6 +1,6 @@
 // Fault isolation: an exception while one key, pod or request is handled becomes a Code::internal
 // error of that item. It is logged and counted in skiff_contained_failures_total{component}.
-// Cancellation (operation_aborted) is rethrown. Use on the event loop only; `component` must
+// Cancellation (operation_aborted) is rethrown. Use on the strand of `env`; `component` must
 // outlive the task.
 //
 // Unwinding cannot join a TaskGroup, and destroying one with running tasks aborts. So contain each

@@ -13,8 +13,8 @@
 
 namespace skiff {
 
-// Use only on the event loop. If env.blocking has no threads, as in simulations, calls run inline.
-// The destructor does not wait for calls in progress.
+// Use only on the strand of `env`. If env.blocking has no threads, as in simulations, calls run
+// inline. The destructor does not wait for calls in progress.
 class IsolatedCalls {
  public:
   static constexpr Duration kNoLimit = Duration::max();

@@ -1,4 +1,4 @@
-// Mutual exclusion between the coroutines of one event loop, for critical sections that suspend.
+// Mutual exclusion between the coroutines of one strand, for critical sections that suspend.
 // Not thread-safe and not recursive.
 #pragma once
 

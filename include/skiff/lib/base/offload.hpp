@@ -64,7 +64,7 @@ enum class StepOutput : std::uint8_t {
 Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* step);
 
 // Runs `step`, which returns void or Result<void> and may only use data that nothing else modifies
-// meanwhile. That excludes the store, the catalog and api::Object::root() of shared objects. Fails
+// meanwhile. That excludes the store and the catalog, but not an api::Object. Fails
 // with too_large if the step exceeds its limit, or with too_many_requests if memory is short now;
 // the data that it was modifying is then unspecified. Do not call it in a catch block.
 template <class F>

@@ -2,7 +2,7 @@
 // Messages are encoded protobuf (message.hpp); there is no generated code.
 //
 // Each call opens its own connection, so a restart of the server needs no special
-// handling. HTTP/2 is that of lib/http. Use only on the event loop.
+// handling. HTTP/2 is that of lib/http. Use only on the strand of `env`.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 #pragma once

@@ -59,7 +59,7 @@ class ExpectedTables {
   std::map<Key, Table> tables_;
 };
 
-// Schedules comparisons. Use only on the event loop.
+// Schedules comparisons. Use only on one strand.
 class RulesetWatcher {
  public:
   // Watches the calling thread's network namespace, starting with the first call of next().

@@ -1,5 +1,5 @@
 // The network namespace of a pod, for a component of the host that opens sockets in it. It changes
-// whenever the pod gets a new sandbox. Use only on the event loop.
+// whenever the pod gets a new sandbox. Use only on one strand.
 #pragma once
 
 #include <string>

@@ -16,7 +16,7 @@
 // queries are answered locally and need no service proxy rule.
 //
 // Supports UDP and TCP (RFC 1035, RFC 7766), EDNS (RFC 6891) and negative responses (RFC 2308). Use
-// only on the event loop.
+// only on the node's strand.
 #pragma once
 
 #include <cstdint>

@@ -6,7 +6,7 @@
 // the last plugin has released it. Addresses therefore do not leak after a crash, reboot or
 // configuration change.
 //
-// Use only on the event loop. Plugins may be slow and are run from dedicated threads.
+// Use only on the node's strand. Plugins may be slow and are run from dedicated threads.
 #pragma once
 
 #include <memory>

@@ -25,7 +25,7 @@ struct PluginOptions {
   bool install_at_start = false;
 };
 
-// Use only on the event loop.
+// Use only on the node's strand.
 class ExtensibleNetwork final : public PodNetwork {
  public:
   // Gets an informer, so construct before the factory's start(). `builtin` outlives this.

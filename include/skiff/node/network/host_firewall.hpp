@@ -1,6 +1,6 @@
 // Keeps pod traffic working beside the host's firewall (skiff/lib/linux/firewall.hpp).
 //
-// Use only on the event loop; iptables runs in env.blocking.
+// Use only on the node's strand; iptables runs in env.blocking.
 #pragma once
 
 #include <memory>

@@ -11,7 +11,8 @@
 // address as its alias. It lives exactly as long as the pod's namespace and survives a restart or
 // kill -9 of skiff. Nothing is written to disk, and an address cannot be allocated twice.
 //
-// Operates in skiff's network namespace. Use only on the event loop; netlink runs in env.blocking.
+// Operates in skiff's network namespace. Use only on the node's strand; netlink runs in
+// env.blocking.
 #pragma once
 
 #include <map>

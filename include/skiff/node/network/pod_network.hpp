@@ -1,5 +1,5 @@
 // The pod network interface used by the kubelet, implemented by the built-in network (network.hpp)
-// and by CNI plugins (cni.hpp). Use only on the event loop.
+// and by CNI plugins (cni.hpp). Use only on the node's strand.
 #pragma once
 
 #include <cstdint>

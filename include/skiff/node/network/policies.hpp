@@ -11,7 +11,7 @@
 // k8s-app=kube-dns, so the usual policies that allow DNS work.
 //
 // Pods of other nodes are watched only once a policy exists, so clusters without policies pay
-// nothing. Use only on the event loop; netlink runs in env.blocking.
+// nothing. Use only on the node's strand; netlink runs in env.blocking.
 #pragma once
 
 #include <memory>

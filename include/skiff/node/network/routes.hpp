@@ -14,7 +14,7 @@
 // traffic continues. They are resynced when a Node or the host's addresses or routes change, which
 // restores deleted routes.
 //
-// Use only on the event loop; netlink runs in env.blocking.
+// Use only on the node's strand; netlink runs in env.blocking.
 #pragma once
 
 #include <cstdint>

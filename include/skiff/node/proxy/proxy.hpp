@@ -21,7 +21,7 @@
 // endpoints (Options::userspace; src/node/proxy/userspace/userspace_proxy.hpp lists the
 // differences).
 //
-// Use only on the event loop; netlink runs in env.blocking.
+// Use only on the node's strand; netlink runs in env.blocking.
 #pragma once
 
 #include <cstdint>

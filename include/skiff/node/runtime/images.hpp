@@ -12,7 +12,7 @@
 //   packed/         DIFFID.DIGEST: compressed layers as pulled, served to peer nodes; kept for a
 //                   week, and only while half of the disk is free
 //
-// Use only on the event loop; hashing, unpacking and file I/O run in env.blocking.
+// Use only on the node's strand; hashing, unpacking and file I/O run in env.blocking.
 //
 // pull() errors use upstream's wording for ErrImagePull: "not found", "unauthorized"/"pull access
 // denied", "connection refused", "no such host". Codes: not_found, unauthorized, unavailable,

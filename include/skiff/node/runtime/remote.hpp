@@ -8,7 +8,7 @@
 // - A configuration that the runtime would ignore fails with invalid.
 // - A call that gets no answer fails with the reason kRuntimeUnreachable.
 //
-// Use only on the event loop.
+// Use only on the node's strand.
 #pragma once
 
 #include "skiff/node/runtime/runtime.hpp"

@@ -13,7 +13,7 @@
 // DATA_DIR/sandboxes/ID/          resolv.conf, hostname, hosts
 // DATA_DIR/containers/CID/        the container's writable layer: upper/ and work/
 //
-// Use only on the event loop; file and cgroup work runs in env.blocking. Calls for different
+// Use only on the node's strand; file and cgroup work runs in env.blocking. Calls for different
 // sandboxes run concurrently, and calls for one container are serialized. Partial state left by a
 // cancelled call is repaired by recover() or by repeating the call.
 //

@@ -1,5 +1,5 @@
 // The device searches of one scheduling attempt, by node. Filter plugins cannot suspend, so a
-// search that is too expensive for the event loop is postponed, and the scheduler runs it on a
+// search that is too expensive for the strand is postponed, and the scheduler runs it on a
 // worker thread before it filters again (docs/decisions/0026-memory-and-offloading.md).
 #pragma once
 

@@ -1,5 +1,5 @@
 // Informers for Gateway API objects, used by the nodes that serve them and by the controller that
-// writes their status. Use only on the event loop.
+// writes their status. Use only on one strand.
 #pragma once
 
 #include <algorithm>

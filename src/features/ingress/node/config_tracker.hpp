@@ -1,5 +1,5 @@
 // The ingress proxy's desired configuration, and the changes not yet sent to it. Use only on the
-// event loop.
+// node's strand.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,6 @@
 // Keeps the addresses of host names outside the cluster up to date. The proxy cannot look them up
-// in its sandbox, and so only ever connects to addresses that were checked here. Loop thread only.
+// in its sandbox, and so only ever connects to addresses that were checked here. Used only on the
+// node's strand.
 //
 // A name is a host name and the namespace that uses it. The NamespaceBudget of routes bounds how
 // many a namespace has.

@@ -1,4 +1,4 @@
-// Watches Gateway API objects, whose CRDs may be absent or unused. Use only on the event loop.
+// Watches Gateway API objects, whose CRDs may be absent or unused. Use only on the node's strand.
 #pragma once
 
 #include <functional>

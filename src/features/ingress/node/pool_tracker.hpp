@@ -1,4 +1,4 @@
-// Keeps the endpoints of the pools that routes use up to date. Use only on the event loop.
+// Keeps the endpoints of the pools that routes use up to date. Use only on the node's strand.
 #pragma once
 
 #include <functional>

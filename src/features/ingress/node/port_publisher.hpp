@@ -1,6 +1,6 @@
 // Publishes the ingress proxy's ports in the Node's annotations (proxy_ports.hpp), and reserves
 // those that are open (skiff/api/wellknown/reserved_ports.hpp). Without a call to set(), it removes
-// the annotations of an earlier run. Use only on the event loop.
+// the annotations of an earlier run. Use only on the node's strand.
 #pragma once
 
 #include <set>

@@ -10,7 +10,7 @@
 // they stay open if it exits.
 //
 // Every node serves every Ingress and connects directly to pods, not to the Service's address. Use
-// only on the event loop.
+// only on the node's strand.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,6 @@
 // Maintains the Service of each Gateway that has own ports (config/gateway_ports.hpp), and its
-// EndpointSlices, which list the nodes that have opened those ports. Use only on the event loop.
+// EndpointSlices, which list the nodes that have opened those ports. Use only on the controllers'
+// strand.
 #pragma once
 
 #include "config/gateway.hpp"

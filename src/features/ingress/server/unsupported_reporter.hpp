@@ -10,7 +10,7 @@
 namespace skiff::ingress {
 
 // Writes a log line and a Warning Event for routing settings that the built-in proxy does not
-// implement, each time that an object's list of them changes. Loop thread only.
+// implement, each time that an object's list of them changes. Used only on the controllers' strand.
 class UnsupportedReporter {
  public:
   explicit UnsupportedReporter(client::EventRecorder* events) : events_(events) {}

@@ -1,5 +1,5 @@
 // The kubelet's counters and histograms, under upstream's names (pkg/kubelet/metrics). Use on the
-// event loop. Nothing is recorded if env.metrics is null. `start_time` is when the operation
+// node's strand. Nothing is recorded if env.metrics is null. `start_time` is when the operation
 // started.
 #pragma once
 

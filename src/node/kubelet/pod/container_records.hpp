@@ -1,5 +1,5 @@
 // The instances of a pod's containers: for each name the newest and the one before, which
-// `kubectl logs --previous` and lastState show. Use on the event loop.
+// `kubectl logs --previous` and lastState show. Use on the node's strand.
 //
 // Instances that the runtime has no record of, as after a reboot, are restored from the pod's
 // status and from a checkpoint in the pod's directory. So containers keep their restart counts and

@@ -1,5 +1,5 @@
 // Starts a pod's containers: restart back-off, images, configuration, the runtime's calls and the
-// postStart hook. Use on the event loop.
+// postStart hook. Use on the node's strand.
 #pragma once
 
 #include <map>

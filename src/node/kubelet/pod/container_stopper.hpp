@@ -1,6 +1,6 @@
 // Stops a pod's containers: the preStop hook, the stop signal, and SIGKILL after the grace period.
 // Failures are logged and reported as Events, and leave the container running. Those of a CRI
-// runtime are retried until it has stopped. Use on the event loop.
+// runtime are retried until it has stopped. Use on the node's strand.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
 // What the parts of one pod worker share: the newest version of the pod, its lifecycle, the
-// requests to stop it, and the means to wake each other. Use on the event loop.
+// requests to stop it, and the means to wake each other. Use on the node's strand.
 #pragma once
 
 #include <functional>

@@ -1,6 +1,6 @@
 // Sets up a pod's volumes and keeps them up to date. The refresh is a task of its own, because the
 // sync loop can be blocked for hours by an image pull, a lifecycle hook or a grace period. Use on
-// the event loop.
+// the node's strand.
 #pragma once
 
 #include "pod/sandbox.hpp"

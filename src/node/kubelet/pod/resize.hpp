@@ -1,6 +1,6 @@
 // In-place pod resize (KEP-1287). Resources are first desired (in the spec), then allocated (in the
 // AllocationManager), and then actuated (in the cgroups). The rest of the worker sees the pod with
-// its allocated resources. Use on the event loop.
+// its allocated resources. Use on the node's strand.
 #pragma once
 
 #include <string>

@@ -1,6 +1,6 @@
 // The pod worker: one coroutine that manages a pod on this node. Each sync observes the runtime,
 // computes the next actions with plan(), has the worker's parts carry them out, and reports the
-// status. Use on the event loop.
+// status. Use on the node's strand.
 #pragma once
 
 #include <optional>

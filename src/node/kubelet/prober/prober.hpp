@@ -1,4 +1,4 @@
-// Startup, liveness and readiness probes of one pod's containers. Use on the event loop.
+// Startup, liveness and readiness probes of one pod's containers. Use on the node's strand.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,5 @@
 // The memory of one exec, attach or port-forward session, as a part of what the node allows for all
-// of them. It is charged to the namespace of the pod. Use only on the event loop.
+// of them. It is charged to the namespace of the pod. Use only on the node's strand.
 #pragma once
 
 #include <string>

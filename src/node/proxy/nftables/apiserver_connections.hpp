@@ -21,7 +21,7 @@ class ApiServerConnections {
  public:
   explicit ApiServerConnections(Env env) : env_(env) {}
 
-  // Call on the event loop after each sync, once the rules lead to `port.live`. Failures are
+  // Call on the node's strand after each sync, once the rules lead to `port.live`. Failures are
   // logged.
   Task<void> sync(ApiServerPort port);
 

@@ -5,7 +5,7 @@
 // when skiff exits, SCTP is unsupported, and a node port already bound by another program is not
 // served.
 //
-// Use only on the event loop; opening sockets and changing links runs in env.blocking.
+// Use only on the node's strand; opening sockets and changing links runs in env.blocking.
 #pragma once
 
 #include <memory>

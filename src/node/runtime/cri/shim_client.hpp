@@ -1,4 +1,4 @@
-// The client for a shim's socket. Use only on the event loop.
+// The client for a shim's socket. Use only on the node's strand.
 #pragma once
 
 #include <functional>

@@ -12,7 +12,7 @@
 
 namespace skiff::runtime {
 
-// Shared by the tasks that fetch them. Use only on the event loop.
+// Shared by the tasks that fetch them. Use only on the node's strand.
 struct Fetch {
   explicit Fetch(Executor executor) : progress(std::move(executor)) {}
   // Records the bytes received for a layer.

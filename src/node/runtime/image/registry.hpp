@@ -29,7 +29,8 @@ bool is_loopback_registry(std::string_view registry);
 // host"). Pure.
 Error request_error(Error error, std::string_view method, std::string_view url);
 
-// Use only on the event loop; one request at a time, or several once manifest() has been answered.
+// Use only on the node's strand; one request at a time, or several once manifest() has been
+// answered.
 class Repository {
  public:
   struct Manifest {

@@ -1,4 +1,4 @@
-// The internal state of ImageStore. Use only on the event loop.
+// The internal state of ImageStore. Use only on the node's strand.
 #pragma once
 
 #include <map>
