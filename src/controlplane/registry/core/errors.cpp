@@ -14,22 +14,14 @@ std::shared_ptr<const ErrorDetails> details(const api::Resource& resource, std::
 }
 
 std::string named(const api::Resource& resource, std::string_view name) {
-  std::string out = qualified(resource);
-  out += " \"";
-  out += name;
-  out += '"';
-  return out;
+  return fmt::format("{} \"{}\"", qualified(resource), name);
 }
 
 }  // namespace
 
 std::string qualified(const api::Resource& resource) {
-  std::string out(resource.plural);
-  if (!resource.group.empty()) {
-    out += '.';
-    out += resource.group;
-  }
-  return out;
+  if (resource.group.empty()) return std::string(resource.plural);
+  return fmt::format("{}.{}", resource.plural, resource.group);
 }
 
 Error not_found(const api::Resource& resource, std::string_view name) {
@@ -41,8 +33,8 @@ Error already_exists(const api::Resource& resource, std::string_view name) {
 }
 
 Error conflict(const api::Resource& resource, std::string_view name, std::string_view reason) {
-  std::string message = "Operation cannot be fulfilled on " + named(resource, name) + ": ";
-  message += reason;
+  std::string message =
+      fmt::format("Operation cannot be fulfilled on {}: {}", named(resource, name), reason);
   return {Code::conflict, std::move(message), details(resource, name)};
 }
 
@@ -53,10 +45,9 @@ Error modified(const api::Resource& resource, std::string_view name) {
 }
 
 Error forbidden(const api::Resource& resource, std::string_view name, std::string_view reason) {
-  std::string message = name.empty() ? qualified(resource) : named(resource, name);
-  message += " is forbidden: ";
-  message += reason;
-  return {Code::forbidden, std::move(message), details(resource, name)};
+  const std::string what = name.empty() ? qualified(resource) : named(resource, name);
+  return {Code::forbidden, fmt::format("{} is forbidden: {}", what, reason),
+          details(resource, name)};
 }
 
 Error method_not_allowed(const api::Resource& resource, std::string_view verb) {
