@@ -263,7 +263,6 @@ class ForkFeature final : public Feature {
         "running a copy of revision {}; press Ctrl-C to stop\n"
         "  kubectl --kubeconfig {} get all -A\n",
         revision_, options.kubeconfig());
-    std::fflush(stdout);
   }
 
  private:

@@ -303,7 +303,6 @@ Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
     co_await in.async_read_some(asio::buffer(line), error_into(ec));
     if (ec) co_return;
     print_out("{}\n", server->new_link());
-    std::fflush(stdout);
   }
 }
 
@@ -332,7 +331,6 @@ Task<Result<void>> serve(Env env, OpenArguments arguments) {
   } else {
     print_out("{}Ctrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
   }
-  std::fflush(stdout);
   // Other users can read the browser's arguments. The printed link is secret, and must also work
   // where the client's user is different or unknown, as through a tunnel or from a WSL host.
   if (!arguments.no_browser) start_browser(first->server->new_link(/*owner_only=*/true));

@@ -197,7 +197,6 @@ int report_requirements(const std::vector<Requirement>& checks, api::Value docum
     print_out("\n{} of {} requirements are not met; the impact of each is shown above.\n", missing,
               checks.size());
   }
-  std::fflush(stdout);
   return missing == 0 ? 0 : 1;
 }
 
@@ -262,7 +261,6 @@ int check_for_local_clusters(const std::string& data_dir, const api::Value& docu
   if (document.is_null()) {
     print_out("Requirements for {}local clusters (skiff up):\n",
               id_mappings.rootless ? "rootless " : "");
-    std::fflush(stdout);
   }
   const localcluster::DelegatedScope scope =
       localcluster::find_delegated_scope();  // not possible inside the user namespace

@@ -1,8 +1,6 @@
 // `skiff uninstall`: removes the service and the node, and undoes their changes to the host.
 #include <unistd.h>
 
-#include <cstdio>
-
 #include "commands.hpp"
 #include "hardened.hpp"
 #include "service_manager.hpp"
@@ -51,7 +49,6 @@ Result<void> confirm_data_deletion(const UninstallArguments& arguments) {
     print_out("This deletes the cluster state and volumes in {}: {}\n", arguments.data_dir,
               join(entries.own, ", "));
   }
-  std::fflush(stdout);
   return arguments.yes ? Result<void>()
                        : cmdutil::confirm_deletion("the data in " + arguments.data_dir);
 }

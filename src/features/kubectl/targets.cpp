@@ -98,7 +98,6 @@ void print_result(Session& s, const api::Resource& r, const Value& object,
     print_out("{} {}{}\n", display_name(r, api::ObjectView(object).name()), operation,
               dry_run_suffix(s.request));
   }
-  std::fflush(stdout);
 }
 
 Task<Result<void>> patch_and_print(Session* s, Target target, api::PatchType type, Value patch,

@@ -76,7 +76,6 @@ class Tour {
     if (failed_) return;
     ::usleep(static_cast<useconds_t>(pace_ms_) * 1000);
     print_out("\n{}\n", text);
-    std::fflush(stdout);
   }
 
   void kubectl(const std::string& arguments) {
@@ -87,7 +86,6 @@ class Tour {
   void run_step(const std::string& command_line, const std::string& arguments) {
     if (failed_) return;
     print_out("$ {}\n", command_line);
-    std::fflush(stdout);
     ::usleep(static_cast<useconds_t>(pace_ms_) * 200);
     failed_ = run_self(arguments) != 0;
   }

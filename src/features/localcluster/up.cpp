@@ -445,7 +445,6 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
 
 Result<int> bring_up(const UpArguments& requested, const ClusterLock* held) {
   SKIFF_CHECK(cmdutil::run_task([&](Env env) { return up(env, requested, held); }));
-  std::fflush(stdout);
   for (const std::string& image : requested.images) {
     const char* verb = image.starts_with('/') ? "import" : "load";
     cmdutil::CommandLine line("skiff image", {verb, "--cluster", requested.name, "--", image});

@@ -31,7 +31,6 @@ void print_sections(const std::vector<Plan::Section>& sections) {
     for (const std::string& line : section.lines) print_out("  {}\n", line);
     print_out("{}\n", section.lines.empty() ? "  none\n" : "");
   }
-  std::fflush(stdout);
 }
 
 void print_report(const Plan& plan) {

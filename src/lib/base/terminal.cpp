@@ -87,7 +87,7 @@ std::string escape_controls(std::string_view text) {
 
 void escape_standard_streams() {
   // glibc documents these two as variables that can be assigned.
-  stdout = open_escaped(g_escaped_streams[0], stdout, ::isatty(STDOUT_FILENO) ? _IOLBF : _IOFBF);
+  stdout = open_escaped(g_escaped_streams[0], stdout, _IOLBF);
   stderr = open_escaped(g_escaped_streams[1], stderr, _IONBF);
 }
 

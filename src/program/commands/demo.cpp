@@ -182,11 +182,9 @@ Task<Result<void>> serve(Env env, Settings settings) {
   http::Server server(env, demo, std::move(options));
   SKIFF_CO_CHECK(server.listen());
   print_out("listening on port {}\n", static_cast<int>(server.port()));
-  std::fflush(stdout);
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   co_await signals.async_wait(asio::use_awaitable);
   print_out("stopping\n");
-  std::fflush(stdout);
   demo.mark_unready();
   // Connections still arrive until every node has removed this endpoint.
   co_await env.clock->sleep_for(kShutdownDelay);

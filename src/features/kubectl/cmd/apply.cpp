@@ -119,7 +119,6 @@ Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::R
               ref.name, s->request.force ? "force deleted" : "deleted",
               r->namespaced ? " from " + ref.ns + " namespace" : "", dry_run_suffix(s->request));
   }
-  std::fflush(stdout);
   co_return deleted;
 }
 

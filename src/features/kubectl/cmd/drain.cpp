@@ -58,7 +58,6 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
   constexpr Duration kEvictionRetryDelay = 5s;
   const client::Ref ref = client::resources::kPods.at(pod->ns(), pod->name());
   print_out("evicting pod {}/{}\n", pod->ns(), pod->name());
-  std::fflush(stdout);
   for (;;) {
     Value eviction;
     const auto edit = api::edit<api::policyv1::Eviction>(eviction);
@@ -85,7 +84,6 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
     co_await s->env.clock->sleep_for(100ms);
   }
   print_out("pod/{} evicted\n", pod->name());
-  std::fflush(stdout);
   co_return Result<void>();
 }
 

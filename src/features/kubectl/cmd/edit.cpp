@@ -195,7 +195,6 @@ Task<Result<int>> run_diff(Session* s) {
   }
   const char* external = std::getenv("KUBECTL_EXTERNAL_DIFF");
   const std::string program = external != nullptr && *external != '\0' ? external : "diff -u -N";
-  std::fflush(stdout);
   co_return run_shell(program + " " + cmdutil::shell_word(live.path()) + " " +
                       cmdutil::shell_word(merged.path()));
 }

@@ -194,7 +194,6 @@ Task<Result<int>> run_events(Session* s) {
   for (const ObjectPtr& e : events) rows.push_back(event_row(*s, Event(e->root())));
   std::vector<std::size_t> widths;
   print_out("{}", format_table(rows, &widths));
-  std::fflush(stdout);
   if (!s->request.watch) co_return 0;
   options.resource_version = list.resource_version;
   const auto on_event = [&](const api::Value& value) {

@@ -279,7 +279,6 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
   } else if (!prints_documents(r.output) && !r.options.output_watch_events) {
     const std::vector<NamedResource> names(1, named);
     SKIFF_CO_TRY(const PrintedTables printed, co_await print_tables(s, names));
-    std::fflush(stdout);
     revision = printed.revision;
     out.started = printed.tables > 0;
     out.widths = printed.widths;
@@ -325,7 +324,6 @@ Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions
       if (!api::metav1::PartialObjectMetadata(view.object()).metadata().json().is_object())
         co_return bad_request("invalid watch event");
       on_event(*event);
-      std::fflush(stdout);
     }
   }
 }

@@ -126,7 +126,6 @@ Task<void> accept(Session* s, tcp::acceptor* acceptor, PortMapping mapping, std:
   for (;;) {
     tcp::socket socket = co_await acceptor->async_accept(asio::use_awaitable);
     print_out("Handling connection for {}\n", static_cast<unsigned>(mapping.local));
-    std::fflush(stdout);
     connections->spawn("connection", forward(s, path, std::move(socket)));
   }
 }
@@ -220,7 +219,6 @@ Task<Result<int>> run_port_forward(Session* s) {
     mapping->local = acceptor->local_endpoint().port();
     print_out("Forwarding from {}:{} -> {}\n", address, static_cast<unsigned>(mapping->local),
               static_cast<unsigned>(mapping->remote));
-    std::fflush(stdout);
     const client::Ref ref = client::resources::kPods.at(s->ns, pod).sub("portforward");
     const std::string path = fmt::format("{}?ports={}", client::path_of(ref), mapping->remote);
     tasks.spawn("port", accept(s, acceptor.get(), *mapping, path, &connections));

@@ -127,7 +127,6 @@ Task<Result<int>> rollout_status(Session* s, NamedResource named) {
     SKIFF_CO_TRY(const Progress progress, progress_of(*object));
     if (progress.text != last_message) print_out("{}\n", progress.text);
     last_message = progress.text;
-    std::fflush(stdout);
     if (progress.done) co_return 0;
     if (s->env.clock->now() >= deadline)
       co_return bad_request("timed out waiting for the condition");

@@ -1,5 +1,4 @@
 // kubectl wait: waits for a condition or for deletion.
-#include <cstdio>
 
 #include "output.hpp"
 #include "skiff/api/views/common.hpp"
@@ -50,7 +49,6 @@ Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref 
     co_await s->env.clock->sleep_for(50ms);
   }
   print_out("{} condition met\n", display_name(*r, ref.name));
-  std::fflush(stdout);
   co_return Result<void>();
 }
 

@@ -52,7 +52,6 @@ Result<void> check_debug_flags(const Request& r) {
 void print_notice(const Session& s, const std::string& line) {
   if (s.request.options.quiet) return;
   print_out("{}\n", line);
-  std::fflush(stdout);
 }
 
 std::string debug_container_name(const Session& s) {

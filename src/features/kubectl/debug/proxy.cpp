@@ -2,7 +2,6 @@
 //
 // The filters are a security boundary. Checking Host stops DNS rebinding. Checking Origin stops the
 // WebSockets and POST requests of other web pages, which the same-origin policy allows.
-#include <cstdio>
 
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -125,7 +124,6 @@ Task<Result<int>> run_proxy(Session* s) {
     co_return bad_request(listening.error().message);
   }
   print_out("Starting to serve on {}\n", join_host_port(address, server.port()));
-  std::fflush(stdout);
   for (;;) co_await s->env.clock->sleep_for(24h);  // until a signal ends the process
 }
 
