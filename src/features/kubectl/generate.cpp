@@ -1,7 +1,6 @@
 #include "generate.hpp"
 
 #include <filesystem>
-#include <sstream>
 
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/editors/batch.hpp"
@@ -64,10 +63,9 @@ Result<std::map<std::string, std::string>> read_data(const Options& o) {
   }
   for (const std::string& file : o.from_env_file) {
     SKIFF_TRY(const std::string text, read_file(file));
-    std::stringstream in(text);
-    for (std::string line; std::getline(in, line);) {
+    for (const std::string& line : split_nonempty<std::string>(text, "\n")) {
       const std::size_t equals = line.find('=');
-      if (line.empty() || line[0] == '#' || equals == std::string::npos) continue;
+      if (line[0] == '#' || equals == std::string::npos) continue;
       out[line.substr(0, equals)] = line.substr(equals + 1);
     }
   }
@@ -107,17 +105,22 @@ Result<Value> secret(const std::string& subtype, const std::string& name, const 
   }
   if (subtype != "docker-registry")
     return bad_request("expected create secret generic|tls|docker-registry NAME");
-  const std::string server = o.docker_server;
-  const std::string user = o.docker_username;
-  const std::string password = o.docker_password;
-  Value login = Value::object({{"username", user}, {"password", password}});
+  Value login = Value::object({{"username", o.docker_username}, {"password", o.docker_password}});
   if (!o.docker_email.empty()) login.set("email", o.docker_email);
-  login.set("auth", base64_encode(user + ":" + password));
+  login.set("auth", base64_encode(o.docker_username + ":" + o.docker_password));
   Value config = Value::object();
-  config.member("auths").set(server, std::move(login));
+  config.member("auths").set(o.docker_server, std::move(login));
   edit.data().set(".dockerconfigjson", base64_encode(api::to_json(config)));
   edit.set_type("kubernetes.io/dockerconfigjson");
   return object.json();
+}
+
+// "registry/web.site:1" is "web-site".
+std::string container_name(const std::string& image) {
+  std::string name = image.substr(image.rfind('/') + 1);
+  std::ranges::replace_if(
+      name, [](char c) { return c == '.' || c == '_'; }, '-');
+  return name.substr(0, name.find_first_of(":@"));
 }
 
 Result<Value> deployment(const std::string& name, const Request& r) {
@@ -181,14 +184,7 @@ Result<Value> cron_job(const std::string& name, const Request& r) {
 
 // --tcp=80:8080,443
 Result<Value> service(const std::string& subtype, const std::string& name, const Request& r) {
-  constexpr std::pair<const char*, const char*> kTypes[] = {{"clusterip", "ClusterIP"},
-                                                            {"nodeport", "NodePort"},
-                                                            {"loadbalancer", "LoadBalancer"},
-                                                            {"externalname", "ExternalName"}};
-  std::string type;
-  for (const auto& [subtype_name, service_type] : kTypes) {
-    if (subtype == subtype_name) type = service_type;
-  }
+  const std::string type = service_type(subtype);
   if (type.empty())
     return bad_request("expected create service clusterip|nodeport|loadbalancer|externalname NAME");
   auto object = new_object<corev1::Service>(name);
@@ -345,13 +341,11 @@ Result<Value> generate_named(const std::string& type, const std::string& name, c
 
 }  // namespace
 
-std::string container_name(const std::string& image) {
-  std::string name = image.substr(image.rfind('/') + 1);
-  name = name.substr(0, name.find_first_of(":@"));
-  for (char& c : name) {
-    if (c == '.' || c == '_') c = '-';
+std::string service_type(std::string_view subtype) {
+  for (const char* type : {"ClusterIP", "NodePort", "LoadBalancer", "ExternalName"}) {
+    if (subtype == lower(type)) return type;
   }
-  return name;
+  return "";
 }
 
 StringMap selector_labels(const Value& object) {

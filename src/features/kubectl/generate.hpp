@@ -13,8 +13,8 @@ namespace skiff::kubectl {
 // that upstream prints. Reads files named by flags. Fails with bad_request in kubectl's wording.
 Result<api::Value> generate(const std::vector<std::string>& arguments, const Request& request);
 
-// A container name for an image: "registry/web.site:1" is "web-site".
-std::string container_name(const std::string& image);
+// "NodePort" for the subtype "nodeport" of `create service`; "" for an unknown one.
+std::string service_type(std::string_view subtype);
 // The labels by which a workload or a Service selects its pods; they point into `object`.
 api::MapView<std::string> selector_labels(const api::Value& object);
 

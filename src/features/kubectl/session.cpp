@@ -36,9 +36,8 @@ bool matches_type_name(const Resource& r, const std::string& type_name) {
     if (qualifier != r.group && qualifier != version_and_group && qualifier != r.version)
       return false;
   }
-  const auto& short_names = r.short_names;
   return name == r.plural || name == r.singular || name == lower(r.kind) ||
-         std::find(short_names.begin(), short_names.end(), name) != short_names.end();
+         std::ranges::count(r.short_names, name) != 0;
 }
 
 const Resource* resolve_type_name(const std::string& type_name,
@@ -65,8 +64,7 @@ Result<void> add_resources(const std::string& list, const std::string& name,
   for (std::string type_name; std::getline(type_names, type_name, ',');) {
     if (type_name == "all") {
       for (const Resource& r : api::resources()) {
-        const bool in_category =
-            std::find(r.categories.begin(), r.categories.end(), "all") != r.categories.end();
+        const bool in_category = std::ranges::count(r.categories, "all") != 0;
         if (in_category && r.group == r.storage_group && r.version == r.storage_version) {
           out.push_back({&r, name});
         }
@@ -159,6 +157,13 @@ void Session::report_error(const Error& error) {
 
 Task<Result<Value>> Session::get(std::string path, std::string accept) {
   return cmdutil::get_json(&client, std::move(path), std::move(accept));
+}
+
+Task<Result<std::unique_ptr<http::ResponseStream>>> Session::stream(http::ClientRequest get) {
+  SKIFF_CO_TRY(auto response, co_await client.stream(std::move(get)));
+  if (response->status() < 400) co_return std::move(response);
+  SKIFF_CO_TRY(const std::string body, co_await response->read_all(1U << 20U));
+  co_return client::error_from_response(response->status(), body);
 }
 
 TimePoint Session::deadline() const {

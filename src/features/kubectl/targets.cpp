@@ -1,5 +1,4 @@
 // Target selection and result messages, shared by the commands that modify objects.
-#include <cstdio>
 
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
@@ -29,12 +28,10 @@ client::Ref ref_for(const Session& s, const api::Resource& r, const Value& objec
   return ref;
 }
 
-client::WriteOptions write_options(const Session& s) {
-  client::WriteOptions options;
-  options.dry_run = s.request.dry_run == DryRun::server;
-  const std::string& manager = s.request.options.field_manager;
-  options.field_manager = manager.empty() ? "kubectl-" + s.request.verb : manager;
-  return options;
+client::WriteOptions write_options(const Session& s, std::string manager) {
+  if (!s.request.options.field_manager.empty()) manager = s.request.options.field_manager;
+  if (manager.empty()) manager = "kubectl-" + s.request.verb;
+  return {.dry_run = s.request.dry_run == DryRun::server, .field_manager = std::move(manager)};
 }
 
 Task<Result<std::vector<Target>>> name_targets(Session* s, std::vector<std::string> arguments) {
@@ -62,9 +59,7 @@ Task<Result<std::vector<Target>>> name_targets(Session* s, std::vector<std::stri
     if (!s->request.all && s->request.selector.empty() && s->request.field_selector.empty()) {
       co_return Error{Code::bad_request, "resource(s) were provided, but no name was specified"};
     }
-    client::ListOptions options;
-    options.label_selector = s->request.selector;
-    options.field_selector = s->request.field_selector;
+    const client::ListOptions options{s->request.selector, s->request.field_selector};
     SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*n.resource), options));
     for (const ObjectPtr& object : list.items) {
       client::Ref ref = s->ref_of(*n.resource, object->name());
@@ -86,18 +81,13 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
 
 void print_result(Session& s, const api::Resource& r, const Value& object,
                   const std::string& operation) {
-  const std::string& format = s.request.output;
-  if (!format.empty()) {
-    const auto text = render(format, object, s.request.options.show_managed_fields);
-    if (text) {
-      write_data(*text);
-    } else {
-      s.report_error(text.error());
-    }
-  } else {
-    print_out("{} {}{}\n", display_name(r, api::ObjectView(object).name()), operation,
-              dry_run_suffix(s.request));
+  if (s.request.output.empty()) {
+    return print_out("{} {}{}\n", display_name(r, api::ObjectView(object).name()), operation,
+                     dry_run_suffix(s.request));
   }
+  const auto text = render(s.request.output, object, s.request.options.show_managed_fields);
+  if (!text) return s.report_error(text.error());
+  write_data(*text);
 }
 
 Task<Result<void>> patch_and_print(Session* s, Target target, api::PatchType type, Value patch,
@@ -131,9 +121,8 @@ Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref re
   if (options.force) query.add("force", "true");
   const std::string& validation = s->request.field_validation;
   if (!validation.empty()) query.add("fieldValidation", validation);
-  http::ClientRequest request;
-  request.method = method;
-  request.url = client::path_of(ref) + "?" + query.to_string();
+  http::ClientRequest request{.method = method,
+                              .url = client::path_of(ref) + "?" + query.to_string()};
   request.headers.add("Content-Type", media_type);
   request.body = api::to_json(body);
   SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
@@ -154,8 +143,7 @@ Task<Result<void>> create_and_print(Session* s, Value object, std::string operat
   if (!is_client_dry_run(*s)) {
     client::Ref ref = ref_for(*s, r, object);
     ref.name.clear();
-    client::WriteOptions options = write_options(*s);
-    if (s->request.options.field_manager.empty()) options.field_manager = "kubectl-create";
+    const client::WriteOptions options = write_options(*s, "kubectl-create");
     SKIFF_CO_TRY(object,
                  co_await write_object(s, http::Method::post, ref, std::move(object), options));
   }

@@ -11,6 +11,8 @@ namespace skiff::kubectl {
 // Runs one command. Output and errors are as kubectl prints them.
 Result<int> kubectl_main(cmdutil::CommandLine& line);
 
+inline constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
+
 struct VerbEntry {
   const char* name;
   Verb run;  // null: needs no server
@@ -70,6 +72,9 @@ Task<Result<int>> run_complete(Session* session);
 Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions options,
                                 const char* accept,
                                 std::function<void(const api::Value&)> on_event);
+
+// The nodes that the arguments or the selectors name.
+Task<Result<std::vector<Target>>> find_nodes(Session* s);
 
 // Waits until the object is gone, or one with another UID has taken its name.
 Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid,

@@ -85,6 +85,8 @@ class Session {
   client::Ref ref_of(const NamedResource& named) const;
   // GETs and parses a document.
   Task<Result<api::Value>> get(std::string path, std::string accept = "application/json");
+  // GETs a response of any length. An error status is returned as the error.
+  Task<Result<std::unique_ptr<http::ResponseStream>>> stream(http::ClientRequest get);
   // When --timeout from now is over; never, unless it is positive.
   TimePoint deadline() const;
 };
@@ -152,7 +154,8 @@ Task<Result<Applied>> apply_one(Session* session, api::Value object);
 // Prints "pod/x OPERATION", or the object with -o.
 void print_result(Session& session, const api::Resource& resource, const api::Value& object,
                   const std::string& operation);
-client::WriteOptions write_options(const Session& session);
+// Without --field-manager, the manager is `manager`, or else "kubectl-VERB".
+client::WriteOptions write_options(const Session& session, std::string manager = "");
 // " (dry run)", " (server dry run)" or "".
 const char* dry_run_suffix(const Request& request);
 

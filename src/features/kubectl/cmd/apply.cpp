@@ -1,5 +1,4 @@
 // kubectl apply and delete.
-#include <cstdio>
 
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
@@ -13,8 +12,6 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 using api::metav1::PartialObjectMetadata;
-
-constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
 // Computes the three-way patch for `live`, preserving fields set by others.
 Result<Value> three_way_patch(const Session& s, const api::Resource& r, const Value& modified,
@@ -30,8 +27,7 @@ Result<Value> three_way_patch(const Session& s, const api::Resource& r, const Va
 }
 
 Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value object) {
-  client::WriteOptions options = write_options(*s);
-  if (s->request.options.field_manager.empty()) options.field_manager = "kubectl";
+  client::WriteOptions options = write_options(*s, "kubectl");
   options.force = s->request.options.force_conflicts;
   SKIFF_CO_TRY(Value applied, co_await write_object(s, http::Method::patch, ref, std::move(object),
                                                     options, "application/apply-patch+yaml"));
@@ -62,13 +58,9 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
   if (s->request.options.server_side) {
     co_return co_await server_side_apply(s, ref, std::move(object));
   }
-  client::WriteOptions options = write_options(*s);
-  if (s->request.options.field_manager.empty()) {
-    options.field_manager = "kubectl-client-side-apply";
-  }
+  const client::WriteOptions options = write_options(*s, "kubectl-client-side-apply");
   const bool is_client_dry_run = s->request.dry_run == DryRun::client;
-  Applied out;
-  out.object = with_last_applied(*s, object);
+  Applied out{.object = with_last_applied(*s, object)};
   const Result<ObjectPtr> live = co_await s->client.get(ref);
   if (!live) {
     if (live.error().code != Code::not_found) co_return live.error();
@@ -105,13 +97,8 @@ Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::R
   options.propagation_policy = s->request.options.cascade;
   options.dry_run = s->request.dry_run == DryRun::server;
   const bool is_client_dry_run = s->request.dry_run == DryRun::client;
-  Result<ObjectPtr> deleted = ObjectPtr();
-  if (is_client_dry_run) {
-    deleted = co_await s->client.get(ref);
-  } else {
-    deleted = co_await s->client.remove(ref, options);
-  }
-  if (!deleted) co_return deleted.error();
+  SKIFF_CO_TRY(const ObjectPtr deleted,
+               co_await (is_client_dry_run ? s->client.get(ref) : s->client.remove(ref, options)));
   if (s->request.output == "name") {
     print_out("{}\n", display_name(*r, ref.name));
   } else {
@@ -128,10 +115,7 @@ Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string ui
                                      TimePoint deadline) {
   for (;;) {
     const Result<ObjectPtr> current = co_await s->client.get(ref);
-    if (!current) {
-      if (current.error().code == Code::not_found) co_return Result<void>();
-      co_return current.error();
-    }
+    if (!current) co_return ignore_error(Code::not_found, current);
     if ((*current)->uid() != uid) co_return Result<void>();
     if (s->env.clock->now() >= deadline) {
       co_return bad_request("timed out waiting for the condition on " + ref.resource + "/" +

@@ -21,23 +21,20 @@ using StringMap = api::MapView<std::string>;
 // `create token ACCOUNT` prints a token and creates no object.
 Task<Result<int>> create_token(Session* s, std::string account) {
   using api::authenticationv1::TokenRequest;
-  Value request;
-  const auto edit = api::edit<TokenRequest>(request);
-  const auto spec =
-      edit.set_api_version("authentication.k8s.io/v1").set_kind("TokenRequest").spec();
+  api::Document<TokenRequest> request;
+  const auto spec = request.edit().spec();
   if (const std::optional<Duration>& lifetime = s->request.options.duration) {
     spec.set_expiration_seconds(
         std::chrono::duration_cast<std::chrono::seconds>(*lifetime).count());
   }
   const client::Ref ref = client::resources::kServiceAccounts.at(s->ns, account).sub("token");
-  SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(request)));
+  SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, request.json()));
   print_out("{}\n", TokenRequest(created->root()).status().token());
   co_return 0;
 }
 
 Task<Result<Value>> job_from_cron_job(Session* s, std::string name) {
-  std::vector<std::string> from(1, s->request.options.from);
-  SKIFF_CO_TRY(const auto found, co_await find_targets(s, std::move(from)));
+  SKIFF_CO_TRY(const auto found, co_await find_targets(s, {s->request.options.from}));
   if (found.size() != 1 || !found[0].resource->is("batch", "cronjobs")) {
     co_return bad_request("--from must be cronjob/NAME");
   }
@@ -156,11 +153,9 @@ Result<Value> service_for(const Value& object, const Request& r) {
   for (const auto& [number, protocol] : ports) {
     const auto port = spec.ports().add();
     if (ports.size() > 1) port.set_name(fmt::format("port-{}", spec.view().ports().size()));
-    const std::string& given = o.protocol;
-    port.set_port(number).set_protocol(
-        corev1::Protocol::Constant{given.empty() ? protocol : given});
-    const Value& target = o.target_port;
-    port.set_target_port(target.is_null() ? Value(number) : target);
+    port.set_port(number);
+    port.set_protocol(corev1::Protocol::Constant{o.protocol.empty() ? protocol : o.protocol});
+    port.set_target_port(o.target_port.is_null() ? Value(number) : o.target_port);
   }
   spec.set_selector(StringMap(selector));
   if (const std::string& affinity = o.session_affinity; !affinity.empty()) {
@@ -195,14 +190,8 @@ Error create_error(const Error& e, const std::vector<std::string>& arguments) {
   std::string subject = arguments[0] + ":";
   if (arguments[0] == "secret") subject = "secret";
   if (arguments[0] == "poddisruptionbudget") subject = "poddisruptionbudgets:";
-  if (arguments[0] == "service" && arguments.size() > 1) {
-    constexpr std::pair<const char*, const char*> kTypes[] = {{"clusterip", "ClusterIP"},
-                                                              {"nodeport", "NodePort"},
-                                                              {"loadbalancer", "LoadBalancer"},
-                                                              {"externalname", "ExternalName"}};
-    for (const auto& [subtype, type] : kTypes) {
-      if (arguments[1] == subtype) subject = std::string(type) + " service:";
-    }
+  if (arguments[0] == "service" && arguments.size() > 1 && !service_type(arguments[1]).empty()) {
+    subject = service_type(arguments[1]) + " service:";
   }
   return bad_request("failed to create " + subject + " " + e.message);
 }
@@ -211,13 +200,11 @@ Task<Result<int>> run_create(Session* s) {
   const auto& arguments = s->request.arguments;
   if (arguments.size() == 2 && arguments[0] == "token")
     co_return co_await create_token(s, arguments[1]);
-  std::vector<Value> objects;
+  std::vector<Value> objects(1);
   if (arguments.size() == 2 && arguments[0] == "job" && !s->request.options.from.empty()) {
-    SKIFF_CO_TRY(Value generated, co_await job_from_cron_job(s, arguments[1]));
-    objects.push_back(std::move(generated));
+    SKIFF_CO_TRY(objects[0], co_await job_from_cron_job(s, arguments[1]));
   } else if (s->request.files.empty()) {
-    SKIFF_CO_TRY(Value generated, generate(arguments, s->request));
-    objects.push_back(std::move(generated));
+    SKIFF_CO_TRY(objects[0], generate(arguments, s->request));
   } else {
     SKIFF_CO_TRY(objects, co_await find_manifests(s));
   }
@@ -260,8 +247,7 @@ Task<Result<int>> run_expose(Session* s) {
   SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
   std::vector<Value> objects;
   if (!s->request.files.empty()) {
-    const std::vector<std::string> none;
-    SKIFF_CO_TRY(const auto targets, co_await find_targets(s, none));
+    SKIFF_CO_TRY(const auto targets, co_await find_targets(s, {}));
     for (const Target& t : targets) objects.push_back(t.object->root());
   }
   for (const NamedResource& n : names) {
@@ -289,8 +275,7 @@ Task<Result<int>> run_autoscale(Session* s) {
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
   for (const Target& t : targets) {
     Document<api::autoscalingv2::HorizontalPodAutoscaler> autoscaler;
-    const std::string& name = o.name;
-    autoscaler.edit().metadata().set_name(name.empty() ? t.ref.name : name);
+    autoscaler.edit().metadata().set_name(o.name.empty() ? t.ref.name : o.name);
     const auto spec = autoscaler.edit().spec().set_max_replicas(o.max);
     const Value cpu = o.cpu_percent > 0 ? Value(o.cpu_percent) : o.cpu;
     if (!cpu.is_null()) set_resource_metric(spec.metrics().add(), "cpu", cpu);

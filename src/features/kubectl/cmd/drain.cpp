@@ -1,5 +1,4 @@
 // kubectl drain: cordons a node and evicts its pods.
-#include <cstdio>
 
 #include "skiff/api/editors/policy.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -11,7 +10,6 @@ namespace skiff::kubectl {
 namespace {
 
 using api::ObjectPtr;
-using api::Value;
 
 bool has_local_storage(api::corev1::Pod pod) {
   return std::ranges::any_of(pod.spec().volumes(), &api::corev1::Volume::has_empty_dir);
@@ -19,16 +17,15 @@ bool has_local_storage(api::corev1::Pod pod) {
 
 struct PodSelection {
   std::vector<ObjectPtr> to_evict;
-  std::string ignored;                          // "ns/a, ns/b": managed by DaemonSets
-  std::map<std::string, std::string> blocking;  // pod names by reason
+  std::vector<std::string> ignored;                          // "ns/name", managed by DaemonSets
+  std::map<std::string, std::vector<std::string>> blocking;  // the same, by reason
 };
 
 // Applies kubectl's drain filters to the pods of a node.
 PodSelection select_pods(const std::vector<ObjectPtr>& pods, const Options& options) {
   PodSelection out;
   const auto block = [&](const char* reason, const ObjectPtr& pod) {
-    std::string& list = out.blocking[reason];
-    list += (list.empty() ? "" : ", ") + pod->ns() + "/" + pod->name();
+    out.blocking[reason].push_back(pod->key().to_string());
   };
   for (const ObjectPtr& pod : pods) {
     if (pod->annotations().has("kubernetes.io/config.mirror")) continue;
@@ -37,7 +34,7 @@ PodSelection select_pods(const std::vector<ObjectPtr>& pods, const Options& opti
     const bool finished = api::is_pod_terminal(view);
     if (owner.kind() == "DaemonSet" && !finished) {
       if (options.ignore_daemonsets) {
-        out.ignored += (out.ignored.empty() ? "" : ", ") + pod->ns() + "/" + pod->name();
+        out.ignored.push_back(pod->key().to_string());
       } else {
         block("cannot delete DaemonSet-managed Pods (use --ignore-daemonsets to ignore)", pod);
       }
@@ -59,14 +56,13 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
   const client::Ref ref = client::resources::kPods.at(pod->ns(), pod->name());
   print_out("evicting pod {}/{}\n", pod->ns(), pod->name());
   for (;;) {
-    Value eviction;
-    const auto edit = api::edit<api::policyv1::Eviction>(eviction);
-    edit.set_api_version("policy/v1").set_kind("Eviction");
+    api::Document<api::policyv1::Eviction> eviction;
+    const auto edit = eviction.edit();
     edit.metadata().set_name(pod->name()).set_namespace(pod->ns());
     if (s->request.grace_period >= 0) {
       edit.delete_options().set_grace_period_seconds(s->request.grace_period);
     }
-    const auto result = co_await s->client.create(ref.sub("eviction"), std::move(eviction));
+    const auto result = co_await s->client.create(ref.sub("eviction"), eviction.json());
     if (result || result.error().code == Code::not_found) break;
     if (result.error().code != Code::too_many_requests) co_return result.error();
     print_err("error when evicting pods/\"{}\" -n \"{}\" (will retry after 5s): {}\n", pod->name(),
@@ -88,20 +84,19 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint deadline) {
 }
 
 Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) {
-  client::ListOptions options;
-  options.field_selector = "spec.nodeName=" + node;
+  client::ListOptions options = api::select_by_node(node);
   options.label_selector = s->request.options.pod_selector;
   SKIFF_CO_TRY(const auto pods, co_await s->client.list(client::resources::kPods, options));
   const PodSelection selection = select_pods(pods.items, s->request.options);
   if (!selection.blocking.empty()) {
     std::string cause;
     for (const auto& [reason, pod_names] : selection.blocking) {
-      cause += (cause.empty() ? "" : ", ") + reason + ": " + pod_names;
+      cause += (cause.empty() ? "" : ", ") + reason + ": " + join(pod_names, ", ");
     }
     co_return bad_request("unable to drain node \"" + node + "\" due to error: " + cause);
   }
   if (!selection.ignored.empty()) {
-    print_err("Warning: ignoring DaemonSet-managed Pods: {}\n", selection.ignored);
+    print_err("Warning: ignoring DaemonSet-managed Pods: {}\n", join(selection.ignored, ", "));
   }
   if (s->request.dry_run != DryRun::none) {
     for (const ObjectPtr& pod : selection.to_evict) {
@@ -128,9 +123,7 @@ Task<Result<void>> drain_node(Session* s, std::string node, TimePoint deadline) 
 Task<Result<int>> run_drain(Session* s) {
   const TimePoint deadline = s->deadline();
   SKIFF_CO_CHECK(co_await run_cordon(s));
-  std::vector<std::string> arguments = {"nodes"};
-  arguments.insert(arguments.end(), s->request.arguments.begin(), s->request.arguments.end());
-  SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, arguments));
+  SKIFF_CO_TRY(const auto nodes, co_await find_nodes(s));
   for (const Target& node : nodes) {
     SKIFF_CO_CHECK(co_await drain_node(s, node.ref.name, deadline));
     print_result(*s, *node.resource, node.object->root(), "drained");

@@ -2,7 +2,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cstdio>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
@@ -12,6 +11,7 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "verbs.hpp"
 
@@ -46,19 +46,15 @@ int run_shell(const std::string& command) {
   return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
 }
 
-std::string editor() {
-  for (const char* name : {"KUBE_EDITOR", "EDITOR"}) {
-    const char* value = std::getenv(name);
-    if (value != nullptr && *value != '\0') return value;
-  }
-  return "vi";
+std::string variable_or(const char* name, std::string fallback) {
+  const std::string value = cmdutil::getenv_or_empty(name);
+  return value.empty() ? fallback : value;
 }
 
 std::string file_name(const api::Resource& r, const Value& object) {
-  std::string out = r.group.empty() ? "" : std::string(r.group) + ".";
-  out += std::string(r.version) + "." + std::string(r.kind) + ".";
-  out += api::ObjectView(object).ns() + ".";
-  return out + api::ObjectView(object).name();
+  const api::ObjectView view(object);
+  return fmt::format("{}{}{}.{}.{}.{}", r.group, r.group.empty() ? "" : ".", r.version, r.kind,
+                     view.ns(), view.name());
 }
 
 Task<Result<void>> edit_one(Session* s, Target target) {
@@ -69,8 +65,9 @@ Task<Result<void>> edit_one(Session* s, Target target) {
   std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
                          "ignored,\n# and an empty file will abort the edit.\n#\n"
                       << before;
-  if (run_shell(editor() + " " + cmdutil::shell_word(file)) != 0)
-    co_return bad_request("the editor failed: " + editor());
+  const std::string editor = variable_or("KUBE_EDITOR", variable_or("EDITOR", "vi"));
+  if (run_shell(editor + " " + cmdutil::shell_word(file)) != 0)
+    co_return bad_request("the editor failed: " + editor);
   SKIFF_CO_TRY(const std::string text, files::read(file));
   SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
   SKIFF_CO_TRY(const Value edited, api::parse_yaml(text));
@@ -91,10 +88,8 @@ void mask_secret(Value& before, Value& after) {
     if (object->is_null()) continue;
     const auto secret = api::edit<Secret>(*object);
     // This annotation contains the data too.
-    constexpr const char* kLastAppliedAnnotation =
-        "kubectl.kubernetes.io/last-applied-configuration";
-    if (secret.view().annotations().contains(kLastAppliedAnnotation))
-      secret.metadata().annotations().set(kLastAppliedAnnotation, "***");
+    if (secret.view().annotations().contains(kLastApplied))
+      secret.metadata().annotations().set(kLastApplied, "***");
     const bool is_before = object == &before;
     for (const auto& [key, value] : (is_before ? old_data : new_data).members()) {
       const bool changes = old_data.has(key) && new_data.has(key) && old_data[key] != new_data[key];
@@ -137,8 +132,7 @@ Task<Result<int>> run_replace(Session* s) {
       co_return bad_request("--dry-run can not be used when --force is set");
     }
     if (s->request.force) {
-      Duration timeout = s->request.timeout;
-      if (timeout == Duration(0)) timeout = std::chrono::minutes(5);
+      const Duration timeout = s->request.timeout == 0s ? 5min : s->request.timeout;
       const auto deleted = co_await s->client.remove(ref, {.grace_period_seconds = 0});
       if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
       if (deleted) {
@@ -193,8 +187,7 @@ Task<Result<int>> run_diff(Session* s) {
     if (current) std::ofstream(live.path() + name) << render("yaml", before).value();
     std::ofstream(merged.path() + name) << render("yaml", applied.object).value();
   }
-  const char* external = std::getenv("KUBECTL_EXTERNAL_DIFF");
-  const std::string program = external != nullptr && *external != '\0' ? external : "diff -u -N";
+  const std::string program = variable_or("KUBECTL_EXTERNAL_DIFF", "diff -u -N");
   co_return run_shell(program + " " + cmdutil::shell_word(live.path()) + " " +
                       cmdutil::shell_word(merged.path()));
 }

@@ -1,6 +1,7 @@
 // kubectl get: prints server-side Tables, or objects in an -o format.
 #include <cstdio>
 
+#include "describe/description.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
@@ -34,14 +35,6 @@ std::string cell_text(const Value& cell) {
   return cell.as_string().substr(0, line_end) + (line_end == std::string::npos ? "" : "...");
 }
 
-std::string labels_text(api::MapView<std::string> labels) {
-  std::string out;
-  for (const auto [key, value] : labels) {
-    out += (out.empty() ? "" : ",") + std::string(key) + "=" + value;
-  }
-  return out.empty() ? "<none>" : out;
-}
-
 // -L app,tier: a column for each.
 
 std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& resource,
@@ -71,7 +64,7 @@ std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& res
       out.push_back(i == 0 ? prefix + text : text);
     }
     for (const std::string& label : labels) out.push_back(object.labels()[label]);
-    if (r.show_labels) out.push_back(labels_text(object.labels()));
+    if (r.show_labels) out.push_back(joined_labels(object.labels()));
     rows.push_back(std::move(out));
   }
   return rows;
@@ -82,7 +75,6 @@ bool natural_less(const Value& a, const Value& b) {
   if (a.is_number() && b.is_number()) return a.as_double() < b.as_double();
   const std::string x = a.is_string() ? a.as_string() : a.is_null() ? "" : api::to_json(a);
   const std::string y = b.is_string() ? b.as_string() : b.is_null() ? "" : api::to_json(b);
-  const auto is_digit = [](char c) { return c >= '0' && c <= '9'; };
   std::size_t i = 0;
   std::size_t j = 0;
   while (i < x.size() && j < y.size()) {
@@ -277,8 +269,7 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
     SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kAcceptTable));
     revision = Table(current).metadata().resource_version();
   } else if (!prints_documents(r.output) && !r.options.output_watch_events) {
-    const std::vector<NamedResource> names(1, named);
-    SKIFF_CO_TRY(const PrintedTables printed, co_await print_tables(s, names));
+    SKIFF_CO_TRY(const PrintedTables printed, co_await print_tables(s, {named}));
     revision = printed.revision;
     out.started = printed.tables > 0;
     out.widths = printed.widths;
@@ -304,26 +295,20 @@ Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions
   http::ClientRequest request;
   request.url = client::path_of(ref) + "?" + query.to_string();
   request.headers.add("Accept", accept);
-  SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
-  if (stream->status() >= 400) {
-    SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_response(stream->status(), body);
-  }
+  SKIFF_CO_TRY(auto stream, co_await s->stream(std::move(request)));
   std::string buffer;
   for (;;) {
     SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
     if (chunk.empty()) co_return 0;
     buffer += chunk;
     for (std::size_t end = buffer.find('\n'); end != std::string::npos; end = buffer.find('\n')) {
-      const auto event =
-          api::parse_json(std::string_view(buffer).substr(0, end), {1U << 28U, 1000});
+      SKIFF_CO_TRY(const Value event, api::parse_json(buffer.substr(0, end), {1U << 28U, 1000}));
       buffer.erase(0, end + 1);
-      if (!event) co_return event.error();
-      const WatchEvent view(*event);
+      const WatchEvent view(event);
       if (view.type() == "ERROR") co_return client::error_from_status(view.object());
       if (!api::metav1::PartialObjectMetadata(view.object()).metadata().json().is_object())
         co_return bad_request("invalid watch event");
-      on_event(*event);
+      on_event(event);
     }
   }
 }

@@ -52,8 +52,7 @@ ObjectPtr most_active_pod(const std::vector<ObjectPtr>& pods) {
 }  // namespace
 
 Task<Result<std::string>> find_pod(Session* s, std::string argument) {
-  const std::size_t slash = argument.find('/');
-  if (slash == std::string::npos) co_return argument;
+  if (argument.find('/') == std::string::npos) co_return argument;
   SKIFF_CO_TRY(const auto names, co_await find_name(s, argument));
   const NamedResource& n = names.front();
   if (n.resource->is("", "pods")) co_return n.name;
@@ -103,14 +102,9 @@ struct LogSource {
 
 Task<Result<void>> copy_log(Session* s, LogSource source, bool prefixed) {
   s->request.container = source.container;
-  const std::string query = log_query(s->request);
-  http::ClientRequest get;
-  get.url = client::path_of(client::resources::kPods.at(s->ns, source.pod).sub("log")) + query;
-  SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(get)));
-  if (stream->status() >= 400) {
-    SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_response(stream->status(), body);
-  }
+  const client::Ref ref = client::resources::kPods.at(s->ns, source.pod).sub("log");
+  const std::string url = client::path_of(ref) + log_query(s->request);
+  SKIFF_CO_TRY(auto stream, co_await s->stream({.url = url}));
   const std::string prefix = "[pod/" + source.pod + "/" + source.container + "] ";
   bool at_line_start = true;
   for (;;) {

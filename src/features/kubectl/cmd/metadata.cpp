@@ -128,13 +128,10 @@ Result<std::vector<TaintChange>> parse_taints(std::vector<std::string>& argument
 }
 
 Task<Result<int>> set_schedulable(Session* s, bool schedulable) {
-  std::vector<std::string> arguments = {"nodes"};
-  const auto& given = s->request.arguments;
-  arguments.insert(arguments.end(), given.begin(), given.end());
-  if (given.empty() && s->request.selector.empty()) {
+  if (s->request.arguments.empty() && s->request.selector.empty()) {
     co_return bad_request("USAGE: " + s->request.verb + " NODE [flags]");
   }
-  SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, arguments));
+  SKIFF_CO_TRY(const auto nodes, co_await find_nodes(s));
   const std::string operation = schedulable ? "uncordoned" : "cordoned";
   for (const Target& node : nodes) {
     if (api::corev1::Node(node.object->root()).spec().unschedulable() != schedulable) {
@@ -152,12 +149,16 @@ Task<Result<int>> set_schedulable(Session* s, bool schedulable) {
 
 }  // namespace
 
-Task<Result<int>> run_label(Session* s) {
-  co_return co_await change_metadata(s, "labels", "label", "labeled");
+Task<Result<std::vector<Target>>> find_nodes(Session* s) {
+  std::vector<std::string> arguments = s->request.arguments;
+  arguments.insert(arguments.begin(), "nodes");
+  return find_targets(s, std::move(arguments));
 }
 
+Task<Result<int>> run_label(Session* s) { return change_metadata(s, "labels", "label", "labeled"); }
+
 Task<Result<int>> run_annotate(Session* s) {
-  co_return co_await change_metadata(s, "annotations", "annotation", "annotated");
+  return change_metadata(s, "annotations", "annotation", "annotated");
 }
 
 Task<Result<int>> run_taint(Session* s) {
@@ -166,19 +167,16 @@ Task<Result<int>> run_taint(Session* s) {
   if (changes.empty()) co_return bad_request("at least one taint update is required");
   SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, arguments));
   for (const Target& node : nodes) {
-    std::vector<Value> taints;
-    for (const auto taint : api::corev1::Node(node.object->root()).spec().taints()) {
-      taints.push_back(taint.json());
-    }
+    Value next = node.object->root();
+    const auto taints = api::edit<api::corev1::Node>(next).spec().taints();
     bool added = false;
     bool modified = false;
     for (const TaintChange& change : changes) {
-      const auto same = [&](const Value& value) {
-        const api::corev1::Taint taint(value);
+      const auto same = [&](api::corev1::Taint taint) {
         return taint.key() == change.key &&
                (change.effect.empty() || taint.effect().str() == change.effect);
       };
-      const bool exists = std::any_of(taints.begin(), taints.end(), same);
+      const bool exists = taints.erase_if(same);
       if (!exists && change.taint.is_null()) {
         co_return bad_request("taint \"" + change.key +
                               (change.effect.empty() ? "" : ":" + change.effect) + "\" not found");
@@ -187,16 +185,11 @@ Task<Result<int>> run_taint(Session* s) {
         co_return bad_request("node " + node.ref.name + " already has " + change.key +
                               " taint(s) with same effect(s) and --overwrite is false");
       }
-      std::erase_if(taints, same);
       if (change.taint.is_null()) continue;
-      taints.push_back(change.taint);
+      taints.add(api::corev1::Taint(change.taint));
       added |= !exists;
       modified |= exists;
     }
-    Value next = node.object->root();
-    const auto spec = api::edit<api::corev1::Node>(next).spec();
-    spec.clear_taints();
-    for (const Value& taint : taints) spec.taints().add(api::corev1::Taint(taint));
     Value patch = api::create_merge_patch(node.object->root(), next);
     const std::string operation = added ? "tainted" : modified ? "modified" : "untainted";
     SKIFF_CO_CHECK(
@@ -205,7 +198,7 @@ Task<Result<int>> run_taint(Session* s) {
   co_return 0;
 }
 
-Task<Result<int>> run_cordon(Session* s) { co_return co_await set_schedulable(s, false); }
-Task<Result<int>> run_uncordon(Session* s) { co_return co_await set_schedulable(s, true); }
+Task<Result<int>> run_cordon(Session* s) { return set_schedulable(s, false); }
+Task<Result<int>> run_uncordon(Session* s) { return set_schedulable(s, true); }
 
 }  // namespace skiff::kubectl
