@@ -14,10 +14,8 @@ using api::Value;
 
 template <class Named>
 const Value* find_named(api::ListView<Named> list, const std::string& name) {
-  for (const Named entry : list) {
-    if (entry.name() == name) return &entry.json();
-  }
-  return nullptr;
+  const Named found = list.find_if([&](Named entry) { return entry.name() == name; });
+  return found.is_set() ? &found.json() : nullptr;
 }
 
 // Keeps one context, by default the current one, with its cluster and user.
@@ -44,24 +42,19 @@ Result<int> print_contexts(const Value& config, const Request& r) {
       return bad_request("context " + name + " not found");
   }
   std::vector<Row> rows;
-  if (r.output != "name" && !r.no_headers) {
-    rows.push_back({"CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"});
-  }
   for (const auto c : clientcmdv1::Config(config).contexts()) {
     const auto& name = c.name();
     if (!names.empty() && std::ranges::count(names, name) == 0) continue;
-    if (r.output == "name") {
-      rows.push_back({name});
-      continue;
-    }
     const auto fields = c.context();
     rows.push_back(
         {name == current ? "*" : "", name, fields.cluster(), fields.user(), fields.namespace_()});
   }
-  std::sort(rows.begin() + (rows.empty() || r.output == "name" || r.no_headers ? 0 : 1), rows.end(),
-            [&](const Row& a, const Row& b) {
-              return a[a.size() > 1 ? 1 : 0] < b[b.size() > 1 ? 1 : 0];
-            });
+  std::ranges::sort(rows, {}, [](const Row& row) { return row[1]; });
+  if (r.output == "name") {
+    for (Row& row : rows) row = {row[1]};
+  } else if (!r.no_headers) {
+    rows.insert(rows.begin(), {"CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"});
+  }
   print_out("{}", format_table(rows));
   return 0;
 }
@@ -94,14 +87,13 @@ Result<int> set_context(const client::Kubeconfig& config, const Request& r, bool
   if (path.empty()) {
     return bad_request("no context exists with the name: \"" + name + "\"");
   }
-  const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
+  SKIFF_CHECK(cmdutil::change_kubeconfig(path, [&](Value& c) {
     if (!namespace_given) return false;
     for (const auto entry : api::edit<clientcmdv1::Config>(c).contexts().items()) {
       if (entry.view().name() == name) entry.context().set_namespace(r.ns);
     }
     return true;
-  });
-  if (!result) return result.error();
+  }));
   print_out("Context \"{}\" modified.\n", name);
   return 0;
 }
@@ -114,10 +106,9 @@ Result<cmdutil::ClusterTarget> select_cluster(const Request& r) {
 }
 
 Result<int> config_main(const Request& request, bool namespace_given) {
-  const auto target = select_cluster(request);
-  const auto loaded = target ? client::Kubeconfig::load(target->kubeconfig) : target.error();
-  if (!loaded) return loaded.error();
-  Value config = loaded->merged();
+  SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(request));
+  SKIFF_TRY(const client::Kubeconfig loaded, client::Kubeconfig::load(target.kubeconfig));
+  Value config = loaded.merged();
   const std::string subcommand = request.arguments.empty() ? "" : request.arguments[0];
   if (subcommand == "get-contexts") return print_contexts(config, request);
   if (subcommand == "current-context") {
@@ -131,10 +122,9 @@ Result<int> config_main(const Request& request, bool namespace_given) {
     if (request.options.minify && !minify(config, request.context)) {
       return bad_request("the context to minify does not exist");
     }
-    const auto output =
-        render(request.output.empty() ? "yaml" : request.output, raw ? config : redacted(config));
-    if (!output) return output.error();
-    print_out("{}", *output);
+    const std::string format = request.output.empty() ? "yaml" : request.output;
+    SKIFF_TRY(const std::string output, render(format, raw ? config : redacted(config)));
+    print_out("{}", output);
     return 0;
   }
   if ((subcommand == "use-context" || subcommand == "use") && request.arguments.size() == 2) {
@@ -142,16 +132,14 @@ Result<int> config_main(const Request& request, bool namespace_given) {
     if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr) {
       return bad_request("no context exists with the name: \"" + name + "\"");
     }
-    const std::string& path = target->kubeconfig.file_to_change();
-    const auto result = cmdutil::change_kubeconfig(path, [&](Value& c) {
+    SKIFF_CHECK(cmdutil::change_kubeconfig(target.kubeconfig.file_to_change(), [&](Value& c) {
       api::edit<clientcmdv1::Config>(c).set_current_context(name);
       return true;
-    });
-    if (!result) return result.error();
+    }));
     print_out("Switched to context \"{}\".\n", name);
     return 0;
   }
-  if (subcommand == "set-context") return set_context(*loaded, request, namespace_given);
+  if (subcommand == "set-context") return set_context(loaded, request, namespace_given);
   return bad_request(
       "expected config get-contexts, current-context, use-context, set-context or view");
 }

@@ -14,13 +14,15 @@
 namespace skiff::kubectl {
 namespace {
 
+const VerbEntry* verb_named(const std::string& name) {
+  const auto found = std::ranges::find(verbs(), name, &VerbEntry::name);
+  return found == verbs().end() ? nullptr : &*found;
+}
+
 // The first argument, or a verb further on when flags come before it (`-n x get pods`).
 std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
-  if (args.empty() || args.front().rfind('-', 0) != 0) return args.begin();
-  return std::find_if(args.begin(), args.end(), [](const std::string& arg) {
-    return std::any_of(verbs().begin(), verbs().end(),
-                       [&](const VerbEntry& e) { return arg == e.name; });
-  });
+  if (args.empty() || !args.front().starts_with('-')) return args.begin();
+  return std::ranges::find_if(args, verb_named);
 }
 
 std::string usage_text() {
@@ -30,9 +32,7 @@ std::string usage_text() {
 }
 
 Error unknown_verb(const std::string& verb) {
-  constexpr std::string_view kUnsupportedVerbs[] = {"alpha", "certificate", "kuberc", "options",
-                                                    "plugin"};
-  if (std::ranges::find(kUnsupportedVerbs, verb) != std::end(kUnsupportedVerbs)) {
+  if (lists_verb("alpha certificate kuberc options plugin", verb)) {
     return bad_request("skiff kubectl does not support \"" + verb + "\"; use the full kubectl");
   }
   std::vector<std::string> known;
@@ -65,16 +65,14 @@ Result<void> check_arguments(const Request& r) {
                                                                   {"replace", 0},
                                                                   {"top", 2},
                                                                   {"version", 0}};
-  constexpr std::string_view kFilesOrNames[] = {"autoscale", "create", "delete", "describe",
-                                                "edit",      "expose", "get",    "patch",
-                                                "scale",     "wait"};
+  const char* files_or_names = "autoscale create delete describe edit expose get patch scale wait";
   if (r.arguments.empty()) return {};
   for (const auto& [command, limit] : kLimits) {
     if (command != r.verb && command != r.verb + " " + r.arguments[0]) continue;
     if (r.arguments.size() > limit)
       return bad_request("unexpected argument \"" + r.arguments[limit] + "\"");
   }
-  if (!r.files.empty() && std::ranges::count(kFilesOrNames, r.verb) != 0) {
+  if (!r.files.empty() && lists_verb(files_or_names, r.verb)) {
     return bad_request("unexpected argument \"" + r.arguments[0] +
                        "\": it cannot be combined with -f");
   }
@@ -174,10 +172,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   }
   Request request{.verb = verb, .after_dashes = std::move(after_dashes), .options = {&line, verb}};
   if (request.verb == "kustomize") return kustomize_unavailable();
-  const VerbEntry* entry = nullptr;
-  for (const VerbEntry& e : verbs()) {
-    if (request.verb == e.name) entry = &e;
-  }
+  const VerbEntry* entry = verb_named(verb);
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
   }
@@ -185,8 +180,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   SKIFF_TRY(request.arguments, line.parse(usage_text(), {0, cmdutil::CommandLine::kUnlimited}));
   if (entry == nullptr) return line.usage_error();
   // For verbs that take no command line, "--" only ends the flags.
-  if (request.verb != "exec" && request.verb != "run" && request.verb != "create" &&
-      request.verb != "debug") {
+  if (!lists_verb("exec run create debug", verb)) {
     request.arguments.insert(request.arguments.end(), request.after_dashes.begin(),
                              request.after_dashes.end());
   }

@@ -134,15 +134,12 @@ void execute_nodes(const std::vector<TemplateNode>& nodes, const Value& root, co
     }
     const Value& from = node.absolute ? root : current;
     const auto found = node.is_current ? std::vector<const Value*>{&from} : node.path->find(from);
-    bool first = true;
-    for (const Value* v : found) {
+    for (std::size_t i = 0; i < found.size(); ++i) {
       if (node.loop) {
-        execute_nodes(node.body, root, *v, out);
-        continue;
+        execute_nodes(node.body, root, *found[i], out);
+      } else {
+        out += (i == 0 ? "" : " ") + value_text(*found[i]);
       }
-      if (!first) out += ' ';
-      first = false;
-      out += value_text(*v);
     }
   }
 }
@@ -193,10 +190,9 @@ std::span<const Value> items_of(const Value& document) {
   return items.is_array() ? items.items() : std::span(&document, 1);
 }
 
-std::string format_table(const std::vector<Row>& cells, std::vector<std::size_t>* saved_widths) {
+std::string format_table(std::vector<Row> rows, std::vector<std::size_t>* saved_widths) {
   constexpr std::size_t kGap = 3;
   constexpr std::size_t kMinWidth = 6;
-  std::vector<Row> rows = cells;
   for (Row& row : rows) {
     for (std::string& cell : row) cell = escape_controls(cell);  // this changes their widths
   }
@@ -293,10 +289,8 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
     }
     return out;
   }
-  if ((name == "jsonpath" || name == "custom-columns") && argument.empty()) {
-    return bad_request(name == "jsonpath"
-                           ? "template format specified but no template given"
-                           : "custom-columns format specified but no custom columns given");
+  if (name == "custom-columns" && argument.empty()) {
+    return bad_request("custom-columns format specified but no custom columns given");
   }
   if (name == "jsonpath") return execute_jsonpath(argument, document);
   if (name == "custom-columns") return custom_columns(argument, document, headers);
@@ -306,24 +300,14 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
 }
 
 std::string error_line(const Error& error) {
-  const auto from_server = [&](const char* reason) {
-    return std::string("Error from server") + reason + ": " + error.message;
-  };
-  switch (error.code) {
-    case Code::bad_request:
-    case Code::unavailable:
-      return "error: " + error.message;
-    case Code::not_found:
-      return from_server(" (NotFound)");
-    case Code::already_exists:
-      return from_server(" (AlreadyExists)");
-    case Code::conflict:
-      return from_server(" (Conflict)");
-    case Code::forbidden:
-      return from_server(" (Forbidden)");
-    default:
-      return from_server("");
+  const Code code = error.code;
+  if (code == Code::bad_request || code == Code::unavailable) return "error: " + error.message;
+  for (const Code named :
+       {Code::not_found, Code::already_exists, Code::conflict, Code::forbidden}) {
+    if (code == named)
+      return fmt::format("Error from server ({}): {}", status_reason(code), error.message);
   }
+  return "Error from server: " + error.message;
 }
 
 }  // namespace skiff::kubectl

@@ -13,7 +13,7 @@ using Row = std::vector<std::string>;
 
 // Aligns columns as kubectl does: three spaces apart, and at least six wide. `widths` carries the
 // column widths from one call to the next, and only grows.
-std::string format_table(const std::vector<Row>& rows, std::vector<std::size_t>* widths = nullptr);
+std::string format_table(std::vector<Row> rows, std::vector<std::size_t>* widths = nullptr);
 
 // The items of a List, or else the document itself.
 std::span<const api::Value> items_of(const api::Value& document);

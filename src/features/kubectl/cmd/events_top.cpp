@@ -1,9 +1,9 @@
 // kubectl events and top.
 #include <algorithm>
-#include <cstdio>
 
 #include "describe/description.hpp"
 #include "output.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/metrics.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -29,15 +29,11 @@ std::string last_seen(Event event) {
 }
 
 Row event_row(const Session& s, Event event) {
-  Row row;
-  if (s.request.all_namespaces) row.push_back(event.ns());
   std::string message = event.message();
-  while (!message.empty() && message.back() == '\n') message.pop_back();
-  row.push_back(event_age(event, s.env.clock->wall()));
-  row.push_back(event.type());
-  row.push_back(event.reason());
-  row.push_back(event.involved_object().kind() + "/" + event.involved_object().name());
-  row.push_back(std::move(message));
+  while (message.ends_with('\n')) message.pop_back();
+  Row row = {event_age(event, s.env.clock->wall()), event.type(), event.reason(),
+             event.involved_object().kind() + "/" + event.involved_object().name(), message};
+  if (s.request.all_namespaces) row.insert(row.begin(), event.ns());
   return row;
 }
 
@@ -51,8 +47,7 @@ std::string millicores(const Quantity& q) { return fmt::format("{}m", q.milli_va
 std::string mebibytes(const Quantity& q) { return fmt::format("{}Mi", q.value() >> 20); }
 
 Quantity usage_quantity(api::MapView<Value> map, const char* name) {
-  const auto q = Quantity::parse(map[name].as_string());
-  return q ? *q : Quantity();
+  return api::read_quantity(map[name]).value_or(Quantity());
 }
 
 struct ResourceUsage {
@@ -146,15 +141,12 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
     Row& header = rows.emplace_back();
     if (s->request.all_namespaces) header.emplace_back("NAMESPACE");
     if (containers) header.emplace_back("POD");
-    for (const char* title : {"NAME", "CPU(cores)", "MEMORY(bytes)", ""})
-      header.emplace_back(title);
+    header.insert(header.end(), {"NAME", "CPU(cores)", "MEMORY(bytes)", ""});
   }
   for (ResourceUsage& u : usages) {
-    Row row = std::move(u.names);
-    row.push_back(millicores(u.cpu));
-    row.push_back(mebibytes(u.memory));
-    row.emplace_back();  // kubectl's lines end with the column's gap
-    rows.push_back(std::move(row));
+    // kubectl's lines end with the column's gap.
+    u.names.insert(u.names.end(), {millicores(u.cpu), mebibytes(u.memory), ""});
+    rows.push_back(std::move(u.names));
   }
   print_out("{}", format_table(rows));
   co_return 0;
@@ -172,13 +164,11 @@ Task<Result<int>> run_events(Session* s) {
   }
   const client::Ref ref = client::resources::kEvents.in(s->request.all_namespaces ? "" : s->ns);
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, options));
-  std::vector<ObjectPtr> events;
+  std::vector<Event> events;
   for (const ObjectPtr& e : list.items) {
-    if (matches_types(Event(e->root()), s->request.options.types)) events.push_back(e);
+    if (matches_types(Event(e->root()), s->request.options.types)) events.emplace_back(e->root());
   }
-  std::stable_sort(events.begin(), events.end(), [](const ObjectPtr& a, const ObjectPtr& b) {
-    return last_seen(Event(a->root())) < last_seen(Event(b->root()));
-  });
+  std::ranges::stable_sort(events, {}, last_seen);
   if (events.empty() && !s->request.watch) {
     print_err("No events found{}.\n",
               s->request.all_namespaces ? "" : fmt::format(" in {} namespace", s->ns));
@@ -186,12 +176,10 @@ Task<Result<int>> run_events(Session* s) {
   }
   std::vector<Row> rows;
   if (!s->request.no_headers) {
-    Row& header = rows.emplace_back();
-    if (s->request.all_namespaces) header.emplace_back("NAMESPACE");
-    for (const char* t : {"LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"})
-      header.emplace_back(t);
+    rows.push_back({"LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"});
+    if (s->request.all_namespaces) rows[0].insert(rows[0].begin(), "NAMESPACE");
   }
-  for (const ObjectPtr& e : events) rows.push_back(event_row(*s, Event(e->root())));
+  for (const Event event : events) rows.push_back(event_row(*s, event));
   std::vector<std::size_t> widths;
   print_out("{}", format_table(rows, &widths));
   if (!s->request.watch) co_return 0;
@@ -200,8 +188,7 @@ Task<Result<int>> run_events(Session* s) {
     const api::metav1::WatchEvent change(value);
     const Event event(change.object());
     if (change.type() == "DELETED" || !matches_types(event, s->request.options.types)) return;
-    std::vector<Row> row(1, event_row(*s, event));
-    print_out("{}", format_table(row, &widths));
+    print_out("{}", format_table({event_row(*s, event)}, &widths));
   };
   co_return co_await watch_changes(s, ref, options, "application/json", on_event);
 }

@@ -2,6 +2,7 @@
 #include <cstdio>
 #include <sstream>
 
+#include "describe/description.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
 
@@ -15,9 +16,8 @@ std::string wrap_text(const std::string& text, std::size_t width, std::size_t in
   std::string out;
   std::istringstream lines(text);
   for (std::string line; std::getline(lines, line);) {
-    std::istringstream tokens(line);
     std::string row;
-    for (std::string word; tokens >> word;) {
+    for (const std::string& word : split_nonempty<std::string>(line, " \t\r\v\f")) {
       if (!row.empty() && row.size() + 1 + word.size() > width) {
         out += std::string(indent, ' ') + row + "\n";
         row.clear();
@@ -89,23 +89,20 @@ class Explainer {
     const Value& s = element_schema(schema);
     if (std::find(seen.begin(), seen.end(), &s) != seen.end()) return "";
     seen.push_back(&s);
-    std::vector<const api::Member*> members;
-    for (const api::Member& m : s["properties"].members()) members.push_back(&m);
-    std::sort(members.begin(), members.end(),
-              [](const api::Member* a, const api::Member* b) { return a->name < b->name; });
     std::string out;
-    for (const api::Member* m : members) {
+    for (const auto& [name, unused] : sorted_entries(api::MapView<Value>(s["properties"]))) {
+      const Value& field = s["properties"][name];
       const std::size_t indent = level * 2;
-      out += std::string(indent, ' ') + std::string(m->name) + "\t<" + type_of(m->value) + ">";
+      out += std::string(indent, ' ') + name + "\t<" + type_of(field) + ">";
       for (const Value& required : s["required"].items()) {
-        if (required.as_string() == m->name) out += " -required-";
+        if (required.as_string() == name) out += " -required-";
       }
-      out += enum_text(m->value, indent) + "\n";
+      out += enum_text(field, indent) + "\n";
       if (recursive) {
-        out += fields(m->value, level + 1, true, seen);
+        out += fields(field, level + 1, true, seen);
         continue;
       }
-      const auto& text = m->value["description"].as_string();
+      const auto& text = field["description"].as_string();
       out += wrap_text(text.empty() ? "<no description>" : text, 78 - indent, indent + 2) + "\n";
     }
     seen.pop_back();
@@ -145,10 +142,9 @@ Task<Result<int>> run_explain(Session* s) {
   if (s->request.arguments.size() != 1) {
     co_return bad_request("You must specify the type of resource to explain.");
   }
-  std::vector<std::string> path;
-  std::istringstream parts(s->request.arguments[0]);
-  for (std::string part; std::getline(parts, part, '.');) path.push_back(part);
-  if (path.empty()) path.emplace_back();
+  const std::vector<std::string_view> parts = split(s->request.arguments[0], '.');
+  std::vector<std::string> path(parts.begin(), parts.end());
+  if (path.size() > 1 && path.back().empty()) path.pop_back();
   const auto names = co_await find_name(s, path[0]);
   if (!names) {  // kubectl prints this one without "error: "
     print_err("{}\n", names.error().message);

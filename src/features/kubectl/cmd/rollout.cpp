@@ -1,6 +1,4 @@
 // kubectl scale and rollout.
-#include <cstdio>
-#include <set>
 
 #include "describe/description.hpp"
 #include "skiff/api/editors/apps.hpp"
@@ -139,11 +137,10 @@ Task<Result<int>> rollout_status(Session* s, NamedResource named) {
 using Revisions = std::map<std::int64_t, ObjectPtr>;
 
 Task<Result<Revisions>> revisions_of(Session* s, ObjectPtr workload) {
-  const client::ListOptions all;
   client::Ref ref = kReplicaSets.in(s->ns);
   const bool is_deployment = workload->kind() == "Deployment";
   if (!is_deployment) ref.resource = "controllerrevisions";
-  SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, all));
+  SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, {}));
   Revisions out;
   for (const ObjectPtr& revision : list.items) {
     const api::ObjectView view(revision->root());
@@ -221,7 +218,7 @@ Task<Result<int>> rollout_undo(Session* s, NamedResource named) {
 
 // restart, pause, resume: one merge patch each.
 Task<Result<int>> patch_rollout(Session* s, NamedResource named, std::string subcommand) {
-  const bool dry_run = s->request.dry_run == DryRun::client || s->request.dry_run == DryRun::server;
+  const bool dry_run = s->request.dry_run != DryRun::none;
   if (dry_run) co_return bad_request("rollout " + subcommand + " does not support --dry-run");
   Value patch = Value::object();
   if (subcommand == "restart") {
@@ -254,10 +251,8 @@ Task<Result<int>> run_rollout_subcommand(Session* s, NamedResource named,
 }  // namespace
 
 Task<Result<int>> run_rollout(Session* s) {
-  static const std::set<std::string> kCommands = {"history", "pause",  "restart",
-                                                  "resume",  "status", "undo"};
   std::vector<std::string> arguments = s->request.arguments;
-  if (arguments.empty() || !kCommands.contains(arguments.front())) {
+  if (arguments.empty() || !lists_verb("history pause restart resume status undo", arguments[0])) {
     co_return bad_request("expected rollout history|pause|restart|resume|status|undo");
   }
   const std::string subcommand = arguments.front();

@@ -23,9 +23,7 @@ std::string comma_separated(api::ListView<std::string> list) {
 // Creates a review of the caller, or of the user that --as names.
 Task<Result<Value>> create_review(Session* s, client::Ref ref, Value review) {
   const Options& o = s->request.options;
-  http::ClientRequest request;
-  request.method = http::Method::post;
-  request.url = client::path_of(ref);
+  http::ClientRequest request{.method = http::Method::post, .url = client::path_of(ref)};
   request.headers.add("Content-Type", "application/json");
   if (!o.as.empty()) request.headers.add("Impersonate-User", o.as);
   for (const std::string& group : o.as_group) request.headers.add("Impersonate-Group", group);
@@ -57,10 +55,8 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
     if (arguments.size() > 2) attributes.set_name(arguments[2]);
     attributes.set_subresource(api::omit_empty(s->request.options.subresource));
   }
-  SKIFF_CO_TRY(const auto response,
-               co_await create_review(
-                   s, client::Ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"},
-                   std::move(review)));
+  const client::Ref ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"};
+  SKIFF_CO_TRY(const auto response, co_await create_review(s, ref, std::move(review)));
   const bool allowed = SelfSubjectAccessReview(response).status().allowed();
   const auto& reason = SelfSubjectAccessReview(response).status().reason();
   print_out("{}{}\n", allowed ? "yes" : "no", !allowed && !reason.empty() ? " - " + reason : "");
@@ -69,11 +65,9 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
 
 Task<Result<int>> who_am_i(Session* s) {
   using api::authenticationv1::SelfSubjectReview;
-  Value review = api::Document<SelfSubjectReview>().release();
-  SKIFF_CO_TRY(
-      const auto response,
-      co_await create_review(s, client::Ref{"authentication.k8s.io", "v1", "selfsubjectreviews"},
-                             std::move(review)));
+  const api::Document<SelfSubjectReview> review;
+  const client::Ref ref{"authentication.k8s.io", "v1", "selfsubjectreviews"};
+  SKIFF_CO_TRY(const auto response, co_await create_review(s, ref, review.json()));
   if (!s->request.output.empty()) {
     SKIFF_CO_TRY(const std::string text, render(s->request.output, response));
     print_out("{}", text);
@@ -116,8 +110,7 @@ Task<Result<int>> run_api_resources(Session* s) {
     const auto list = co_await s->get(path);
     if (!list) continue;  // an aggregated API that is unavailable
     const std::string group = version == "v1" ? "" : version.substr(0, version.find('/'));
-    const std::string& group_filter = o.api_group;
-    if (!group_filter.empty() && group_filter != group) continue;
+    if (!o.api_group.empty() && o.api_group != group) continue;
     for (const auto r : api::metav1::APIResourceList(*list).resources()) {
       const auto& name = r.name();
       const bool namespaced = r.namespaced();
@@ -131,10 +124,8 @@ Task<Result<int>> run_api_resources(Session* s) {
       }
       Row row = {name, comma_separated(r.short_names()), version, namespaced ? "true" : "false",
                  r.kind()};
-      if (wide) {
-        row.push_back(comma_separated(r.verbs()));
-        row.push_back(comma_separated(r.categories()));
-      }
+      if (wide)
+        row.insert(row.end(), {comma_separated(r.verbs()), comma_separated(r.categories())});
       found.emplace_back(group + " " + name, std::move(row));
     }
   }

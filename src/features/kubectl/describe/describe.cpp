@@ -36,8 +36,7 @@ std::string field_label(std::string_view name) {
   }
   std::string out;
   for (std::string& word : parts) {
-    std::string capitals = word;
-    std::ranges::transform(capitals, capitals.begin(), ::toupper);
+    const std::string capitals = upper(word);
     const bool is_acronym = capitals == "API" || capitals == "URL" || capitals == "UID" ||
                             capitals == "OSB" || capitals == "GUID";
     word[0] = capitals[0];
@@ -96,8 +95,7 @@ Task<Result<void>> fetch_and_describe_node(Session* s, corev1::Node node, Descri
   client::ListOptions options;
   options.field_selector =
       "spec.nodeName=" + node.name() + ",status.phase!=Succeeded,status.phase!=Failed";
-  const std::string all_namespaces;
-  SKIFF_CO_TRY(const Pods pods, co_await list_objects<corev1::Pod>(s, all_namespaces, options));
+  SKIFF_CO_TRY(const Pods pods, co_await list_objects<corev1::Pod>(s, "", options));
   client::Ref ref = client::resources::kLeases.at("kube-node-lease", node.name());
   const auto found = co_await s->client.get(std::move(ref));
   const api::Ptr<api::coordinationv1::Lease> lease(found ? *found : ObjectPtr());
@@ -139,8 +137,7 @@ Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out)
   const std::string ns = kind == "v1/Namespace" ? object->name() : object->ns();
   client::ListOptions options;
   if (kind == "v1/Node") {
-    const corev1::Node node(root);
-    SKIFF_CO_CHECK(co_await fetch_and_describe_node(s, node, out));
+    SKIFF_CO_CHECK(co_await fetch_and_describe_node(s, corev1::Node(root), out));
   } else if (kind == "v1/Service") {
     options.label_selector = "kubernetes.io/service-name=" + object->name();
     SKIFF_CO_TRY(const auto slices, co_await list_objects<EndpointSlice>(s, ns, options));
@@ -175,7 +172,9 @@ Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out)
   } else if (kind == "v1/Pod") {
     describe_pod(*out, corev1::Pod(root), s->env.clock->wall());
   } else {
-    describe_any(*out, root);
+    describe_name(*out, api::ObjectView(root));
+    describe_labels_and_annotations(*out, api::ObjectView(root));
+    describe_fields(*out, 0, root, "");
   }
   co_return Result<void>();
 }
@@ -234,12 +233,6 @@ Task<Result<std::vector<ObjectPtr>>> find_by_name_or_prefix(Session* s, NamedRes
 }
 
 }  // namespace
-
-void describe_any(Description& out, const Value& object) {
-  describe_name(out, api::ObjectView(object));
-  describe_labels_and_annotations(out, api::ObjectView(object));
-  describe_fields(out, 0, object, "");
-}
 
 Task<Result<int>> run_describe(Session* s) {
   SKIFF_CO_TRY(const auto names, co_await find_requested(s));

@@ -6,6 +6,7 @@
 #include <ctime>
 
 #include "skiff/api/age.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -135,8 +136,7 @@ std::string selector_text(api::metav1::LabelSelector selector) {
   for (const auto expression : selector.match_expressions()) {
     const auto& key = expression.key();
     const auto& op = expression.operator_();
-    std::string values;
-    for (const auto& value : expression.values()) values += (values.empty() ? "" : ",") + value;
+    const std::string values = join(api::to_vector(expression.values()), ",");
     if (op == "Exists") parts.push_back(key);
     if (op == "DoesNotExist") parts.push_back("!" + key);
     if (op == "In") parts.push_back(key + " in (" + values + ")");

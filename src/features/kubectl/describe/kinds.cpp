@@ -49,10 +49,7 @@ std::string endpoint_text(const EndpointSlices& slices, const std::string& port_
       }
     }
   }
-  std::string out;
-  for (std::size_t i = 0; i < std::min(found.size(), kMaxEndpoints); ++i) {
-    out += (i > 0 ? "," : "") + found[i];
-  }
+  std::string out = join(std::span(found).first(std::min(found.size(), kMaxEndpoints)), ",");
   if (found.size() > kMaxEndpoints)
     out += fmt::format(" + {} more...", found.size() - kMaxEndpoints);
   return out;
