@@ -1,5 +1,5 @@
 // kubectl config: shows the kubeconfig and selects the current context.
-#include "config.hpp"
+#include "verbs.hpp"
 
 #include "output.hpp"
 #include "skiff/api/editors/clientcmd.hpp"

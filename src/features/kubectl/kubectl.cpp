@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <map>
 
-#include "config.hpp"
 #include "output.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"

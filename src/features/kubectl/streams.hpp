@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "skiff/features/kubectl/session.hpp"
+#include "skiff/lib/http/channels.hpp"
 
 namespace skiff::kubectl {
 
@@ -33,6 +34,13 @@ struct Output {
   bool quiet = false;  // do not print the exit status
   bool raw = true;     // false: escape control characters in what is printed
 };
+
+// A client's end of exec, attach and port-forward: numbered channels over a WebSocket (RFC 6455; v4
+// and v5.channel.k8s.io). `path` includes the query. A rejection by the server is returned as the
+// error. next() fails with Code::canceled once the server has closed the connection, and
+// destruction closes it.
+Task<Result<std::unique_ptr<http::Channels>>> open_channels(Session* session, std::string path,
+                                                            std::string protocol);
 
 // Runs a command in a pod's container, and returns its exit code. `input` may be null.
 Task<Result<int>> run_in_pod(Session* session, std::string pod, std::vector<std::string> command,

@@ -4,6 +4,7 @@
 #include <span>
 
 #include "skiff/features/kubectl/session.hpp"
+#include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::kubectl {
@@ -58,6 +59,12 @@ Task<Result<int>> run_port_forward(Session* session);
 Task<Result<int>> run_cp(Session* session);
 Task<Result<int>> run_debug(Session* session);
 Task<Result<int>> run_proxy(Session* session);
+
+// `kubectl config` needs no server. `namespace_given` tells --namespace="" from an absent flag.
+Result<int> config_main(const Request& request, bool namespace_given);
+
+// The cluster that the flags of `request` and the environment select. Blocks.
+Result<cmdutil::ClusterTarget> select_cluster(const Request& request);
 
 // Registers the flags of request.verb that are not in Options, with kubectl's names and defaults.
 void add_flags(cmdutil::Flags& flags, Request& request);

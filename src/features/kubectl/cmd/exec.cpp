@@ -7,7 +7,6 @@
 #include <boost/asio/signal_set.hpp>
 #include <csignal>
 
-#include "channel_client.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
@@ -178,6 +177,16 @@ Task<std::string> Input::read() {
   const std::size_t n = co_await descriptor_.async_read_some(asio::buffer(buffer), error_into(ec));
   buffer.resize(ec ? 0 : n);
   co_return buffer;
+}
+
+Task<Result<std::unique_ptr<http::Channels>>> open_channels(Session* s, std::string path,
+                                                            std::string protocol) {
+  auto upgrade = [s, path](http::Headers headers) {
+    return s->stream({.url = path, .headers = std::move(headers), .timeout = 60s});
+  };
+  SKIFF_CO_TRY(auto socket,
+               co_await http::WebSocket::connect(s->env, std::move(upgrade), std::move(protocol)));
+  co_return http::message_channels(s->env, std::move(socket), {});
 }
 
 Task<Result<int>> run_in_pod(Session* s, std::string pod, std::vector<std::string> command,

@@ -1,8 +1,6 @@
 // kubectl port-forward: forwards local ports to a pod, with one WebSocket per connection.
 #include <boost/asio/write.hpp>
-#include <cstdio>
 
-#include "channel_client.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/core.hpp"
