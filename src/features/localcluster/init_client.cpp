@@ -57,12 +57,16 @@ Task<void> InitClient::read_messages() {
   }
 }
 
+Task<Result<int>> InitClient::request_socket(bool udp) {
+  SKIFF_CO_CHECK(send_init_message(init_.control, {{"socket", udp ? "udp" : "tcp"}, {}}));
+  const auto fd = co_await (udp ? udp_sockets_ : tcp_sockets_).pop();
+  if (!fd) co_return unavailable("the cluster has stopped");
+  co_return *fd;
+}
+
 Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t port) {
-  const InitMessage socket_request{{"socket", "tcp"}, {}};
-  SKIFF_CO_CHECK(send_init_message(init_.control, socket_request));
-  const auto fd = co_await tcp_sockets_.pop();
-  if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
-  TcpSocket socket(env_.executor, asio::ip::tcp::v4(), *fd);
+  SKIFF_CO_TRY(const int fd, co_await request_socket(false));
+  TcpSocket socket(env_.executor, asio::ip::tcp::v4(), fd);
   const asio::ip::tcp::endpoint to(asio::ip::make_address(address), port);
   boost::system::error_code ec;
   co_await socket.async_connect(to, error_into(ec));
@@ -72,11 +76,8 @@ Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t p
 
 Task<Result<asio::ip::udp::socket>> InitClient::connect_udp(std::string address,
                                                             std::uint16_t port) {
-  const InitMessage socket_request{{"socket", "udp"}, {}};
-  SKIFF_CO_CHECK(send_init_message(init_.control, socket_request));
-  const auto fd = co_await udp_sockets_.pop();
-  if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
-  asio::ip::udp::socket socket(env_.executor, asio::ip::udp::v4(), *fd);
+  SKIFF_CO_TRY(const int fd, co_await request_socket(true));
+  asio::ip::udp::socket socket(env_.executor, asio::ip::udp::v4(), fd);
   boost::system::error_code ec;
   socket.connect({asio::ip::make_address(address), port}, ec);
   if (!ec) socket.non_blocking(true, ec);
@@ -92,10 +93,9 @@ Result<void> InitClient::shut_down_machines() {
   return send_init_message(init_.control, {{"shutdown"}, {}});
 }
 
-Result<void> InitClient::start_machine(const std::vector<std::string>& fields) {
-  InitMessage message{{"machine"}, {}};
-  message.fields.insert(message.fields.end(), fields.begin(), fields.end());
-  return send_init_message(init_.control, message);
+Result<void> InitClient::start_machine(std::vector<std::string> fields) {
+  fields.insert(fields.begin(), "machine");
+  return send_init_message(init_.control, {std::move(fields), {}});
 }
 
 }  // namespace skiff::localcluster

@@ -28,7 +28,7 @@ class InitClient {
   // Connects to a machine's port from inside the cluster's network.
   Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
   Task<Result<asio::ip::udp::socket>> connect_udp(std::string address, std::uint16_t port);
-  Result<void> start_machine(const std::vector<std::string>& fields);
+  Result<void> start_machine(std::vector<std::string> fields);
   // Kills the machine. `on_exit` reports when it is gone.
   Result<void> stop_machine(const std::string& name);
   // Starts a graceful shutdown of every machine.
@@ -42,6 +42,7 @@ class InitClient {
 
  private:
   Task<void> read_messages();
+  Task<Result<int>> request_socket(bool udp);
 
   Env env_;
   InitProcess init_;

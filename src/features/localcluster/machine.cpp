@@ -48,10 +48,6 @@ Result<void> block_host_loopback() {
 }
 
 Result<void> configure_network(const MachineStart& start) {
-  char byte = 0;
-  if (::read(start.attached, &byte, 1) != 1)
-    return Error{Code::unavailable, "the node's veth interface was not created"};
-  ::close(start.attached);
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
   SKIFF_TRY(auto route, netlink::Route::open());
@@ -65,11 +61,9 @@ Result<void> configure_network(const MachineStart& start) {
 }
 
 Result<void> redirect_output_to(const std::string& path) {
-  const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-  if (fd < 0) return errno_error(errno, "failed to open " + path);
-  ::dup2(fd, STDOUT_FILENO);
-  ::dup2(fd, STDERR_FILENO);
-  ::close(fd);
+  const UniqueFd fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
+  if (!fd) return errno_error(errno, "failed to open " + path);
+  for (const int stream : {STDOUT_FILENO, STDERR_FILENO}) ::dup2(fd.get(), stream);
   return {};
 }
 

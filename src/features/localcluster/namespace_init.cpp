@@ -16,7 +16,9 @@
 #include <cerrno>
 #include <csignal>
 
+#include "host_ports.hpp"
 #include "machine.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -88,19 +90,39 @@ Result<void> write_id_mappings(pid_t pid, const IdMappings& mappings) {
   return errno_error(-r, "failed to set up an unprivileged user namespace");
 }
 
-int open_listener(const char* address, std::uint16_t port, int type) {
-  const int fd = ::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  sockaddr_in in{};
-  in.sin_family = AF_INET;
-  in.sin_port = htons(port);
-  ::inet_pton(AF_INET, address, &in.sin_addr);
-  constexpr int kBacklog = 128;
-  if (fd < 0 || ::bind(fd, reinterpret_cast<sockaddr*>(&in), sizeof in) != 0 ||
-      (type == SOCK_STREAM && ::listen(fd, kBacklog) != 0)) {
-    if (fd >= 0) ::close(fd);
-    return -1;
+// Forks into the namespaces `flags`, which errors call those of `owner`. The child runs `function`
+// once `prepare` has succeeded in the parent, and otherwise exits.
+Result<pid_t> fork_prepared(std::uint64_t flags, const char* owner,
+                            const std::function<Result<void>(pid_t)>& prepare,
+                            const std::function<int()>& function) {
+  int ends[2];
+  if (::pipe2(ends, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
+  UniqueFd reader(ends[0]), writer(ends[1]);
+  const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
+  if (pid < 0) return errno_error(-pid, fmt::format("failed to create the {}'s namespaces", owner));
+  if (pid == 0) {
+    writer.reset();
+    char byte = 0;
+    if (::read(reader.get(), &byte, 1) != 1) ::_exit(1);
+    reader.reset();
+    ::_exit(function());
   }
-  return fd;
+  Result<void> prepared = prepare(pid);
+  if (prepared) prepared = files::write_all(writer.get(), "+", "the pipe of a new process");
+  if (prepared) return pid;
+  writer.reset();
+  ::waitpid(pid, nullptr, 0);  // it has seen the pipe close
+  return prepared.error();
+}
+
+// The same, with a user namespace if rootless.
+Result<pid_t> fork_into_namespaces(const IdMappings& mappings, std::uint64_t flags,
+                                   const std::function<int()>& function) {
+  const auto map_ids = [&](pid_t pid) {
+    return mappings.rootless ? write_id_mappings(pid, mappings) : Result<void>();
+  };
+  return fork_prepared(flags | (mappings.rootless ? CLONE_NEWUSER : 0), "cluster", map_ids,
+                       function);
 }
 
 std::uint16_t port_of(int fd) {
@@ -198,16 +220,14 @@ class NamespaceInit {
   Result<void> begin() {
     SKIFF_CHECK(set_up_mounts());
     SKIFF_CHECK(make_bridge());
-    const int out = open_listener(kBridgeAddress, 0, SOCK_STREAM);
-    const int dns_tcp = open_listener(kBridgeAddress, 53, SOCK_STREAM);
-    const int dns_udp = open_listener(kBridgeAddress, 53, SOCK_DGRAM);
-    if (out < 0 || dns_tcp < 0 || dns_udp < 0)
-      return errno_error(errno, "failed to listen in the cluster's network namespace");
-    SKIFF_CHECK(redirect_egress_to(port_of(out)));
+    SKIFF_TRY(const HostSockets out, open_host_port(kBridgeAddress, {0, false}));
+    SKIFF_TRY(const HostSockets dns_tcp, open_host_port(kBridgeAddress, {53, false}));
+    SKIFF_TRY(const HostSockets dns_udp, open_host_port(kBridgeAddress, {53, true}));
+    SKIFF_CHECK(redirect_egress_to(port_of(out.ipv4.get())));
     SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge));
-    SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, dns_tcp, dns_udp, gate.get()}}));
-    for (const int fd : {out, dns_tcp, dns_udp}) ::close(fd);
-    return {};
+    return send_init_message(
+        control_,
+        {{"ready"}, {out.ipv4.get(), dns_tcp.ipv4.get(), dns_udp.ipv4.get(), gate.get()}});
   }
 
   void reap(int signal_fd) {
@@ -244,43 +264,29 @@ class NamespaceInit {
       return;
     }
     if (fields[0] != "machine" || fields.size() < 6) return;
-    MachineStart start;
-    start.number = std::atoi(fields[1].c_str());
-    start.name = fields[2];
-    start.directory = fields[3];
-    std::size_t i = 4;
-    for (; i < fields.size() && !fields[i].empty(); ++i) start.cgroup_files.push_back(fields[i]);
-    for (++i; i < fields.size(); ++i) start.command.push_back(fields[i]);
+    const auto gap = std::find(fields.begin() + 4, fields.end() - 1, "");
+    const MachineStart start{std::atoi(fields[1].c_str()),
+                             fields[2],
+                             fields[3],
+                             {fields.begin() + 4, gap},
+                             {gap + 1, fields.end()}};
     if (const auto started = start_machine(start); !started) {
       print_err("skiff: {}: {}\n", start.name, started.error().message);
       (void)send_init_message(control_, {{"ended", start.name}, {}});
     }
   }
 
-  Result<void> start_machine(MachineStart start) {
-    int pipe[2];
-    if (::pipe2(pipe, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
-    start.attached = pipe[0];
+  Result<void> start_machine(const MachineStart& start) {
     constexpr std::uint64_t kNamespaces =
         CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWUTS | CLONE_NEWIPC;
-    const pid_t pid = sys::real_system().fork_into(kNamespaces, -1, nullptr);
-    if (pid == 0) {
-      ::close(pipe[1]);
+    const auto attach = [&](pid_t pid) { return attach_to_bridge(pid, start.number); };
+    const auto run = [&] {
       ::close(control_);
-      ::_exit(run_machine(start));
-    }
-    ::close(pipe[0]);
-    Result<void> done;
-    if (pid < 0) done = errno_error(-pid, "failed to create the node's namespaces");
-    if (done) {
-      machines_[pid] = start.name;
-      done = attach_to_bridge(pid, start.number);
-    }
-    if (done && ::write(pipe[1], "+", 1) != 1)
-      done = errno_error(errno, "failed to signal the node process");
-    ::close(pipe[1]);
-    if (!done && pid > 0) ::kill(pid, SIGKILL);
-    return done;
+      return run_machine(start);
+    };
+    SKIFF_TRY(const pid_t pid, fork_prepared(kNamespaces, "node", attach, run));
+    machines_[pid] = start.name;
+    return {};
   }
 
   // Creates a veth pair between the bridge and the node's eth0.
@@ -353,35 +359,6 @@ IdMappings find_id_mappings() {
   return mappings;
 }
 
-namespace {
-
-// Forks into the namespaces `flags`, and a user namespace if rootless. The child runs `function`
-// once its IDs are mapped.
-template <class F>
-Result<pid_t> fork_into_namespaces(const IdMappings& mappings, std::uint64_t flags, F function) {
-  int start_pipe[2];
-  if (::pipe2(start_pipe, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
-  if (mappings.rootless) flags |= CLONE_NEWUSER;
-  const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
-  if (pid == 0) {
-    ::close(start_pipe[1]);
-    char byte = 0;
-    ::_exit(::read(start_pipe[0], &byte, 1) == 1 ? function() : 1);
-  }
-  ::close(start_pipe[0]);
-  Result<void> mapped;
-  if (pid < 0) mapped = errno_error(-pid, "failed to create the cluster's namespaces");
-  if (mapped && mappings.rootless) mapped = write_id_mappings(pid, mappings);
-  if (mapped && ::write(start_pipe[1], "+", 1) != 1)
-    mapped = errno_error(errno, "failed to start the namespace init process");
-  ::close(start_pipe[1]);
-  if (mapped) return pid;
-  if (pid > 0) ::waitpid(pid, nullptr, 0);  // it has seen the pipe close
-  return mapped.error();
-}
-
-}  // namespace
-
 Result<InitProcess> start_init(const IdMappings& mappings) {
   int ends[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
@@ -395,13 +372,9 @@ Result<InitProcess> start_init(const IdMappings& mappings) {
     release_inherited_lock();  // it would also lead nodes to the host's files
     return NamespaceInit(ends[1]).run();
   };
-  const auto pid = fork_into_namespaces(mappings, kNamespaces, run);
-  ::close(ends[1]);
-  if (!pid) {
-    ::close(ends[0]);
-    return pid.error();
-  }
-  return InitProcess{*pid, ends[0]};
+  UniqueFd ours(ends[0]), theirs(ends[1]);
+  SKIFF_TRY(const pid_t pid, fork_into_namespaces(mappings, kNamespaces, run));
+  return InitProcess{pid, ours.release()};
 }
 
 Result<int> run_as_namespace_root(const IdMappings& mappings, std::uint64_t namespaces,
