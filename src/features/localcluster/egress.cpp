@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 
 #include "owner_ports.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/resolv_conf.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -20,8 +21,7 @@ constexpr std::size_t kMaxHandshakes = 4096;  // the clients of displaced ones m
 
 // Returns the host's resolvers, including loopback ones that clusters cannot reach directly.
 std::vector<asio::ip::address> resolvers() {
-  std::string text;
-  if (sys::real_system().read_file("/etc/resolv.conf", text) < 0) return {};
+  const std::string text = files::read_or_empty("/etc/resolv.conf");
   std::vector<asio::ip::address> out;
   for (const std::string& server : sys::parse_resolv_conf(text).servers) {
     boost::system::error_code ec;
@@ -67,7 +67,6 @@ EgressProxy::EgressProxy(Env env, const InitClient& init_client, const PortForwa
       query_shares_(kMaxQueries, Shares::WhenLargest::refuse),
       admitted_(env.executor),
       tasks_(env.executor) {}
-EgressProxy::~EgressProxy() = default;
 
 void EgressProxy::start() {
   tasks_.spawn("handshakes", receive_syns());
@@ -248,9 +247,8 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Sha
       text.resize(failed ? 0 : n);
       co_return text;
     };
-    Task<std::string> waiting = receive_response(&socket);
-    Task<void> deadline = race(env_.clock->sleep_for(kTimeout), lease.revoked());
-    const auto text = co_await race_for(std::move(waiting), std::move(deadline));
+    const auto text = co_await race_for(receive_response(&socket),
+                                        race(env_.clock->sleep_for(kTimeout), lease.revoked()));
     if (!lease) co_return;
     if (!text) offline = false;
     if (!text || text->empty()) continue;

@@ -19,7 +19,6 @@ class EgressProxy {
   // `forwarder` outlives this. Its ports lead back into the cluster, so pods may always use them.
   EgressProxy(Env env, const InitClient& init_client, const PortForwarder& forwarder,
               std::uint16_t registry_port);
-  ~EgressProxy();
   void start();
   Task<void> stop();  // before the destructor
   // Sets the ports of the host's loopback interface that new connections to kHostName may reach.

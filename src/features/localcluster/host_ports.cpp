@@ -36,9 +36,8 @@ Error listen_error(int number, const std::string& address, ClusterPort port) {
 
 std::map<std::string, ClusterPort> read_port_records(const cmdutil::LocalCluster& cluster) {
   std::map<std::string, ClusterPort> out;
-  const Result<std::string> text = files::read(cluster.file(kPortRecordsFile));
-  if (!text) return out;
-  for (const std::string_view line : split_nonempty(*text, "\n")) {
+  const std::string text = files::read_or_empty(cluster.file(kPortRecordsFile));
+  for (const std::string_view line : split_nonempty(text, "\n")) {
     const std::size_t space = line.rfind(' ');
     const auto number = parse_integer<std::uint16_t>(line.substr(space + 1));
     if (number) out.emplace(line.substr(0, space), ClusterPort{*number, line.starts_with("udp")});
@@ -118,8 +117,7 @@ Result<HostSockets> HostPorts::open(const std::string& address, ClusterPort want
                                     const std::string& purpose) {
   HostSockets out;
   const auto listen = [&](std::uint16_t number) -> Result<void> {
-    const ClusterPort port{number, wanted.udp};
-    SKIFF_TRY(out, open_host_port(address, port));
+    SKIFF_TRY(out, open_host_port(address, {number, wanted.udp}));
     return {};
   };
   const std::string key = (wanted.udp ? "udp " : "tcp ") + purpose;

@@ -52,9 +52,8 @@ struct IdRange {
 // The user's first range in a file of NAME-OR-UID:FIRST:COUNT lines (subuid(5)); empty if it has
 // none.
 IdRange subordinate_ids(const char* path, const cmdutil::LocalUser& user) {
-  const Result<std::string> text = files::read(path);
-  if (!text) return {};
-  for (std::string_view rest : split(*text, '\n')) {
+  const std::string text = files::read_or_empty(path);
+  for (std::string_view rest : split(text, '\n')) {
     const std::string_view owner = next_token(rest, ':');
     if (owner != user.name && owner != fmt::to_string(user.uid)) continue;
     const std::string first(next_token(rest, ':')), count(rest);
@@ -162,8 +161,8 @@ Result<void> make_bridge() {
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
   // Exempt bridged node-to-node traffic from our rules, even if br_netfilter is loaded.
-  const auto disabled = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
-  if (!disabled && disabled.error().code != Code::not_found) return disabled;
+  SKIFF_CHECK(ignore_error(Code::not_found,
+                           netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0")));
   // A new namespace inherits these from the host. SynGate depends on all of them being off.
   for (const char* name : {"ip_forward", "conf/all/rp_filter", "conf/lo/rp_filter"}) {
     SKIFF_CHECK(netlink::write_sysctl(std::string("net/ipv4/") + name, "0"));
@@ -202,7 +201,8 @@ class NamespaceInit {
     }
     sigset_t children;
     sigemptyset(&children);
-    sigaddset(&children, SIGCHLD);
+    // A new machine inherits the mask, so a SIGTERM is kept until it has a handler.
+    for (const int number : {SIGCHLD, SIGTERM}) sigaddset(&children, number);
     ::sigprocmask(SIG_BLOCK, &children, nullptr);
     const int signal_fd = ::signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK);
     pollfd fds[] = {{control_, POLLIN, 0}, {signal_fd, POLLIN, 0}};

@@ -11,6 +11,7 @@
 #include <set>
 
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/lock_file.hpp"
 
@@ -141,9 +142,7 @@ Result<pid_t> find_machine(const cmdutil::LocalCluster& cluster, const std::stri
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return unavailable("the cluster \"" + cluster.name() + "\" is stopped");
   for (const pid_t pid : cmdutil::process_tree(supervisor)) {
-    std::string command_line;
-    const std::string path = fmt::format("/proc/{}/cmdline", pid);
-    if (sys::real_system().read_file(path.c_str(), command_line) < 0) continue;
+    const std::string command_line = files::read_or_empty(fmt::format("/proc/{}/cmdline", pid));
     const pid_t parent = cmdutil::parent_process(pid);
     if (command_line.find(wanted) != std::string::npos && parent > 0) return parent;
   }

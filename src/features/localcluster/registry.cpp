@@ -14,6 +14,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -28,11 +29,6 @@ namespace fs = std::filesystem;
 constexpr std::uint64_t kMaxBlobBytes = 16ULL << 30U;
 constexpr std::size_t kMaxUploads = 256;  // the oldest unfinished one is dropped
 constexpr std::size_t kBlobChunk = 1U << 20U;
-
-struct RegistryPrune {
-  std::set<std::string> kept_digests;  // of manifests, as "sha256:HEX"
-  bool keep_tagged = true;
-};
 
 using BlobNames = std::set<std::string>;  // hexadecimal digits
 
@@ -63,21 +59,20 @@ Result<BlobNames> reachable_blobs(const std::string& directory, const BlobNames&
   return out;
 }
 
-// Removes images from the directory of a local cluster's registry (registry.hpp).
-// Removes all other manifests, with their tags and the blobs that only they use. Blobs that no
-// manifest names stay, because a push may be in progress. Returns the number of removed manifests.
-// Blocks, and must not run while a manifest is being stored.
-Result<std::int64_t> prune_registry(const std::string& directory, const RegistryPrune& prune) {
+// Removes the manifests that `roots` and, with `keep_tagged`, the tags do not lead to, with their
+// tags and the blobs that only they use. Blobs that no manifest names stay, because a push may be
+// in progress. Returns the number of removed manifests. Blocks, and must not run while a manifest
+// is being stored.
+Result<std::int64_t> prune_registry(const std::string& directory, BlobNames roots,
+                                    bool keep_tagged) {
   SKIFF_TRY(const BlobNames manifests, names_in(directory + "/types"));
   SKIFF_TRY(const BlobNames blobs, names_in(directory + "/blobs"));
   SKIFF_TRY(const BlobNames tag_files, names_in(directory + "/tags"));
-  BlobNames roots;
-  for (const std::string& digest : prune.kept_digests) roots.insert(blob_name(digest));
   std::map<std::string, std::string> tags;
   for (const std::string& file : tag_files) {
     SKIFF_TRY(const std::string digest, files::read(directory + "/tags/" + file));
     tags[file] = blob_name(digest);
-    if (prune.keep_tagged) roots.insert(tags[file]);
+    if (keep_tagged) roots.insert(tags[file]);
   }
   SKIFF_TRY(const BlobNames kept, reachable_blobs(directory, manifests, roots));
   SKIFF_TRY(const BlobNames referenced, reachable_blobs(directory, manifests, manifests));
@@ -115,10 +110,10 @@ Result<void> commit_upload(const std::string& path, const std::string& hex,
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to open " + path);
   pki::Sha256 hash;
-  std::string chunk(kBlobChunk, '\0');
-  while (const ssize_t count = ::read(fd.get(), chunk.data(), chunk.size())) {
-    if (count < 0) return errno_error(errno, "failed to read " + path);
-    hash.update({chunk.data(), static_cast<std::size_t>(count)});
+  for (std::uint64_t at = 0;; at += kBlobChunk) {
+    SKIFF_TRY(const std::string chunk, files::read_at(fd.get(), at, kBlobChunk, path));
+    if (chunk.empty()) break;
+    hash.update(chunk);
   }
   const std::string actual = hash.finish();
   if (actual != hex) {
@@ -192,14 +187,6 @@ Result<void> check_not_relayed(const http::Request& request) {
   return {};
 }
 
-http::ServerOptions registry_options(UniqueFd socket) {
-  http::ServerOptions options;
-  options.socket = socket.release();
-  options.name = "registry";
-  options.limits.connections = 256;
-  return options;
-}
-
 }  // namespace
 
 // A request for /v2/NAME/KIND/REFERENCE.
@@ -220,8 +207,7 @@ LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, Regist
     : env_(env), directory_(std::move(directory)), owner_(owner), logins_(logins) {}
 
 Result<void> LocalRegistry::listen(const std::string& address, std::uint16_t port) {
-  const ClusterPort tcp_port{port, false};
-  SKIFF_TRY(HostSockets sockets, open_host_port(address, tcp_port));
+  SKIFF_TRY(HostSockets sockets, open_host_port(address, {port, false}));
   std::error_code ec;
   fs::remove_all(directory_ + "/uploads", ec);
   for (const char* name : {"/blobs", "/uploads"}) {
@@ -230,7 +216,11 @@ Result<void> LocalRegistry::listen(const std::string& address, std::uint16_t por
   if (ec) return errno_error(ec.value(), "failed to create " + directory_);
   for (UniqueFd* fd : {&sockets.ipv4, &sockets.ipv6}) {
     if (!*fd) continue;
-    SKIFF_CHECK(servers_.emplace_back(env_, *this, registry_options(std::move(*fd))).listen());
+    http::ServerOptions options;
+    options.socket = fd->release();
+    options.name = "registry";
+    options.limits.connections = 256;
+    SKIFF_CHECK(servers_.emplace_back(env_, *this, std::move(options)).listen());
   }
   return {};
 }
@@ -244,9 +234,7 @@ bool LocalRegistry::reads_body(const http::Request& header) {
 }
 
 Task<void> LocalRegistry::handle(http::Request request, http::Exchange& exchange) {
-  Call call;
-  call.request = std::move(request);
-  call.exchange = &exchange;
+  Call call{std::move(request), &exchange};
   const std::string& path = call.request.path;
   const std::string head = path.substr(0, path.rfind('/'));
   for (const std::string kind : {"manifests", "blobs", "blobs/uploads"}) {
@@ -308,23 +296,20 @@ Task<Result<void>> LocalRegistry::dispatch(Call* call) {
 Task<Result<void>> LocalRegistry::get_blob(Call* call, std::string hex, std::string type) {
   const UniqueFd fd(::open((directory_ + "/blobs/" + hex).c_str(), O_RDONLY | O_CLOEXEC));
   if (hex.empty() || !fd) co_return Error{Code::not_found, "blob not found"};
-  const off_t size = ::lseek(fd.get(), 0, SEEK_END);
+  const auto size = static_cast<std::uint64_t>(::lseek(fd.get(), 0, SEEK_END));
   http::Response head = http::Response::make(200, type, {});
   head.headers.add("Docker-Content-Digest", "sha256:" + hex);
-  head.length = static_cast<std::uint64_t>(size);
+  head.length = size;
   head.compressible = false;
   if (call->request.method == http::Method::head) {
     call->exchange->respond(std::move(head));
     co_return Result<void>();
   }
   SKIFF_CO_CHECK(co_await call->exchange->start(std::move(head)));
-  for (off_t at = 0; at < size;) {
-    std::string piece(kBlobChunk, '\0');
-    const ssize_t n = co_await env_.blocking->run(
-        [&] { return ::pread(fd.get(), piece.data(), piece.size(), at); });
-    if (n <= 0) co_return Error{Code::internal, "failed to read the blob"};
-    at += n;
-    piece.resize(static_cast<std::size_t>(n));
+  for (std::uint64_t at = 0; at < size; at += kBlobChunk) {
+    SKIFF_CO_TRY(std::string piece, co_await env_.blocking->run([&] {
+      return files::read_at(fd.get(), at, kBlobChunk, "the blob");
+    }));
     SKIFF_CO_CHECK(co_await call->exchange->write({std::move(piece)}));
   }
   co_return Result<void>();
@@ -361,11 +346,14 @@ Task<Result<void>> LocalRegistry::put_manifest(Call* call) {
 }
 
 Task<Result<void>> LocalRegistry::prune(Call* call) {
-  const auto digests = split_nonempty<std::string>(call->request.body, "\n");
-  const RegistryPrune wanted{{digests.begin(), digests.end()}, !call->request.query.has("all")};
+  BlobNames kept;
+  for (const auto& digest : split_nonempty<std::string>(call->request.body, "\n"))
+    kept.insert(blob_name(digest));
+  const bool keep_tagged = !call->request.query.has("all");
   // The pool's only thread also stores the manifests.
-  SKIFF_CO_TRY(const std::int64_t count,
-               co_await env_.blocking->run([&] { return prune_registry(directory_, wanted); }));
+  SKIFF_CO_TRY(const std::int64_t count, co_await env_.blocking->run([&] {
+    return prune_registry(directory_, kept, keep_tagged);
+  }));
   call->exchange->respond(http::Response::text(200, fmt::to_string(count)));
   co_return Result<void>();
 }

@@ -8,7 +8,6 @@
 
 #include <boost/asio/signal_set.hpp>
 #include <csignal>
-#include <cstdio>
 #include <filesystem>
 #include <set>
 #include <string>
@@ -274,9 +273,8 @@ class Supervisor {
       }
       if (shutting_down_) break;
       const std::string server = fmt::format("https://{}:{}", machine_address(1), settings_.port);
-      const std::vector<std::string> flags = {"--server", server, "--token-file",
-                                              cluster_.file("join-token")};
-      SKIFF_CO_CHECK(start_machine(n, flags));
+      SKIFF_CO_CHECK(
+          start_machine(n, {"--server", server, "--token-file", cluster_.file("join-token")}));
     }
     co_return Result<void>();
   }

@@ -1,9 +1,7 @@
 // `skiff tour`: a guided demonstration on a cluster, using commands that the user can repeat.
 #include <unistd.h>
 
-#include <cstdio>
 #include <filesystem>
-#include <sstream>
 
 #include "commands.hpp"
 #include "operations.hpp"
@@ -51,7 +49,7 @@ class Tour {
     narrate(
         "Simulate a failure of node-3. Once its Node is deleted, its pods are recreated on other "
         "nodes.");
-    power_off_node("node-3");
+    if (!failed_) check(power_off(cluster_, "node-3"));
     kubectl("delete node node-3");
     // The pod garbage collector would wait 40 s in case the Node comes back.
     kubectl("delete pods --field-selector spec.nodeName=node-3 --force");
@@ -66,8 +64,7 @@ class Tour {
   }
 
  private:
-  void run_step(const std::function<Task<Result<void>>(Env)>& step) {
-    const Result<int> done = cmdutil::run_task(step);
+  void check(const ResultBase& done) {
     failed_ = !done;
     if (failed_) print_err("skiff tour: {}\n", done.error().message);
   }
@@ -92,9 +89,8 @@ class Tour {
 
   // Runs this executable with the kubeconfig of the tour's cluster.
   int run_self(const std::string& arguments) const {
-    std::vector<std::string> all = {program_};
-    std::istringstream in(arguments);
-    for (std::string argument; in >> argument;) all.push_back(argument);
+    std::vector<std::string> all = split_nonempty<std::string>(arguments, " ");
+    all.insert(all.begin(), program_);
     ::setenv("KUBECONFIG", cluster_.kubeconfig().c_str(), 1);
     const Result<pid_t> pid = sys::spawn_program(std::move(all));
     return pid ? sys::wait_for_child(*pid) : 1;
@@ -115,7 +111,7 @@ class Tour {
     for (int i = 0; i < kTries && service_address().empty(); ++i) ::usleep(kPollInterval);
     const std::string url = "http://" + service_address() + "/";
     print_out("$ curl {}   (six times)\n", url);
-    run_step([url](Env env) { return sample_responses(env, url); });
+    check(cmdutil::run_task([url](Env env) { return sample_responses(env, url); }));
   }
 
   static Task<Result<void>> sample_responses(Env env, std::string url) {
@@ -145,7 +141,7 @@ class Tour {
                    co_await cmdutil::get_json(client.get(), "/api/v1/namespaces/default/pods"));
       co_return Result<void>();
     };
-    if (!failed_) run_step(find);
+    if (!failed_) check(cmdutil::run_task(find));
     return list;
   }
 
@@ -167,14 +163,6 @@ class Tour {
       if (all_ready && all.size() == 3) return;
     }
     failed_ = true;
-  }
-
-  void power_off_node(const std::string& node) {
-    if (failed_) return;
-    if (const auto done = power_off(cluster_, node); !done) {
-      print_err("skiff tour: {}\n", done.error().message);
-      failed_ = true;
-    }
   }
 
   cmdutil::LocalCluster cluster_;

@@ -6,11 +6,8 @@
 #include <boost/asio/signal_set.hpp>
 #include <cerrno>
 #include <csignal>
-#include <cstdio>
-#include <cstring>
 #include <filesystem>
 #include <set>
-#include <sstream>
 
 #include "commands.hpp"
 #include "host_names.hpp"
@@ -19,6 +16,7 @@
 #include "operations.hpp"
 #include "registry_logins.hpp"
 #include "service_proxy.hpp"
+#include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
@@ -163,7 +161,7 @@ Task<Result<void>> remove_node(Env env, cmdutil::LocalCluster cluster, client::H
   constexpr int kTries = 1000;
   for (int i = 0; i < kTries && power_off(cluster, name); ++i) co_await env.clock->sleep_for(10ms);
   const auto deleted = co_await client->remove(client::resources::kNodes.at("", name));
-  if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
+  SKIFF_CO_CHECK(ignore_error(Code::not_found, deleted));
   SKIFF_CO_TRY(const auto pods, co_await client->list(client::resources::kPods,
                                                       {.field_selector = "spec.nodeName=" + name}));
   for (const client::ObjectPtr& pod : pods.items) {  // the pod garbage collector would wait 40 s
@@ -183,9 +181,10 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
   map.edit().data().set("localRegistryHosting.v1", api::to_yaml(hosting));
   const client::Ref ref =
       client::resources::kConfigMaps.at("kube-public", "local-registry-hosting");
-  SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map.json(),
-                                        {.field_manager = "skiff-up"}));
-  co_return Result<void>();
+  // A conflict means that the user has pointed the ConfigMap at another registry.
+  co_return ignore_error(Code::conflict,
+                         co_await client->patch(ref, api::PatchType::apply, map.json(),
+                                                {.field_manager = "skiff-up"}));
 }
 
 // Manifests for kind and minikube name their class. A class that the user has defined is kept.
@@ -197,8 +196,7 @@ Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<st
   metadata.set_name("standard").clear_annotations();  // local-path remains the default
   const auto created = co_await client->create(
       client::Ref{"storage.k8s.io", "v1", "storageclasses"}, std::move(storage_class));
-  if (!created && created.error().code != Code::already_exists) co_return created.error();
-  co_return Result<void>();
+  co_return ignore_error(Code::already_exists, created);
 }
 
 // The cluster runs with its new settings, and is kept.
@@ -251,9 +249,7 @@ Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client, name));
   }
   SKIFF_CO_CHECK(co_await add_standard_class(client, after.server_flags));
-  // A conflict means that the user has pointed the ConfigMap at another registry.
-  const Result<void> published = co_await publish_registry(client, after.registry_port);
-  if (!published && published.error().code != Code::conflict) co_return published;
+  SKIFF_CO_CHECK(co_await publish_registry(client, after.registry_port));
   if (!ready) co_return make_error(Code::timeout, kNodeNotReady, ready.error().message);
   co_return Result<void>();
 }
@@ -275,8 +271,7 @@ std::string unavailable_features() {
 }
 
 bool has_kubectl() {
-  std::istringstream directories(cmdutil::getenv_or_empty("PATH"));
-  for (std::string directory; std::getline(directories, directory, ':');) {
+  for (const auto& directory : split_nonempty<std::string>(cmdutil::getenv_or_empty("PATH"), ":")) {
     if (::access((directory + "/kubectl").c_str(), X_OK) == 0) return true;
   }
   return false;

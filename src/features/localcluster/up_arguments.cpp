@@ -170,8 +170,7 @@ Result<void> check_nodes_exist(const char* flag, const std::vector<Entry>& entri
 }
 
 Result<void> check_port(const std::string& address, std::int64_t number) {
-  const ClusterPort port{static_cast<std::uint16_t>(number), false};
-  SKIFF_CHECK(open_host_port(address, port));
+  SKIFF_CHECK(open_host_port(address, {static_cast<std::uint16_t>(number), false}));
   return {};
 }
 
@@ -182,8 +181,7 @@ Result<void> check_ports(const cmdutil::LocalClusterSettings& s, const UpArgumen
   if (api) api = check_port("127.0.0.1", port);
   if (!api) return annotate(api.error(), "--address and --port");
   if (!requested.given.contains("registry-port")) return {};
-  const Result<void> registry = check_port("127.0.0.1", s.registry_port);
-  return registry ? registry : annotate(registry.error(), "--registry-port");
+  return annotate(check_port("127.0.0.1", s.registry_port), "--registry-port");
 }
 
 // The flag whose change needs a restart, or "".

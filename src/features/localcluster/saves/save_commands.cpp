@@ -57,10 +57,9 @@ std::string unready_cause(api::corev1::PodStatus status) {
 }
 
 Task<Result<PodProgress>> read_progress(client::HttpClient* client, const PodNames* wanted) {
-  const client::ListOptions all;
-  SKIFF_CO_TRY(const client::List pods, co_await client->list(client::resources::kPods, all));
+  SKIFF_CO_TRY(const client::List pods, co_await client->list(client::resources::kPods, {}));
   SKIFF_CO_TRY(const client::List slices,
-               co_await client->list(client::resources::kEndpointSlices, all));
+               co_await client->list(client::resources::kEndpointSlices, {}));
   std::set<std::string> unpublished;  // UIDs
   for (const client::ObjectPtr& slice : slices.items) {
     for (const auto endpoint : api::discoveryv1::EndpointSlice(slice->root()).endpoints()) {
