@@ -159,14 +159,9 @@ Result<void> parse_state_line(const std::string& line, State* state) {
 
 Task<Result<void>> read_state(Env env, ForkArguments arguments, State* state) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
-  http::ClientRequest request;
-  request.url = "/skiff/v1/state";
+  http::ClientRequest request{.url = "/skiff/v1/state"};
   if (arguments.revision > 0) request.url += fmt::format("?revision={}", arguments.revision);
-  SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
-  if (stream->status() != 200) {
-    SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_response(stream->status(), text);
-  }
+  SKIFF_CO_TRY(const auto stream, co_await cmdutil::open_stream(client.get(), std::move(request)));
   std::string rest;
   for (;;) {
     SKIFF_CO_TRY(const std::string chunk, co_await stream->read());

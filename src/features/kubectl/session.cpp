@@ -1,10 +1,6 @@
 #include "skiff/features/kubectl/session.hpp"
 
-#include <unistd.h>
-
 #include <algorithm>
-#include <cctype>
-#include <cstdlib>
 #include <filesystem>
 #include <iostream>
 #include <sstream>
@@ -157,13 +153,6 @@ void Session::report_error(const Error& error) {
 
 Task<Result<Value>> Session::get(std::string path, std::string accept) {
   return cmdutil::get_json(&client, std::move(path), std::move(accept));
-}
-
-Task<Result<std::unique_ptr<http::ResponseStream>>> Session::stream(http::ClientRequest get) {
-  SKIFF_CO_TRY(auto response, co_await client.stream(std::move(get)));
-  if (response->status() < 400) co_return std::move(response);
-  SKIFF_CO_TRY(const std::string body, co_await response->read_all(1U << 20U));
-  co_return client::error_from_response(response->status(), body);
 }
 
 TimePoint Session::deadline() const {

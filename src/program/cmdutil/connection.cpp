@@ -49,19 +49,24 @@ Result<api::Value> json_of(const Result<http::ClientResponse>& response) {
 
 Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
                                       std::string path, std::string body) {
-  http::ClientRequest request;
-  request.method = method;
-  request.url = std::move(path);
-  request.timeout = 60s;
+  http::ClientRequest request{.method = method, .url = std::move(path), .timeout = 60s};
   if (!body.empty()) request.headers.add("Content-Type", "application/json");
   request.body = std::move(body);
   co_return json_of(co_await client->request(std::move(request)));
 }
 
+Task<Result<std::unique_ptr<http::ResponseStream>>> open_stream(client::HttpClient* client,
+                                                                http::ClientRequest request,
+                                                                int expected) {
+  SKIFF_CO_TRY(auto response, co_await client->stream(std::move(request)));
+  if (response->status() == expected) co_return std::move(response);
+  SKIFF_CO_TRY(const std::string body, co_await response->read_all(1U << 20U));
+  co_return client::error_from_response(response->status(), body);
+}
+
 Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path,
                                   std::string accept) {
-  http::ClientRequest request;
-  request.url = std::move(path);
+  http::ClientRequest request{.url = std::move(path)};
   request.headers.add("Accept", std::move(accept));
   co_return json_of(co_await client->request(std::move(request)));
 }

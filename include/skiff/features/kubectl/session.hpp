@@ -85,8 +85,6 @@ class Session {
   client::Ref ref_of(const NamedResource& named) const;
   // GETs and parses a document.
   Task<Result<api::Value>> get(std::string path, std::string accept = "application/json");
-  // GETs a response of any length. An error status is returned as the error.
-  Task<Result<std::unique_ptr<http::ResponseStream>>> stream(http::ClientRequest get);
   // When --timeout from now is over; never, unless it is positive.
   TimePoint deadline() const;
 };

@@ -25,6 +25,11 @@ Result<api::Value> json_of(const Result<http::ClientResponse>& response);
 // Sends `body`, if any, as JSON, and parses the response. Waits for at most a minute.
 Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
                                       std::string path, std::string body = "");
+// Opens a response of any length. Another status than `expected` is returned as an error.
+Task<Result<std::unique_ptr<http::ResponseStream>>> open_stream(client::HttpClient* client,
+                                                                http::ClientRequest request,
+                                                                int expected = 200);
+
 // GETs `path` and parses the response.
 Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path,
                                   std::string accept = "application/json");

@@ -10,6 +10,7 @@
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -182,7 +183,7 @@ Task<std::string> Input::read() {
 Task<Result<std::unique_ptr<http::Channels>>> open_channels(Session* s, std::string path,
                                                             std::string protocol) {
   auto upgrade = [s, path](http::Headers headers) {
-    return s->stream({.url = path, .headers = std::move(headers), .timeout = 60s});
+    return cmdutil::open_stream(&s->client, {.url = path, .headers = headers, .timeout = 60s}, 101);
   };
   SKIFF_CO_TRY(auto socket,
                co_await http::WebSocket::connect(s->env, std::move(upgrade), std::move(protocol)));

@@ -1,5 +1,4 @@
 // kubectl get: prints server-side Tables, or objects in an -o format.
-#include <cstdio>
 
 #include "describe/description.hpp"
 #include "output.hpp"
@@ -8,6 +7,7 @@
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -292,10 +292,9 @@ Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions
   query.add("resourceVersion", options.resource_version);
   if (!options.label_selector.empty()) query.add("labelSelector", options.label_selector);
   if (!options.field_selector.empty()) query.add("fieldSelector", options.field_selector);
-  http::ClientRequest request;
-  request.url = client::path_of(ref) + "?" + query.to_string();
+  http::ClientRequest request{.url = client::path_of(ref) + "?" + query.to_string()};
   request.headers.add("Accept", accept);
-  SKIFF_CO_TRY(auto stream, co_await s->stream(std::move(request)));
+  SKIFF_CO_TRY(auto stream, co_await cmdutil::open_stream(&s->client, std::move(request)));
   std::string buffer;
   for (;;) {
     SKIFF_CO_TRY(const std::string chunk, co_await stream->read());

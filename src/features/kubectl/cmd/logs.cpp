@@ -10,6 +10,7 @@
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -104,7 +105,7 @@ Task<Result<void>> copy_log(Session* s, LogSource source, bool prefixed) {
   s->request.container = source.container;
   const client::Ref ref = client::resources::kPods.at(s->ns, source.pod).sub("log");
   const std::string url = client::path_of(ref) + log_query(s->request);
-  SKIFF_CO_TRY(auto stream, co_await s->stream({.url = url}));
+  SKIFF_CO_TRY(auto stream, co_await cmdutil::open_stream(&s->client, {.url = url}));
   const std::string prefix = "[pod/" + source.pod + "/" + source.container + "] ";
   bool at_line_start = true;
   for (;;) {
