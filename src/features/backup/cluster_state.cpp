@@ -17,8 +17,7 @@ namespace fs = std::filesystem;
 using store::Record;
 
 Task<Result<void>> fill(store::Log* log, std::vector<Record> records, store::Revision at) {
-  std::function<void(Record)> ignore = [](const Record&) {};
-  SKIFF_CO_TRY([[maybe_unused]] const store::Recovered empty, co_await log->replay(ignore));
+  SKIFF_CO_CHECK(co_await log->replay([](const Record&) {}));
   for (Record& r : records) r.previous = 0;  // snapshots contain no previous versions
   store::Recovered recovered;
   recovered.revision = recovered.compacted = recovered.resumable = at;
@@ -63,8 +62,7 @@ Task<Result<void>> build_database(Env env, store::SqliteOptions options,
   SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(options)));
   const Result<void> filled = co_await fill(log.get(), std::move(records), min_revision + 1);
   const Result<void> closed = co_await log->close();
-  if (!filled) co_return filled;
-  co_return closed;
+  co_return filled ? closed : filled;
 }
 
 Task<Result<ClusterState>> read_database(Env env, store::SqliteOptions options) {

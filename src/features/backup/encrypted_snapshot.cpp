@@ -47,10 +47,6 @@ struct ArchiveMetadata {
   }
 };
 
-struct FreeEntry {
-  void operator()(archive_entry* e) const noexcept { archive_entry_free(e); }
-};
-
 // Encrypts the archive while writing it to the file.
 class Writer {
  public:
@@ -67,7 +63,8 @@ class Writer {
     return check(archive_write_open(archive_, this, nullptr, write_callback, nullptr));
   }
   Result<void> begin(const std::string& name, std::uint64_t size, WallTime time) {
-    const std::unique_ptr<archive_entry, FreeEntry> entry(archive_entry_new());
+    const std::unique_ptr<archive_entry, void (*)(archive_entry*)> entry(archive_entry_new(),
+                                                                         archive_entry_free);
     archive_entry_set_pathname(entry.get(), name.c_str());
     archive_entry_set_size(entry.get(), static_cast<la_int64_t>(size));
     archive_entry_set_filetype(entry.get(), AE_IFREG);
@@ -292,10 +289,8 @@ class Reader {
     files::AtomicFile file(directory_ + "/" + kSnapshotEntry);
     SKIFF_CHECK(file.open());
     std::string chunk(kChunkBytes, '\0');
-    for (;;) {
-      const la_ssize_t n = archive_read_data(archive_, chunk.data(), chunk.size());
+    while (const la_ssize_t n = archive_read_data(archive_, chunk.data(), chunk.size())) {
       if (n < 0) return read_error();
-      if (n == 0) break;
       SKIFF_CHECK(file.write(std::string_view(chunk).substr(0, static_cast<std::size_t>(n))));
     }
     return file.commit();
@@ -339,7 +334,7 @@ bool is_encrypted(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
   std::string begin(pki::kAgeMagic.size(), '\0');
   in.read(begin.data(), static_cast<std::streamsize>(begin.size()));
-  return in.gcount() == static_cast<std::streamsize>(begin.size()) && begin == pki::kAgeMagic;
+  return begin == pki::kAgeMagic;
 }
 
 Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,

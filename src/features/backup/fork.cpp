@@ -2,7 +2,6 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <cstdio>
 #include <cstdlib>
 #include <filesystem>
 #include <map>
@@ -81,7 +80,7 @@ class ForkKubelets final : public controllers::LoopController {
     if (pod->deleting()) {
       const auto removed =
           co_await context_.client->remove(ref, {.grace_period_seconds = 0, .uid = pod->uid()});
-      if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+      SKIFF_CO_CHECK(ignore_error(Code::not_found, removed));
     } else if (!fails && (phase.empty() || phase == "Pending")) {
       api::Value patch = running_patch(*pod, format_time(now())).release();
       SKIFF_CO_CHECK(co_await context_.client->patch(ref.sub("status"), api::PatchType::merge,
@@ -210,9 +209,8 @@ void apply_isolation(ClusterState& state, WallTime now) {
   }
 }
 
-Task<Result<void>> build_fork_database(Env env, membership::EncryptionOptions options, State* state,
-                                       netlink::Ranges* service_cidr) {
-  SKIFF_CO_TRY(*service_cidr, netlink::Ranges::parse(state->service_cidr));
+Task<Result<void>> build_fork_database(Env env, membership::EncryptionOptions options,
+                                       State* state) {
   remove_published_keys(*state);
   remove_tokens(*state);
   apply_isolation(*state, env.clock->wall());
@@ -221,8 +219,7 @@ Task<Result<void>> build_fork_database(Env env, membership::EncryptionOptions op
   sqlite.path = options.data_dir + "/state.db";
   sqlite.durability = store::Durability::relaxed;
   sqlite.encryptor = encryption->encryptor();
-  std::vector<store::Record> records = std::move(state->records);
-  co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
+  co_return co_await build_database(env, sqlite, std::move(state->records), state->revision);
 }
 
 // They are blocked from the creation of the directory until the server handles them.
@@ -276,11 +273,9 @@ Result<int> run_fork(const ForkArguments& arguments, State& state, const std::st
                                        "--disable-admission-plugins=TaintNodesByCondition"};
   SKIFF_TRY(auto options, server::parse_server_options(flags));
   options.node.features.push_back(std::make_shared<ForkFeature>(state.revision));
-  netlink::Ranges service_cidr;
-  SKIFF_CHECK(cmdutil::run_task([&](Env env) {
-    return build_fork_database(env, options.membership.encryption, &state, &service_cidr);
-  }));
-  options.node.cluster.service_cidr = service_cidr;
+  SKIFF_TRY(options.node.cluster.service_cidr, netlink::Ranges::parse(state.service_cidr));
+  SKIFF_CHECK(cmdutil::run_task(
+      [&](Env env) { return build_fork_database(env, options.membership.encryption, &state); }));
   return server::run_server(std::move(options));
 }
 

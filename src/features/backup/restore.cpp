@@ -61,8 +61,7 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
               log.error().message);
     co_return kUnknownRevision;
   }
-  std::function<void(store::Record)> ignore = [](const store::Record&) {};
-  const auto recovered = co_await (*log)->replay(ignore);
+  const auto recovered = co_await (*log)->replay([](const store::Record&) {});
   SKIFF_CO_CHECK(co_await (*log)->close());
   co_return recovered ? recovered->revision : kUnknownRevision;
 }
@@ -113,12 +112,12 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, location.bucket, r.s3);
   if (!names_file(location)) {
-    const std::string prefix = folder_prefix(location);
-    SKIFF_CO_TRY(const auto objects, co_await bucket.list(prefix));
+    SKIFF_CO_TRY(const auto objects, co_await bucket.list(folder_prefix(location)));
     std::vector<std::string> names;
-    for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
+    for (const s3::Object& o : objects)
+      names.push_back(o.key.substr(folder_prefix(location).size()));
     SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.path));
-    location.key = prefix + name;
+    location.key = folder_prefix(location) + name;
   }
   print_out("fetching {}\n", location.to_string());
   const std::string file = stage + "/fetched";
@@ -172,8 +171,7 @@ Result<VerifiedSnapshot> decrypt_and_verify(const RestoreRequest& r, const std::
 }
 
 struct Encryptors {
-  std::shared_ptr<const store::Encryptor> for_snapshot;
-  std::shared_ptr<const store::Encryptor> for_database;
+  store::EncryptorPtr for_snapshot, for_database;
 };
 
 Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
@@ -280,9 +278,8 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(const VerifiedSnapshot verified, decrypt_and_verify(r, file, stage.path()));
   SKIFF_CO_CHECK(check_same_cluster(verified.info, r));
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));
-  store::SnapshotOptions load_options;
-  load_options.encryptor = encryptors.for_snapshot;
-  SKIFF_CO_TRY(ClusterState loaded, read_snapshot(verified.snapshot, load_options));
+  SKIFF_CO_TRY(ClusterState loaded,
+               read_snapshot(verified.snapshot, {.encryptor = encryptors.for_snapshot}));
   const std::string staged_database = stage.path() + "/state.db";
   store::SqliteOptions sqlite;
   sqlite.path = staged_database;
@@ -290,16 +287,14 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   // The cluster may have gone on without the existing database.
   const Revision min_revision =
       store::revision_after_fork(std::max(last, verified.info.revision), env.clock->wall());
-  std::vector<store::Record> records = std::move(loaded.records);
-  SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
+  SKIFF_CO_CHECK(co_await build_database(env, sqlite, std::move(loaded.records), min_revision));
   SKIFF_CO_TRY(const std::string backups,
                install_files(verified, r, staged_database, env.clock->wall()));
   print_out("restored {}: revision {}, {} keys{}\n", r.path, verified.info.revision,
             verified.info.keys, verified.pki.empty() ? "" : ", and the cluster's keys");
   if (!backups.empty()) print_out("the previous data is kept as {}\n", backups);
-  print_out("start the server to use it{}{}\n",
-            non_default_flags(verified.settings).empty() ? "" : ", with",
-            non_default_flags(verified.settings));
+  const std::string flags = non_default_flags(verified.settings);
+  print_out("start the server to use it{}{}\n", flags.empty() ? "" : ", with", flags);
   co_return Result<void>();
 }
 

@@ -1,11 +1,12 @@
 #include "routes.hpp"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 
-#include <fstream>
 #include <set>
 
 #include "server_snapshots.hpp"
+#include "skiff/lib/base/descriptor_io.hpp"
 #include "state_export.hpp"
 
 namespace skiff::backup {
@@ -64,29 +65,25 @@ Task<Result<void>> serve_snapshot_file(registry::Registry* registry, ServerSnaps
                                        RouteCall* call) {
   SKIFF_CO_CHECK(co_await authorize_export(&registry->catalog(), call));
   SKIFF_CO_TRY(const store::SnapshotInfo info, co_await snapshots->take(true));
-  std::ifstream file(info.path, std::ios::binary);
+  const UniqueFd file(::open(info.path.c_str(), O_RDONLY | O_CLOEXEC));
   // Unlink the open file, so that nothing is left behind if the client disconnects.
-  const bool open = static_cast<bool>(file);
   std::remove(info.path.c_str());
-  if (!open) co_return Error{Code::internal, "failed to read the saved snapshot"};
+  if (!file) co_return Error{Code::internal, "failed to read the saved snapshot"};
   http::Response head = http::Response::make(200, "application/octet-stream", {});
   head.compressible = false;
   head.headers.add("Skiff-Revision", fmt::to_string(info.revision));
   head.headers.add("Skiff-Bytes", fmt::to_string(info.bytes));
   SKIFF_CO_CHECK(co_await call->start_stream(std::move(head)));
-  std::uint64_t sent = 0;
-  while (true) {
-    std::string chunk(kDownloadChunkBytes, '\0');
-    const std::size_t length = co_await registry->env().blocking->run([&] {
-      file.read(chunk.data(), static_cast<std::streamsize>(chunk.size()));
-      return static_cast<std::size_t>(file.gcount());
-    });
-    if (length == 0) break;
-    chunk.resize(length);
-    sent += length;
-    SKIFF_CO_CHECK(co_await call->exchange().write({std::move(chunk)}));
+  for (std::uint64_t sent = 0; sent < info.bytes;) {
+    auto chunk = co_await registry->env().blocking->run(
+        [&] { return files::read_at(file.get(), sent, kDownloadChunkBytes, info.path); });
+    if (!chunk || chunk->empty()) {
+      call->exchange().abort();  // so that the client notices the truncation
+      break;
+    }
+    sent += chunk->size();
+    SKIFF_CO_CHECK(co_await call->exchange().write({std::move(*chunk)}));
   }
-  if (sent != info.bytes) call->exchange().abort();  // so that the client notices the truncation
   co_return Result<void>();
 }
 

@@ -75,16 +75,13 @@ void SnapshotUploader::trigger() {
 
 Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.location);
-  const std::string directory = options_.directory;
   SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(prefix));
   std::vector<std::string> remote_names;
   for (const s3::Object& o : objects) remote_names.push_back(o.key.substr(prefix.size()));
-  auto make_plan = [options = options_, remote_names] {
-    return plan_own_uploads(options, remote_names);
-  };
-  SKIFF_CO_TRY(const UploadPlan plan, co_await env_.blocking->run(std::move(make_plan)));
+  const auto make_plan = [&] { return plan_own_uploads(options_, remote_names); };
+  SKIFF_CO_TRY(const UploadPlan plan, co_await env_.blocking->run(make_plan));
   for (const std::string& name : plan.send) {
-    SKIFF_CO_CHECK(co_await bucket_.put(prefix + name, directory + "/" + name));
+    SKIFF_CO_CHECK(co_await bucket_.put(prefix + name, options_.directory + "/" + name));
     last_uploaded_ = name;
     log::info("backup", "snapshot uploaded",
               {{"to", options_.location.to_string()}, {"file", name}});

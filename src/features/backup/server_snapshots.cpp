@@ -23,9 +23,7 @@ SnapshotSchedulerOptions snapshot_scheduler_options(Env env, const daemon::NodeO
   const std::string& file = settings.targets.passphrase_file;
   if (file.empty()) return o;
   o.owner = snapshot_owner(options.node_name, identity.permanent_id);
-  ClusterKeys keys;
-  keys.directory = options.data_dir + "/pki";
-  keys.settings = options.shared_settings();
+  const ClusterKeys keys{options.data_dir + "/pki", "", options.shared_settings()};
   // The file is read each time: a new passphrase counts from the next snapshot on.
   o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
                                              const std::string& encrypted) -> Result<void> {
@@ -54,9 +52,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   store::Store& store = server.registry.store();
   SnapshotSchedulerOptions scheduler =
       snapshot_scheduler_options(env, options, settings, server.identity, server.encryption);
-  store::SnapshotOptions save_options;
-  save_options.cluster = server.identity.permanent_id;
-  save_options.encryptor = server.encryption.encryptor();
+  const store::SnapshotOptions save_options{server.identity.permanent_id, scheduler.encryptor};
   auto save = [env, &store, save_options](std::string path) {
     return store::save_snapshot(env, store, std::move(path), save_options);
   };

@@ -11,6 +11,7 @@
 #include "commands.hpp"
 #include "encrypted_snapshot.hpp"
 #include "restore.hpp"
+#include "s3/sign.hpp"
 #include "s3_upload.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -57,9 +58,8 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
 
 Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
-  http::ClientRequest request;
-  request.url = "/skiff/v1/snapshot";
-  request.timeout = 10min;  // until the first byte: the server writes its file first
+  // The timeout is for the first byte: the server writes its file first.
+  http::ClientRequest request{.url = "/skiff/v1/snapshot", .timeout = 10min};
   SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
   if (stream->status() != 200) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
@@ -117,8 +117,7 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   sqlite.encryptor = encryptor;
   SKIFF_CO_TRY(ClusterState state, co_await read_database(env, std::move(sqlite)));
   if (uses_raft) SKIFF_CO_CHECK(apply_raft_log(state, arguments.data_dir, encryptor.get()));
-  store::SnapshotOptions save_options;
-  save_options.encryptor = encryptor;
+  store::SnapshotOptions save_options{.encryptor = encryptor};
   if (const auto cluster = membership::read_permanent_id(arguments.data_dir + "/pki"))
     save_options.cluster = *cluster;
   co_return write_snapshot(state, arguments.path, save_options, env.clock->wall());
@@ -188,11 +187,8 @@ struct TempFile {
 };
 
 std::string encrypted_name(Env env, const SnapshotInfo& info) {
-  SnapshotName name;
-  name.time = env.clock->wall();
-  name.revision = info.revision;
-  name.owner = snapshot_owner("by-hand", info.cluster);
-  return name.to_string();
+  const std::string owner = snapshot_owner("by-hand", info.cluster);
+  return SnapshotName{env.clock->wall(), info.revision, owner}.to_string();
 }
 
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
@@ -234,11 +230,8 @@ Task<Result<void>> save(Env env, SnapshotArguments arguments) {
   if (s3::ObjectUrl::has_scheme(arguments.path)) {
     co_return bad_request("snapshots uploaded to S3 must be encrypted; set --passphrase-file FILE");
   }
-  if (arguments.path.empty()) {
-    std::string now = format_time(env.clock->wall());
-    std::erase_if(now, [](char c) { return c == ':' || c == '-'; });
-    arguments.path = "skiff-" + now + ".snapshot";
-  }
+  if (arguments.path.empty())
+    arguments.path = "skiff-" + s3::compact_time(env.clock->wall()) + ".snapshot";
   SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, arguments));
   print_saved(saved, arguments.path);
   print_out(
@@ -253,17 +246,15 @@ void print_list(const std::vector<SnapshotEntry>& items, const cmdutil::OutputFl
     return cmdutil::print_json(api::encode_record(api::ItemList<SnapshotEntry>{items}));
   std::size_t width = 30;
   for (const SnapshotEntry& i : items) width = std::max(width, i.file.size());
-  const int w = static_cast<int>(width);
-  print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", "FILE", w, "REVISION", "TIME", "KEYS",
+  print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", "FILE", width, "REVISION", "TIME", "KEYS",
             "BYTES", "VERIFIED");
   for (const SnapshotEntry& i : items) {
-    const std::string& file = i.file;
     if (!i.problem.empty()) {
-      print_out("{:<{}} {:<58} no: {}\n", file, w, "", i.problem);
+      print_out("{:<{}} {:<58} no: {}\n", i.file, width, "", i.problem);
       continue;
     }
     const std::string keys = i.keys ? fmt::to_string(*i.keys) : "-";
-    print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", file, w, i.revision, i.time, keys,
+    print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", i.file, width, i.revision, i.time, keys,
               i.bytes.value_or(0), i.whole.value_or(false) ? "yes" : "encrypted");
   }
 }

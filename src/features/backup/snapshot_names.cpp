@@ -1,4 +1,5 @@
 #include "snapshot_names.hpp"
+#include "s3/sign.hpp"
 
 #include <fmt/format.h>
 
@@ -11,20 +12,15 @@ constexpr std::string_view kPrefix = "skiff-";
 constexpr std::size_t kStampLength = 16;  // 20261124T101500Z
 constexpr std::size_t kClusterLength = 8;
 
-std::optional<WallTime> stamp_time(std::string_view stamp) {
-  const std::string s(stamp);
-  const auto t = parse_time(s.substr(0, 4) + "-" + s.substr(4, 2) + "-" + s.substr(6, 5) + ":" +
-                            s.substr(11, 2) + ":" + s.substr(13));
-  if (!t) return std::nullopt;
-  return *t;
+Result<WallTime> stamp_time(const std::string& s) {
+  return parse_time(s.substr(0, 4) + "-" + s.substr(4, 2) + "-" + s.substr(6, 5) + ":" +
+                    s.substr(11, 2) + ":" + s.substr(13));
 }
 
 }  // namespace
 
 std::string SnapshotName::to_string() const {
-  std::string stamp = format_time(time);
-  std::erase_if(stamp, [](char c) { return c == '-' || c == ':'; });
-  std::string out = fmt::format("{}{}-r{}", kPrefix, stamp, revision);
+  std::string out = fmt::format("{}{}-r{}", kPrefix, s3::compact_time(time), revision);
   if (owner.empty()) return out + std::string(kSnapshotSuffix);
   return out + "-" + owner + std::string(kEncryptedSuffix);
 }
@@ -35,8 +31,8 @@ std::optional<SnapshotName> SnapshotName::parse(std::string_view file) {
   file.remove_prefix(kPrefix.size());
   file.remove_suffix(encrypted ? kEncryptedSuffix.size() : kSnapshotSuffix.size());
   SnapshotName out;
-  const auto time = file.size() > kStampLength ? stamp_time(file.substr(0, kStampLength))
-                                               : std::optional<WallTime>();
+  if (file.size() <= kStampLength) return {};
+  const auto time = stamp_time(std::string(file.substr(0, kStampLength)));
   if (!time) return {};
   out.time = *time;
   file.remove_prefix(kStampLength);

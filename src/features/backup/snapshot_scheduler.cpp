@@ -136,17 +136,14 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
   if (encrypted) {
     plain = options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid();
   }
-  std::function<Result<void>()> prepare = [options = options_, plain, path, first] {
-    const std::vector<std::string> names = {fs::path(plain).filename().string(),
-                                            fs::path(path).filename().string()};
-    return prepare_directory(options, names, first);
-  };
-  const Result<void> prepared = co_await env_.blocking->run(prepare);
+  const Result<void> prepared = co_await env_.blocking->run([&] {
+    return prepare_directory(options_, {fs::path(plain).filename(), fs::path(path).filename()},
+                             first);
+  });
   // A download must be possible while the data directory, which holds the list, is full.
   if (!prepared && kept) co_return prepared.error();
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain));
-  std::function<Result<void>()> finish = [options = options_, plain, path, kept,
-                                          encrypted]() -> Result<void> {
+  const auto finish = [&, &options = options_]() -> Result<void> {
     const Result<SnapshotInfo> verified = verify_snapshot(plain, options.encryptor);
     Result<void> done;
     if (!verified) done = verified.error();

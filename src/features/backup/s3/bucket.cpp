@@ -87,11 +87,7 @@ std::string sanitize(std::string text) {
   return text;
 }
 
-struct ErrorHint {
-  std::string_view code;
-  std::string_view text;
-};
-constexpr ErrorHint kErrorHints[] = {
+constexpr std::pair<std::string_view, const char*> kErrorHints[] = {
     {"NoSuchBucket", "create the bucket first"},
     {"NoSuchKey", "list snapshots with skiff snapshot ls"},
     {"InvalidAccessKeyId", "the access key is unknown"},
@@ -111,16 +107,14 @@ Code code_of(int status) {
 }  // namespace
 
 Bucket::Bucket(Env env, std::string name, Settings settings)
-    : env_(env), name_(std::move(name)), settings_(std::move(settings)), client_(env, [this] {
-        http::ClientOptions o;
-        o.tls.ca_pem = settings_.ca_pem;
-        return o;
-      }()) {}
+    : env_(env),
+      name_(std::move(name)),
+      settings_(std::move(settings)),
+      client_(env, {.tls = {.ca_pem = settings_.ca_pem}}) {}
 
 // Each attempt is signed again, because signatures expire within minutes.
 Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
-  const std::function<Result<Credentials>()> read = settings_.credentials;
-  SKIFF_CO_TRY(const Credentials credentials, co_await env_.blocking->run(read));
+  SKIFF_CO_TRY(const Credentials credentials, co_await env_.blocking->run(settings_.credentials));
   SKIFF_CO_TRY(http::Url url, http::Url::parse(settings_.endpoint));
   SigningInput signing;
   signing.path = "/" + http::percent_encode(call.key, "/");
@@ -162,9 +156,7 @@ Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
     SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(call));
     Result<http::ClientResponse> response = co_await client_.request(std::move(request));
     if (response && response->status / 100 == 2) co_return response;
-    if (is_transient(response)) {
-      if (co_await wait_before_retry(attempt)) continue;
-    }
+    if (is_transient(response) && co_await wait_before_retry(attempt)) continue;
     if (response)
       co_return error_from_response(response->status, response->body, object_url.to_string());
     Error error = annotate(response.error(), object_url.to_string());
@@ -182,26 +174,19 @@ Task<Result<std::vector<Object>>> Bucket::list(std::string prefix) {
     if (!prefix.empty()) call.query.add("prefix", prefix);
     if (!next.empty()) call.query.add("continuation-token", next);
     SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
-    auto found = parse_page(response.body, prefix);
-    if (!found) co_return annotate(found.error(), "s3://" + name_);
-    for (Object& o : found->objects) out.push_back(std::move(o));
-    if (found->next.empty()) {
-      std::sort(out.begin(), out.end(),
-                [](const Object& a, const Object& b) { return a.key < b.key; });
-      co_return out;
-    }
-    next = std::move(found->next);
+    SKIFF_CO_TRY(Page found, annotate(parse_page(response.body, prefix), "s3://" + name_));
+    std::ranges::move(found.objects, std::back_inserter(out));
+    next = std::move(found.next);
+    if (!next.empty()) continue;
+    std::ranges::sort(out, {}, &Object::key);
+    co_return out;
   }
   co_return Error{Code::invalid, "s3://" + name_ + ": the object listing has too many pages"};
 }
 
 Task<Result<void>> Bucket::remove(std::string key) {
-  Call call;
-  call.method = http::Method::delete_;
-  call.key = std::move(key);
-  const auto response = co_await perform(std::move(call));
-  if (response || response.error().code == Code::not_found) co_return Result<void>();
-  co_return response.error();
+  co_return ignore_error(
+      Code::not_found, co_await perform({.method = http::Method::delete_, .key = std::move(key)}));
 }
 
 namespace {
@@ -222,7 +207,7 @@ Result<void> resume_download(UniqueFd& fd, const std::string& path, std::uint64_
 
 // Runs off the event loop, because reading and hashing take tens of milliseconds.
 Task<Result<Part>> read_part(Env env, std::string file, std::uint64_t from, std::uint64_t size) {
-  const std::function<Result<Part>()> read = [file, from, size]() -> Result<Part> {
+  return env.blocking->run([file, from, size]() -> Result<Part> {
     const UniqueFd in(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
     if (!in) return errno_error(errno, "failed to read " + file);
     Part out;
@@ -231,8 +216,7 @@ Task<Result<Part>> read_part(Env env, std::string file, std::uint64_t from, std:
       return Error{Code::conflict, file + " was truncated while being read"};
     out.hash = pki::sha256_hex(out.bytes);
     return out;
-  };
-  co_return co_await env.blocking->run(read);
+  });
 }
 
 }  // namespace
@@ -243,25 +227,18 @@ Task<Result<void>> Bucket::put(std::string key, std::string file) {
   if (ec) co_return errno_error(ec.value(), "failed to read " + file);
   if (size > kMinPartBytes) co_return co_await put_parts(std::move(key), std::move(file), size);
   SKIFF_CO_TRY(Part part, co_await read_part(env_, file, 0, size));
-  Call call;
-  call.method = http::Method::put;
-  call.key = std::move(key);
-  call.body = std::move(part.bytes);
-  call.body_hash = std::move(part.hash);
+  Call call{http::Method::put, std::move(key), {}, std::move(part.bytes), std::move(part.hash)};
   SKIFF_CO_CHECK(co_await perform(std::move(call)));
   co_return Result<void>();
 }
 
 Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uint64_t size) {
-  Call begin;
-  begin.method = http::Method::post;
-  begin.key = key;
+  Call begin{.method = http::Method::post, .key = key};
   begin.query.add("uploads", "");
   SKIFF_CO_TRY(const http::ClientResponse begun, co_await perform(std::move(begin)));
   const auto upload_id = required_element(begun.body, "InitiateMultipartUploadResult/UploadId");
   if (!upload_id) co_return annotate(upload_id.error(), ObjectUrl{name_, key}.to_string());
-  Call end;
-  end.key = key;
+  Call end{.key = key};
   end.query.add("uploadId", *upload_id);
   auto list = co_await send_parts(key, file, size, *upload_id);
   Error error;
@@ -295,13 +272,9 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
   std::uint64_t number = 1;
   for (std::uint64_t from = 0; from < size; from += step, ++number) {
     SKIFF_CO_TRY(Part part, co_await read_part(env_, file, from, std::min(step, size - from)));
-    Call call;
-    call.method = http::Method::put;
-    call.key = key;
+    Call call{http::Method::put, key, {}, std::move(part.bytes), std::move(part.hash)};
     call.query.add("partNumber", fmt::to_string(number));
     call.query.add("uploadId", upload_id);
-    call.body = std::move(part.bytes);
-    call.body_hash = std::move(part.hash);
     SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
     const std::string_view tag = response.headers.get("ETag");
     if (tag.empty()) {
@@ -321,9 +294,7 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
     const auto completed = co_await receive(key, file, &received);
     if (completed && *completed) co_return Result<void>();
     if (received > before) attempt = 0;  // progress resets the retry count
-    bool again = false;
-    if (completed) again = co_await wait_before_retry(attempt);
-    if (again) continue;
+    if (completed && co_await wait_before_retry(attempt)) continue;
     std::error_code ec;
     std::filesystem::remove(file, ec);
     if (!completed) co_return completed.error();
@@ -334,16 +305,12 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
 
 // Returns false if the download was interrupted and can resume at offset `received`.
 Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* received) {
-  Call call;
-  call.key = key;
+  Call call{.key = key};
   if (*received > 0) call.headers.add("Range", fmt::format("bytes={}-", *received));
   SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(call)));
   const auto stream = co_await client_.stream(std::move(request));
-  if (!stream) {
-    const bool transient = is_transient(stream.error());
-    if (transient) co_return false;
-    co_return stream.error();
-  }
+  if (!stream && is_transient(stream.error())) co_return false;
+  if (!stream) co_return stream.error();
   const int status = (*stream)->status();
   if (status != 200 && status != 206) {
     const auto body = co_await (*stream)->read_all(kMaxResponseBytes);
@@ -363,25 +330,18 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
   UniqueFd out;
   const std::uint64_t from = *received;
   SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return resume_download(out, file, from); }));
-  std::string buffer;
-  const std::function<Result<void>()> write = [&] {
-    return files::write_all(out.get(), buffer, file);
-  };
-  bool ended = false;
-  while (!ended) {
-    buffer.clear();
-    while (buffer.size() < kMebibyte && !ended) {
-      auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", stream->read());
-      if (!part) {
-        SKIFF_CO_CHECK(co_await env_.blocking->run(write));
-        *received += buffer.size();
-        co_return false;
-      }
-      ended = part->empty();
-      buffer += *part;
+  for (bool ended = false; !ended;) {
+    std::string buffer;
+    Result<std::string> part = std::string();
+    while (part && buffer.size() < kMebibyte && !ended) {
+      part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", stream->read());
+      ended = part && part->empty();
+      if (part) buffer += *part;
     }
-    SKIFF_CO_CHECK(co_await env_.blocking->run(write));
+    SKIFF_CO_CHECK(
+        co_await env_.blocking->run([&] { return files::write_all(out.get(), buffer, file); }));
     *received += buffer.size();
+    if (!part) co_return false;
   }
   const int error =
       co_await env_.blocking->run([&] { return ::fsync(out.get()) == 0 ? 0 : errno; });
@@ -394,8 +354,7 @@ bool is_transient(const Result<http::ClientResponse>& response) {
     return response.error().code == Code::unavailable || response.error().code == Code::timeout;
   }
   static constexpr int kRetryableStatuses[] = {408, 429, 500, 502, 503, 504};
-  return std::find(std::begin(kRetryableStatuses), std::end(kRetryableStatuses),
-                   response->status) != std::end(kRetryableStatuses);
+  return std::ranges::count(kRetryableStatuses, response->status) != 0;
 }
 
 Error error_from_response(int status, const std::string& body, const std::string& what) {
@@ -418,8 +377,8 @@ Error error_from_response(int status, const std::string& body, const std::string
   out += code;
   if (!message.empty()) out += ": " + message;
   if (!region.empty()) return {code_of(status), out + " (--s3-region " + region + ")"};
-  for (const ErrorHint& a : kErrorHints) {
-    if (a.code == code) out += " (" + std::string(a.text) + ")";
+  for (const auto& [known, hint] : kErrorHints) {
+    if (known == code) out += fmt::format(" ({})", hint);
   }
   return {code_of(status), out};
 }

@@ -7,6 +7,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/message.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::s3 {
 namespace {
@@ -29,12 +30,7 @@ constexpr std::string_view kCredentialsHint =
 
 }  // namespace
 
-Environment process_environment() {
-  return [](const char* name) {
-    const char* value = std::getenv(name);
-    return std::string(value == nullptr ? "" : value);
-  };
-}
+Environment process_environment() { return cmdutil::getenv_or_empty; }
 
 Result<void> Settings::complete(const Environment& environment) {
   if (region.empty()) region = first_of(environment, {"AWS_REGION", "AWS_DEFAULT_REGION"});
@@ -119,9 +115,7 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
   if (!text) return annotate(text.error(), "credentials for S3");
   std::string profile = environment("AWS_PROFILE");
   if (profile.empty()) profile = "default";
-  auto found = parse_credentials(*text, profile);
-  if (!found) return annotate(found.error(), path);
-  return found;
+  return annotate(parse_credentials(*text, profile), path);
 }
 
 Result<ObjectUrl> ObjectUrl::parse(std::string_view text) {

@@ -21,9 +21,8 @@ using Environment = std::function<std::string(const char* name)>;
 Environment process_environment();
 
 enum class AddressingStyle : std::uint8_t {
-  automatic,  // dns for Amazon's own endpoints, else path
-  dns,        // https://BUCKET.ENDPOINT/KEY
-  path,       // https://ENDPOINT/BUCKET/KEY
+  dns,   // https://BUCKET.ENDPOINT/KEY
+  path,  // https://ENDPOINT/BUCKET/KEY
 };
 
 struct Settings {

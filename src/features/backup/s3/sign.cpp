@@ -8,18 +8,14 @@
 #include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::s3 {
-namespace {
 
 using pki::hmac;
 
-// "20130524T000000Z"
-std::string compact_time(WallTime now) {
-  std::string text = format_time(now);
+std::string compact_time(WallTime time) {
+  std::string text = format_time(time);
   std::erase_if(text, [](char c) { return c == '-' || c == ':'; });
   return text;
 }
-
-}  // namespace
 
 std::string canonical_query(const http::Query& query) {
   std::vector<std::string> parts;

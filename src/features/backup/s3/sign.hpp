@@ -17,6 +17,9 @@ struct SigningInput {
   std::string body_hash;
 };
 
+// "20130524T000000Z"
+std::string compact_time(WallTime time);
+
 // The query as it is signed, and as it must go on the wire: encoded and in order.
 std::string canonical_query(const http::Query& query);
 

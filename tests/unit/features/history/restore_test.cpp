@@ -131,7 +131,9 @@ TEST_CASE("a namespace is restored in dependency order") {
     text += s.type == RestoreStep::Type::create   ? "create "
             : s.type == RestoreStep::Type::update ? "update "
                                                   : "remove ";
-    text += s.name + s.uid + s.resource_version + "\n";
+    const api::ObjectView live(s.document);
+    const bool removes = s.type == RestoreStep::Type::remove;
+    text += s.name + (removes ? live.uid() + live.resource_version() : "") + "\n";
   }
   CHECK(text == "create gone\ncreate w\nupdate c\nremove extrae7\n");
 }
