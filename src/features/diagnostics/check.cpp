@@ -4,10 +4,8 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
-#include <cstdio>
 #include <filesystem>
 
-#include "check_security.hpp"
 #include "commands.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/record.hpp"
@@ -26,6 +24,7 @@
 #include "skiff/program/agent/test_pods.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/storage/store/log.hpp"
 
@@ -106,20 +105,16 @@ std::string format_bytes(std::uint64_t bytes) {
   return n < 1e9 ? fmt::format("{:.1f} MB", n / 1e6) : fmt::format("{:.1f} GB", n / 1e9);
 }
 
-// Fetches the metrics of this data directory's server; empty if it is not running.
-Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
-  auto access = co_await client::load_kubeconfig(env, data_dir + "/kubeconfig", "");
-  if (!access) co_return;
-  client::HttpClient client(env, std::move(*access));
-  auto response = co_await client.request({.url = "/metrics", .timeout = 5s});
-  if (response && response->status == 200) *out = std::move(response->body);
-}
-
+// Empty if this data directory's server is not running.
 std::optional<store::WriteSummary> fetch_write_summary(const std::string& data_dir) {
-  std::string text;
-  run_standalone([&](Env env) { return read_metrics(env, data_dir, &text); });
-  if (text.empty()) return std::nullopt;
-  return store::summarize_writes(text, RealClock().wall());
+  std::optional<store::WriteSummary> out;
+  (void)cmdutil::run_task([&](Env env) -> Task<Result<void>> {
+    SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
+    SKIFF_CO_TRY(const auto metrics, co_await client->request({.url = "/metrics", .timeout = 5s}));
+    if (metrics.status == 200) out = store::summarize_writes(metrics.body, env.clock->wall());
+    co_return Result<void>();
+  });
+  return out;
 }
 
 // Startup writes a burst of data, so an early daily estimate would be misleading.
@@ -216,13 +211,11 @@ Requirement check_container() {
   return out;
 }
 
-Task<void> query_cri_version(Env env, std::string socket, Result<std::string>* out) {
-  *out = co_await runtime::check_remote_runtime(env, socket);
-}
-
 Requirement check_cri_runtime(const std::string& socket) {
   Result<std::string> version = std::string();
-  run_standalone([&](Env env) { return query_cri_version(env, socket, &version); });
+  run_standalone([&](Env env) -> Task<void> {
+    version = co_await runtime::check_remote_runtime(env, socket);
+  });
   return describe_finding({"CRI runtime", version.has_value(),
                            version ? *version + " is ready; skiff status starts a container in it"
                                    : version.error().message,

@@ -68,8 +68,7 @@ Task<Result<void>> read(client::Client* client, Cluster* cluster) {
   SKIFF_CO_CHECK(co_await list_into(client, &cluster->ingress_classes));
   SKIFF_CO_CHECK(co_await list_into(client, &cluster->policies));
   SKIFF_CO_CHECK(co_await list_into(client, &cluster->namespaces));
-  SKIFF_CO_CHECK(co_await list_into(client, &cluster->secrets));
-  co_return Result<void>();
+  co_return co_await list_into(client, &cluster->secrets);
 }
 
 struct CheckResults {
@@ -317,12 +316,11 @@ Task<Result<void>> report_measurements(Env env, client::HttpClient* client,
 Task<Result<void>> check(Env env, cmdutil::ClusterSelector selector,
                          std::vector<std::string> endpoints, std::chrono::milliseconds timeout,
                          CheckResults* results) {
-  SKIFF_CO_TRY(auto access, co_await cmdutil::load_access(env, selector));
-  client::HttpClient client(env, std::move(access));
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, selector));
   Cluster cluster;
-  SKIFF_CO_CHECK(co_await read(&client, &cluster));
+  SKIFF_CO_CHECK(co_await read(client.get(), &cluster));
   if (endpoints.empty()) {
-    SKIFF_CO_CHECK(co_await report_measurements(env, &client, timeout, results));
+    SKIFF_CO_CHECK(co_await report_measurements(env, client.get(), timeout, results));
     report_cluster(cluster, *results);
   } else {
     report_path(cluster, endpoints[0], endpoints[1], *results);

@@ -2,7 +2,7 @@
 //
 // Where possible it tests actual behavior: anonymous requests, file modes, and API requests as
 // other users. Controls about files or processes that skiff does not have are reported as such.
-#include "check_security.hpp"
+#include "commands.hpp"
 
 #include <sys/stat.h>
 

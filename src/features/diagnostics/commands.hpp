@@ -9,6 +9,8 @@ namespace skiff::diagnostics {
 
 Result<int> check_main(cmdutil::CommandLine& line);
 Result<int> check_network_main(cmdutil::CommandLine& line);
+// `skiff check security`: runs the CIS Kubernetes Benchmark checks on the server of `data_dir`.
+Result<int> check_security(const std::string& data_dir, bool json);
 Result<int> status_main(cmdutil::CommandLine& line);
 Result<int> support_main(cmdutil::CommandLine& line);
 Result<int> why_main(cmdutil::CommandLine& line);

@@ -40,15 +40,14 @@ void check_node(Node node, Health& out) {
   const auto& name = node.name();
   const auto ready = api::find_condition(node.status(), "Ready");
   const auto& local_cluster = node.labels()[wellknown::kLocalCluster];
-  if (ready.status() != "True" && !local_cluster.empty()) {
-    out.warnings.push_back(
-        {"node " + name + " is not ready: " + ready.message(),
-         "skiff up " + cmdutil::shell_word(local_cluster) + " starts nodes that have stopped"});
-  } else if (ready.status() != "True") {
+  if (ready.status() != "True") {
     out.warnings.push_back({"node " + name + " is not ready: " + ready.message(),
-                            "restart skiff on that node; if the machine is permanently lost: skiff "
-                            "kubectl delete node " +
-                                cmdutil::shell_word(name)});
+                            local_cluster.empty()
+                                ? "restart skiff on that node; if the machine is permanently lost: "
+                                  "skiff kubectl delete node " +
+                                      cmdutil::shell_word(name)
+                                : "skiff up " + cmdutil::shell_word(local_cluster) +
+                                      " starts nodes that have stopped"});
   } else if (node.spec().unschedulable()) {
     out.warnings.push_back(
         {"node " + name + " is cordoned", "skiff kubectl uncordon " + cmdutil::shell_word(name)});

@@ -21,36 +21,24 @@ struct TargetText {
   const char* advice;
 };
 
-TargetText text_of(Target target) {
-  switch (target) {
-    case Target::local_pods:
-      return {"each other", "check that node's firewall and routing rules for forwarded traffic"};
-    case Target::remote_pods:
-      return {"pods on other nodes",
-              "check each node's --node-ip, and that firewalls and the network between the nodes "
-              "pass pod traffic"};
-    case Target::services:
-      return {"Services",
-              "check that node's log, and its firewall and routing rules for the Service CIDR"};
-    case Target::api_server:
-      return {"the API server",
-              "check that node's firewall, and that it reaches the addresses in skiff kubectl get "
-              "endpointslice -n default kubernetes"};
-    case Target::dns:
-      return {"cluster DNS", "check that node's log, and its firewall rules for port 53"};
-    case Target::upstream_dns:
-      return {"the upstream nameserver",
-              "check the nameservers in that node's resolv.conf or in the ConfigMap "
-              "kube-system/kube-dns, and firewalls on the way to them; on an air-gapped node, set "
-              "--resolv-conf /dev/null"};
-    case Target::outside:
-      return {"hosts outside the cluster",
-              "the node itself reaches them, so check its rules for forwarding and masquerading"};
-    case Target::ingress:
-      break;
-  }
-  return {"the Ingress proxy", "check that node's log, and its firewall rules for that port"};
-}
+// In the order of Target.
+constexpr TargetText kTargetTexts[] = {
+    {"each other", "check that node's firewall and routing rules for forwarded traffic"},
+    {"pods on other nodes",
+     "check each node's --node-ip, and that firewalls and the network between the nodes pass pod "
+     "traffic"},
+    {"Services", "check that node's log, and its firewall and routing rules for the Service CIDR"},
+    {"the API server",
+     "check that node's firewall, and that it reaches the addresses in skiff kubectl get "
+     "endpointslice -n default kubernetes"},
+    {"cluster DNS", "check that node's log, and its firewall rules for port 53"},
+    {"the upstream nameserver",
+     "check the nameservers in that node's resolv.conf or in the ConfigMap kube-system/kube-dns, "
+     "and firewalls on the way to them; on an air-gapped node, set --resolv-conf /dev/null"},
+    {"hosts outside the cluster",
+     "the node itself reaches them, so check its rules for forwarding and masquerading"},
+    {"the Ingress proxy", "check that node's log, and its firewall rules for that port"}};
+static_assert(std::size(kTargetTexts) == static_cast<std::size_t>(Target::ingress) + 1);
 
 bool has_family(const agent::TestPodInfo& pod, const netlink::IpAddress& address) {
   return std::ranges::count(pod.addresses, address.v6, &netlink::IpAddress::v6) != 0;
@@ -231,7 +219,7 @@ std::vector<Measurement> summarize_probes(const TestedNode& tested, const ProbeP
   if (targets.contains(Target::dns) && !targets[Target::dns].subjects.empty())
     targets.erase(Target::upstream_dns);  // it was not asked
   for (const auto& [target, failures] : targets) {
-    const TargetText text = text_of(target);
+    const TargetText text = kTargetTexts[static_cast<std::size_t>(target)];
     if (failures.subjects.empty()) {
       out.push_back(
           {Measurement::Outcome::passed, fmt::format("pods on node {} reach {}", node, text.name)});

@@ -1,6 +1,7 @@
 #include "related_workloads.hpp"
 
 #include "ingress_backends.hpp"
+#include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -50,18 +51,13 @@ class RelatedObjects {
       if (!api::is_condition_true(job, "Complete")) continue;
       last_success = std::max<std::string>(last_success, job.metadata().creation_timestamp());
     }
-    api::Value current = api::Value::array();
-    for (const auto job : api::batchv1::JobList(jobs).items()) {
+    api::edit<api::batchv1::JobList>(jobs).items().erase_if([&](api::batchv1::Job job) {
       const bool superseded = api::controller_of(job).kind() == "CronJob" &&
                               job.metadata().creation_timestamp() < last_success;
-      if (superseded || api::is_condition_true(job, "Complete")) {
-        uids_.erase(job.uid());
-      } else {
-        current.push_back(job.json());
-      }
-    }
-    api::edit<PartialObjectMetadataList>(jobs).set_items(
-        api::ListView<api::metav1::PartialObjectMetadata>(current));
+      if (!superseded && !api::is_condition_true(job, "Complete")) return false;
+      uids_.erase(job.uid());
+      return true;
+    });
   }
 
  private:

@@ -87,8 +87,7 @@ Task<Result<Health>> read_health(Env env, client::HttpClient* client,
                                  std::chrono::milliseconds probe_timeout) {
   SKIFF_CO_TRY(const auto nodes,
                co_await cmdutil::send_request(client, http::Method::get, "/api/v1/nodes"));
-  const std::string all_namespaces;
-  SKIFF_CO_TRY(const auto workloads, co_await read_workloads(env, client, all_namespaces, 0));
+  SKIFF_CO_TRY(const auto workloads, co_await read_workloads(env, client, "", 0));
   const auto measurements = co_await measure_nodes(env, client, server, &nodes, probe_timeout);
   Health health = cluster_health(*server, nodes, workloads, measurements);
   for (Health::Warning& w : health.warnings) w.advice = with_cluster_flags(w.advice, flags);

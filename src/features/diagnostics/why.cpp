@@ -223,10 +223,9 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   const std::string ns = subject->resource->is("", "namespaces") ? object.name() : object.ns();
   SKIFF_CO_TRY(const Workloads all, co_await read_workloads(session->env, client, ns, 0));
   // A user of one namespace may lack these two. They only add causes.
-  std::string path = client::path_of(client::Ref{"apps", "v1", "deployments", ns});
+  const std::string path = client::path_of(client::resources::kDeployments.in(ns));
   const Result<Value> deployments = co_await cmdutil::get_json(client, path);
-  path = "/api/v1/nodes";
-  const Result<Value> nodes = co_await cmdutil::get_json(client, path);
+  const Result<Value> nodes = co_await cmdutil::get_json(client, "/api/v1/nodes");
   if (!nodes && (subject->resource->is("", "nodes") || arguments->all_nodes))
     co_return nodes.error();
   const Workloads related = related_workloads(*subject, all, deployments ? *deployments : Value());
@@ -277,9 +276,7 @@ Task<Result<void>> run_why(Env env, WhyArguments arguments) {
   SKIFF_CO_TRY(scheduler::Options options,
                server::load_scheduler_options(arguments.scheduler_config));
   SKIFF_CO_TRY(client::ClusterAccess access, co_await cmdutil::load_access(env, arguments.cluster));
-  kubectl::Request request;
-  request.ns = arguments.ns;
-  kubectl::Session session(env, std::move(access), std::move(request));
+  kubectl::Session session(env, std::move(access), {.ns = arguments.ns});
   SKIFF_CO_TRY(const Subject subject, co_await find_subject(&session, arguments.names));
   SKIFF_CO_TRY(WhyReport report,
                co_await explain_subject(&session, &subject, &arguments, std::move(options)));
@@ -315,11 +312,9 @@ Value to_document(const scheduler::Explanation& e, const api::NamespacedName& po
     Value one = Value::object({{"node", node.node}, {"total", node.total}});
     Value& rejections = one.member("refusals") = Value::array();
     for (const auto& rejection : node.rejections) {
-      Value reasons = Value::array();
-      for (const std::string& reason : rejection.reasons) reasons.push_back(reason);
-      Value r = Value::object({{"plugin", rejection.plugin}, {"advice", rejection.advice}});
-      r.set("reasons", std::move(reasons));
-      rejections.push_back(std::move(r));
+      rejections.push_back(Value::object({{"plugin", rejection.plugin},
+                                          {"advice", rejection.advice},
+                                          {"reasons", api::encode_record(rejection.reasons)}}));
     }
     Value& scores = one.member("scores") = Value::array();
     for (const auto& [plugin, score] : node.scores) {

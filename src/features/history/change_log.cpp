@@ -21,11 +21,8 @@ struct ResourceRange {
 };
 
 std::vector<ResourceRange> ranges_of(registry::Catalog& catalog, const Target& target) {
+  if (target.resource) return {{target.resource, key_range(target)}};
   std::vector<ResourceRange> ranges;
-  if (target.resource) {
-    ranges.push_back({target.resource, key_range(target)});
-    return ranges;
-  }
   for (const api::ResourcePtr& served : catalog.all()) {
     const api::Resource& r = *served;
     // Skip volatile resources, and aliases, which are reported under their storage resource.
@@ -146,14 +143,9 @@ Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target tar
   out.complete_after = std::max({options.after, newest.dropped, out.compacted});
   co_await find_previous(store, &out);
   if (out.changes.empty() && !target.name.empty()) {
-    const auto item = store->get(key_range(target).begin);
-    if (item) {
-      StoredChange kept;
-      kept.verb = StoredChange::Verb::kept;
-      kept.revision = (*item)->modified;
-      kept.resource = target.resource;
-      kept.item = *item;
-      out.changes.push_back(std::move(kept));
+    if (const auto item = store->get(key_range(target).begin)) {
+      out.changes.push_back(
+          {StoredChange::Verb::kept, (*item)->modified, {}, "", target.resource, *item});
     }
   }
   YieldCounter bytes{kBytesPerYield};

@@ -73,8 +73,7 @@ std::optional<std::string> changes_text(const Change& c, bool show_all) {
       }
     }
     const Value empty = Value::object();
-    const auto found = differences(empty, content);
-    return diff_text(found, secret);
+    return diff_text(differences(empty, content), secret);
   }
   if (c.previous.is_null()) return "  (the previous version has been compacted)\n";
   const Value before = show_all ? c.previous : without_status_and_versions(c.previous);
@@ -143,10 +142,11 @@ class DiffListing {
 };
 
 Value change_document(const Change& c) {
-  Value entry = Value::object({{"revision", c.revision}, {"time", c.time}, {"author", c.author}});
-  entry.set("verb", c.verb);
-  entry.set("object", c.object);
-  return entry;
+  return Value::object({{"revision", c.revision},
+                        {"time", c.time},
+                        {"author", c.author},
+                        {"verb", c.verb},
+                        {"object", c.object}});
 }
 
 void print_documents(std::vector<Value> newest_first, const HistoryOptions& options) {
@@ -175,8 +175,7 @@ Error nothing_found(const Session& s, const NamedResource& named, std::int64_t c
 }  // namespace
 
 Result<int> history_main(cmdutil::CommandLine& line) {
-  Request request;
-  request.verb = "history";
+  Request request{.verb = "history"};
   HistoryOptions options;
   add_connection_flags(line, request);
   line.add("all-namespaces", &request.all_namespaces, "",
@@ -200,8 +199,7 @@ Result<int> history_main(cmdutil::CommandLine& line) {
 }
 
 Result<int> undo_main(cmdutil::CommandLine& line) {
-  Request request;
-  request.verb = "undo";
+  Request request{.verb = "undo"};
   UndoOptions options;
   add_connection_flags(line, request);
   line.add("steps", &options.steps, "N", "number of changes of the object to revert (default 1)",

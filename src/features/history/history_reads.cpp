@@ -17,8 +17,7 @@ constexpr std::int64_t kRevisionsPerPage = 10'000;
 // The Namespace object is cluster-scoped, so the user may lack permission for its history.
 Task<Result<std::vector<Change>>> changes_of_namespace_object(Session* s) {
   const NamedResource named{api::find_resource("", "v1", "namespaces"), s->ns};
-  const HistoryPage all;
-  Result<History> h = co_await fetch_history(s, named, all);
+  Result<History> h = co_await fetch_history(s, named, {});
   if (!h && h.error().code == Code::forbidden) co_return std::vector<Change>();
   if (!h) co_return h.error();
   std::erase_if(h->changes, [](const Change& c) { return c.verb == "kept"; });
@@ -37,8 +36,8 @@ bool is_by_system_component(const Change& c) {
       "system:kube-",           "system:node:",     "system:bootstrap:",
       "system:helm-controller", "system:apiserver", "system:serviceaccount:kube-system:"};
   if (c.author == "system:admin/skiff-supervisor") return true;  // of a local cluster
-  return std::any_of(std::begin(kComponents), std::end(kComponents),
-                     [&](std::string_view name) { return c.author.starts_with(name); });
+  return std::ranges::any_of(kComponents,
+                             [&](std::string_view name) { return c.author.starts_with(name); });
 }
 
 Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage page) {

@@ -165,8 +165,10 @@ std::string key_of(const ResourceObject& d) {
          meta.namespace_() + "/" + meta.name();
 }
 
-RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d) {
-  return {type, d.resource, ObjectView(d.object).name(), ObjectView(d.object).ns()};
+RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d, Value document,
+                     Value before) {
+  const ObjectView object(d.object);
+  return {type, d.resource, object.name(), object.ns(), std::move(document), std::move(before)};
 }
 
 }  // namespace
@@ -386,24 +388,16 @@ std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& earlier
     matched.insert(counterpart);
     if (!comparison.differs(d) || comparison.omission(d)) continue;
     if (counterpart == nullptr) {
-      RestoreStep s = step_for(RestoreStep::Type::create, d);
-      s.document = document_for_create(*d.resource, d.object);
-      s.before = d.object;
-      creates.push_back(std::move(s));
+      Value document = document_for_create(*d.resource, d.object);
+      creates.push_back(step_for(RestoreStep::Type::create, d, std::move(document), d.object));
     } else {
-      RestoreStep s = step_for(RestoreStep::Type::update, d);
-      s.document = document_for_update(*d.resource, d.object, counterpart->object);
-      s.before = counterpart->object;
-      updates.push_back(std::move(s));
+      Value document = document_for_update(*d.resource, d.object, counterpart->object);
+      updates.push_back(step_for(RestoreStep::Type::update, d, document, counterpart->object));
     }
   }
   for (const ResourceObject& d : live) {
     if (matched.contains(&d) || comparison.is_managed(d)) continue;
-    RestoreStep s = step_for(RestoreStep::Type::remove, d);
-    s.document = d.object;
-    s.uid = ObjectView(d.object).uid();
-    s.resource_version = ObjectView(d.object).resource_version();
-    removals.push_back(std::move(s));
+    removals.push_back(step_for(RestoreStep::Type::remove, d, d.object, Value()));
   }
   const auto rank = [](const RestoreStep& s) { return creation_rank(*s.resource); };
   std::map<std::string, int> depths = owner_depths(earlier);

@@ -21,9 +21,6 @@ struct RestoreStep {
   std::string ns;
   api::Value document;  // the object to write; for remove, the live object
   api::Value before;    // for update, the live object; for create, the deleted one
-  // For remove: the UID and resourceVersion of the live object.
-  std::string uid;
-  std::string resource_version;
 };
 
 // Returns `earlier` as an update of `live`. It keeps the current identity, status and immutable

@@ -69,7 +69,7 @@ Task<Result<void>> update_or_delete(Session* s, const RestoreStep* step, client:
     if (removes) {
       result = co_await s->client.remove(
           ref, {.propagation_policy = "Background",
-                .uid = step->uid,
+                .uid = api::ObjectView(inspected).uid(),
                 .resource_version = api::ObjectView(live).resource_version(),
                 .dry_run = options.dry_run});
     } else {
@@ -92,11 +92,9 @@ Task<Result<void>> apply_step(Session* s, const RestoreStep* step, bool dry_run,
                               std::int64_t revision) {
   client::Ref ref = s->ref_of(*step->resource, step->name);
   ref.ns = step->resource->namespaced ? step->ns : "";
-  client::WriteOptions options;
-  options.dry_run = dry_run;
-  options.field_manager = revision > 0 ? undo_manager(revision) : std::string(kUndoManager);
+  const std::string manager = revision > 0 ? undo_manager(revision) : std::string(kUndoManager);
   const auto write = step->type == RestoreStep::Type::create ? recreate : update_or_delete;
-  const Result<void> result = co_await write(s, step, ref, options);
+  const Result<void> result = co_await write(s, step, ref, {dry_run, manager});
   if (result) co_return Result<void>();
   Error e = result.error();
   if (e.code == Code::conflict || e.code == Code::already_exists) {

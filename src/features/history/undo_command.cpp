@@ -1,17 +1,19 @@
 // skiff undo: rolls an object or namespace back to an earlier state with new writes.
-
 #include "commands.hpp"
+#include "diff.hpp"
+#include "restore.hpp"
 #include "restore_owners.hpp"
 #include "restore_volumes.hpp"
 #include "restore_writes.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/rbac.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/controlplane/apiserver/store_status.hpp"
 #include "skiff/features/history/undo.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
-#include "undo_report.hpp"
 #include "undo_target.hpp"
 
 namespace skiff::history {
@@ -19,6 +21,73 @@ namespace {
 
 using api::ObjectView;
 using api::Value;
+
+// The text in which `skiff undo` says what it has done. Each report_ function appends to `report`.
+
+// A step that has succeeded; for an update, with its differences.
+void report_step(const RestoreStep& step, bool dry_run, UndoReport* report) {
+  const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
+                     : step.type == RestoreStep::Type::update ? "restored"
+                                                              : "deleted";
+  const api::corev1::PersistentVolumeClaim claim(step.document);
+  const bool with_data = step.type == RestoreStep::Type::create &&
+                         step.resource->is("", "persistentvolumeclaims") &&
+                         (!claim.spec().volume_name().empty() ||
+                          claim.annotations().contains(wellknown::local_path::kRestoreFrom));
+  report->text += display_name(*step.resource, step.name) + " " + verb +
+                  (with_data ? " with its data" : "") + (dry_run ? " (dry run)\n" : "\n");
+  ++report->changes;
+  if (step.type != RestoreStep::Type::update) return;
+  const bool secret = step.resource->is("", "secrets");
+  const Value before = without_status_and_versions(step.before);
+  const Value after = without_status_and_versions(step.document);
+  report->text += diff_text(differences(before, after), secret);
+}
+
+// What is not restored. `unread` are the lines about resources that could not be read.
+void report_omissions(const std::string& unread, const Omissions& omitted, std::int64_t revision,
+                      UndoReport* report) {
+  std::string& out = report->text;
+  out += unread;
+  std::string derived;
+  for (const auto& [d, omission] : omitted.objects) {
+    const std::string name = display_name(*d->resource, api::object_meta(d->object).name());
+    switch (omission) {
+      case Omission::derived:
+        derived += (derived.empty() ? "" : ", ") + name;
+        break;
+      case Omission::controlled:
+        out += fmt::format(
+            "{} is not rolled back, because a controller manages it; undo it by name with "
+            "--to-revision {}\n",
+            name, revision);
+        break;
+      case Omission::finished_job:
+        out += name + " is not recreated: it had finished, and would run again\n";
+        break;
+      case Omission::terminating:
+        out += name + " is not restored: it is being deleted; retry once the deletion completes\n";
+        break;
+    }
+  }
+  if (!derived.empty()) out += "left to their controllers: " + derived + "\n";
+}
+
+// `lines` end with a newline. Does nothing if there are none.
+void report_warning(const std::string& lines, UndoReport* report) {
+  if (!lines.empty()) report->text += "warning: " + lines;
+}
+
+// Prints the rejections to stderr, and the rest to stdout.
+void print_report(const UndoReport& report, const UndoOptions& options) {
+  for (const std::string& rejection : report.rejections) {
+    print_err("error: {}\n", rejection);
+  }
+  print_out("{}", report.text);
+  if (report.changes == 0 && report.rejections.empty() && options.to_revision > 0) {
+    print_out("--to-revision keeps the change with that revision; --before-revision reverts it\n");
+  }
+}
 
 std::string compacted_message(std::int64_t revision, std::int64_t compacted) {
   return fmt::format("revision {} has been compacted{}", revision, missing_history_note(compacted));
@@ -78,13 +147,11 @@ Task<Result<ResourceObject>> deleted_namespace(Session* s, std::int64_t revision
   co_return ResourceObject{&r, std::move(earlier)};
 }
 
-Task<Result<void>> recreate_namespace(Session* s, UndoOptions options,
-                                      const ResourceObject* earlier, std::int64_t revision,
-                                      UndoReport* report) {
-  RestoreStep step{RestoreStep::Type::create, earlier->resource, s->ns};
-  step.document = document_for_create(*earlier->resource, earlier->object);
-  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run, revision));
-  report_step(step, options.dry_run, report);
+// Unlike in apply_steps(), a failure ends the undo.
+Task<Result<void>> apply_and_report(Session* s, UndoOptions options, const RestoreStep* step,
+                                    std::int64_t revision, UndoReport* report) {
+  SKIFF_CO_CHECK(co_await apply_step(s, step, options.dry_run, revision));
+  report_step(*step, options.dry_run, report);
   co_return Result<void>();
 }
 
@@ -159,12 +226,8 @@ Task<std::size_t> apply_steps(Session* s, UndoOptions options, std::span<Restore
                               std::int64_t revision, UndoReport* report) {
   std::size_t failed = 0;
   for (const RestoreStep& step : steps) {
-    Result<void> result;
-    if (options.dry_run) {
-      result = co_await dry_run_step(s, &step, steps, revision);
-    } else {
-      result = co_await apply_step(s, &step, options.dry_run, revision);
-    }
+    const Result<void> result = co_await (options.dry_run ? dry_run_step(s, &step, steps, revision)
+                                                          : apply_step(s, &step, false, revision));
     if (result) {
       report_step(step, options.dry_run, report);
     } else {
@@ -224,8 +287,7 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, U
     }
     co_return EarlierState{{&r, std::move(*old)}, revision};
   }
-  const HistoryPage all;
-  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, all));
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, {}));
   SKIFF_CO_TRY(const Change c, change_to_revert(named, h, options.steps));
   const Value& earlier = c.verb == "deleted" && c.previous.is_null() ? c.object : c.previous;
   if (earlier.is_null()) co_return bad_request(compacted_message(c.revision - 1, h.compacted));
@@ -242,18 +304,16 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
                                         state->revision));
   std::vector<RestoreStep> steps = plan_restore(dependents.deleted, dependents.replacements);
   steps.push_back(std::move(owner_step));
-  const std::span<RestoreStep> all_steps(steps);
   const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
+  SKIFF_CO_CHECK(co_await plan_volumes(s, options, steps, &omitted, report));
   report_omissions(dependents.warnings, omitted, state->revision, report);
   const std::int64_t revision = options.dry_run ? 0 : state->revision;
   if (steps.size() > 1) {
-    SKIFF_CO_CHECK(co_await check_plan(s, options, all_steps, 0, "", report));
-    SKIFF_CO_CHECK(confirm_removals(options, all_steps));
-    co_await apply_steps(s, options, all_steps, revision, report);
+    SKIFF_CO_CHECK(co_await check_plan(s, options, steps, 0, "", report));
+    SKIFF_CO_CHECK(confirm_removals(options, steps));
+    co_await apply_steps(s, options, steps, revision, report);
   } else {
-    SKIFF_CO_CHECK(co_await apply_step(s, &steps.back(), options.dry_run, revision));
-    report_step(steps.back(), options.dry_run, report);
+    SKIFF_CO_CHECK(co_await apply_and_report(s, options, &steps.back(), revision, report));
   }
   co_await restore_owner_references(s, options, &state->earlier, report);
   co_await restore_all_owner_references(s, options, &dependents.deleted, &omitted, report);
@@ -279,17 +339,17 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
     co_return bad_request(name + " is being deleted; retry once the deletion completes");
   }
   const Value& earlier = state.earlier.object;
-  RestoreStep step;
-  step.type = live.is_null() ? RestoreStep::Type::create : RestoreStep::Type::update;
-  step.resource = &r;
-  step.name = named.name;
-  step.ns = s->ns;
-  step.document =
-      live.is_null() ? document_for_create(r, earlier) : document_for_update(r, earlier, live);
-  step.before = live.is_null() ? earlier : live;
   if (live.is_null()) {
+    RestoreStep step{RestoreStep::Type::create,       &r,     named.name, s->ns,
+                     document_for_create(r, earlier), earlier};
     co_return co_await undo_deletion(s, options, std::move(step), &state, report);
   }
+  RestoreStep step{RestoreStep::Type::update,
+                   &r,
+                   named.name,
+                   s->ns,
+                   document_for_update(r, earlier, live),
+                   live};
   const std::vector<ResourceObject> before(1, state.earlier);
   const Omissions omitted = find_omissions(before, {{&r, live}});
   if (omitted.replaced_claims.empty() && equal_in_restorable_fields(r, earlier, live)) {
@@ -299,9 +359,7 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
   const std::span<RestoreStep> steps(&step, 1);
   SKIFF_CO_CHECK(co_await plan_volumes(s, options, steps, &omitted, report));
   const std::int64_t revision = options.dry_run ? 0 : state.revision;
-  SKIFF_CO_CHECK(co_await apply_step(s, &step, options.dry_run, revision));
-  report_step(step, options.dry_run, report);
-  co_return Result<void>();
+  co_return co_await apply_and_report(s, options, &step, revision, report);
 }
 
 Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* report) {
@@ -331,18 +389,19 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   }
   std::vector<RestoreStep> steps = plan_restore(earlier.objects, live.objects);
   postpone_limits(steps);
-  const std::span<RestoreStep> all_steps(steps);
   const Omissions omitted = find_omissions(earlier.objects, live.objects);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, options, all_steps, &omitted, report));
+  SKIFF_CO_CHECK(co_await plan_volumes(s, options, steps, &omitted, report));
   const std::string missing_crd_warnings = co_await deleted_crd_warnings(s, revision);
-  SKIFF_CO_CHECK(
-      co_await check_plan(s, options, all_steps, revision, missing_crd_warnings, report));
-  SKIFF_CO_CHECK(confirm_removals(options, all_steps));
+  SKIFF_CO_CHECK(co_await check_plan(s, options, steps, revision, missing_crd_warnings, report));
+  SKIFF_CO_CHECK(confirm_removals(options, steps));
   report_omissions(earlier.warnings, omitted, revision, report);
-  if (deleted.resource != nullptr)
-    SKIFF_CO_CHECK(co_await recreate_namespace(s, options, &deleted, revision, report));
+  if (deleted.resource != nullptr) {
+    const RestoreStep step{RestoreStep::Type::create, deleted.resource, s->ns, "",
+                           document_for_create(*deleted.resource, deleted.object)};
+    SKIFF_CO_CHECK(co_await apply_and_report(s, options, &step, revision, report));
+  }
   const std::size_t report_size = report->text.size();
-  const std::size_t failed = co_await apply_steps(s, options, all_steps, revision, report);
+  const std::size_t failed = co_await apply_steps(s, options, steps, revision, report);
   if (deleted.resource != nullptr) co_await restore_owner_references(s, options, &deleted, report);
   co_await restore_all_owner_references(s, options, &earlier.objects, &omitted, report);
   if (deleted.resource == nullptr && report->text.size() == report_size &&
@@ -407,9 +466,7 @@ Task<Result<int>> run_undo(Session* s, UndoOptions options) {
 }
 
 Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest undo_request) {
-  Request request;
-  request.verb = "undo";
-  request.ns = undo_request.ns;
+  Request request{.verb = "undo", .ns = undo_request.ns};
   UndoOptions options;
   options.to_revision = undo_request.to_revision;
   options.dry_run = undo_request.dry_run;

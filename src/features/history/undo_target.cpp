@@ -89,8 +89,7 @@ Result<Change> change_to_revert(const NamedResource& named, const History& h, st
 
 Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
   const NamedResource named{api::find_resource("", "v1", "namespaces"), s->ns};
-  const HistoryPage all;
-  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, all));
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, {}));
   if (h.changes.empty() || h.changes.back().verb != "deleted") co_return 0;
   const Change* deletion = last_significant_change(h.changes);
   co_return deletion != nullptr ? deletion->revision - 1 : 0;
