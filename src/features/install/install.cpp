@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <cstdio>
 #include <filesystem>
 
 #include "commands.hpp"
@@ -147,8 +146,7 @@ Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::st
   SKIFF_CO_CHECK(co_await restart_control_plane(env, service));
   if (has_joined(agent_dir)) co_return Result<void>();
   SKIFF_CO_TRY(const std::string token, create_agent_token());
-  const std::vector<std::string> flags(1, "--token=" + token);
-  co_return write_config(cmdutil::kInstalledConfig, flags);
+  co_return write_config(cmdutil::kInstalledConfig, {"--token=" + token});
 }
 
 // Who has written the service and its configuration.
@@ -190,8 +188,8 @@ Result<ServiceOptions> parse_options(bool agent, const std::vector<std::string>&
 // Starts the service with the installed configuration and waits until it is ready.
 Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent,
                                  Attempts attempts = Attempts::until_timeout) {
-  const std::vector<std::string> config_flags{"--config", cmdutil::kInstalledConfig};
-  SKIFF_CO_TRY(const ServiceOptions options, parse_options(agent, config_flags));
+  SKIFF_CO_TRY(const ServiceOptions options,
+               parse_options(agent, {"--config", cmdutil::kInstalledConfig}));
   daemon::exempt_cluster_from_proxy(options, options.joined_server);
   if (service->is_hardened()) {
     SKIFF_CO_CHECK(co_await start_control_plane(env, service, options.data_dir));
@@ -317,8 +315,7 @@ Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
 Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent) {
   Installation requested;
   requested.installer = Installer::package;
-  const std::vector<std::string> config_flags{"--config", cmdutil::kInstalledConfig};
-  SKIFF_CO_TRY(requested.options, parse_options(agent, config_flags));
+  SKIFF_CO_TRY(requested.options, parse_options(agent, {"--config", cmdutil::kInstalledConfig}));
   files::AtomicFile program(kPackagedProgram, ".new");
   SKIFF_CO_CHECK(stage_binary(program));
   co_return co_await upgrade_service(env, service, &program, requested);
@@ -361,9 +358,8 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
     SKIFF_CO_CHECK(write_settings(requested));
     if (!in_place) SKIFF_CO_CHECK(program.commit());
     SKIFF_CO_CHECK(service->install(service_spec(requested)));
-    auto starting = is_first ? start_new_service(env, service, options.agent)
-                             : start_service(env, service, options.agent);
-    SKIFF_CO_CHECK(co_await std::move(starting));
+    SKIFF_CO_CHECK(co_await (is_first ? start_new_service(env, service, options.agent)
+                                      : start_service(env, service, options.agent)));
   }
   print_out("skiff is running under {} and starts at boot. Configuration: {}\n", service->name(),
             cmdutil::kInstalledConfig);

@@ -4,7 +4,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cstdlib>
 #include <filesystem>
 
 #include "hardened.hpp"
@@ -53,8 +52,7 @@ Result<void> flush_file_system(const char* path) {
 }
 
 bool is_agent_service(const char* service_file) {
-  const Result<std::string> text = files::read(service_file);
-  return text && text->find("agent --config") != std::string::npos;
+  return files::read_or_empty(service_file).find("agent --config") != std::string::npos;
 }
 
 // A directory whose disk is not mounted yet is empty, and would get a new cluster.

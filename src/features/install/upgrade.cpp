@@ -85,7 +85,7 @@ void restore_or_remove_older_binary(const std::string& program) {
 
 Result<void> restore_settings(const std::string& directory, const char* path) {
   const Result<std::string> saved = files::read(saved_copy(directory, path));
-  if (!saved) return saved.error().code == Code::not_found ? Result<void>() : saved.error();
+  if (!saved) return ignore_error(Code::not_found, saved);
   const Result<std::string> current = files::read(path);
   if (current && *current == *saved) return {};
   std::error_code ec;

@@ -91,8 +91,7 @@ void print_status(const cmdutil::UpgradeStatus& status) {
     const std::string supported = !m.error.empty() ? "unknown: " + m.error : m.cluster_versions;
     print_out("{:<7} {:<24} {:<24} {}\n", m.role, m.name, m.version, supported);
   }
-  const long long version = status.cluster_version;
-  const long long agreed = status.agreed_version;
+  const auto version = status.cluster_version, agreed = status.agreed_version;
   print_out("\nThe cluster version is {}.\n", version);
   if (!status.error.empty()) print_out("Note: {}.\n", status.error);
   if (agreed <= version) return;

@@ -9,6 +9,7 @@
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/http/server.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/commands/commands.hpp"
 
 namespace skiff::commands {
@@ -77,8 +78,7 @@ class Demo final : public http::Handler {
   void mark_unready() { stopping_ = true; }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
-    http::Response response = co_await make_response(std::move(request));
-    exchange.respond(std::move(response));
+    exchange.respond(co_await make_response(std::move(request)));
   }
 
  private:
@@ -97,7 +97,8 @@ class Demo final : public http::Handler {
       co_return http::Response::text(ready ? 200 : 503, ready ? "ok\n" : "not ready\n");
     }
     if (path == "/echo") co_return http::Response::text(200, echo(request));
-    if (path == "/env") co_return http::Response::text(200, environment());
+    if (path == "/env")
+      co_return http::Response::text(200, join(cmdutil::environment_variables(), "\n") + "\n");
     if (path == "/fail") {
       failed_ = true;
       co_return http::Response::text(200, "healthz fails from now on\n");
@@ -154,12 +155,6 @@ class Demo final : public http::Handler {
     std::string out = request.method_name + " " + request.target + "\n";
     for (const auto& h : request.headers) out += h.name + ": " + h.value + "\n";
     return out + "\n" + request.body;
-  }
-
-  static std::string environment() {
-    std::string out;
-    for (char** e = environ; *e != nullptr; ++e) out += std::string(*e) + "\n";
-    return out;
   }
 
   Env env_;

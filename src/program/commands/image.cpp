@@ -50,7 +50,9 @@ class ImageSpool {
   ImageSpool() = default;
   ImageSpool(const ImageSpool&) = delete;
   ImageSpool& operator=(const ImageSpool&) = delete;
-  ~ImageSpool();  // removes the file
+  ~ImageSpool() {
+    if (!path_.empty()) ::unlink(path_.c_str());
+  }
 
   // Reads `fd` to its end.
   Result<std::string> copy(int fd, const std::string& directory);
@@ -89,18 +91,13 @@ std::vector<std::string> engines_for(const std::string& image) {
   return {newer};
 }
 
-ImageSpool::~ImageSpool() {
-  if (!path_.empty()) ::unlink(path_.c_str());
-}
-
 Result<void> ImageSpool::create(std::string directory) {
   std::error_code ec;
   struct stat owner {};
   if (!directory.empty()) std::filesystem::create_directories(directory, ec);
   const bool change_owner = ::geteuid() == 0 && ::stat(directory.c_str(), &owner) == 0;
-  if (directory.empty())
-    directory = cmdutil::getenv_or_empty("TMPDIR").empty() ? "/var/tmp"
-                                                           : cmdutil::getenv_or_empty("TMPDIR");
+  if (directory.empty()) directory = cmdutil::getenv_or_empty("TMPDIR");
+  if (directory.empty()) directory = "/var/tmp";
   std::string path = std::filesystem::absolute(directory, ec) / "skiff-import-XXXXXX";
   file_.reset(::mkostemp(path.data(), O_CLOEXEC));
   if (!file_) return errno_error(errno, "failed to create a file in " + directory);
@@ -211,12 +208,10 @@ Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments arg
   request.url = images + call.path;
   if (!call.query.empty()) request.url += "?" + call.query.to_string();
   request.timeout = 1h;  // for large images
-  http::ClientRequest pulls;
-  pulls.url = images + "/pulls";
-  std::string pulled_ref = call.path == "/pull" ? args.positional[1] : "";
-  auto pending_call = http.request(request);
-  auto progress = show_pull_progress(env, &http, std::move(pulls), std::move(pulled_ref));
-  auto finished = co_await race_for(std::move(pending_call), std::move(progress));
+  const std::string pulled_ref = call.path == "/pull" ? args.positional[1] : "";
+  auto finished =
+      co_await race_for(http.request(request),
+                        show_pull_progress(env, &http, {.url = images + "/pulls"}, pulled_ref));
   Result<http::ClientResponse> response = std::move(*finished);
   const auto node_unavailable = [&] {
     return !response && response.error().reason == ErrorReason::from_errno(ECONNREFUSED);
@@ -275,49 +270,43 @@ Task<Result<ImageList>> call_local_cluster(Env env, Arguments args, NodeCall cal
   co_return merged;
 }
 
+Task<Result<ImageList>> call_store(Env env, runtime::ImageStore* store, std::string data_dir,
+                                   NodeCall call) {
+  const auto get = [&](const char* name) { return std::string(call.query.get(name)); };
+  ImageList out;
+  if (call.path == "/import") {
+    SKIFF_CO_TRY(out.items, co_await store->import_archive(get("path"), get("name")));
+  } else if (call.path == "/pull") {
+    auto finished = co_await race_for(store->pull(get("ref"), {}, runtime::LayerCheck::content),
+                                      show_pull_progress(env, store));
+    SKIFF_CO_TRY(out.items.emplace_back(), std::move(*finished));
+  } else if (call.path.empty()) {
+    SKIFF_CO_TRY(out.items, co_await store->list());
+  } else if (call.path == "/tag") {
+    SKIFF_CO_CHECK(co_await store->tag(get("ref"), get("to")));
+  } else {
+    const auto used = runtime::recorded_images(daemon::runtime_state_dir(data_dir));
+    store->set_in_use([used](const std::string& id) { return used.contains(id); });
+    SKIFF_CO_CHECK(co_await store->remove(get("ref")));
+  }
+  co_return out;
+}
+
 // Works on the image store directly, while no node is running.
 Task<Result<ImageList>> run_offline(Env env, std::string data_dir, NodeCall call) {
   if (const std::string socket = agent::last_runtime_socket(data_dir); !socket.empty()) {
     co_return unavailable("the node is not running, and its images are in the CRI runtime at " +
                           socket + "; start the node, or use that runtime's own tool");
   }
-  const std::string ref(call.query.get("ref"));
-  const std::string path(call.query.get("path"));
-  const std::string name(call.query.get("name"));
-  const std::string new_name(call.query.get("to"));
   runtime::ImageOptions options;
   options.root = data_dir + "/images";
   std::error_code ec;
   std::filesystem::create_directories(options.root, ec);
   runtime::ImageStore store(env, std::move(options));
   SKIFF_CO_CHECK(co_await store.open());
-  Result<std::vector<runtime::Image>> images = std::vector<runtime::Image>();
-  Result<void> status;
-  if (call.path == "/import") {
-    images = co_await store.import_archive(path, name);
-  } else if (call.path == "/pull") {
-    auto pulling = store.pull(ref, {}, runtime::LayerCheck::content);
-    auto progress = show_pull_progress(env, &store);
-    auto finished = co_await race_for(std::move(pulling), std::move(progress));
-    Result<runtime::Image>& image = *finished;
-    if (image) {
-      images->push_back(std::move(*image));
-    } else {
-      images = image.error();
-    }
-  } else if (call.path.empty()) {
-    images = co_await store.list();
-  } else if (call.path == "/tag") {
-    status = co_await store.tag(ref, new_name);
-  } else {
-    const auto used = runtime::recorded_images(daemon::runtime_state_dir(data_dir));
-    store.set_in_use([used](const std::string& id) { return used.contains(id); });
-    status = co_await store.remove(ref);
-  }
+  Result<ImageList> result = co_await call_store(env, &store, data_dir, call);
   co_await store.stop();
-  if (!images) co_return images.error();
-  if (!status) co_return status.error();
-  co_return ImageList{*images};
+  co_return result;
 }
 
 // Calls this machine's server or agent, or its image store if it is not running.

@@ -77,8 +77,7 @@ Task<Result<void>> create_binding(client::HttpClient* client, UserArguments argu
   edit.role_ref().set_api_group(kGroup).set_kind(role_kind).set_name(arguments.role);
   const Ref ref = cluster_wide ? kClusterRoleBindings : kRoleBindings.in(arguments.ns);
   const auto created = co_await client->create(ref, std::move(binding));
-  if (!created && created.error().code != Code::already_exists) co_return created.error();
-  co_return Result<void>();
+  co_return ignore_error(Code::already_exists, created);
 }
 
 // Requests the certificate through the API, which works from any machine.
@@ -157,9 +156,8 @@ Task<Result<void>> add_user(Env env, UserArguments arguments) {
 Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> list_bindings(
     client::HttpClient* client, std::string prefix) {
   std::vector<std::pair<Ref, client::ObjectPtr>> out;
-  const client::ListOptions all;
   for (const Ref* resource : {&kClusterRoleBindings, &kRoleBindings}) {
-    SKIFF_CO_TRY(const client::List list, co_await client->list(*resource, all));
+    SKIFF_CO_TRY(const client::List list, co_await client->list(*resource, {}));
     for (const client::ObjectPtr& binding : list.items) {
       if (binding->name().starts_with(prefix)) out.emplace_back(*resource, binding);
     }
@@ -169,25 +167,23 @@ Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> list_bindings(
 
 Task<Result<void>> remove_user(Env env, UserArguments arguments) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
-  std::string prefix = binding_prefix(arguments.positional[1]);
-  SKIFF_CO_TRY(auto found, co_await list_bindings(client.get(), std::move(prefix)));
+  const std::string& user = arguments.positional[1];
+  SKIFF_CO_TRY(auto found, co_await list_bindings(client.get(), binding_prefix(user)));
   // The prefix of "oidc" also matches the bindings of "oidc:bob".
   std::erase_if(found, [&](const auto& entry) {
-    const auto subjects = RoleBinding(entry.second->root()).subjects();
-    return subjects[0].name() != arguments.positional[1];
+    return RoleBinding(entry.second->root()).subjects()[0].name() != user;
   });
   if (found.empty()) {
-    co_return Error{Code::not_found,
-                    arguments.positional[1] + " has no role bindings created by skiff user add"};
+    co_return Error{Code::not_found, user + " has no role bindings created by skiff user add"};
   }
   for (const auto& [resource, binding] : found) {
-    const auto removed = co_await client->remove(resource.at(binding->key()));
-    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    const client::Ref ref = resource.at(binding->key());
+    SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await client->remove(ref)));
   }
   print_out(
       "removed the role bindings that skiff user add created for {}; the certificate still "
       "authenticates until it expires\n",
-      arguments.positional[1]);
+      user);
   co_return Result<void>();
 }
 

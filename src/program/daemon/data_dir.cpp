@@ -117,10 +117,7 @@ void free_space_if_full(const std::string& data_dir, RemoveLogs remove_logs) {
 }
 
 Task<void> restore_reserve(Env env, std::string data_dir) {
-  const auto create = [&data_dir] { return create_reserve(data_dir); };
-  for (;;) {
-    const bool created = co_await env.blocking->run(create);
-    if (created) co_return;
+  while (!co_await env.blocking->run([&] { return create_reserve(data_dir); })) {
     co_await env.clock->sleep_for(1min);
   }
 }

@@ -146,10 +146,7 @@ Result<std::vector<std::string>> mounts_below(const std::string& directory) {
   std::error_code ec;
   const std::string real = std::filesystem::weakly_canonical(directory, ec).string();
   if (ec) return errno_error(ec.value(), "failed to resolve " + directory);
-  std::string text;
-  if (const int r = sys::real_system().read_file("/proc/self/mountinfo", text, 64U << 20U); r < 0) {
-    return errno_error(-r, "failed to read /proc/self/mountinfo");
-  }
+  SKIFF_TRY(const std::string text, files::read("/proc/self/mountinfo", 64U << 20U));
   std::vector<std::string> found;
   for (sys::MountEntry& mount : sys::parse_mountinfo(text)) {
     if (mount.mount_point.starts_with(real + "/")) found.push_back(std::move(mount.mount_point));

@@ -10,7 +10,6 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <cstdio>
 #include <filesystem>
 #include <vector>
 
@@ -26,6 +25,7 @@
 #include "skiff/lib/linux/huge_pages.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/daemon/crash_history.hpp"
 #include "skiff/program/daemon/version.hpp"
 
@@ -34,15 +34,10 @@ namespace {
 
 std::vector<std::string> saved_command_line;  // NOLINT: written once, by main()
 
-std::string_view environment_variable(const char* name) {
-  const char* value = std::getenv(name);
-  return value != nullptr ? value : "";
-}
-
 Result<void> add_systemd_keep_alive(Watchdog::Options& options) {
-  const auto period = parse_integer(environment_variable("WATCHDOG_USEC"));
-  const auto pid = parse_integer(environment_variable("WATCHDOG_PID"));
-  const std::string_view path = environment_variable("NOTIFY_SOCKET");
+  const auto period = parse_integer(cmdutil::getenv_or_empty("WATCHDOG_USEC"));
+  const auto pid = parse_integer(cmdutil::getenv_or_empty("WATCHDOG_PID"));
+  const std::string path = cmdutil::getenv_or_empty("NOTIFY_SOCKET");
   if (!period || *period <= 0 || path.empty() || pid.value_or(::getpid()) != ::getpid()) return {};
   sockaddr_un address{.sun_family = AF_UNIX};
   if (path.size() >= sizeof address.sun_path) return bad_request("NOTIFY_SOCKET is too long");
@@ -171,8 +166,7 @@ int reexec() {
 bool host_shutting_down() {
   if (::access(kShutdownMarker, F_OK) == 0) return true;
   // OpenRC enters this runlevel, also for a reboot, before it stops the services.
-  const Result<std::string> runlevel = files::read("/run/openrc/softlevel");
-  if (runlevel && runlevel->starts_with("shutdown")) return true;
+  if (files::read_or_empty("/run/openrc/softlevel").starts_with("shutdown")) return true;
   // systemd is slow while it stops all units. It allows 90 s for this and the pods' termination.
   const auto state = sys::run_program({.argv = {"systemctl", "is-system-running"}, .timeout = 45s});
   if (!state && state.error().code != Code::not_found) {
@@ -218,7 +212,7 @@ const std::vector<std::string>& original_command_line() { return saved_command_l
 
 Result<Watchdog::Options> watchdog_options() {
   Watchdog::Options options;
-  if (const auto text = environment_variable("SKIFF_WATCHDOG_SECONDS"); !text.empty()) {
+  if (const auto text = cmdutil::getenv_or_empty("SKIFF_WATCHDOG_SECONDS"); !text.empty()) {
     const auto seconds = parse_integer<std::uint16_t>(text);
     if (!seconds) return bad_request("SKIFF_WATCHDOG_SECONDS: expected a number from 0 to 65535");
     options.timeout = std::chrono::seconds(*seconds);

@@ -3,7 +3,6 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <filesystem>
 #include <sstream>
 
 #include "skiff/lib/base/files.hpp"
@@ -22,9 +21,7 @@ struct Stat {
 };
 
 Stat read_stat() {
-  const Result<std::string> stat = files::read("/proc/self/stat");
-  if (!stat) return {};
-  const std::string& text = *stat;
+  const std::string text = files::read_or_empty("/proc/self/stat");
   std::istringstream fields(text.substr(std::min(text.rfind(')') + 1, text.size())));
   std::vector<double> values;
   std::string state;
@@ -42,9 +39,8 @@ Stat read_stat() {
 }
 
 double boot_time() {
-  const Result<std::string> text = files::read("/proc/stat");
-  if (!text) return 0;
-  for (const std::string_view line : split(*text, '\n')) {
+  const std::string text = files::read_or_empty("/proc/stat");
+  for (const std::string_view line : split(text, '\n')) {
     if (line.starts_with("btime "))
       return static_cast<double>(parse_integer(line.substr(6)).value_or(0));
   }
@@ -52,12 +48,6 @@ double boot_time() {
 }
 
 double start_seconds() { return boot_time() + read_stat().start_seconds_after_boot; }
-
-double open_file_count() {
-  std::error_code ec;
-  const std::filesystem::directory_iterator all("/proc/self/fd", ec);
-  return static_cast<double>(std::distance(begin(all), end(all)));
-}
 
 }  // namespace
 
@@ -90,7 +80,7 @@ void publish_process_metrics(metrics::Registry& registry) {
     cpu->add(now.cpu_seconds - cpu->value());
     resident->set(now.resident_bytes);
     mapped->set(now.virtual_bytes);
-    files->set(open_file_count());
+    files->set(static_cast<double>(files::list_or_empty("/proc/self/fd").size()));
   });
 }
 

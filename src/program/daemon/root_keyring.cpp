@@ -70,8 +70,8 @@ Result<pki::EncryptionKeys> RootKeyring::read_root_keys() const {
     return pki::EncryptionKeys();
   }
   if (!text) return annotate(text.error(), "encryption keys");
-  auto keys = pki::EncryptionKeys::parse(*text);
-  if (!keys) return annotate(keys.error(), "encryption keys of " + origin());
+  SKIFF_TRY(auto keys,
+            annotate(pki::EncryptionKeys::parse(*text), "encryption keys of " + origin()));
   if (source_ == Source::file) SKIFF_CHECK(sync_key_file(location_));
   return keys;
 }

@@ -6,7 +6,6 @@
 
 #include <boost/asio/ip/tcp.hpp>
 #include <cerrno>
-#include <csignal>
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -72,12 +71,11 @@ std::string unreachable_advice(const std::string& server, const Error& error) {
 }
 
 std::string last_start_error(const std::string& data_dir) {
-  const Result<std::string> text = files::read(start_error_path(data_dir));
-  if (!text) return "";
+  const std::string text = files::read_or_empty(start_error_path(data_dir));
   // The record of a wait begins with a process ID, because a killed process leaves it behind.
-  std::string_view rest = *text;
+  std::string_view rest = text;
   const std::optional<int> pid = parse_integer<int>(next_token(rest, ' '));
-  if (!pid) return *text;
+  if (!pid) return text;
   return ::kill(*pid, 0) == 0 || errno == EPERM ? std::string(rest) : "";
 }
 
