@@ -8,7 +8,6 @@
 
 #include <algorithm>
 
-#include "prober.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
@@ -17,6 +16,7 @@
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/linux/route_source.hpp"
 #include "skiff/node/network/network.hpp"
+#include "skiff/program/agent/probes.hpp"
 
 namespace skiff::agent {
 namespace {

@@ -58,8 +58,7 @@ Task<void> follow_cluster_release(Env env, client::HttpClient* client) {
                   {{"version", nearest.release.text()}});
       }
     }
-    const Duration pause = cluster_release ? kReleaseCheckInterval : backoff.next();
-    co_await env.clock->sleep_for(pause);
+    co_await env.clock->sleep_for(cluster_release ? kReleaseCheckInterval : backoff.next());
   }
 }
 
@@ -94,15 +93,9 @@ class Agent {
       log::info("agent", "node joined the cluster",
                 {{"node", node_.node_name},
                  {"server", connection_ ? connection_->server() : urls_.front()}});
-      auto signaled = wait_for(&signals);
-      if (node_ip_detected_) {
-        auto address_changed = watch_address(exit_code);
-        co_await race(std::move(address_changed), std::move(signaled));
-        if (*exit_code == daemon::kRestartExitCode)
-          signals.clear();  // a signal now ends the process instead
-      } else {
-        co_await std::move(signaled);
-      }
+      co_await (node_ip_detected_ ? race(watch_address(exit_code), wait_for(&signals))
+                                  : wait_for(&signals));
+      if (*exit_code == daemon::kRestartExitCode) signals.clear();  // a signal now ends the process
       log::info("agent", "stopping");
     }
     supervision_.stop_restarting();
@@ -123,10 +116,9 @@ class Agent {
     if (node_.node_ip() == "127.0.0.1") {  // the machine had no link at startup
       while (any_host_address().empty()) co_await clock_.sleep_for(3s);
     } else {
-      auto lost = wait_for_address_loss(env_, node_.node_ip(), "skiff0", false);
-      auto rerouted =
-          wait_for_source_change(env_, node_.node_ip(), urls_, addresses_.server_addresses);
-      co_await race(std::move(lost), std::move(rerouted));
+      co_await race(
+          wait_for_address_loss(env_, node_.node_ip(), "skiff0", false),
+          wait_for_source_change(env_, node_.node_ip(), urls_, addresses_.server_addresses));
     }
     log::info("agent", "node IP address changed; restarting", {{"old_address", node_.node_ip()}});
     *exit_code = daemon::kRestartExitCode;
@@ -138,11 +130,8 @@ class Agent {
     SKIFF_CO_CHECK(daemon::claim_data_dir(node_.data_dir));
     SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
     daemon::free_space_if_full(node_.data_dir, kubelet::remove_rotated_logs);
-    if (!options_.kubeconfig.file.empty()) {
-      SKIFF_CO_CHECK(co_await start_with_kubeconfig());
-    } else {
-      SKIFF_CO_CHECK(co_await start_with_servers());
-    }
+    const bool has_servers = options_.kubeconfig.file.empty();
+    SKIFF_CO_CHECK(co_await (has_servers ? start_with_servers() : start_with_kubeconfig()));
     supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
       group.spawn("disk reserve", daemon::restore_reserve(env_, node_.data_dir));
     });

@@ -23,16 +23,6 @@ struct CsrSpec {
   std::vector<std::string> addresses;
 };
 
-api::Document<Csr> request_for(const CsrSpec& csr_spec, const std::string& csr_pem) {
-  api::Document<Csr> request;
-  request.edit().metadata().set_generate_name("node-csr-");
-  const auto spec = request.edit().spec();
-  spec.set_request(base64_encode(csr_pem)).set_signer_name(csr_spec.signer);
-  spec.usages().add(KeyUsage::kDigitalSignature);
-  spec.usages().add(csr_spec.usage);
-  return request;
-}
-
 // Returns the issued certificate, or "" while the CSR is pending.
 Result<std::string> certificate_in(Csr request) {
   for (const auto c : request.status().conditions()) {
@@ -71,11 +61,16 @@ Task<Result<pki::KeyPair>> request_certificate(Env env, client::Client* client,
                                                CsrSpec csr_spec) {
   const pki::Subject subject{node_user(node_name), {"system:nodes"}};
   const client::Resource<Csr> requests(*client);
-  api::Document<Csr> request = request_for(
-      csr_spec, pki::make_signing_request(key, subject, csr_spec.dns_names, csr_spec.addresses));
+  const std::string pem =
+      pki::make_signing_request(key, subject, csr_spec.dns_names, csr_spec.addresses);
+  api::Document<Csr> request;
+  request.edit().metadata().set_generate_name("node-csr-");
+  const auto spec = request.edit().spec();
+  spec.set_request(base64_encode(pem)).set_signer_name(csr_spec.signer);
+  spec.usages().add(KeyUsage::kDigitalSignature);
+  spec.usages().add(csr_spec.usage);
   SKIFF_CO_TRY(const api::Ptr<Csr> created, co_await requests.create(std::move(request)));
-  const std::string name = created->name();
-  SKIFF_CO_TRY(std::string certificate, co_await await_certificate(env, client, name));
+  SKIFF_CO_TRY(std::string certificate, co_await await_certificate(env, client, created->name()));
   co_return pki::KeyPair{std::move(certificate), key.to_pem()};
 }
 

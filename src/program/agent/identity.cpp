@@ -122,14 +122,10 @@ Result<void> restore_credentials(const daemon::NodeOptions& options) {
 Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdentity old) {
   SKIFF_CO_TRY(const auto key, pki::PrivateKey::from_pem(old.client.key_pem));
   SKIFF_CO_TRY(const auto certificate, pki::Certificate::from_pem(old.client.certificate_pem));
-  http::ClientOptions options;
-  options.tls.ca_pem = old.ca_pem;
-  options.tls.server_name = kServerName;
-  http::Client client(env, std::move(options));
-  http::ClientRequest request;
+  http::Client client(env, {.tls = {.ca_pem = old.ca_pem, .server_name = kServerName}});
+  http::ClientRequest request{.method = http::Method::post,
+                              .url = server + "/skiff/v1/node-certificate"};
   http::allow_proxy(request);
-  request.method = http::Method::post;
-  request.url = server + "/skiff/v1/node-certificate";
   request.headers.add("Content-Type", "application/json");
   request.body = api::record_json(joining::CertificateRenewal{
       old.client.certificate_pem, pki::make_signing_request(key, certificate.subject())});
@@ -193,9 +189,7 @@ Result<NodeIdentity> load_node_identity(const daemon::NodeOptions& options) {
   }
   if (!read && read.error().code == Code::not_found) return read.error();
   if (!read) return invalid(read.error().message + "; set --token to join again");
-  if (const auto text = files::read(settings_file(options))) {
-    if (auto settings = api::parse_json(*text)) out.settings = std::move(*settings);
-  }
+  if (auto settings = api::read_json_file(settings_file(options))) out.settings = *settings;
   SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(out.client.certificate_pem));
   if (certificate.subject().common_name != node_user(options.node_name)) {
     return Error{Code::conflict, options.data_dir + " belongs to the node " +

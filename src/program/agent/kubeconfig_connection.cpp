@@ -1,7 +1,5 @@
 #include "kubeconfig_connection.hpp"
 
-#include <unistd.h>
-
 #include <algorithm>
 
 #include "certificate_requests.hpp"
@@ -15,6 +13,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/agent/server_list.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 
@@ -26,8 +25,6 @@ using client::ClusterAccess;
 using pki::Certificate;
 
 constexpr const char* kSelfSigner = "skiff-kubelet-ca";
-
-bool file_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
 
 // DATA_DIR/agent.json.
 struct KubeconfigJoin {
@@ -137,13 +134,13 @@ bool has_joined_with_kubeconfig(const std::string& data_dir) {
 }
 
 Task<Result<std::string>> KubeconfigConnection::load() {
-  if (file_exists(node_.data_dir + "/pki/ca.crt")) {
+  if (cmdutil::path_exists(node_.data_dir + "/pki/ca.crt")) {
     co_return Error{Code::conflict, node_.data_dir +
                                         " belongs to a node of a skiff cluster: use another "
                                         "--data-dir with --kubeconfig"};
   }
   const std::string saved_path = node_.kubeconfig();
-  if (has_joined_with_kubeconfig(node_.data_dir) && file_exists(saved_path)) {
+  if (has_joined_with_kubeconfig(node_.data_dir) && cmdutil::path_exists(saved_path)) {
     Result<ClusterAccess> saved = co_await client::load_kubeconfig(env_, saved_path, "");
     const auto certificate = saved ? node_certificate_in(*saved, node_.node_name) : saved.error();
     if (!certificate) co_return annotate(certificate.error(), saved_path);
@@ -161,7 +158,7 @@ Task<Result<void>> KubeconfigConnection::read_given_kubeconfig() {
   const std::string path = options_.file;
   const auto current = Certificate::from_pem(access_.tls.identity.certificate_pem);
   bootstrap_.reset();
-  if (current && !file_exists(path)) co_return Result<void>();
+  if (current && !cmdutil::path_exists(path)) co_return Result<void>();
   Result<ClusterAccess> given = co_await client::load_kubeconfig(env_, path, "");
   const Result<void> usable = given ? check_access(*given) : given.error();
   const auto offered = usable ? node_certificate_in(*given, node_.node_name) : usable.error();
@@ -272,8 +269,7 @@ Result<void> KubeconfigConnection::save() {
   const KubeconfigJoin record{true, cluster_dns_};
   SKIFF_CHECK(write_if_changed(node_.data_dir + "/agent.json", api::record_json(record)));
   SKIFF_CHECK(write_if_changed(node_.kubeconfig(), kubeconfig_of(access_)));
-  const daemon::NodeRecord node{node_.node_name, ""};
-  SKIFF_CHECK(node.write(node_.data_dir));
+  SKIFF_CHECK(daemon::NodeRecord{node_.node_name, ""}.write(node_.data_dir));
   saved_ = true;
   return {};
 }

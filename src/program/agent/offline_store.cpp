@@ -97,10 +97,7 @@ CachedResponsePtr OfflineStore::find(const std::string& key) const {
 CachedResponsePtr OfflineStore::find_or_add(const std::string& key, CachedResponse::Verb verb,
                                             client::Ref ref) {
   if (CachedResponsePtr known = find(key)) return known;
-  auto response = std::make_shared<CachedResponse>();
-  response->key = key;
-  response->verb = verb;
-  response->ref = std::move(ref);
+  auto response = std::make_shared<CachedResponse>(CachedResponse{key, verb, std::move(ref)});
   if (insert(response)) return response;
   log::warn("agent", "the offline cache is full", {{"request", key}});
   response->removed = true;

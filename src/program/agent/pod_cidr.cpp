@@ -40,9 +40,8 @@ PodCidr::PodCidr(Env env, client::Client& client, client::InformerFactory& infor
 
 // The file holds "NODE CIDRS". It is ignored if the node's name has changed.
 Ranges PodCidr::load_saved() const {
-  const Result<std::string> text = files::read(file_);
-  if (!text) return {};
-  std::string_view rest = trim(*text, "\n");
+  const std::string text = files::read_or_empty(file_);
+  std::string_view rest = trim(text, "\n");
   const std::string_view node = next_token(rest, ' ');
   auto ranges = Ranges::parse(rest);
   if (node != node_name_ || !ranges) return {};
@@ -51,10 +50,9 @@ Ranges PodCidr::load_saved() const {
 
 Task<void> PodCidr::save(Ranges ranges) {
   if (load_saved() == ranges) co_return;
-  const std::string file = file_;
   const std::string text = node_name_ + " " + ranges.to_string() + "\n";
   const Result<void> written =
-      co_await env_.blocking->run([file, text] { return files::write_private(file, text); });
+      co_await env_.blocking->run([&] { return files::write_private(file_, text); });
   if (!written) {
     log::warn("agent", "failed to save the pod CIDR", {{"error", written.error()}});
   }

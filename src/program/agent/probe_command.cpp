@@ -8,7 +8,6 @@
 #include <boost/asio/read.hpp>
 #include <boost/asio/write.hpp>
 
-#include "prober.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/fan_out.hpp"
@@ -17,6 +16,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/program/agent/probes.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 
@@ -212,14 +212,12 @@ class Prober {
 
   Task<Result<void>> udp_echo() {
     const std::string payload = env_.random->name_suffix(kSmallPayload);
-    const Result<std::string> reply = co_await exchange_datagram(payload);
-    co_return compare(payload, reply);
+    co_return compare(payload, co_await exchange_datagram(payload));
   }
 
   Task<Result<void>> echo(tcp::socket* socket, std::size_t size) {
     const std::string payload = env_.random->name_suffix(size);
-    const Result<std::string> reply = co_await exchange(socket, payload, size);
-    co_return compare(payload, reply);
+    co_return compare(payload, co_await exchange(socket, payload, size));
   }
 
   // Exactly one segment: a longer write may cross virtual links unsegmented, whatever their MTU.
@@ -303,10 +301,8 @@ class Prober {
     options.connect_timeout = 2 * kMaxProbeTimeout;
     options.user_agent = "skiff-network-probe";
     http::Client client(env_, std::move(options));
-    const std::string host = probe_.address.to_string();
-    http::ClientRequest request;
-    request.url = fmt::format("https://{}:{}/livez/ping", bracket_host(host), probe_.port);
-    request.timeout = Duration::zero();
+    const std::string server = join_host_port(probe_.address.to_string(), probe_.port);
+    http::ClientRequest request{.url = "https://" + server + "/livez/ping", .timeout = 0s};
     SKIFF_CO_CHECK(co_await client.request(request));
     result_ = {ProbeResult::Outcome::only_small_packets, "no answer to a large request"};
     request.headers.add("X-Padding", std::string(kPadding, 'x'));

@@ -60,8 +60,7 @@ Task<void> NodeProblems::run() {
           co_await client_.patch(ref, api::PatchType::merge, std::move(patch).release());
       if (!done) log::debug("agent", "failed to annotate the Node", {{"error", done.error()}});
     }
-    const Duration pause = node_expected_ ? kProblemsPeriod : 1s;
-    co_await env_.clock->sleep_for(pause);
+    co_await env_.clock->sleep_for(node_expected_ ? kProblemsPeriod : 1s);
   }
 }
 

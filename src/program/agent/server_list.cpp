@@ -1,7 +1,6 @@
 #include "skiff/program/agent/server_list.hpp"
 
 #include <algorithm>
-#include <sstream>
 
 #include "skiff/api/client/reflector.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -18,8 +17,6 @@ namespace {
 constexpr Duration kCheckInterval = 10s;  // between requests for the cluster's time and CA
 constexpr Duration kRetryInterval = 2s;   // between readiness probes, and while no server responds
 constexpr Duration kResponseTimeout = 3s;
-
-const client::Ref kSlices{"discovery.k8s.io", "v1", "endpointslices"};
 
 // Receives the EndpointSlice of the Service `kubernetes`.
 class ServerSliceSink final : public client::WatchSink {
@@ -62,18 +59,13 @@ ServerList::ServerList(Env env, OffsetClock& clock, std::vector<std::string> giv
       file_(std::move(file)),
       current_(given_.front()),
       list_changed_(env.executor) {
-  std::vector<std::string> listed;
-  const auto text = files::read(file_);
-  std::istringstream lines(text ? *text : std::string());
-  for (std::string line; std::getline(lines, line);) listed.push_back(line);
-  merge(listed);
+  merge(split_nonempty<std::string>(files::read_or_empty(file_), "\n"));
 }
 
 void ServerList::merge(const std::vector<std::string>& listed) {
   all_ = given_;
   for (const std::string& url : listed) {
-    const bool known = std::find(all_.begin(), all_.end(), url) != all_.end();
-    if (!known && http::Url::parse(url)) all_.push_back(url);
+    if (!contains(all_, url) && http::Url::parse(url)) all_.push_back(url);
   }
 }
 
@@ -116,10 +108,8 @@ Task<Result<joining::ServerInfo>> ServerList::handshake(std::string cluster_id,
 }
 
 Task<Result<void>> ServerList::refresh_time_and_ca(http::Client* http, std::string url) {
-  http::ClientRequest request;
+  http::ClientRequest request{.url = url + "/skiff/v1/ca", .timeout = kResponseTimeout};
   http::allow_proxy(request);
-  request.url = url + "/skiff/v1/ca";
-  request.timeout = kResponseTimeout;
   SKIFF_CO_TRY(const auto response, co_await http->request(std::move(request)));
   const auto server_info = api::parse_record<joining::ServerInfo>(response.body);
   if (response.status != 200 || !server_info) {
@@ -187,14 +177,10 @@ Task<bool> ServerList::choose_ready(http::Client* http) {
 Task<void> ServerList::discover_servers(client::Client* client) {
   ServerSliceSink sink(env_.executor);
   auto adopt_all = [](ServerList* self, ServerSliceSink* from) -> Task<void> {
-    for (;;) {
-      std::vector<std::string> listed = co_await from->next();
-      co_await self->adopt_list(std::move(listed));
-    }
+    for (;;) co_await self->adopt_list(co_await from->next());
   };
-  client::ListOptions options;
-  options.field_selector = "metadata.name=kubernetes";
-  co_await race(client::reflect(env_, client, kSlices.in("default"), options, &sink),
+  const client::Ref slices = client::resources::kEndpointSlices.in("default");
+  co_await race(client::reflect(env_, client, slices, api::select_by_name("kubernetes"), &sink),
                 adopt_all(this, &sink));
 }
 

@@ -6,13 +6,13 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "prober.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/program/agent/addresses.hpp"
+#include "skiff/program/agent/probes.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::agent {
@@ -66,12 +66,8 @@ Result<runtime::Mount> create_test_volume(const std::string& pod_directory) {
 }
 
 int status_of_test_pod_error(const Error& error) {
-  constexpr std::pair<Code, int> kStatuses[] = {{Code::bad_request, 400},
-                                                {Code::not_found, 404},
-                                                {Code::method_not_allowed, 405},
-                                                {Code::too_many_requests, 429}};
-  const auto* found = std::ranges::find(kStatuses, error.code, &std::pair<Code, int>::first);
-  return found == std::end(kStatuses) ? 500 : found->second;
+  const int status = http_status(error.code);
+  return status == 400 || status == 404 || status == 405 || status == 429 ? status : 500;
 }
 
 // The codes of the runtime's errors would mean something else to the client.
@@ -297,8 +293,7 @@ Task<Result<api::Value>> TestPods::serve(const http::Request* request) {
   }
   if (path.size() == 2 && path[1] == "host" && request->method == http::Method::post) {
     SKIFF_CO_TRY(ProbeRequest from_host, ProbeRequest::parse(request->body));
-    const std::vector<ProbeResult> found = co_await send_probes(env_, std::move(from_host));
-    co_return api::encode_record(found);
+    co_return api::encode_record(co_await send_probes(env_, std::move(from_host)));
   }
   const auto pod = path.size() == 2 ? pods_.find(path[1]) : pods_.end();
   if (pod == pods_.end()) co_return Error{Code::not_found, "no such test pod"};
@@ -320,12 +315,9 @@ Task<Result<api::Value>> TestPods::serve(const http::Request* request) {
 
 Task<void> TestPods::handle(http::Request request, http::Exchange& exchange) {
   const Result<api::Value> result = co_await serve(&request);
-  if (!result) {
-    exchange.respond(
-        http::Response::text(status_of_test_pod_error(result.error()), result.error().message));
-    co_return;
-  }
-  exchange.respond(http::Response::json(200, api::to_json(*result)));
+  exchange.respond(result ? http::Response::json(200, api::to_json(*result))
+                          : http::Response::text(status_of_test_pod_error(result.error()),
+                                                 result.error().message));
 }
 
 }  // namespace skiff::agent

@@ -97,9 +97,7 @@ std::vector<netlink::Prefix> node_port_ranges_of(const daemon::NodeOptions& opti
       out.push_back(*range);
       continue;
     }
-    for (const netlink::IpAddress& primary : options.ips) {
-      out.push_back({primary, static_cast<std::uint8_t>(primary.v6 ? 128 : 32)});
-    }
+    std::ranges::transform(options.ips, std::back_inserter(out), host_prefix);
   }
   return out;
 }

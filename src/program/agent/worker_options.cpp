@@ -86,8 +86,7 @@ Result<void> add_registries(const std::string& given, runtime::ImageOptions& opt
   const auto text = files::read(path);
   if (!text && given.empty() && text.error().code == Code::not_found) return {};
   if (!text) return annotate(text.error(), "--registries");
-  const Result<void> read = runtime::read_registries(*text, options);
-  return read ? read : Result<void>(annotate(read.error(), path));
+  return annotate(runtime::read_registries(*text, options), path);
 }
 
 }  // namespace

@@ -2,13 +2,13 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "prober.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/route_source.hpp"
+#include "skiff/program/agent/probes.hpp"
 #include "skiff/program/agent/worker.hpp"
 
 namespace skiff::agent {
@@ -112,7 +112,6 @@ Task<OutsideTargets> find_outside_targets(Env env, const std::unique_ptr<dns::Se
 // Calico refuses a pod that is not in the API, and Cilium drops its packets.
 api::Value test_mirror(const std::string& id, const std::string& node, const std::string& image) {
   api::Document<api::corev1::Pod> pod;
-  pod.edit().set_api_version("v1").set_kind("Pod");
   const auto metadata = pod.edit().metadata();
   metadata.set_name(test_pod_name(id)).set_namespace(kTestPodNamespace);
   metadata.labels().set("app", "skiff-test-pod");
@@ -145,8 +144,7 @@ Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
 }
 
 Task<void> delete_test_mirror(Env env, client::Client* client, std::string id) {
-  client::DeleteOptions at_once;
-  at_once.grace_period_seconds = 0;
+  const client::DeleteOptions at_once{.grace_period_seconds = 0};
   // If this fails, the kubelet deletes the stale mirror pod.
   (void)co_await with_timeout(
       *env.clock, kTestObjectTimeout, "waiting",

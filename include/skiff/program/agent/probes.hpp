@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "skiff/api/record.hpp"
+#include "skiff/lib/base/env.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::cmdutil {
@@ -77,5 +78,8 @@ Result<std::vector<ProbeResult>> parse_probe_results(const api::Value& list, std
 // the exit code.
 inline constexpr const char* kProbeCommand = "network-probe";
 Result<int> network_probe_main(cmdutil::CommandLine& line);
+
+// Runs the probes in this process, and so from its network namespace.
+Task<std::vector<ProbeResult>> send_probes(Env env, ProbeRequest request);
 
 }  // namespace skiff::agent
