@@ -14,6 +14,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/cluster_settings.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -67,8 +68,7 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
 }
 
 Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& r) {
-  std::error_code ec;
-  if (fs::exists(r.data_dir + "/server.json", ec)) {
+  if (cmdutil::path_exists(r.data_dir + "/server.json")) {
     return bad_request(
         r.data_dir +
         " belongs to a high-availability cluster; stop all servers, move raft, "
@@ -218,24 +218,23 @@ std::string non_default_flags(const api::Value& settings) {
 // The last step: renames the existing files and moves the staged ones into place.
 Result<std::string> install_files(const VerifiedSnapshot& verified, const RestoreRequest& r,
                                   const std::string& staged_database, WallTime now) {
-  std::error_code ec;
   const std::string pki = r.data_dir + "/pki";
   const std::string database = r.data_dir + "/state.db";
   std::string backups;
   if (!verified.pki.empty()) {
-    if (fs::exists(pki, ec)) {
+    if (cmdutil::path_exists(pki)) {
       SKIFF_TRY(backups, move_to_backup(pki, now));
     }
     SKIFF_CHECK(files::rename_durably(verified.pki, pki));
   }
   // Auxiliary files of a lost database must not be applied to the restored one.
-  const bool had_database = fs::exists(database, ec);
+  const bool had_database = cmdutil::path_exists(database);
   SKIFF_TRY(const std::string old, move_to_backup(database, now));
   if (had_database) {
     backups = old + (backups.empty() ? "" : " and " + backups);
   }
   for (const char* part : {"-mark", "-wal", ""}) {
-    if (!fs::exists(staged_database + part, ec)) continue;
+    if (!cmdutil::path_exists(staged_database + part)) continue;
     SKIFF_CHECK(files::rename_durably(staged_database + part, database + part));
   }
   SKIFF_CHECK(daemon::forget_datastore(r.data_dir));
@@ -247,13 +246,12 @@ Result<std::string> install_files(const VerifiedSnapshot& verified, const Restor
 Result<std::string> move_to_backup(const std::string& database, WallTime now) {
   std::string suffix = ".replaced-" + format_time(now);
   std::erase(suffix, ':');
-  std::error_code ec;
   // An earlier restore may have run in the same second, or the clock may have been set back.
-  while (fs::exists(database + suffix, ec)) suffix += '+';
+  while (cmdutil::path_exists(database + suffix)) suffix += '+';
   // Move the database last, so that a retry still finds its auxiliary files.
   for (const char* part : {"-mark", "-shm", "-wal", ""}) {
     const std::string from = database + part;
-    if (!fs::exists(from, ec)) continue;
+    if (!cmdutil::path_exists(from)) continue;
     SKIFF_CHECK(files::rename_durably(from, database + suffix + part));
   }
   return database + suffix;

@@ -21,6 +21,7 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
@@ -108,9 +109,8 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, arguments.encryption()));
   const store::EncryptorPtr encryptor = encryption->encryptor();
   const std::string entries = arguments.data_dir + "/raft";
-  std::error_code ec;
   const bool uses_raft =
-      fs::exists(arguments.data_dir + "/server.json", ec) && fs::exists(entries, ec);
+      cmdutil::path_exists(arguments.data_dir + "/server.json") && cmdutil::path_exists(entries);
   if (uses_raft) SKIFF_CO_CHECK(raft::read_data_keys(entries, encryptor.get()));
   store::SqliteOptions sqlite;
   sqlite.path = arguments.data_dir + "/state.db";
@@ -126,9 +126,8 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
 // Saves a snapshot through the running server, or from its database if it is stopped.
 Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments arguments) {
   Result<SnapshotInfo> saved = co_await save_online(env, arguments);
-  std::error_code ec;
   const bool local =
-      !arguments.data_dir.empty() && fs::exists(arguments.data_dir + "/state.db", ec);
+      !arguments.data_dir.empty() && cmdutil::path_exists(arguments.data_dir + "/state.db");
   if (!saved && saved.error().code == Code::unavailable && local) {
     saved = co_await save_offline(env, arguments);
   }
@@ -337,7 +336,7 @@ Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
   const bool needs_files = restores || !arguments.passphrase_file.empty();
   SKIFF_TRY(const cmdutil::ClusterTarget target,
             needs_files ? arguments.cluster.select_data_dir() : arguments.cluster.select());
-  if (needs_files && ::access((target.data_dir + "/agent.json").c_str(), F_OK) == 0) {
+  if (needs_files && cmdutil::path_exists(target.data_dir + "/agent.json")) {
     return bad_request(target.data_dir +
                        " is the data directory of an agent; give a server's with --data-dir");
   }

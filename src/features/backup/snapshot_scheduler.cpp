@@ -6,6 +6,7 @@
 #include "encrypted_snapshot.hpp"
 #include "skiff/lib/base/created_files.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup {
@@ -211,8 +212,7 @@ Task<Result<SnapshotReport>> SnapshotScheduler::report() {
   using Entries = std::vector<SnapshotEntry>;
   std::function<Result<Entries>()> list_files =
       [directory, encryptor = options_.encryptor]() -> Result<Entries> {
-    std::error_code ec;
-    if (!fs::exists(directory, ec)) return Entries();
+    if (!cmdutil::path_exists(directory)) return Entries();
     return describe_snapshots(directory, "", encryptor);
   };
   SKIFF_CO_TRY(Entries items,

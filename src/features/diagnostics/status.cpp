@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <filesystem>
 
 #include "commands.hpp"
 #include "skiff/api/client/http_client.hpp"
@@ -213,11 +212,10 @@ Task<Result<void>> show_status(Env env, StatusArguments arguments) {
   const Result<cmdutil::ClusterTarget> selected = arguments.cluster.select();
   const Result<cmdutil::ClusterTarget> own = arguments.cluster.select_data_dir();
   const std::string data_dir = own && !own->local ? own->data_dir : "";
-  std::error_code ec;
   Result<void> result;
   if (selected && !selected->data_dir.empty() && !arguments.output.json() &&
       selected->kubeconfig.paths.front() != cmdutil::kHardenedKubeconfig &&
-      std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
+      cmdutil::path_exists(selected->data_dir + "/agent.json")) {
     const std::string name = daemon::NodeRecord::read(selected->data_dir).node_name;
     result = co_await show_agent_status(env, arguments, name);
   } else {
@@ -225,7 +223,7 @@ Task<Result<void>> show_status(Env env, StatusArguments arguments) {
   }
   const std::string cause = data_dir.empty() ? "" : daemon::last_start_error(data_dir);
   // A server that answers is running, whatever happened to another process.
-  const bool is_agent = std::filesystem::exists(data_dir + "/agent.json", ec);
+  const bool is_agent = cmdutil::path_exists(data_dir + "/agent.json");
   if (cause.empty() || (result && !is_agent)) co_return result;
   co_return unavailable(cause);
 }

@@ -121,7 +121,7 @@ Result<std::string> create_agent_token() {
   return std::string(trim(result.output));
 }
 
-bool has_control_plane_data() { return ::access(kControlPlaneStorage, F_OK) == 0; }
+bool has_control_plane_data() { return cmdutil::path_exists(kControlPlaneStorage); }
 
 Result<void> remove_control_plane_data() {
   ::unlink(kControlPlaneDataDir);

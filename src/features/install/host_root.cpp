@@ -9,6 +9,7 @@
 
 #include "service_manager.hpp"
 #include "skiff/lib/linux/program.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -28,10 +29,10 @@ Result<void> enter_host(const std::string& root) {
   ::clearenv();
   ::setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", 1);
   // OpenRC would start the service as a child of this process, inside the container.
-  if (::access("/run/systemd/system", F_OK) != 0) {
+  if (!cmdutil::path_exists("/run/systemd/system")) {
     return bad_request("--host-root requires systemd; run skiff install on the host");
   }
-  if (::access(kServiceUnit, F_OK) != 0 || ::access(kInstalledProgram, F_OK) != 0) {
+  if (!cmdutil::path_exists(kServiceUnit) || !cmdutil::path_exists(kInstalledProgram)) {
     return bad_request(
         "--host-root upgrades only a service of skiff install; upgrade this node in the way that "
         "it was installed");

@@ -94,15 +94,14 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
 }
 
 Result<Value> read_saved_settings(const char* path) {
-  std::error_code ec;
-  if (!fs::exists(path, ec)) return Value::object();
+  if (!cmdutil::path_exists(path)) return Value::object();
   return cmdutil::read_yaml_file(path);
 }
 
 // Keeps the settings of a previous installation unless `flags` overrides them.
 Result<void> write_config(const char* path, const std::vector<std::string>& flags) {
   std::error_code ec;
-  if (fs::exists(path, ec) && flags.empty()) return {};
+  if (cmdutil::path_exists(path) && flags.empty()) return {};
   SKIFF_TRY(Value settings, read_saved_settings(path));
   const Value from_flags = as_settings(flags);
   for (const api::Member& m : from_flags.members()) settings.set(m.name, m.value);
@@ -122,7 +121,7 @@ Result<void> record_binaries() {
   for (const std::string& path : {program, previous_program(program), older_program(program)}) {
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path + ".new"}));
     // It is either recorded already, or the administrator's.
-    if (path == program && ::access(path.c_str(), F_OK) == 0) continue;
+    if (path == program && cmdutil::path_exists(path)) continue;
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path}));
   }
   return {};
@@ -214,7 +213,7 @@ Result<void> write_settings(const Installation& requested) {
   }
   SKIFF_CHECK(daemon::save_proxy_environment(kEnvironmentFile));
   for (const sys::HostChange& file : created) {
-    if (::access(file.name.c_str(), F_OK) != 0) install_record().forget(file);
+    if (!cmdutil::path_exists(file.name)) install_record().forget(file);
   }
   return {};
 }
@@ -230,10 +229,9 @@ ServiceSpec service_spec(const Installation& requested, Upgrade::Scope scope = {
   spec.hardened = requested.control_plane.has_value();
   spec.command = std::string(kInstalledProgram) + (options.agent ? " agent" : " server") +
                  " --config " + cmdutil::kInstalledConfig;
-  std::error_code ec;
   // The previous binary does it, because the new one may not run at all.
   const std::string previous = previous_program(kInstalledProgram);
-  if (scope.program || fs::exists(previous, ec))
+  if (scope.program || cmdutil::path_exists(previous))
     spec.before_start = previous + " install --recover";
   spec.data_dir = options.data_dir;
   return spec;
@@ -248,11 +246,12 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   std::error_code ec;
   Upgrade::Scope scope;
   // Repeating an upgrade must not replace the previous release, which a manual rollback needs.
-  scope.program = packaged || !fs::exists(previous_program(path), ec) || !is_own_binary_installed();
+  scope.program =
+      packaged || !cmdutil::path_exists(previous_program(path)) || !is_own_binary_installed();
   if (!packaged) SKIFF_CO_CHECK(service->install(service_spec(requested, scope)));
   // The copy of the state guards against a faulty new version. A Raft member must keep what it has
   // acknowledged, however, and a hardened control plane's files are not root's to handle.
-  scope.state = !agent && !fs::exists(data_dir + "/server.json", ec);
+  scope.state = !agent && !cmdutil::path_exists(data_dir + "/server.json");
   // Without a quorum no version becomes ready. If a manual rollback were then undone, servers could
   // not be repaired one after another.
   const bool keep_if_live = requested.has_server() && !scope.state &&
@@ -352,7 +351,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   SKIFF_CO_CHECK(record_binaries());
   files::AtomicFile program(kInstalledProgram, ".new");
   if (!in_place) SKIFF_CO_CHECK(stage_binary(program));
-  if (!is_first && !in_place && fs::exists(kInstalledProgram, ec)) {
+  if (!is_first && !in_place && cmdutil::path_exists(kInstalledProgram)) {
     SKIFF_CO_CHECK(co_await upgrade_service(env, service, &program, requested));
   } else {
     SKIFF_CO_CHECK(write_settings(requested));
@@ -383,8 +382,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
 
 // Required settings may come from an earlier installation or a drop-in file.
 std::vector<std::string> with_saved(std::vector<std::string> flags, const std::string& config) {
-  std::error_code ec;
-  if (fs::exists(config, ec) || fs::exists(config + ".d", ec)) {
+  if (cmdutil::path_exists(config) || cmdutil::path_exists(config + ".d")) {
     flags.insert(flags.end(), {"--config", config});
   }
   return flags;
@@ -395,7 +393,7 @@ Result<void> plan_control_plane(Installation& out) {
   HardenedSettings saved;
   SKIFF_TRY(saved.agent, read_saved_settings(cmdutil::kInstalledConfig));
   SKIFF_TRY(saved.control_plane, read_saved_settings(kControlPlaneConfig));
-  if (::access((std::string(kControlPlaneConfig) + ".d").c_str(), F_OK) == 0) {
+  if (cmdutil::path_exists(std::string(kControlPlaneConfig) + ".d")) {
     return bad_request(std::string("the control plane reads no drop-in files; move them into ") +
                        kControlPlaneConfig);
   }
@@ -441,8 +439,7 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
   SKIFF_TRY(out.options, parse_options(agent, with_saved(out.flags, cmdutil::kInstalledConfig)));
   if (out.control_plane)
     SKIFF_CHECK(check_hardened_options(*out.control_plane, out.options.node_name));
-  std::error_code ec;
-  const bool has_ca_key = fs::exists(out.options.data_dir + "/pki/ca.key", ec);
+  const bool has_ca_key = cmdutil::path_exists(out.options.data_dir + "/pki/ca.key");
   if (agent && has_ca_key) {
     return Error{Code::conflict, "this machine is a server; run skiff uninstall first"};
   }

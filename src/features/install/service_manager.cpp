@@ -128,7 +128,7 @@ class Systemd final : public ServiceManager {
  public:
   std::string_view name() const override { return "systemd"; }
   bool runs_agent() const override { return is_agent_service(kServiceUnit); }
-  bool is_installed() const override { return ::access(kServiceUnit, F_OK) == 0; }
+  bool is_installed() const override { return cmdutil::path_exists(kServiceUnit); }
   std::string log_command() const override {
     return fmt::format("journalctl --no-pager -n 20 -u skiff{}",
                        is_hardened() ? " -u skiff-control-plane" : "");
@@ -170,7 +170,7 @@ WantedBy=multi-user.target
   }
   Result<void> restart() override { return run("systemctl restart skiff"); }
   bool supports_hardening() const override { return true; }
-  bool is_hardened() const override { return ::access(kControlPlaneUnit, F_OK) == 0; }
+  bool is_hardened() const override { return cmdutil::path_exists(kControlPlaneUnit); }
   Result<void> restart_control_plane() override {
     return is_hardened() ? run("systemctl restart skiff-control-plane") : Result<void>();
   }
@@ -181,7 +181,7 @@ WantedBy=multi-user.target
   Result<void> remove() override {
     for (const fs::path unit : {kServiceUnit, kControlPlaneUnit}) {
       std::error_code ec;
-      if (!fs::exists(unit, ec)) continue;
+      if (!cmdutil::path_exists(unit)) continue;
       SKIFF_CHECK(run("systemctl disable --now " + unit.stem().string()));
       fs::remove(unit, ec);
       SKIFF_CHECK(run("systemctl daemon-reload"));
@@ -198,7 +198,7 @@ class OpenRc final : public ServiceManager {
  public:
   std::string_view name() const override { return "OpenRC"; }
   bool runs_agent() const override { return is_agent_service(kScript); }
-  bool is_installed() const override { return ::access(kScript, F_OK) == 0; }
+  bool is_installed() const override { return cmdutil::path_exists(kScript); }
   std::string log_command() const override { return "tail -n 20 /var/log/skiff.log"; }
   void remove_log() override { ::unlink("/var/log/skiff.log"); }
   Result<void> install(const ServiceSpec& spec) override {
@@ -238,7 +238,7 @@ depend() {
   bool active() const override { return try_run("rc-service skiff status"); }
   Result<void> remove() override {
     std::error_code ec;
-    if (!fs::exists(kScript, ec)) return {};
+    if (!cmdutil::path_exists(kScript)) return {};
     try_run("rc-service skiff stop");  // it may not run
     SKIFF_CHECK(run("rc-update del skiff default"));
     fs::remove(kScript, ec);
@@ -297,15 +297,14 @@ Task<void> poll_node(Env env, std::string data_dir, Result<void>* latest) {
 }  // namespace
 
 Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
-  std::error_code ec;
-  if (fs::exists("/run/systemd/system", ec)) return std::make_unique<Systemd>();
-  if (fs::exists("/run/openrc", ec)) return std::make_unique<OpenRc>();
+  if (cmdutil::path_exists("/run/systemd/system")) return std::make_unique<Systemd>();
+  if (cmdutil::path_exists("/run/openrc")) return std::make_unique<OpenRc>();
   return unavailable(
       "neither systemd nor OpenRC was found; configure your init system to run `skiff server`");
 }
 
 bool has_joined(const std::string& data_dir) {
-  return ::access((data_dir + "/agent.json").c_str(), F_OK) == 0;
+  return cmdutil::path_exists(data_dir + "/agent.json");
 }
 
 Task<Result<void>> probe_api(Env env, std::string kubeconfig, const char* path) {

@@ -26,7 +26,7 @@ struct UninstallArguments {
 };
 
 Result<std::string> data_dir_to_uninstall(const std::string& given) {
-  if (given.empty() && ::access(cmdutil::kInstalledConfig, F_OK) == 0) {
+  if (given.empty() && cmdutil::path_exists(cmdutil::kInstalledConfig)) {
     // The default directory is not the one that an unreadable file names.
     SKIFF_CHECK(cmdutil::read_config_files(cmdutil::kInstalledConfig));
   }
@@ -75,7 +75,7 @@ Result<void> remove_installation(const UninstallArguments& arguments,
   SKIFF_CHECK(install_record().undo(report));
   for (const std::string path :
        {kInstalledProgram, cmdutil::kInstalledConfig, kEnvironmentFile, kControlPlaneConfig}) {
-    if (::access(path.c_str(), F_OK) != 0) continue;
+    if (!cmdutil::path_exists(path)) continue;
     report.push_back("Kept " + path + ", which skiff install did not create");
   }
   return {};

@@ -34,8 +34,6 @@ constexpr const char* kSettingsFiles[] = {kEnvironmentFile, kControlPlaneConfig,
 
 std::string upgrade_directory(const std::string& data_dir) { return data_dir + "/before-upgrade"; }
 
-bool file_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
-
 std::string saved_copy(const std::string& directory, const char* path) {
   return fs::path(directory) / fs::path(path).filename();
 }
@@ -65,14 +63,15 @@ Result<void> replace_with_link(const std::string& from, const std::string& to) {
 // Links instead of renames, so that both names exist after a power failure.
 Result<void> keep_previous_binary(const std::string& program) {
   const std::string previous = previous_program(program);
-  if (file_exists(previous)) SKIFF_CHECK(replace_with_link(previous, older_program(program)));
+  if (cmdutil::path_exists(previous))
+    SKIFF_CHECK(replace_with_link(previous, older_program(program)));
   return replace_with_link(program, previous);
 }
 
 // An upgrade that has not replaced `program` must leave the binary for a manual rollback as it was.
 void restore_or_remove_older_binary(const std::string& program) {
   const std::string older = older_program(program);
-  if (!file_exists(older)) return;
+  if (!cmdutil::path_exists(older)) return;
   std::error_code ec;
   if (fs::equivalent(program, previous_program(program), ec)) {
     if (const Result<void> done = files::rename_durably(older, previous_program(program)); !done) {
@@ -113,7 +112,7 @@ Result<void> InstallLock::acquire() {
 }
 
 bool is_upgrade_pending(const std::string& data_dir) {
-  return file_exists(upgrade_directory(data_dir) + kPendingMarker);
+  return cmdutil::path_exists(upgrade_directory(data_dir) + kPendingMarker);
 }
 
 Upgrade::Upgrade(const std::string& data_dir, std::string program)
@@ -129,10 +128,10 @@ Result<void> Upgrade::begin(Scope scope) {
   SKIFF_CHECK(files::make_private_directory(directory_));
   if (!lock()) return Error{Code::conflict, "another upgrade is in progress"};
   for (const char* path : kSettingsFiles) {
-    if (file_exists(path)) SKIFF_CHECK(copy_durably(path, saved_copy(directory_, path)));
+    if (cmdutil::path_exists(path)) SKIFF_CHECK(copy_durably(path, saved_copy(directory_, path)));
   }
   for (const char* name : kStateFiles) {
-    if (!scope.state || !file_exists(data_dir_ + name)) continue;
+    if (!scope.state || !cmdutil::path_exists(data_dir_ + name)) continue;
     SKIFF_CHECK(copy_durably(data_dir_ + name, directory_ + name));
   }
   SKIFF_CHECK(scope.program ? keep_previous_binary(program_)
@@ -144,7 +143,7 @@ Result<void> Upgrade::roll_back() {
   if (!pending()) {
     SKIFF_CHECK(files::rename_durably(directory_ + kConfirmedMarker, directory_ + kPendingMarker));
   }
-  if (file_exists(directory_ + kStateFiles[0])) {
+  if (cmdutil::path_exists(directory_ + kStateFiles[0])) {
     // Clients may have seen what the new version wrote.
     const bool unchanged = std::ranges::all_of(kStateFiles, [this](const char* name) {
       return have_equal_contents(directory_ + name, data_dir_ + name);
@@ -154,17 +153,17 @@ Result<void> Upgrade::roll_back() {
     for (const char* name : kStateFiles) {
       // The new version's write-ahead log must never be applied to the old database.
       const std::string path = data_dir_ + name;
-      if (file_exists(directory_ + name)) {
+      if (cmdutil::path_exists(directory_ + name)) {
         SKIFF_CHECK(replace_with_link(directory_ + name, path));
       } else if (::unlink(path.c_str()) == 0) {
         SKIFF_CHECK(files::sync_parent_directory(path));
       }
     }
   }
-  if (!file_exists(directory_ + kSameProgramMarker)) {
+  if (!cmdutil::path_exists(directory_ + kSameProgramMarker)) {
     SKIFF_CHECK(replace_with_link(previous_program(program_), program_));
   }
-  if (!file_exists(saved_copy(directory_, kEnvironmentFile))) ::unlink(kEnvironmentFile);
+  if (!cmdutil::path_exists(saved_copy(directory_, kEnvironmentFile))) ::unlink(kEnvironmentFile);
   for (const char* path : kSettingsFiles) SKIFF_CHECK(restore_settings(directory_, path));
   finish();
   return {};

@@ -109,7 +109,7 @@ class ContainerInit {
         SKIFF_TRY(dashboard_, spawn_skiff(dashboard, null.get()));
       }
       // A supervisor that was asked to stop removes this file. A new one may start meanwhile.
-      if (cluster.supervisor() == 0 && ::access(cluster.file("ports").c_str(), F_OK) == 0 &&
+      if (cluster.supervisor() == 0 && cmdutil::path_exists(cluster.file("ports")) &&
           cluster.supervisor() == 0) {
         return unavailable("the cluster has ended unexpectedly; its log ends with:" +
                            cluster_log_tail(cluster));

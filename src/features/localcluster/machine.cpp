@@ -28,6 +28,7 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "squash_mount.hpp"
 
@@ -98,7 +99,7 @@ Result<void> bind_into_node(cmdutil::NodeMount mount, const std::string& host_ro
   const fs::path target = mount.target;
   if (fs::is_directory(mount.source, ec)) {
     fs::create_directories(target, ec);
-  } else if (!fs::exists(target, ec)) {
+  } else if (!cmdutil::path_exists(target)) {
     fs::create_directories(target.parent_path(), ec);
     std::ofstream(target).close();
   }
@@ -224,7 +225,7 @@ Result<void> link_kubelet_root(const fs::path& root,
   std::error_code ec;
   if (fs::is_symlink(link, ec)) fs::remove(link, ec);
   const auto is_below = [&](const auto& m) { return (m.target + "/").starts_with(link + "/"); };
-  if (fs::exists(link, ec) || std::ranges::any_of(mounts, is_below)) return {};
+  if (cmdutil::path_exists(link) || std::ranges::any_of(mounts, is_below)) return {};
   fs::create_directory_symlink(root.lexically_relative("/var/lib"), link, ec);
   return ec ? errno_error(ec.value(), "failed to create " + link) : Result<void>();
 }

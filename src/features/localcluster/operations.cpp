@@ -14,6 +14,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/lock_file.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::localcluster {
 
@@ -27,7 +28,7 @@ void set_marker(const cmdutil::LocalCluster& cluster, const char* name) {
 }
 
 bool has_marker(const cmdutil::LocalCluster& cluster, const char* name) {
-  return ::access(cluster.file(name).c_str(), F_OK) == 0 && cluster.settings();
+  return cmdutil::path_exists(cluster.file(name)) && cluster.settings();
 }
 
 }  // namespace

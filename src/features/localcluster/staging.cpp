@@ -12,6 +12,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/random.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -30,7 +31,7 @@ void remove_staged_files(const std::string& directory) {
 }  // namespace
 
 bool has_save(const cmdutil::LocalCluster& cluster) {
-  return ::access(cluster.file(kSaveDirectory).c_str(), F_OK) == 0;
+  return cmdutil::path_exists(cluster.file(kSaveDirectory));
 }
 
 std::string real_directory(const cmdutil::LocalCluster& cluster) {

@@ -30,6 +30,7 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
@@ -245,7 +246,7 @@ Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
   }
   for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
     const std::string name = cmdutil::node_name(number);
-    if (::access(cluster.file(name).c_str(), F_OK) != 0) continue;
+    if (!cmdutil::path_exists(cluster.file(name))) continue;
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client, name));
   }
   SKIFF_CO_CHECK(co_await add_standard_class(client, after.server_flags));
@@ -336,7 +337,7 @@ Result<std::string> copy_cluster_log(const cmdutil::LocalCluster& cluster) {
 // Deletes a new cluster that has failed to start, and adds to `cause` where its log is kept.
 Error discard_cluster(const cmdutil::LocalCluster& cluster, Error cause) {
   Result<void> removed = stop_supervisor(cluster, SIGINT);
-  if (cause.code != Code::canceled && ::access(cluster.file("log").c_str(), F_OK) == 0) {
+  if (cause.code != Code::canceled && cmdutil::path_exists(cluster.file("log"))) {
     const Result<std::string> copy = copy_cluster_log(cluster);
     cause.message += "\nThe cluster was not created. Log: " + (copy ? *copy : copy.error().message);
   }

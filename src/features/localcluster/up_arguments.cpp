@@ -14,6 +14,7 @@
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -42,7 +43,7 @@ Result<cmdutil::NodeMount> parse_existing_mount(std::string_view text) {
   SKIFF_TRY(const std::string source, parse_host_path(text.substr(0, end)));
   SKIFF_TRY(cmdutil::NodeMount mount,
             cmdutil::NodeMount::parse(source + std::string(text.substr(end))));
-  if (::access(mount.source.c_str(), F_OK) != 0) return errno_error(errno, mount.source);
+  if (!cmdutil::path_exists(mount.source)) return errno_error(errno, mount.source);
   std::error_code ec;
   if (mount.squash && !fs::is_directory(source, ec)) return bad_request("squash needs a directory");
   return mount;

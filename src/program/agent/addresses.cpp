@@ -17,6 +17,7 @@
 #include "skiff/lib/linux/route_source.hpp"
 #include "skiff/node/network/network.hpp"
 #include "skiff/program/agent/probes.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -125,8 +126,8 @@ Task<bool> any_server_answers(Env env, std::vector<std::string> urls,
 }
 
 bool has_cluster(const std::string& data_dir) {
-  return ::access((data_dir + "/pki/admin.crt").c_str(), F_OK) == 0 ||
-         ::access((data_dir + "/state.db").c_str(), F_OK) == 0;
+  return cmdutil::path_exists(data_dir + "/pki/admin.crt") ||
+         cmdutil::path_exists(data_dir + "/state.db");
 }
 
 }  // namespace
@@ -151,7 +152,7 @@ bool choose_ip_family(daemon::NodeOptions& options) {
     return false;
   }
   const bool detects = options.ips.empty() && options.runs_pod_network();
-  const bool recorded = ::access((options.data_dir + kIpv6OnlyFile).c_str(), F_OK) == 0;
+  const bool recorded = cmdutil::path_exists(options.data_dir + kIpv6OnlyFile);
   if (!recorded && !(detects && has_only_ipv6())) return false;
   if (!recorded && has_cluster(options.data_dir)) {
     log::warn(
@@ -168,7 +169,7 @@ bool choose_ip_family(daemon::NodeOptions& options) {
 
 Result<void> record_ipv6_only(const std::string& data_dir) {
   const std::string path = data_dir + kIpv6OnlyFile;
-  if (::access(path.c_str(), F_OK) == 0) return {};
+  if (cmdutil::path_exists(path)) return {};
   return files::write_private(path, "");
 }
 
@@ -196,7 +197,7 @@ Task<std::vector<IpAddress>> resolve_servers(Env env, std::vector<std::string> u
 }
 
 Result<void> check_cidrs_of_new_cluster(const daemon::NodeOptions& options) {
-  const bool is_new = ::access((options.data_dir + "/pki").c_str(), F_OK) != 0;
+  const bool is_new = !cmdutil::path_exists(options.data_dir + "/pki");
   if (!is_new || !options.runs_pod_network()) return {};
   if (options.cluster.uses_cni()) return {};  // its interfaces cannot be told from the host's
   for (const auto& [flag, ranges] : {std::pair("--cluster-cidr", options.cluster.cluster_cidr),

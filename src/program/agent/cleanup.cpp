@@ -14,6 +14,7 @@
 #include "skiff/node/network/routes.hpp"
 #include "skiff/node/proxy/proxy.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 #include "skiff/program/daemon/start_error.hpp"
@@ -34,7 +35,7 @@ sys::HostRecord file_record(const std::string& data_dir) {
 
 Task<Result<void>> remove_node_pods(Env env, std::string data_dir) {
   // The runtime creates its directories again if they were deleted.
-  if (runtime_ran_since_boot(data_dir) && ::access(data_dir.c_str(), F_OK) != 0)
+  if (runtime_ran_since_boot(data_dir) && !cmdutil::path_exists(data_dir))
     SKIFF_CO_CHECK(daemon::claim_data_dir(data_dir));
   co_return co_await remove_all_pods(env, data_dir);
 }
@@ -89,7 +90,7 @@ bool has_runtime_state() {
 Result<void> remove_cgroup_mounts() {
   const fs::path directory = "/run/skiff/cgroup";
   std::error_code ec;
-  if (!fs::exists(directory, ec) || has_runtime_state()) return {};
+  if (!cmdutil::path_exists(directory) || has_runtime_state()) return {};
   SKIFF_CHECK(daemon::unmount_below(directory));
   std::vector<fs::path> empty(fs::directory_iterator(directory, ec), fs::directory_iterator());
   empty.insert(empty.end(), {directory, directory.parent_path()});

@@ -1,7 +1,6 @@
 #include "skiff/program/agent/identity.hpp"
 
 #include <algorithm>
-#include <filesystem>
 
 #include "certificate_requests.hpp"
 #include "kubeconfig_connection.hpp"
@@ -11,6 +10,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/settings.hpp"
 #include "skiff/program/joining/shared_token.hpp"
@@ -165,8 +165,7 @@ client::ClusterAccess NodeIdentity::access(const std::string& server) const {
 
 Result<NodeIdentity> load_node_identity(const daemon::NodeOptions& options) {
   const std::string directory = pki_dir(options);
-  std::error_code ec;
-  if (std::filesystem::exists(directory + "/ca.key", ec)) {
+  if (cmdutil::path_exists(directory + "/ca.key")) {
     return Error{Code::conflict, options.data_dir +
                                      " is the data directory of a server: start the agent with "
                                      "another --data-dir"};
@@ -179,12 +178,12 @@ Result<NodeIdentity> load_node_identity(const daemon::NodeOptions& options) {
   NodeIdentity out;
   Result<void> read = read_credentials(directory, out);
   // Removing the whole directory is how an administrator resets the node's identity.
-  if (!read && std::filesystem::exists(directory, ec) && restore_credentials(options)) {
+  if (!read && cmdutil::path_exists(directory) && restore_credentials(options)) {
     log::warn("agent", "restored the node's credentials from its kubeconfig",
               {{"error", read.error()}});
     read = read_credentials(directory, out);
   }
-  if (!read && !std::filesystem::exists(directory + "/node.crt", ec)) {  // node.key may exist
+  if (!read && !cmdutil::path_exists(directory + "/node.crt")) {  // node.key may exist
     return Error{Code::not_found, "this node has not joined a cluster"};
   }
   if (!read && read.error().code == Code::not_found) return read.error();
@@ -204,9 +203,8 @@ Result<NodeIdentity> load_node_identity(const daemon::NodeOptions& options) {
 Result<std::string> token_for_joining(const daemon::NodeOptions& options,
                                       const std::string& token) {
   const std::string directory = pki_dir(options);
-  std::error_code ec;
-  const bool joined = std::filesystem::exists(directory + "/ca.crt", ec) ||
-                      std::filesystem::exists(directory + "/node.crt", ec);
+  const bool joined =
+      cmdutil::path_exists(directory + "/ca.crt") || cmdutil::path_exists(directory + "/node.crt");
   if (!joined || !daemon::is_shared_token(token)) return token;
   for (const Result<std::string>& pem :
        {files::read(directory + "/ca.crt"), ca_in_kubeconfig(options)}) {

@@ -1,9 +1,8 @@
 #include "skiff/program/agent/node_runtime.hpp"
 
-#include <unistd.h>
-
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 
 namespace skiff::agent {
@@ -18,7 +17,7 @@ std::string last_runtime_socket(const std::string& data_dir) {
 }
 
 bool runtime_ran_since_boot(const std::string& data_dir) {
-  return ::access((daemon::runtime_state_dir(data_dir) + "/sandboxes").c_str(), F_OK) == 0;
+  return cmdutil::path_exists(daemon::runtime_state_dir(data_dir) + "/sandboxes");
 }
 
 runtime::RemoteOptions remote_options(const std::string& data_dir, const std::string& socket) {

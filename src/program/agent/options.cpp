@@ -1,7 +1,7 @@
 #include "skiff/program/agent/options.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
 
@@ -56,7 +56,7 @@ Result<void> complete_with_servers(const cmdutil::Flags& flags, AgentOptions& o)
   if (o.servers.empty()) {
     return bad_request("skiff agent requires --server https://HOST:6443 or --kubeconfig");
   }
-  const bool joined = ::access((o.node.data_dir + "/pki/ca.crt").c_str(), F_OK) == 0;
+  const bool joined = cmdutil::path_exists(o.node.data_dir + "/pki/ca.crt");
   return daemon::read_token_file("--token-file", o.token_file, joined, o.token);
 }
 

@@ -14,6 +14,7 @@
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/probes.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -100,9 +101,8 @@ Task<Result<api::Value>> repeat_from_host(Env env, ProbeRequest request, api::Va
 std::string demo_executable(std::string own_path) {
 #ifdef SKIFF_DEMO_EXECUTABLE
   // The node of a local cluster has its own root directory.
-  std::error_code ec;
   own_path = SKIFF_DEMO_EXECUTABLE;
-  if (!std::filesystem::exists(own_path, ec)) return cmdutil::kHostRoot + own_path;
+  if (!cmdutil::path_exists(own_path)) return cmdutil::kHostRoot + own_path;
 #endif
   return own_path;
 }
@@ -249,7 +249,7 @@ Task<Result<void>> TestPods::remove(std::string id) {
   }
   auto remove_volume = [path = options_.pods_dir + "/" + id] {
     // On a read-only disk, even the removal of what does not exist fails.
-    return ::access(path.c_str(), F_OK) == 0 ? sys::remove_tree(path) : Result<void>();
+    return cmdutil::path_exists(path) ? sys::remove_tree(path) : Result<void>();
   };
   if (!options_.pods_dir.empty()) {
     SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(remove_volume)));

@@ -10,6 +10,7 @@
 #include "skiff/lib/linux/route_source.hpp"
 #include "skiff/program/agent/probes.hpp"
 #include "skiff/program/agent/worker.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -40,7 +41,7 @@ Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
   auto write = [kubelet, image_root]() -> Result<void> {
     for (const char* part : {"", "/ingest", "/blobs/sha256", "/layers", "/checksums"}) {
       const std::string directory = image_root + part;
-      if (::access(directory.c_str(), F_OK) != 0) return unavailable(directory + " is missing");
+      if (!cmdutil::path_exists(directory)) return unavailable(directory + " is missing");
       SKIFF_CHECK(check_writable(directory));
     }
     SKIFF_CHECK(check_writable(kubelet->root_dir));

@@ -31,4 +31,6 @@ std::string installed_data_dir() {
   return given.empty() ? default_data_dir() : normal_path(std::filesystem::path("/") / given);
 }
 
+bool path_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+
 }  // namespace skiff::cmdutil

@@ -33,6 +33,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
@@ -191,8 +192,7 @@ Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
 // The kubelet's response, or nullopt if no node is running here.
 Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments args, NodeCall call) {
   const std::string kubeconfig = args.data_dir + "/kubeconfig";
-  std::error_code ec;
-  if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<ImageList>();
+  if (!cmdutil::path_exists(kubeconfig)) co_return std::optional<ImageList>();
   SKIFF_CO_TRY(const auto access, co_await client::load_kubeconfig(env, kubeconfig, ""));
   http::ClientOptions options;
   options.tls = access.tls;

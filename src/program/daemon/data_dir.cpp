@@ -1,7 +1,6 @@
 #include "skiff/program/daemon/data_dir.hpp"
 
 #include <fcntl.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -25,15 +24,10 @@ constexpr std::uint64_t kReserveFileBytes = 256 << 10;
 
 std::string node_record_path(const std::string& data_dir) { return data_dir + "/node.json"; }
 
-bool is_present(const std::string& path) {
-  std::error_code ec;
-  return fs::exists(path, ec);
-}
-
 // For a file or a directory.
 bool is_missing_or_empty(const std::string& path) {
   std::error_code ec;
-  return !is_present(path) || fs::is_empty(path, ec);
+  return !cmdutil::path_exists(path) || fs::is_empty(path, ec);
 }
 
 // Whether this process can allocate `multiple` times the size of the reserve.
@@ -95,12 +89,12 @@ Result<std::string> archive_damaged_database(const std::string& data_dir) {
   while (number < kMaxKept && !is_missing_or_empty(directory())) ++number;
   std::error_code ec;
   // A write-ahead log that is left from the previous database would corrupt this one.
-  if (is_present(data_dir + "/state.db")) fs::remove(directory() + "/state.db-wal", ec);
+  if (cmdutil::path_exists(data_dir + "/state.db")) fs::remove(directory() + "/state.db-wal", ec);
   fs::create_directories(directory(), ec);
   if (ec) return errno_error(ec.value(), "failed to create " + directory());
   // The database goes first: without it, the next start does not use what is left.
   for (const char* name : {"/state.db", "/state.db-wal", "/state.db-shm", "/state.db-mark"}) {
-    if (!is_present(data_dir + name)) continue;
+    if (!cmdutil::path_exists(data_dir + name)) continue;
     fs::rename(data_dir + name, directory() + name, ec);
     if (ec) return errno_error(ec.value(), "failed to move " + data_dir + name);
   }
@@ -110,7 +104,7 @@ Result<std::string> archive_damaged_database(const std::string& data_dir) {
 void free_space_if_full(const std::string& data_dir, RemoveLogs remove_logs) {
   if (has_capacity(data_dir, 1)) return;
   remove_logs(data_dir + "/kubelet", data_dir);
-  if (has_capacity(data_dir, 1) || !is_present(data_dir + "/reserve")) return;
+  if (has_capacity(data_dir, 1) || !cmdutil::path_exists(data_dir + "/reserve")) return;
   std::error_code ec;
   fs::remove_all(data_dir + "/reserve", ec);
   log::warn("process", "the disk is full; released the reserved space", {{"directory", data_dir}});

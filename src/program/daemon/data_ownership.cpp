@@ -15,6 +15,7 @@
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/process.hpp"
 
 namespace skiff::daemon {
@@ -94,9 +95,8 @@ bool is_taken_over(std::string_view name) { return name == "pki" || name.starts_
 
 Result<void> check_no_foreign_files(const std::string& data_dir) {
   // Uninstalling keeps the image store if its directory was there first, such as a mount point.
-  std::error_code ec;
-  const bool has_image_store = std::filesystem::exists(data_dir + "/images/builtin", ec) &&
-                               std::filesystem::exists(data_dir + "/images/packed", ec);
+  const bool has_image_store = cmdutil::path_exists(data_dir + "/images/builtin") &&
+                               cmdutil::path_exists(data_dir + "/images/packed");
   for (const std::string_view name : kCleanedDirectories) {
     if (has_image_store && name.starts_with("images/")) continue;
     const std::string path = data_dir + "/" + std::string(name);
@@ -129,7 +129,7 @@ struct Ownership {
 std::optional<Ownership> read_ownership(const std::string& data_dir) {
   if (auto ownership = api::read_record<Ownership>(owner_path(data_dir))) return *ownership;
   // The record is lost only if it lists no entries, or if the node is older than such records.
-  if (::access((data_dir + "/node.json").c_str(), F_OK) == 0) return Ownership();
+  if (cmdutil::path_exists(data_dir + "/node.json")) return Ownership();
   return std::nullopt;
 }
 
@@ -169,7 +169,7 @@ Result<void> remove_data_entry(const std::string& path) {
 }  // namespace
 
 Result<void> claim_data_dir(const std::string& data_dir) {
-  if (::access((data_dir + "/importing").c_str(), F_OK) == 0) {
+  if (cmdutil::path_exists(data_dir + "/importing")) {
     return Error{Code::conflict, "the import into " + data_dir +
                                      " is not complete; run skiff migrate again, or skiff "
                                      "uninstall to delete it"};

@@ -168,7 +168,7 @@ Result<void> NodeOptions::complete() {
     // In k3s these are manifests, which a .skip file keeps out.
     for (const char* name : {"coredns", "local-storage", "traefik"}) {
       const std::string file = fmt::format("{}/manifests/{}.yaml", data_dir, name);
-      if (::access((file + ".skip").c_str(), F_OK) == 0 && ::access(file.c_str(), F_OK) != 0)
+      if (cmdutil::path_exists(file + ".skip") && !cmdutil::path_exists(file))
         disable.emplace_back(name);
     }
     // As in k3s, pods keep using the usual address, where the replacement is expected.

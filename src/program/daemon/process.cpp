@@ -26,6 +26,7 @@
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/crash_history.hpp"
 #include "skiff/program/daemon/version.hpp"
 
@@ -164,7 +165,7 @@ int reexec() {
 }
 
 bool host_shutting_down() {
-  if (::access(kShutdownMarker, F_OK) == 0) return true;
+  if (cmdutil::path_exists(kShutdownMarker)) return true;
   // OpenRC enters this runlevel, also for a reboot, before it stops the services.
   if (files::read_or_empty("/run/openrc/softlevel").starts_with("shutdown")) return true;
   // systemd is slow while it stops all units. It allows 90 s for this and the pods' termination.

@@ -34,7 +34,7 @@ void report_start(const std::string& data_dir, const Result<void>& outcome) {
   }
   print_err("skiff: {}\n", outcome.error().message);
   // Without root, the file is in the data directory, which a failed start must not create.
-  if (::access(data_dir.c_str(), F_OK) != 0 && ::geteuid() != 0) return;
+  if (!cmdutil::path_exists(data_dir) && ::geteuid() != 0) return;
   (void)files::write_private(path, kStartFailed + outcome.error().message);
 }
 

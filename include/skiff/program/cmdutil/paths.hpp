@@ -20,4 +20,7 @@ std::string installed_data_dir();
 // Returns the absolute path without "." and ".." parts or a trailing slash.
 std::string normal_path(const std::string& path);
 
+// Follows symbolic links. False also if that cannot be found out. Blocks.
+bool path_exists(const std::string& path);
+
 }  // namespace skiff::cmdutil

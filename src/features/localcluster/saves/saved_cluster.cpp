@@ -29,6 +29,7 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/membership/encryption.hpp"
@@ -323,7 +324,7 @@ Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& c
     return (is_key && keeps_keys) || outlives_reset(entry.path) ? sys::Transfer::share
                                                                 : sys::Transfer::skip;
   };
-  if (::access(server_dir.c_str(), F_OK) == 0) {
+  if (cmdutil::path_exists(server_dir)) {
     SKIFF_CHECK(
         run_as_cluster_root([&] { return sys::copy_tree(server_dir, staged + "/node-1", kept); }));
   }
