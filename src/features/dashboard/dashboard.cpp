@@ -1,12 +1,11 @@
 // The dashboard's web server.
-#include "skiff/features/dashboard/dashboard.hpp"
+#include "dashboard.hpp"
 
 #include <boost/asio/ip/address.hpp>
 
 #include "api_proxy.hpp"
 #include "assets.hpp"
 #include "request_checks.hpp"
-#include "sessions.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/http/websocket.hpp"
@@ -48,8 +47,7 @@ void add_security_headers(http::Response& response) {
 
 const Asset* find_asset(std::string_view path) {
   const auto all = assets();
-  const auto found =
-      std::find_if(all.begin(), all.end(), [&](const Asset& a) { return a.path == path; });
+  const auto found = std::ranges::find(all, path, &Asset::path);
   return found == all.end() ? nullptr : &*found;
 }
 
@@ -63,81 +61,69 @@ http::Response asset_response(const Asset& asset) {
   return out;
 }
 
+Error no_session() {
+  return {Code::unauthorized, "no session: open the link that skiff open shows"};
+}
+
+http::ServerOptions server_options(const DashboardOptions& options) {
+  http::ServerOptions out;
+  out.address = options.address;
+  out.port = options.port;
+  out.port_flag = "--port";
+  out.name = "page";
+  return out;
+}
+
 }  // namespace
 
-struct Dashboard::Impl {
-  Impl(Env e, DashboardOptions o, http::Handler& handler)
-      : env(e), options(std::move(o)), sessions(e, kLinkTtl) {
-    http::ServerOptions server_options;
-    server_options.address = options.address;
-    server_options.port = options.port;
-    server_options.port_flag = "--port";
-    server_options.name = "page";
-    server = std::make_unique<http::Server>(env, handler, std::move(server_options));
+// POST /page/NAME with a document.
+Task<Result<Value>> Dashboard::handle_page_call(http::Request request) {
+  const std::string name = request.path.substr(std::string_view("/page/").size());
+  if (request.method != http::Method::post) {
+    co_return Error{Code::bad_request, "only POST is allowed"};
   }
-
-  // POST /page/NAME with a document.
-  Task<Result<Value>> handle_page_call(http::Request request) {
-    const std::string name = request.path.substr(std::string_view("/page/").size());
-    if (request.method != http::Method::post) {
-      co_return Error{Code::bad_request, "only POST is allowed"};
-    }
-    SKIFF_CO_TRY(Value body, api::parse_json(request.body));
-    if (name == "session") {
-      const bool from_owner = co_await env.blocking->run(
-          [connection = *request.connection] { return cmdutil::is_own_connection(connection); });
-      SKIFF_CO_TRY(const std::string token, sessions.begin(body["key"].as_string(), from_owner));
-      co_return Value::object({{"token", token}});
-    }
-    if (!sessions.is_valid(token_of(request.headers))) co_return no_session();
-    if (name == "cluster") {
-      const client::ClusterAccess& access = options.cluster->access();
-      co_return Value::object(
-          {{"context", access.context}, {"server", access.server}, {"namespace", access.ns}});
-    }
-    if (!options.handle_call) co_return Error{Code::not_found, "dashboard path not found"};
-    co_return co_await options.handle_call(name, std::move(body));
+  SKIFF_CO_TRY(Value body, api::parse_json(request.body));
+  if (name == "session") {
+    const bool from_owner = co_await env_.blocking->run(
+        [connection = *request.connection] { return cmdutil::is_own_connection(connection); });
+    SKIFF_CO_TRY(const std::string token, sessions_.begin(body["key"].as_string(), from_owner));
+    co_return Value::object({{"token", token}});
   }
-
-  static Error no_session() {
-    return {Code::unauthorized, "no session: open the link that skiff open shows"};
+  if (!sessions_.is_valid(token_of(request.headers))) co_return no_session();
+  if (name == "cluster") {
+    const client::ClusterAccess& access = options_.cluster->access();
+    co_return Value::object(
+        {{"context", access.context}, {"server", access.server}, {"namespace", access.ns}});
   }
-
-  Env env;
-  DashboardOptions options;
-  Sessions sessions;
-  std::unique_ptr<http::Server> server;
-};
+  if (!options_.handle_call) co_return Error{Code::not_found, "dashboard path not found"};
+  co_return co_await options_.handle_call(name, std::move(body));
+}
 
 bool has_dashboard() noexcept { return !assets().empty(); }
 
 Dashboard::Dashboard(Env env, DashboardOptions options)
-    : impl_(std::make_unique<Impl>(env, std::move(options), static_cast<http::Handler&>(*this))) {}
-Dashboard::~Dashboard() = default;
+    : env_(env), options_(std::move(options)), server_(env, *this, server_options(options_)) {}
 
 Result<void> Dashboard::listen() {
   boost::system::error_code ec;
-  const auto address = asio::ip::make_address(impl_->options.address, ec);
+  const auto address = asio::ip::make_address(options_.address, ec);
   // The container engine decides from where the port can be reached.
-  const bool published = impl_->options.address == "0.0.0.0" && cmdutil::in_container_image();
+  const bool published = options_.address == "0.0.0.0" && cmdutil::in_container_image();
   if (ec || !(address.is_loopback() || published)) {
     return Error{Code::bad_request,
                  "--address must be a loopback address, such as 127.0.0.1, because the dashboard "
                  "uses plain HTTP. For remote access use ssh -L 8080:127.0.0.1:PORT HOST, or run "
                  "skiff open on your own machine with a kubeconfig"};
   }
-  return impl_->server->listen();
+  return server_.listen();
 }
 
 std::string Dashboard::new_link(bool owner_only) {
-  const std::string address =
-      impl_->options.address == "0.0.0.0" ? "127.0.0.1" : impl_->options.address;
+  const std::string address = options_.address == "0.0.0.0" ? "127.0.0.1" : options_.address;
   // The URL fragment stays in the browser: it appears in no request, log or Referer.
-  return "http://" + join_host_port(address, impl_->server->port()) +
-         "/#key=" + impl_->sessions.new_key(owner_only);
+  return "http://" + join_host_port(address, server_.port()) +
+         "/#key=" + sessions_.new_key(owner_only);
 }
-
-Task<void> Dashboard::stop() { co_await impl_->server->stop(0s); }
 
 Task<void> Dashboard::handle(http::Request request, http::Exchange& exchange) {
   Result<void> allowed = check_origin(request);
@@ -148,13 +134,13 @@ Task<void> Dashboard::handle(http::Request request, http::Exchange& exchange) {
   } else if (asset != nullptr && request.method == http::Method::get) {
     response = asset_response(*asset);
   } else if (request.path.starts_with("/page/") && !http::is_upgrade_request(request)) {
-    auto result = co_await impl_->handle_page_call(std::move(request));
+    auto result = co_await handle_page_call(std::move(request));
     response = result ? json_response(200, *result) : error_response(result.error());
-  } else if (!impl_->sessions.is_valid(token_of(request.headers))) {
-    response = error_response(Impl::no_session());
+  } else if (!sessions_.is_valid(token_of(request.headers))) {
+    response = error_response(no_session());
   } else {
-    const Result<void> proxied = co_await proxy_api_request(impl_->env, impl_->options.cluster,
-                                                            std::move(request), &exchange);
+    const Result<void> proxied =
+        co_await proxy_api_request(env_, options_.cluster, std::move(request), &exchange);
     if (proxied || exchange.responded()) co_return;
     response = error_response(proxied.error());
   }

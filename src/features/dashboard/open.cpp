@@ -1,6 +1,5 @@
 // `skiff open`: opens the dashboard in a browser, with the kubeconfig user's credentials.
 #include <fcntl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <boost/asio/posix/stream_descriptor.hpp>
@@ -10,10 +9,10 @@
 #include <list>
 
 #include "commands.hpp"
+#include "dashboard.hpp"
 #include "open_forwards.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/api/record.hpp"
-#include "skiff/features/dashboard/dashboard.hpp"
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/diagnostics/traffic.hpp"
 #include "skiff/features/diagnostics/why.hpp"

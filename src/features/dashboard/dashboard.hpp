@@ -12,9 +12,9 @@
 
 #include <cstdint>
 #include <functional>
-#include <memory>
 #include <string>
 
+#include "sessions.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/lib/http/server.hpp"
 
@@ -33,25 +33,28 @@ struct DashboardOptions {
 // Returns true if this binary was built with the dashboard's assets.
 bool has_dashboard() noexcept;
 
-// The dashboard server. Use only on the event loop.
+// The dashboard server. Use only on the event loop. Destroy after stop(), or if listen() failed.
 class Dashboard final : private http::Handler {
  public:
   Dashboard(Env env, DashboardOptions options);
-  ~Dashboard() override;  // after stop(), or if listen() failed
 
   // Fails with bad_request if the address is reachable from other machines.
   Result<void> listen();
   // Returns a single-use login link, valid for kLinkTtl. Earlier unused links remain valid.
   // With `owner_only`, it works only on a connection that cmdutil::is_own_connection() accepts.
   std::string new_link(bool owner_only = false);
-  Task<void> stop();
+  Task<void> stop() { return server_.stop(0s); }
 
   static constexpr Duration kLinkTtl = 10min;
 
  private:
-  struct Impl;
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
-  std::unique_ptr<Impl> impl_;
+  Task<Result<api::Value>> handle_page_call(http::Request request);
+
+  Env env_;
+  DashboardOptions options_;
+  Sessions sessions_{env_, kLinkTtl};
+  http::Server server_;
 };
 
 }  // namespace skiff::dashboard
