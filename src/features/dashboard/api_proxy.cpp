@@ -4,6 +4,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/reverse_proxy.hpp"
 #include "skiff/lib/http/websocket.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 
 namespace skiff::dashboard {
 namespace {
@@ -12,7 +13,6 @@ constexpr std::string_view kStreamPath = "/page/stream";
 constexpr const char* kStreamProtocol = "skiff.stream";
 constexpr std::string_view kDashboardProtocolPrefix = "skiff.";
 constexpr Duration kTimeout = 2min;  // for response headers
-constexpr std::size_t kMaxErrorBytes = 1024 * 1024;
 
 void copy_headers(const http::Headers& from, http::Headers& to,
                   std::initializer_list<const char*> names) {
@@ -23,14 +23,9 @@ void copy_headers(const http::Headers& from, http::Headers& to,
 
 // Returns the browser's subprotocols, without those meant for the dashboard server.
 std::string cluster_protocols(const http::Headers& headers) {
-  std::string out;
-  for (std::string_view protocol : split(headers.get("Sec-WebSocket-Protocol"), ',')) {
-    protocol.remove_prefix(std::min(protocol.find_first_not_of(' '), protocol.size()));
-    if (!protocol.empty() && !protocol.starts_with(kDashboardProtocolPrefix)) {
-      out.append(out.empty() ? "" : ", ").append(protocol);
-    }
-  }
-  return out;
+  auto protocols = split_nonempty<std::string>(headers.get("Sec-WebSocket-Protocol"), ", ");
+  std::erase_if(protocols, [](const auto& p) { return p.starts_with(kDashboardProtocolPrefix); });
+  return join(protocols, ", ");
 }
 
 Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request request,
@@ -67,11 +62,7 @@ Task<Result<void>> proxy_upgrade(Env env, client::HttpClient* cluster, http::Req
                {"Upgrade", "Sec-WebSocket-Key", "Sec-WebSocket-Version"});
   upstream.headers.add("Connection", "Upgrade");
   upstream.headers.add("Sec-WebSocket-Protocol", cluster_protocols(request.headers));
-  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(upstream)));
-  if (response->status() != 101) {
-    SKIFF_CO_TRY(const std::string text, co_await response->read_all(kMaxErrorBytes));
-    co_return client::error_from_response(response->status(), text);
-  }
+  SKIFF_CO_TRY(auto response, co_await cmdutil::open_stream(cluster, std::move(upstream), 101));
   http::Headers headers;
   copy_headers(response->headers(), headers,
                {"Upgrade", "Sec-WebSocket-Accept", "Sec-WebSocket-Protocol"});

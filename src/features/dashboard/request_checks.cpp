@@ -1,4 +1,5 @@
 #include "request_checks.hpp"
+#include "skiff/lib/base/text.hpp"
 
 #include <algorithm>
 
@@ -42,20 +43,17 @@ Result<void> check_origin(const http::Request& request) {
 Result<void> check_api_path(std::string_view path) {
   static constexpr std::string_view kRoots[] = {"/api",     "/apis",   "/openapi", "/skiff/v1",
                                                 "/version", "/readyz", "/livez",   "/metrics"};
-  const bool known = std::any_of(std::begin(kRoots), std::end(kRoots), [&](std::string_view root) {
+  const bool known = std::ranges::any_of(kRoots, [&](std::string_view root) {
     return path == root || (path.starts_with(root) && path[root.size()] == '/');
   });
   if (!known) return Error{Code::not_found, "dashboard path not found"};
   // Names of objects may be "proxy" too; the dashboard cannot show those.
-  for (std::size_t at = 0; at < path.size();) {
-    const std::size_t end = std::min(path.find('/', at), path.size());
-    const std::string_view segment = path.substr(at, end - at);
+  for (const std::string_view segment : split(path, '/')) {
     if (segment == "proxy" || segment == "." || segment == "..") {
       return Error{
           Code::forbidden,
           "the dashboard does not proxy to pods, Services or nodes; use kubectl port-forward"};
     }
-    at = end + 1;
   }
   return {};
 }

@@ -18,7 +18,7 @@ std::string Sessions::new_key(bool owner_only) {
 
 Result<std::string> Sessions::begin(std::string_view key, bool from_owner) {
   const TimePoint now = env_.clock->now();
-  const auto found = std::find_if(keys_.begin(), keys_.end(), [&](const Key& known) {
+  const auto found = std::ranges::find_if(keys_, [&](const Key& known) {
     return known.expiry > now && pki::constant_time_equal(known.text, key);
   });
   if (found == keys_.end()) {

@@ -99,8 +99,7 @@ Result<Datastore> read_datastore(const std::string& path, Writer writer) {
   if (read && !read->values.contains(std::string(kRegistryPrefix) + "namespaces/kube-system")) {
     read = invalid("it holds no Kubernetes cluster");
   }
-  if (!read) return annotate(read.error(), "failed to read the datastore " + path);
-  return read;
+  return annotate(std::move(read), "failed to read the datastore " + path);
 }
 
 }  // namespace skiff::migrate

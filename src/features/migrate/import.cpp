@@ -38,10 +38,10 @@ bool entry_exists(const std::string& path) {
 }
 
 std::vector<std::string> unfinished_entries(const std::string& data_dir) {
-  const Result<std::string> marker = files::read(marker_path(data_dir));
+  const std::string marker = files::read_or_empty(marker_path(data_dir));
   std::vector<std::string> out;
   for (const char* name : kImportedEntries) {
-    if (marker && std::ranges::count(split(*marker, '\n'), name) != 0) out.emplace_back(name);
+    if (std::ranges::count(split(marker, '\n'), name) != 0) out.emplace_back(name);
   }
   return out;
 }

@@ -74,8 +74,7 @@ std::string K3sDirectory::find_process_using() const {
     links.push_back(process / "exe");
     for (const fs::path& link : links) {
       if (!fs::read_symlink(link, ec).string().starts_with(path_ + "/")) continue;
-      const Result<std::string> name = files::read(process / "comm");
-      return fmt::format("{} ({})", *pid, trim(name ? *name : ""));
+      return fmt::format("{} ({})", *pid, trim(files::read_or_empty(process / "comm")));
     }
   }
   return "";

@@ -57,9 +57,7 @@ Result<Decryption> load_decryption(const Request& request, const K3sDirectory& k
   if (path.empty() && !k3s.has(kK3sConfig)) return Decryption();
   if (path.empty()) path = k3s.path() + "/" + kK3sConfig;
   SKIFF_TRY(const api::Value configuration, cmdutil::read_yaml_file(path));
-  Result<Decryption> keys = Decryption::from_configuration(configuration);
-  if (!keys) return annotate(keys.error(), path);
-  return keys;
+  return annotate(Decryption::from_configuration(configuration), path);
 }
 
 // The views are valid until `objects` changes.
