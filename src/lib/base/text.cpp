@@ -3,6 +3,9 @@
 
 #include <algorithm>
 #include <array>
+#include <cstring>
+
+#include "skiff/lib/base/architecture.hpp"
 
 namespace skiff {
 namespace {
@@ -42,15 +45,59 @@ std::string encode(std::string_view bytes, std::string_view alphabet) {
   return out;
 }
 
+// Decodes standard base64 in blocks of 32 digits, except for the last two, and returns their
+// length. Returns 0 if they have any other character. `to` must have room for the whole text.
+#ifdef __x86_64__
+[[gnu::target("avx2")]]
+#endif
+std::size_t
+decode_blocks(std::string_view text, char* to) {
+  using Digits = std::uint8_t __attribute__((vector_size(32)));
+  using Pairs = std::uint16_t __attribute__((vector_size(32)));
+  using Groups = std::uint32_t __attribute__((vector_size(32)));
+  std::size_t done = 0;
+  Digits all{};
+  for (Digits c; text.size() - done > 2 * sizeof c; done += sizeof c, to += sizeof c / 4 * 3) {
+    std::memcpy(&c, text.data() + done, sizeof c);
+    const Digits upper = c - 'A', lower = c - 'a', number = c - '0';
+    // Each range counts from 1, so a character that is in none becomes 255.
+    const Digits letters = ((upper < 26) & (upper + 1)) | ((lower < 26) & (lower + 27));
+    const Digits others = ((number < 10) & (number + 53)) | ((c == '+') & 63) | ((c == '/') & 64);
+    const Digits digits = (letters | others) - 1;
+    all |= digits;
+    const Pairs pairs = (Pairs(digits) & 63) << 6 | Pairs(digits) >> 8;
+    const auto groups = Digits(Groups(pairs) << 12 | Groups(pairs) >> 16);
+    const Digits bytes =
+        __builtin_shufflevector(groups, groups, 2, 1, 0, 6, 5, 4, 10, 9, 8, 14, 13, 12, 18, 17, 16,
+                                22, 21, 20, 26, 25, 24, 30, 29, 28, -1, -1, -1, -1, -1, -1, -1, -1);
+    std::memcpy(to, &bytes, sizeof bytes);
+  }
+  for (std::size_t i = 0; i < sizeof all; ++i) {
+    if (all[i] > 63) return 0;
+  }
+  return done;
+}
+
+// Whether the CPU has the vector instructions for decode_blocks().
+bool can_decode_blocks() {
+#ifdef __x86_64__
+  return __builtin_cpu_supports("avx2");
+#else
+  return kArchitecture == "arm64";
+#endif
+}
+
 // Assembles bytes from base64 digits of six bits each.
 class Decoder {
  public:
   // Decodes the leading groups of four digits, and returns their length. Call it before add().
   std::size_t add_groups(std::string_view text, const std::array<std::int8_t, 256>& values) {
     out_.resize(text.size() / 4 * 3 + 2);
-    char* to = out_.data();
-    const auto* at = reinterpret_cast<const unsigned char*>(text.data());
-    for (const auto* end = at + text.size() / 4 * 4; at != end; at += 4) {
+    const bool in_blocks = values['+'] >= 0 && can_decode_blocks();
+    const std::size_t done = in_blocks ? decode_blocks(text, out_.data()) : 0;
+    char* to = out_.data() + done / 4 * 3;
+    const auto* at = reinterpret_cast<const unsigned char*>(text.data()) + done;
+    for (const auto* end = at + (text.size() - done) / 4 * 4; at != end; at += 4) {
       const int bits =
           values[at[0]] << 18 | values[at[1]] << 12 | values[at[2]] << 6 | values[at[3]];
       if (bits < 0) break;

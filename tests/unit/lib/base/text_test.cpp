@@ -55,6 +55,25 @@ TEST_CASE("base64 round trip") {
   }
 }
 
+TEST_CASE("long base64 is decoded like short base64") {
+  std::string raw;
+  for (int i = 0; i < 300; ++i) {
+    CHECK(base64_decode(base64_encode(raw)).value() == raw);
+    raw += static_cast<char>(i * 37);
+  }
+  const std::string text = base64_encode(raw);
+  for (int byte = 0; byte < 256; ++byte) {
+    INFO(byte);
+    const std::size_t at = 7 + byte;
+    std::string changed = text;
+    changed[at] = static_cast<char>(byte);
+    const auto decoded = base64_decode(changed);
+    REQUIRE(decoded.has_value() == (std::isalnum(byte) || byte == '+' || byte == '/'));
+    if (decoded) CHECK(base64_encode(*decoded) == changed);
+  }
+  CHECK(base64_decode(text.substr(0, 76) + "\n" + text.substr(76)).value() == raw);
+}
+
 // The expected results come from Go's encoding/base64.
 TEST_CASE("base64 is refused where Go refuses it") {
   for (const std::string_view good : {"Zm\n9v\r\n", "\nZg=\n=\n", "Zh=="}) {
