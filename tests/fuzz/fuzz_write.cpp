@@ -140,7 +140,7 @@ class Writer {
       case 1:
         if (!api::decode(*resource_.type, object, nullptr)) break;
         return cluster_.send(method, target,
-                             apiserver::protobuf::write_body(*api::Object::make(object)),
+                             http::join(apiserver::protobuf::write_body(api::Object::make(object))),
                              "application/vnd.kubernetes.protobuf");
       case 2:
         object.member("metadata").erase("managedFields");

@@ -119,8 +119,7 @@ http::Buffers error_event(const Form& form, const Error& error) {
   if (form.encoding != Encoding::protobuf) {
     return {http::Buffer(R"({"type":"ERROR","object":)" + status_json(error) + "}\n")};
   }
-  const http::Buffers status = encode_as(form, {http::Buffer(status_json(error))});
-  return {http::Buffer(protobuf::write_event("ERROR", http::join(status)))};
+  return protobuf::write_event("ERROR", encode_as(form, {http::Buffer(status_json(error))}));
 }
 
 }  // namespace
@@ -196,11 +195,11 @@ class WatchSession {
     if (form.encoding == Encoding::protobuf) {
       const auto make = [&] {
         const http::Buffers object = encode_event_object(response_format_, event, false);
-        return protobuf::write_event(name_of(event.type), object.front().bytes());
+        return protobuf::write_event(name_of(event.type), object);
       };
-      const bool full_object = form.shape == Shape::object;
-      out.push_back(full_object ? protobuf_events_.get(event.item, event.type, make)
-                                : http::Buffer(make()));
+      if (form.shape == Shape::object)
+        return protobuf_events_.append(out, event.item, event.type, make);
+      std::ranges::move(make(), std::back_inserter(out));
       return;
     }
     out.push_back(http::Buffer::literal(event_prefix(event.type)));

@@ -174,7 +174,8 @@ http::Response OpenApi::merged_document(const http::Request& request, std::vecto
   http::Buffers body;
   const auto build = [&] {
     const Value doc = v2_document(resources, custom, version_, std::move(others));
-    body.emplace_back(type == "application/json" ? api::to_json(doc) : openapi::to_protobuf(doc));
+    body =
+        type == "application/json" ? http::Buffers{api::to_json(doc)} : openapi::to_protobuf(doc);
   };
   const Result<void> built = offload(build, StepOutput::response);
   if (!built) return status_response(built.error());

@@ -131,7 +131,7 @@ class DocumentWriter {
       });
     }
   }
-  std::string take() { return out_.take(); }
+  http::Buffers take() { return out_.take(); }
 
  private:
   void member(const Row& row, const Value& v) {
@@ -205,7 +205,7 @@ class DocumentWriter {
 
 }  // namespace
 
-std::string to_protobuf(const Value& document) {
+http::Buffers to_protobuf(const Value& document) {
   DocumentWriter writer;
   writer.message(kDocument, document);
   return writer.take();

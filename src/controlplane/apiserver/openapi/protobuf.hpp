@@ -2,12 +2,11 @@
 // (application/com.github.proto-openapi.spec.v2@v1.0+protobuf; messages of gnostic's OpenAPIv2).
 #pragma once
 
-#include <string>
-
 #include "skiff/api/value.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::apiserver::openapi {
 
-std::string to_protobuf(const api::Value& document);
+http::Buffers to_protobuf(const api::Value& document);
 
 }  // namespace skiff::apiserver::openapi

@@ -13,14 +13,15 @@ namespace skiff::apiserver {
 
 class EventCache {
  public:
-  // Returns the cached event for `item`, or else calls `make()` to encode it.
+  // Appends the cached event for `item` to `out`, or else calls `make()` to encode it.
   template <class Make>
-  http::Buffer get(const registry::ItemPtr& item, registry::WatchEvent::Type type, Make make) {
+  void append(http::Buffers& out, const registry::ItemPtr& item, registry::WatchEvent::Type type,
+              Make make) {
     Slot& slot = slots_[std::hash<const void*>()(item.get()) / 64 % slots_.size()];
-    if (slot.type == type && slot.item.lock() == item) return slot.event;
-    http::Buffer event(make());
-    if (event.size() <= kMaxEventBytes) slot = {item, type, event};
-    return event;
+    if (slot.type == type && slot.item.lock() == item) return out.push_back(slot.event);
+    const http::Buffers event = make();
+    if (event.size() == 1 && event[0].size() <= kMaxEventBytes) slot = {item, type, event[0]};
+    out.insert(out.end(), event.begin(), event.end());
   }
 
  private:

@@ -15,13 +15,14 @@
 namespace skiff::apiserver::protobuf {
 
 // Encodes an object with the magic number and the envelope. Empty for a kind without protobuf.
-std::string write_body(const api::Object& object);
+// The result may share large values with `object`, and then keeps it alive.
+http::Buffers write_body(const api::ObjectPtr& object);
 // The same for a list of `count` objects of `kind`, which must have protobuf.
 http::Buffers write_list(std::string_view api_version, std::string_view kind,
                          const api::Value& metadata, std::size_t count,
                          const std::function<api::ObjectPtr(std::size_t)>& object_at);
 // Encodes a length-prefixed watch event. `body` is a result of write_body().
-std::string write_event(std::string_view type, std::string_view body);
+http::Buffers write_event(std::string_view type, const http::Buffers& body);
 
 // The type of a kind, also of those that only subresources use; null for kinds without protobuf.
 const api::Type* type_of(std::string_view api_version, std::string_view kind);

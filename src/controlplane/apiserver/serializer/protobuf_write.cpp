@@ -20,10 +20,11 @@ class DocumentWriter {
  public:
   explicit DocumentWriter(Writer& out) : out_(out) { present_.reserve(64); }
 
-  void object(const Type& type, const api::Object& object) {
-    metadata_ = &object.metadata();
-    managed_ = &object.managed_entries();
-    fields(type, object.root());
+  void object(const Type& type, api::ObjectPtr object) {
+    object_ = std::move(object);
+    metadata_ = &object_->metadata();
+    managed_ = &object_->managed_entries();
+    fields(type, object_->root());
   }
 
   // Writes the members in the schema's order. Most have that order already, so the search for a
@@ -89,7 +90,9 @@ class DocumentWriter {
   void value(const Field& f, Kind kind, std::uint32_t number, const Value& v) {
     switch (kind) {
       case Kind::string:
-        return out_.bytes(number, v.as_string());
+        if (v.as_string().size() < Writer::kMinSharedBytes)
+          return out_.bytes(number, v.as_string());
+        return shared(number, {object_, v.as_string()});
       case Kind::boolean:
         return out_.integer(number, v.as_bool() ? 1 : 0);
       case Kind::int32:
@@ -98,7 +101,8 @@ class DocumentWriter {
       case Kind::number:
         return out_.real(number, v.as_double());
       case Kind::bytes:
-        return raw_bytes(number, v.as_string());
+        if (auto bytes = base64_decode(v.as_string())) shared(number, std::move(*bytes));
+        return;
       case Kind::quantity:
         return out_.message(number, [&] { out_.bytes(1, v.as_string()); });
       case Kind::int_or_string:
@@ -128,8 +132,9 @@ class DocumentWriter {
     }
   }
 
-  void raw_bytes(std::uint32_t number, std::string_view base64) {
-    if (const auto bytes = base64_decode(base64)) out_.bytes(number, *bytes);
+  void shared(std::uint32_t number, http::Buffer bytes) {
+    out_.head(number, bytes.size());
+    out_.shared(std::move(bytes));
   }
 
   void timestamp(std::string_view text) {
@@ -159,6 +164,7 @@ class DocumentWriter {
 
   Writer& out_;
   std::vector<Present> present_;  // a stack: the members of each open message
+  api::ObjectPtr object_;
   const Value* metadata_ = nullptr;
   const Value* managed_ = nullptr;  // its managedFields, in which fieldsV1 is JSON text
   bool in_managed_ = false;
@@ -180,11 +186,11 @@ Union union_of(const Field& f) {
   return f.name == "items" ? Union::or_array : Union::or_bool;
 }
 
-std::string write_body(const api::Object& object) {
-  const Type* type = type_of(object.api_version(), object.kind());
+http::Buffers write_body(const api::ObjectPtr& object) {
+  const Type* type = type_of(object->api_version(), object->kind());
   if (type == nullptr) return {};
   Writer out;
-  begin_body(out, object.api_version(), object.kind());
+  begin_body(out, object->api_version(), object->kind());
   out.message(2, [&] { DocumentWriter(out).object(*type, object); });
   StepLimit::charge(2 * out.size());
   return out.take();
@@ -203,25 +209,27 @@ http::Buffers write_list(std::string_view api_version, std::string_view kind, co
   for (std::size_t i = 0; i < count; ++i) {
     if (out.size() >= kPieceBytes) {
       StepLimit::charge(out.size());
-      pieces.emplace_back(out.take());
+      pieces = out.take(std::move(pieces));
     }
-    out.message(2, [&] { writer.object(*type, *object_at(i)); });
+    out.message(2, [&] { writer.object(*type, object_at(i)); });
   }
-  pieces.emplace_back(out.take());
+  pieces = out.take(std::move(pieces));
   begin_body(out, api_version, std::string(kind) + "List");
   out.head(2, http::total_size(pieces));
-  pieces.front() = out.take();
+  pieces.front() = out.take().front();
   return pieces;
 }
 
-std::string write_event(std::string_view type, std::string_view body) {
+http::Buffers write_event(std::string_view type, const http::Buffers& body) {
   Writer out;
   out.raw("size");
   out.bytes(1, type);
-  out.message(2, [&] { out.bytes(1, body); });
-  std::string frame = out.take();
-  for (unsigned i = 0; i < 4; ++i) frame[i] = static_cast<char>((frame.size() - 4) >> (24 - 8 * i));
-  return frame;
+  out.message(2, [&] {
+    out.head(1, http::total_size(body));
+    for (const http::Buffer& piece : body) out.shared(piece);
+  });
+  out.set_frame_length();
+  return out.take();
 }
 
 }  // namespace skiff::apiserver::protobuf

@@ -116,9 +116,7 @@ http::Buffers owned_buffers(std::string text) { return {http::Buffer(std::move(t
 // As protobuf if `format` asks for it, and otherwise as compact JSON.
 http::Buffers encode_object(const ResponseFormat& format, const ItemPtr& item, bool with_columns) {
   const Form& form = format.form;
-  if (form.encoding == Encoding::protobuf) {
-    return owned_buffers(protobuf::write_body(*shaped_object(form, item)));
-  }
+  if (form.encoding == Encoding::protobuf) return protobuf::write_body(shaped_object(form, item));
   if (form.shape == Shape::object) return {http::Buffer(item, item->value)};
   if (form.shape != Shape::table) return owned_buffers(partial_json(form, item));
   const api::ObjectPtr object = registry::object_of(item);
@@ -143,11 +141,10 @@ Error wrong_shape() {
 http::Buffers encode_as(const Form& form, http::Buffers json) {
   if (form.encoding == Encoding::json && !form.pretty) return json;
   charge_output(2 * http::total_size(json));  // the input and the output
-  const std::string text = http::join(json);
-  if (form.encoding == Encoding::protobuf) {
-    return owned_buffers(protobuf::write_body(*api::Object::wrap(nullptr, text)));
-  }
-  const auto parsed = api::parse_json(text, {.max_bytes = SIZE_MAX});
+  const auto text = std::make_shared<const std::string>(http::join(json));
+  if (form.encoding == Encoding::protobuf)
+    return protobuf::write_body(api::Object::wrap(text, *text));
+  const auto parsed = api::parse_json(*text, {.max_bytes = SIZE_MAX});
   if (!parsed) return json;
   if (form.encoding == Encoding::yaml) return owned_buffers(api::to_yaml(*parsed));
   return owned_buffers(api::to_json(*parsed, 2) + "\n");

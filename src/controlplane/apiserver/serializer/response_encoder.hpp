@@ -21,8 +21,8 @@ struct ResponseFormat {
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::ItemPtr& item);
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::Listing& listing);
 
-// Encodes the object of a watch event, as compact JSON or as one buffer of protobuf. A Table has
-// column definitions only if `with_columns`.
+// Encodes the object of a watch event, as compact JSON or as protobuf. A Table has column
+// definitions only if `with_columns`.
 http::Buffers encode_event_object(const ResponseFormat& format, const registry::WatchEvent& event,
                                   bool with_columns);
 

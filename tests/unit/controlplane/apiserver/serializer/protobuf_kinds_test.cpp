@@ -124,13 +124,13 @@ TEST_CASE("fully populated objects round-trip through protobuf") {
     const auto decoded = api::decode(*r.type, doc, nullptr);
     INFO((decoded ? "" : decoded.error().message));
     REQUIRE(decoded.has_value());
-    auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(doc)));
+    auto back = protobuf::parse_body(http::join(protobuf::write_body(api::Object::make(doc))));
     REQUIRE(back.has_value());
     REQUIRE(api::decode(*r.type, *back, nullptr).has_value());
     INFO(api::test::difference(api::to_json(doc), api::to_json(*back)));
     CHECK(api::to_json(*back) == api::to_json(doc));
-    CHECK(protobuf::write_body(*api::Object::make(with_reversed_fields(*r.type, doc))) ==
-          protobuf::write_body(*api::Object::make(doc)));
+    CHECK(http::join(protobuf::write_body(api::Object::make(with_reversed_fields(*r.type, doc)))) ==
+          http::join(protobuf::write_body(api::Object::make(doc))));
     ++kinds;
   }
   CHECK(kinds > 50);
@@ -163,7 +163,7 @@ TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
     REQUIRE(api::decode(*type, *doc, nullptr).has_value());
     INFO(api::test::difference(api::to_json(expected), api::to_json(*doc)));
     CHECK(api::to_json(*doc) == api::to_json(expected));
-    auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(expected)));
+    auto back = protobuf::parse_body(http::join(protobuf::write_body(api::Object::make(expected))));
     REQUIRE(back.has_value());
     REQUIRE(api::decode(*type, *back, nullptr).has_value());
     CHECK(api::to_json(*back) == api::to_json(expected));

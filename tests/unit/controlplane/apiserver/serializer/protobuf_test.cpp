@@ -123,7 +123,7 @@ TEST_CASE("every kind round-trips through protobuf") {
           claim.erase("apiVersion");
         }
       }
-      auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(doc)));
+      auto back = protobuf::parse_body(http::join(protobuf::write_body(api::Object::make(doc))));
       INFO(r.kind << " " << api::to_json(doc));
       REQUIRE(back.has_value());
       REQUIRE(api::decode(*r.type, *back, nullptr).has_value());
@@ -147,7 +147,7 @@ TEST_CASE("CRD schemas and their union types round-trip through protobuf") {
       "open":{"additionalProperties":true,"dependencies":{"a":["b","c"],"d":{"minLength":1}}}
     }}}}]}})");
   REQUIRE(api::decode(*r.type, doc, nullptr).has_value());
-  auto back = protobuf::parse_body(protobuf::write_body(*api::Object::make(doc)));
+  auto back = protobuf::parse_body(http::join(protobuf::write_body(api::Object::make(doc))));
   REQUIRE(back.has_value());
   REQUIRE(api::decode(*r.type, *back, nullptr).has_value());
   CHECK(api::to_json(*back) == api::to_json(doc));
@@ -165,6 +165,27 @@ TEST_CASE("a long protobuf list keeps every length and the managed fields") {
                                       [&](std::size_t i) { return api::Object::make(maps[i]); })));
   REQUIRE(list.has_value());
   CHECK((*list)["items"] == api::Value::array(maps));
+}
+
+TEST_CASE("large values are not copied into protobuf, and keep their places") {
+  const std::string large(40'000, 'x');
+  const auto doc = api::Value::object(
+      {{"kind", "ConfigMap"},
+       {"apiVersion", "v1"},
+       {"data", api::Value::object({{"a", large}, {"b", "small"}, {"c", "\n" + large}})},
+       {"binaryData", api::Value::object({{"d", large}, {"e", "eA=="}, {"f", large + "eA=="}})}});
+  api::ObjectPtr object = api::Object::make(doc);
+  const char* stored = (*object)["data"]["a"].as_string().begin();
+  const http::Buffers body = protobuf::write_body(std::exchange(object, nullptr));
+  const http::Buffers event = protobuf::write_event("ADDED", body);
+  CHECK(std::ranges::count(event, stored, [](const auto& b) { return b.bytes().data(); }) == 1);
+  CHECK((protobuf::parse_body(http::join(body)).value() == doc));
+  CHECK((http::join(event) == http::join(protobuf::write_event("ADDED", {http::join(body)}))));
+  const std::string frame = http::join(event);
+  std::size_t length = 0;
+  for (const unsigned char byte : frame.substr(0, 4)) length = length << 8U | byte;
+  CHECK(length == frame.size() - 4);
+  CHECK(frame.ends_with(http::join(body)));
 }
 
 TEST_CASE("clients that ask for protobuf get objects and lists in it") {
