@@ -169,7 +169,12 @@ unsigned utf16_escape_at(std::string_view text, std::size_t at) {
 
 // Replaces each unpaired high surrogate, which RapidJSON rejects, by U+FFFD, as Go does.
 void replace_lone_surrogates(std::string_view text, char* copy) {
-  for (std::size_t i = text.find('\\'); i != std::string::npos; i = text.find('\\', i)) {
+  const std::size_t first = std::min(text.find('\\'), text.size());
+  std::uint8_t found = 0;  // without a branch, so that the loop is vectorized
+  for (std::size_t i = first; i < text.size(); ++i)
+    found |= (copy[i] == '\\') & (copy[i + 1] == 'u') & ((copy[i + 2] | 0x20) == 'd');
+  if (found == 0) return;
+  for (std::size_t i = first; i != std::string::npos; i = text.find('\\', i)) {
     const unsigned unit = utf16_escape_at(text, i);
     if (unit < 0xD800 || unit >= 0xDC00) {
       i += 2;
@@ -288,6 +293,18 @@ JsonReader::JsonReader(std::string_view text)
       stream_(copy_.get()) {
   std::fill_n(std::copy(text.begin(), text.end(), copy_.get()), kLookahead, '\0');
   replace_lone_surrogates(text, copy_.get());
+}
+
+std::pair<char*, char*> JsonReader::unescape(char* from, char* to) {
+  while (*from == '\\' && (from[1] == '"' || from[1] == 'n' || from[1] == '\\')) {
+    *to++ = from[1] == 'n' ? '\n' : from[1];
+    from += 2;
+    const auto size = static_cast<std::size_t>(skip_plain(from) - from);
+    for (std::size_t i = 0; i < size; i += kLookahead) std::memcpy(to + i, from + i, kLookahead);
+    from += size;
+    to += size;
+  }
+  return {from, to};
 }
 
 bool is_utf8(std::string_view text) noexcept {

@@ -73,6 +73,10 @@ class JsonReader {
  private:
   static constexpr std::size_t kLookahead = 16;  // how far skip_plain() looks
 
+  // Moves plain text and the most common escapes from `from` to `to`, which is at least kLookahead
+  // before it, and returns where both end. Files in ConfigMaps have an escape every few bytes.
+  static std::pair<char*, char*> unescape(char* from, char* to);
+
   // A RapidJSON encoding that validates whole runs of UTF-8 instead of single characters.
   struct Utf8 : rapidjson::UTF8<> {
     using UTF8::Encode;
@@ -97,6 +101,8 @@ class JsonReader {
       if (text.dst_ != start) std::memmove(text.dst_, start, size);
       text.dst_ += size;
       text.src_ += size;
+      if (*end == '\\' && text.src_ - text.dst_ >= std::ptrdiff_t{kLookahead}) [[unlikely]]
+        std::tie(text.src_, text.dst_) = unescape(text.src_, text.dst_);
       return size != 0;
     }
   };

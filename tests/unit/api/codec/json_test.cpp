@@ -1,5 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/api/object.hpp"
 #include "skiff/api/value.hpp"
 
 namespace json_test {
@@ -203,6 +204,20 @@ TEST_CASE("bytes that are not UTF-8 are replaced when written") {
   CHECK(to_json(Value("\xed\xa0\x80 \xc3\xa9")) == "\"\\ufffd\\ufffd\\ufffd \xc3\xa9\"");
   CHECK(is_utf8("\xc3\xa9\n"));
   CHECK_FALSE(is_utf8("\xc3"));
+}
+
+TEST_CASE("strings with many escapes are read back") {
+  const std::string_view parts[] = {"\n", "\"", "\\", "\t", "\x01", "\xc3\xa9", "\\ud800"};
+  std::string text;
+  for (std::size_t i = 0; i < 300; ++i) {
+    text += std::string(i * i % 37, 'a') + std::string(parts[i * (i + 3) / 2 % 7]) + "\n";
+    text += parts[i % 7];
+    const Value doc = Value::object({{"a", text}, {"b", text + "end"}});
+    REQUIRE(parse_json(to_json(doc)).value() == doc);
+    REQUIRE(Object::make(doc)->root() == doc);
+  }
+  const std::string json = to_json(Value(std::string(40, '\n')));
+  for (std::size_t size = 0; size < json.size(); ++size) CHECK(!parse_json(json.substr(0, size)));
 }
 
 TEST_CASE("strings longer than the writer's buffer") {
