@@ -384,32 +384,6 @@ bool numbers_equal(const Value& a, const Value& b) noexcept {
 
 using Pairs = std::vector<std::pair<const Value*, const Value*>>;
 
-// Pairs up the members of two objects of equal size; false if a name is in only one of them.
-bool pair_members(std::span<const Member> a, std::span<const Member> b, Pairs& pairs) {
-  constexpr std::size_t kLinear = 32;
-  if (a.size() <= kLinear) {
-    for (const Member& m : a) {
-      auto other = std::find_if(b.begin(), b.end(), [&](auto& o) { return o.name == m.name; });
-      if (other == b.end()) return false;
-      pairs.emplace_back(&m.value, &other->value);
-    }
-    return true;
-  }
-  auto sorted = [](std::span<const Member> members) {
-    std::vector<const Member*> out;
-    for (const Member& m : members) out.push_back(&m);
-    std::sort(out.begin(), out.end(), [](auto* x, auto* y) { return x->name < y->name; });
-    return out;
-  };
-  const auto sa = sorted(a);
-  const auto sb = sorted(b);
-  for (std::size_t i = 0; i < sa.size(); ++i) {
-    if (sa[i]->name != sb[i]->name) return false;
-    pairs.emplace_back(&sa[i]->value, &sb[i]->value);
-  }
-  return true;
-}
-
 // Compares by recursion, which needs no memory, down to a depth that the stack can hold. The pairs
 // that remain to be compared are added to `pairs`.
 bool equal_so_far(const Value& a, const Value& b, Pairs& pairs, unsigned level) {
@@ -436,11 +410,11 @@ bool equal_so_far(const Value& a, const Value& b, Pairs& pairs, unsigned level) 
       const std::span<const Member> x = a.members(), y = b.members();
       if (x.size() != y.size()) return false;
       if (x.data() == y.data()) return true;  // shared
-      std::size_t i = 0;
-      for (; i < x.size() && same_name(x[i].name, y[i].name); ++i) {
-        if (!equal_so_far(x[i].value, y[i].value, pairs, level + 1)) return false;
+      for (std::size_t i = 0; i < x.size(); ++i) {
+        const Value* other = same_name(x[i].name, y[i].name) ? &y[i].value : b.find(x[i].name);
+        if (other == nullptr || !equal_so_far(x[i].value, *other, pairs, level + 1)) return false;
       }
-      return pair_members(x.subspan(i), y.subspan(i), pairs);
+      return true;
     }
     default:
       return true;

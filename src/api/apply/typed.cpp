@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "member_index.hpp"
-
 namespace skiff::api {
 namespace {
 
@@ -155,12 +153,11 @@ void merge(Value& live, const Value& config, const Shape& shape) {
     live = ListMerger(live, config, shape).run();
     return;
   }
-  MemberIndex members(live);
   for (const Member& m : config.members()) {
-    if (Value* slot = members.find(m.name)) {
+    if (Value* slot = live.find(m.name)) {
       merge(*slot, m.value, shape.member(m.name));
     } else {
-      members.member(m.name) = m.value;
+      live.set(m.name, m.value);
     }
   }
 }

@@ -11,7 +11,6 @@
 #include "codec/json_text.hpp"
 #include "codec/yaml_scalar.hpp"
 #include "field_reports.hpp"
-#include "member_index.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -334,11 +333,9 @@ Result<void> Reader::take_merge(const yaml_event_t& event, Value v) {
 
 // Explicit keys override merged keys (YAML merge key type, 2005).
 void Reader::merge_in(Frame& frame) {
-  if (frame.merges.empty()) return;
-  MemberIndex members(frame.container);
   for (Value& source : frame.merges) {
     for (Member& m : source.mutable_members()) {
-      if (members.find(m.name) == nullptr) members.member(m.name) = std::move(m.value);
+      if (!frame.container.has(m.name)) frame.container.set(m.name, std::move(m.value));
     }
   }
 }

@@ -3,7 +3,7 @@
 #include "crd/custom.hpp"
 #include "field_path.hpp"
 #include "field_reports.hpp"
-#include "member_index.hpp"
+#include "member_eraser.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::custom {
@@ -46,7 +46,7 @@ class Pruner {
     const bool resource = root || (schema && is_embedded(*schema));
     const bool preserves = schema && preserves_unknown_fields(*schema);
     const std::size_t length = path_.size();
-    MemberIndex members(value);  // erases in one pass when it is destroyed
+    MemberEraser eraser(value);
     for (Member& m : value.mutable_members()) {
       const std::string_view name = m.name;
       if (!path_.empty()) path_ += '.';
@@ -57,7 +57,7 @@ class Pruner {
         SKIFF_CHECK(prune(m.value, member_schema, false));
       } else if (!preserves) {
         report(path_);
-        members.erase(name);
+        eraser.erase_later(name);
       }
       path_.resize(length);
     }

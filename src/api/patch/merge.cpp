@@ -1,5 +1,5 @@
 // JSON merge patch, RFC 7396.
-#include "member_index.hpp"
+#include "member_eraser.hpp"
 #include "skiff/api/patch.hpp"
 
 namespace skiff::api {
@@ -12,12 +12,12 @@ void merge(Value& target, const Value& patch) {
     return;
   }
   if (!target.is_object()) target = Value::object();
-  MemberIndex members(target);
+  MemberEraser eraser(target);
   for (const Member& m : patch.members()) {
     if (m.value.is_null()) {
-      members.erase(m.name);
+      eraser.erase_later(m.name);
     } else {
-      merge(members.member(m.name), m.value);
+      merge(target.member(m.name), m.value);
     }
   }
 }

@@ -1,7 +1,7 @@
 // Applying a strategic merge patch.
 #include <set>
 
-#include "member_index.hpp"
+#include "member_eraser.hpp"
 #include "patch/strategic_directives.hpp"
 #include "skiff/api/sharing.hpp"
 #include "skiff/lib/base/budget.hpp"
@@ -37,9 +37,8 @@ class Merger {
   Result<void> ordered_list(Value& original, Value& patch, const Type* type,
                             std::string_view directive, const Value& order);
   Result<void> all_members(Value& original, Value& patch, const Type* type);
-  Result<void> member(MemberIndex& original, const Type* type, std::string_view name, Value patch,
-                      bool deletes);
-  void copy_member(MemberIndex& original, std::string_view name, Value patch) const;
+  Result<void> member(Value& original, MemberEraser& eraser, const Type* type,
+                      std::string_view name, Value patch, bool deletes);
 
   Result<Value> list(Value original, Value patch, const Strategy& strategy, bool deletes);
   Result<void> apply_list_directives(List& original, List& patch, std::string_view merge_key) const;
@@ -166,21 +165,21 @@ Result<Value> Merger::object(Value original, Value patch, const Type* type) {
 }
 
 Result<void> Merger::all_members(Value& original, Value& patch, const Type* type) {
-  MemberIndex members(original);
+  MemberEraser eraser(original);
   // Deletions first: an element that the patch both deletes and adds stays.
   for (Member& m : patch.mutable_members()) {
     if (!m.name.starts_with(kDeleteFrom)) continue;
     if (!to_object_) {
-      members.member(m.name) = std::move(m.value);
+      original.set(m.name, std::move(m.value));
       continue;
     }
     SKIFF_TRY(const std::string name, target_of(m.name, kDeleteFrom));
     if (!m.value.is_array()) return bad_request("invalid patch format of primitive list");
-    SKIFF_CHECK(member(members, type, name, std::move(m.value), true));
+    SKIFF_CHECK(member(original, eraser, type, name, std::move(m.value), true));
   }
   for (Member& m : patch.mutable_members()) {
     if (m.name.starts_with(kDeleteFrom)) continue;
-    SKIFF_CHECK(member(members, type, m.name, std::move(m.value), false));
+    SKIFF_CHECK(member(original, eraser, type, m.name, std::move(m.value), false));
   }
   return {};
 }
@@ -269,33 +268,26 @@ Result<void> Merger::ordered_list(Value& original, Value& patch, const Type* typ
   return {};
 }
 
-// Copies a patch member that has no counterpart in the original.
-void Merger::copy_member(MemberIndex& original, std::string_view name, Value patch) const {
-  if (to_object_ && !strip(patch, true)) {
-    original.erase(name);
-  } else {
-    original.member(name) = std::move(patch);
-  }
-}
-
-Result<void> Merger::member(MemberIndex& original, const Type* type, std::string_view name,
-                            Value patch, bool deletes) {
-  if (patch.is_null()) {
-    original.erase(name);
-    if (!to_object_) original.member(name);
-    return {};
-  }
+Result<void> Merger::member(Value& original, MemberEraser& eraser, const Type* type,
+                            std::string_view name, Value patch, bool deletes) {
+  const auto replace = [&] {
+    if (to_object_ && (patch.is_null() || !strip(patch, true))) {
+      eraser.erase_later(name);
+    } else {
+      original.set(name, std::move(patch));
+    }
+  };
   Value* live = original.find(name);
   const bool mergeable =
       live != nullptr && live->type() == patch.type() && (patch.is_array() || patch.is_object());
   if (!mergeable) {
-    if (!deletes) copy_member(original, name, std::move(patch));
+    if (!deletes) replace();
     return {};
   }
   SKIFF_TRY(const Strategy strategy, strategy_of(type, name));
   if (patch.is_object()) {
     if (strategy.replace && !patch.has(kPatch)) {
-      copy_member(original, name, std::move(patch));
+      replace();
       return {};
     }
     SKIFF_TRY(*live, object(std::move(*live), std::move(patch), strategy.type));
