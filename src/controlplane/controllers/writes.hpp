@@ -28,7 +28,7 @@ Write update_write(const Ref& collection, Document<T> object) {
 // Does not delete another object that has taken the name.
 Write delete_write(const Ref& collection, api::ObjectView object);
 
-// Like Client::batch(), in parts, because a batch occupies the event loop for its whole length.
+// Like Client::batch(), in parts, because the writes of a batch all call their webhooks at once.
 Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
                                                       std::vector<Write> writes);
 // The same, for writes to objects that may be gone. Returns the first other error.

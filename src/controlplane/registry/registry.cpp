@@ -206,8 +206,6 @@ Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options, Consis
     SKIFF_CO_CHECK(co_await catch_up());
   }
   Core* core = state_->core.get();
-  constexpr std::size_t kReadCost = 2048;
-  if (core->work.add(kReadCost)) co_await yield();
   const api::ResourcePtr served = target.resource;
   const bool scale = target.subresource == "scale";
   SKIFF_CO_TRY(ItemPtr item, co_await read_one_at(core, std::move(target), std::move(options)));

@@ -121,12 +121,9 @@ class SliceWriter : public LoopController {
     }
     Applied applied;
     applied.complete = !changes.truncated && !owner.deleting();
-    for (std::size_t i = 0; i < writes.size();) {
-      const auto results = co_await context_.client->batch(next_batch(writes, i));
-      for (const Result<ObjectPtr>& result : results) {
-        record(result, i < removals_from ? nullptr : changes.remove[i - removals_from], applied);
-        ++i;
-      }
+    const auto results = co_await write_in_batches(context_.client, std::move(writes));
+    for (std::size_t i = 0; i < results.size(); ++i) {
+      record(results[i], i < removals_from ? nullptr : changes.remove[i - removals_from], applied);
     }
     co_return applied;
   }
@@ -136,17 +133,6 @@ class SliceWriter : public LoopController {
   metrics::Counter& examined_;
 
  private:
-  // A batch occupies the event loop for its whole length.
-  static std::vector<Write> next_batch(std::vector<Write>& writes, std::size_t first) {
-    constexpr std::size_t kEndpointsPerBatch = 1000;
-    std::vector<Write> batch;
-    for (std::size_t i = first, size = 0; i < writes.size() && size < kEndpointsPerBatch; ++i) {
-      size += 1 + EndpointSlice(writes[i].object).endpoints().size();
-      batch.push_back(std::move(writes[i]));
-    }
-    return batch;
-  }
-
   void record(const Result<ObjectPtr>& result, const Ptr<EndpointSlice>& removed,
               Applied& applied) const {
     if (!result) {

@@ -45,7 +45,7 @@ struct Core {
   QuotaUsage quotas;
   TaskGroup& tasks;  // of Registry::start()
   ReadBarrier barrier;
-  // Bytes of documents. In-process clients make many calls without suspending.
+  // Bytes of documents. A batch, or a client on this strand, makes many writes without suspending.
   YieldCounter work{512 * 1024};
   mutable Pacer pacer;
 
