@@ -16,6 +16,7 @@ from common import on_terminal, run, wait_for
 from images import directory, hard_link, link
 from local_clusters import LocalUser
 from manifests import BUSYBOX, busybox_pod, manifest, service
+from paging import create_large_secret, wait_until_paged_out
 from pods import claim, claimed, host_path, start_pods, wait_exec
 
 pytestmark = pytest.mark.long
@@ -158,6 +159,20 @@ def test_copies_have_their_own_files_with_the_same_metadata(user, api):
     assert version_of(api) == version_of(user.api("three")) == version
     assert (volume_of(user, "one/saved") / "version").read_text() == version + "\n"
     user.skiff("down two three")
+
+
+@pytest.mark.full
+def test_a_save_includes_values_that_are_paged_out(user, api):
+    data = create_large_secret(api, "large")
+    wait_until_paged_out(api)
+    user.skiff("save one")
+    api.delete("secret", "large")
+    user.skiff("clone one two")
+    user.skiff("reset one")
+    assert all(user.api(name).get("secret", "large")["data"] == data for name in ("one", "two"))
+    user.skiff("down two")
+    user.api("one").delete("secret", "large")
+    user.skiff("save one")
 
 
 @pytest.mark.full

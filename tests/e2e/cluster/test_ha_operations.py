@@ -9,6 +9,7 @@ import pytest
 from clusters import MAPS, NO_NODE, Cluster, create_eventually, http_status, local_status, move_out_as_advised, named
 from clusters import status_of, store_revision, wait_for_endpoints, wait_for_status
 from common import SKIFF, run, wait_for
+from paging import create_large_secret, wait_until_paged_out
 
 
 @pytest.fixture(scope="module")
@@ -35,6 +36,30 @@ def test_full_disk_is_reported_by_every_server():
     c.wait_until_ready()
     wait_for("the end of the warning", lambda: "unhealthy" not in a.skiff("status").stdout)
     cluster.wait_for_voters()
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_paged_out_values_survive_a_snapshot_and_a_restart(cluster):
+    leader = cluster.leader()
+    behind, other = (server for server in cluster if server is not leader)
+    data = {name: create_large_secret(leader.api, name) for name in ("kept", "replaced")}
+    for server in cluster:
+        wait_until_paged_out(server.api, 2)
+    seen = len(behind.log())
+    cluster.cut(behind)
+    wait_for_status(leader, f"! server {behind.name} is unhealthy")
+    for _ in range(40):  # more than the Raft log retains
+        leader.api.delete("secret", "replaced", wait=False)
+        data["replaced"] = create_large_secret(leader.api, "replaced")
+    cluster.cut(behind, False)
+    wait_for("the snapshot", lambda: "snapshot installed" in behind.log()[seen:])
+    cluster.wait_for_voters()
+    wait_until_paged_out(behind.api, 2)
+    other.kill()
+    other.start()
+    for server in cluster:
+        assert all(server.api.get("secret", name)["data"] == data[name] for name in data), server
 
 
 def test_removal_cannot_destroy_the_quorum(cluster):
