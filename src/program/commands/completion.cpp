@@ -10,8 +10,8 @@ namespace {
 constexpr const char* kBashCompletion = R"sh(_skiff() {
   local skiff=${COMP_WORDS[0]} command=${COMP_WORDS[1]} word=${COMP_WORDS[COMP_CWORD]} found=
   local before=${COMP_WORDS[COMP_CWORD-1]} named='^(up|pause|resume|stop|start|down|open|status)$'
-  if [[ $COMP_CWORD == 1 ]]; then
-    found=$("$skiff" --help | sed -nE 's/^  skiff ([a-z]+).*/\1/p')
+  if [[ $COMP_CWORD == 1 || ($COMP_CWORD == 2 && $command == help) ]]; then
+    found="help $("$skiff" help all | sed -nE 's/^  skiff ([a-z]+).*/\1/p')"
   elif [[ $word == -* ]]; then
     found=$("$skiff" "$command" --help 2>/dev/null | sed -nE 's/^  (-., |    )(--[^ ]+).*/\2/p')
   elif [[ $before == --context ]]; then

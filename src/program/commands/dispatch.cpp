@@ -69,12 +69,7 @@ int agent_main(std::vector<std::string> args) {
   return agent::run_agent(std::move(*options));
 }
 
-int unexpected_argument(const std::string& argument) {
-  print_err("skiff: unexpected argument \"{}\"; see skiff COMMAND --help\n", argument);
-  return 1;
-}
-
-// In the order of `skiff --help`: by section, and there the features' before the built-in ones.
+// In the order of `skiff help all`: by section, and there the features' before the built-in ones.
 std::vector<Command> all_commands() {
   std::vector<Command> commands;
   for (const auto& feature : make_features()) {
@@ -91,9 +86,9 @@ std::vector<Command> all_commands() {
        "run an agent (worker) node in the foreground"},
       {"token", token_main, nodes, "create or rotate a join token"},
       {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
-      {"image", image_main, nodes, "import, load, pull, list and remove container images"},
       {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
       {"upgrade", upgrade_main, nodes, "show the progress of an upgrade, and finalize it"},
+      {"image", image_main, management, "import, load, pull, list and remove container images"},
       {"completion", completion_main, management, "print a shell completion script"},
       {"version", version_main, troubleshooting, "print the version and the linked libraries"},
       {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
@@ -124,19 +119,26 @@ const char* heading_of(Command::Section section) {
   return "";
 }
 
-void print_usage(std::FILE* out, const std::vector<Command>& commands) {
+enum class Listing : std::uint8_t { everyday, all };
+
+void print_usage(std::FILE* out, const std::vector<Command>& commands, Listing listing) {
+  constexpr std::string_view kEveryday[] = {"up",     "ls",      "stop",    "start",
+                                            "down",   "install", "server",  "open",
+                                            "status", "why",     "kubectl", "image"};
   print_to(out, "skiff: Kubernetes in a single binary\n");
   auto section = Command::Section::hidden;
   for (const Command& command : commands) {
     if (command.section == Command::Section::hidden) continue;
+    if (listing == Listing::everyday && std::ranges::count(kEveryday, command.name) == 0) continue;
     if (section != command.section) print_to(out, "\n{}:\n", heading_of(command.section));
     section = command.section;
     print_to(out, "  skiff {:<11} {}{}\n", command.name, command.summary,
              command.experimental ? " (experimental)" : "");
   }
-  print_to(out,
-           "\nRun skiff COMMAND --help for the flags of a command.\n"
-           "Commands and flags are stable unless they are marked as experimental.\n");
+  print_to(out, "\nRun \"skiff help COMMAND\" for the usage and flags of a command.\n{}\n",
+           listing == Listing::everyday
+               ? "Run \"skiff help all\" to list all commands."
+               : "Commands and flags are stable unless they are marked as experimental.");
 }
 
 int unknown_command(const std::string& name, const std::vector<Command>& commands) {
@@ -154,7 +156,7 @@ int unknown_command(const std::string& name, const std::vector<Command>& command
     if (name == k3s) suggestion = own;
   }
   print_err("skiff: unknown command \"{}\"{}{}\n", name,
-            suggestion.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
+            suggestion.empty() ? "; skiff help all lists the commands" : "; did you mean: skiff ",
             suggestion);
   return 1;
 }
@@ -200,7 +202,18 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
     return cmdutil::run_command(linked->run, {name, std::move(args)});
   }
   if (!args.empty()) args.erase(args.begin());
-  if (command == "help" && !args.empty() && !args.front().starts_with('-')) {
+  if (command.empty()) {
+    print_usage(stderr, commands, Listing::everyday);
+    return 1;
+  }
+  if (command == "help" || command == "--help" || command == "-h") {
+    // After a flag, --help could be taken as its value, and the command would run.
+    args.erase(std::ranges::find_if(args, [](const auto& arg) { return arg.starts_with('-'); }),
+               args.end());
+    if (args.empty() || args.front() == "all" || args.front() == "help") {
+      print_usage(stdout, commands, args.empty() ? Listing::everyday : Listing::all);
+      return 0;
+    }
     command = args.front();
     args.erase(args.begin());
     args.emplace_back("--help");
@@ -214,11 +227,7 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
         known->experimental ? "This command is experimental, and may change in any release." : "";
     return cmdutil::run_command(known->run, {"skiff " + command, std::move(args), note});
   }
-  const bool help_requested = command == "help" || command == "--help" || command == "-h";
-  if (!help_requested && !command.empty()) return unknown_command(command, commands);
-  if (help_requested && !args.empty()) return unexpected_argument(args.front());
-  print_usage(help_requested ? stdout : stderr, commands);
-  return help_requested ? 0 : 1;
+  return unknown_command(command, commands);
 }
 
 }  // namespace skiff::commands

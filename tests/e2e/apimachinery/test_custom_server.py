@@ -20,7 +20,7 @@ def server():
 
 
 def test_it_has_only_the_features_that_it_names(server):
-    usage = run(server.binary, "--help").stdout
+    usage = run(server.binary, "help", "all").stdout
     assert "skiff sim " in usage and "skiff server " in usage and "skiff up " not in usage
     assert "helm.cattle.io" not in server.api.text("/apis")
 

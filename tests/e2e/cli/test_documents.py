@@ -95,7 +95,7 @@ def test_help_shows_the_documented_maturity_of_each_feature():
     documented = dict(re.findall(r"(?m)^\| `(\w+)` .*\| (stable|experimental)\b", table))
     sources = {path.parent.name: path.read_text() for path in ROOT.glob("src/features/*/feature.cpp")}
     assert documented == {name: re.search(r"return Maturity::(\w+)", text)[1] for name, text in sources.items()}
-    commands = dict(re.findall(r"(?m)^  skiff (\w+) (.*)", run(SKIFF, "--help").stdout))
+    commands = dict(re.findall(r"(?m)^  skiff (\w+) (.*)", run(SKIFF, "help", "all").stdout))
     flags = dict(re.findall(r"(?m)^ +--(\S+) (.*)", run(SKIFF, "server", "--help").stdout))
     for feature, source in sources.items():
         own = re.findall(r'\{"(\w+)", \w+, Command::', source)

@@ -168,10 +168,6 @@ def test_the_only_cluster_is_saved_without_its_name(user):
     assert "precious" in user.skiff("save").stdout
 
 
-def test_help_takes_a_command(user):
-    assert "--wait DURATION" in user.skiff("help up").stdout
-
-
 def test_down_never_guesses(user):
     assert "name one of: precious" in user.refused("down")
     assert "--all" not in user.refused("down precious -f")

@@ -322,7 +322,8 @@ def test_commands_take_another_cluster_than_the_current_one(dev, api, selection)
 @pytest.mark.parametrize(
     "shell, args, wanted",
     [
-        ("bash", "st", "start"),
+        ("bash", "sn", "snapshot"),
+        ("bash", "help sn", "snapshot"),
         ("bash", "up --allow", "--allow-host-ports"),
         ("bash", "down s", "shop"),
         ("bash", "image lo", "load"),
