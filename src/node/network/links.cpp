@@ -148,17 +148,6 @@ std::vector<Prefix> cluster_ranges(const Options& options, const Ranges& pod_cid
   return out;
 }
 
-// Returns true if the anti-spoofing table was installed.
-bool install_anti_spoofing(const std::vector<Port>& ports, const std::vector<RoutedRange>& routed) {
-  const Result<void> anti_spoofing = nft::commit(anti_spoofing_table(ports, routed));
-  if (anti_spoofing) return true;
-  log::warn("network",
-            "failed to install anti-spoofing rules; pods can spoof source addresses and bypass "
-            "NetworkPolicies",
-            {{"error", anti_spoofing.error()}});
-  return false;
-}
-
 // Succeeds if the kernel has no IPv6.
 Result<void> write_ipv6_sysctl(const std::string& link, const char* name, const char* value) {
   const auto done = netlink::write_sysctl(fmt::format("net/ipv6/conf/{}/{}", link, name), value);
@@ -249,7 +238,8 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
     known.push_back({host_interface(pod.sandbox_id), pod.addresses});
   std::vector<RoutedRange> routed =
       routed_ranges(kernel, known, cluster_ranges(options, pod_cidrs));
-  const bool anti_spoofing = options.nftables && install_anti_spoofing(known, routed);
+  Result<void> anti_spoofing = unavailable("nftables is not in use");
+  if (options.nftables) anti_spoofing = nft::commit(anti_spoofing_table(known, routed));
   SKIFF_CHECK(
       sync_addresses(route, link.index, wanted_addresses(options, pod_cidrs), !pods.empty()));
   LinkChange change;

@@ -22,7 +22,7 @@ struct Bridge {
   int index = 0;
   std::uint32_t mtu = 0;
   std::vector<VethOwner> pods;      // attached already
-  bool anti_spoofing = false;       // see anti_spoofing.hpp
+  Result<void> anti_spoofing;       // whether the table of anti_spoofing.hpp was installed
   std::vector<RoutedRange> routed;  // as in the anti-spoofing table
 };
 

@@ -22,6 +22,7 @@ struct Network::State {
   Mutex mutex;                 // see lock()
   bool repair_failed = false;  // retried periodically
   std::string repair_error;
+  bool supports_anti_spoofing = false;
   Ranges pod_cidrs;
   std::vector<AddressPool> pools;  // one per IP family; empty before start()
   Bridge bridge;
@@ -50,7 +51,7 @@ struct Network::State {
     veth.bridge = bridge.index;
     veth.bridge_name = options.bridge;
     veth.mtu = bridge.mtu;
-    veth.anti_spoofing = bridge.anti_spoofing;
+    veth.anti_spoofing = bridge.anti_spoofing.has_value();
     veth.multicast = multicast.contains(sandbox_id) ? multicast.at(sandbox_id) : options.multicast;
     return veth;
   }
@@ -158,10 +159,10 @@ Task<std::string> Network::State::find_drift(bool check_links) {
 // Requires the lock.
 Task<void> Network::State::repair(std::string change) {
   auto work = [o = options, cidrs = pod_cidrs, known = ports(),
-               anti_spoofing = bridge.anti_spoofing] {
+               anti_spoofing = supports_anti_spoofing] {
     Result<Bridge> done = set_up(o, cidrs, known);
     if (done && anti_spoofing && !done->anti_spoofing)
-      done = Error{Code::unavailable, "no anti-spoofing rules"};
+      done = annotate(done->anti_spoofing.error(), "no anti-spoofing rules");
     // Without ctnetlink, such flows end by their own timeout.
     if (done && o.nftables) (void)delete_unmasqueraded_flows(o, cidrs);
     return done;
@@ -364,6 +365,17 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   state->pools = std::move(pools);
   state->pod_cidrs = pod_cidrs;
   state->bridge = std::move(*bridge);
+  const Result<void>& installed = state->bridge.anti_spoofing;
+  // A missing kernel feature has one of these codes. Other failures are retried.
+  state->supports_anti_spoofing = installed || (installed.error().code != Code::not_found &&
+                                                installed.error().code != Code::unavailable);
+  if (!installed && options.nftables) {
+    log::warn("network",
+              "failed to install anti-spoofing rules; pods can spoof source addresses and bypass "
+              "NetworkPolicies",
+              {{"error", installed.error()}});
+    state->repair_failed = state->supports_anti_spoofing;
+  }
   for (const auto& [id, address] : state->pods) state->reserve(address.all());
   for (const auto& owner : state->bridge.pods) {
     if (state->pods.contains(owner.sandbox_id)) continue;

@@ -238,3 +238,20 @@ def test_status_names_unwritable_policy_rules(server, net):
         wait_for("the warning", named_by_status)
     wait_until_working(net)
     wait_for("the warning is gone", lambda: not named_by_status())
+
+
+@pytest.mark.isolated
+def test_anti_spoofing_rules_that_fail_at_a_restart_are_retried(server, net):
+    def named_by_status():
+        return "no anti-spoofing rules" in server.skiff("status", ok=False).stdout
+
+    server.stop()
+    with subprocess.Popen(["nft", "-i"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True) as owner:
+        print("add table bridge skiff-guard-next { flags owner; }", file=owner.stdin, flush=True)
+        wait_for("the table", lambda: "skiff-guard-next" in sh("nft list tables"))
+        server.start()
+        wait_for("the warning", named_by_status)
+        (late,) = server.run_pods(late="late")
+    wait_for("the new pod's connectivity", lambda: late.get(net.a.ip))
+    wait_until_working(net)
+    wait_for("the warning is gone", lambda: not named_by_status())
