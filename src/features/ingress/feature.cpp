@@ -99,7 +99,9 @@ class IngressFeature final : public Feature {
 
   Result<void> add_controllers(const daemon::NodeOptions& server, Controllers& out) const override {
     if (!server.disabled("ingress")) {
-      out.push_back({"gateway-controller", kControllerAccount, make_gateway_controller});
+      out.push_back(
+          {"gateway-controller", kControllerAccount,
+           std::bind_front(make_gateway_controller, WebPorts{ports_.http, ports_.https})});
       out.push_back({"ingress-controller", kControllerAccount, make_ingress_controller});
     } else {
       const auto make = [](controllers::Context c) { return std::make_unique<BuiltinCleanup>(c); };

@@ -93,6 +93,21 @@ def test_a_second_gateway_gets_its_own_address(api, other):
     wait_equal(lambda: other.names("service"), ["echo"])
 
 
+@pytest.mark.isolated
+def test_a_listener_that_collides_with_the_ingress_ports_gets_its_own_address():
+    add_uplink()
+    add_local_addresses(FIRST, SECOND)
+    api = Server("--ingress-ports", "8000,8443").start_node().api
+    api.wait("gatewayclass", "skiff", lambda one: "TLSRoute" in str(one))
+    served = []
+    for name, port, backend in ("standard", 80, FIRST), ("literal", 8000, SECOND):
+        serve(backend, 8080)
+        api.create(*service(name, [backend], 8080), gateway(name, {"port": port}), route(name, name, name))
+        served.append(api.wait_condition("gateway", name, "Programmed")["status"]["addresses"][0]["value"])
+    assert served[0] == NODE != served[1]
+    wait_equal(lambda: [request("shop", to=(ip, 8000)).body["address"] for ip in served], [FIRST, SECOND])
+
+
 @pytest.fixture(scope="module")
 def paths(api):
     def rule(path, kind="PathPrefix", **fields):

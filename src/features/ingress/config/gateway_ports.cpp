@@ -158,7 +158,7 @@ void PortAssigner::assign(PlannedGateway& gateway) {
           {kOwnPortCondition, true, fmt::format("{}{}", kOwnPortReason, l.own_port),
            fmt::format("The Gateway's Service leads to port {} of the nodes", l.own_port)});
     }
-    l.result.proxy_port = result.on_nodes ? l.shared_port : l.own_port;
+    l.result.proxy_port = result.on_nodes ? l.port() : l.own_port;
     if (l.result.proxy_port == 0 && allocates_) {
       close_listener(l, "The namespace or the cluster has too many Gateways with a Service");
     }

@@ -1,6 +1,7 @@
 // What this feature adds to a server: controllers, roles, admission and authorization.
 #pragma once
 
+#include "config/route.hpp"
 #include "skiff/api/controller/controller.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
 #include "skiff/controlplane/registry/extensions.hpp"
@@ -10,7 +11,9 @@ namespace skiff::ingress {
 
 // They run on the leader, maintain the built-in classes and write statuses.
 std::unique_ptr<controllers::Controller> make_ingress_controller(controllers::Context context);
-std::unique_ptr<controllers::Controller> make_gateway_controller(controllers::Context context);
+// It finds the conflicts between listeners for nodes that have `ports` as their --ingress-ports.
+std::unique_ptr<controllers::Controller> make_gateway_controller(WebPorts ports,
+                                                                 controllers::Context context);
 
 // The ServiceAccount of the Ingress and Gateway controllers.
 inline constexpr const char* kControllerAccount = "ingress-controller";

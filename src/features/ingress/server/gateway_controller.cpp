@@ -43,8 +43,9 @@ void retry_if_failed(const Result<void>& written, Outcome* outcome) {
 
 class GatewayController final : public controllers::LoopController {
  public:
-  explicit GatewayController(controllers::Context context)
+  GatewayController(WebPorts ports, controllers::Context context)
       : LoopController(context, "gateway"),
+        web_ports_(ports),
         required_factory_(context.env, *context.client),
         optional_factory_(context.env, *context.client),
         config_map_factory_(context.env, *context.client),
@@ -110,6 +111,7 @@ class GatewayController final : public controllers::LoopController {
     return client::CachedResource<T>(*context_.client, informer.untyped());
   }
 
+  WebPorts web_ports_;
   // These two start once the CRDs are installed.
   client::InformerFactory required_factory_;
   client::InformerFactory optional_factory_;
@@ -232,7 +234,7 @@ Task<GatewayResults> GatewayController::evaluate(GatewayInputs inputs) {
   inputs.certificate_error = [this](const NamespacedName& key) { return certificate_errors_[key]; };
   inputs.ca_error = [this](const NamespacedName& key) { return ca_errors_[key]; };
   inputs.allocates_ports = true;
-  GatewayPlan plan = co_await plan_gateways(std::move(inputs), WebPorts());
+  GatewayPlan plan = co_await plan_gateways(std::move(inputs), web_ports_);
   co_return std::move(plan.results);
 }
 
@@ -382,8 +384,9 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
 
 }  // namespace
 
-std::unique_ptr<controllers::Controller> make_gateway_controller(controllers::Context context) {
-  return std::make_unique<GatewayController>(context);
+std::unique_ptr<controllers::Controller> make_gateway_controller(WebPorts ports,
+                                                                 controllers::Context context) {
+  return std::make_unique<GatewayController>(ports, context);
 }
 
 }  // namespace skiff::ingress
