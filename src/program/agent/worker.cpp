@@ -15,9 +15,11 @@
 #include "skiff/api/wellknown/cluster_versions.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/nftables.hpp"
+#include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/node/network/policies.hpp"
 #include "skiff/node/runtime/images.hpp"
@@ -42,6 +44,16 @@ runtime::ImageConfig demo_image() {
 http::TlsServerOptions kubelet_tls(const joining::KubeletIdentity& identity) {
   return http::TlsServerOptions{.identity = joining::tls_identity(identity.serving),
                                 .client_ca_pem = identity.client_ca_pem};
+}
+
+// As upstream's kubelet, unless whoever started skiff has chosen a score. Containers set their own.
+void protect_from_oom_killer() {
+  constexpr const char* kScoreFile = "/proc/self/oom_score_adj";
+  if (const auto score = files::read(kScoreFile); !score || *score != "0\n") return;
+  if (const int r = sys::real_system().write_file(kScoreFile, "-999"); r < 0) {
+    log::info("agent", "skiff is not protected from the OOM killer; that needs CAP_SYS_RESOURCE",
+              {{"error", sys::error_text(-r)}});
+  }
 }
 
 // CSI driver manifests mount /var/lib/kubelet, so alias `root` there unless another kubelet uses
@@ -391,12 +403,20 @@ Task<Result<void>> Worker::make_runtime() {
 
 Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity) {
   struct statfs run {};
-  if (cmdutil::in_container_image() && (::statfs("/run", &run) != 0 || run.f_type != TMPFS_MAGIC)) {
-    co_return Error{
-        Code::forbidden,
-        "/run is not a tmpfs, so Secrets would be written to the container's layer; run the "
-        "image's entry point as root with --privileged, or set --disable kubelet"};
+  if (::statfs("/run", &run) != 0 || (run.f_type != TMPFS_MAGIC && run.f_type != RAMFS_MAGIC)) {
+    if (cmdutil::in_container_image()) {
+      co_return Error{
+          Code::forbidden,
+          "/run is not a tmpfs, so Secrets would be written to the container's layer; run the "
+          "image's entry point as root with --privileged, or set --disable kubelet"};
+    }
+    const NodeProblems::Problem problem{
+        "/run is not a tmpfs, so the Secrets and tokens of pods are written to disk unencrypted",
+        "mount a tmpfs on /run at boot; for a container, use --tmpfs /run"};
+    log::warn("agent", problem.what, {{"advice", problem.advice}});
+    problems_.add(problem);
   }
+  protect_from_oom_killer();
   SKIFF_CO_CHECK(co_await make_runtime());
   if (!runtime_) co_return Result<void>();
   if (!node_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());

@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 import sandbox
-from common import SKIFF, TIMEOUT, run, sh, wait_for
+from common import SKIFF, TIMEOUT, run, sh, text_of, wait_for
 from images import Registry, directory, entry, layer, preload
 from manifests import BUSYBOX, busybox_pod, manifest
 from node_state import process_with, reset_as_by_reboot
@@ -137,6 +137,28 @@ def test_status_names_a_failed_start(server):
     server.start().stop()
     assert "failed to start" not in status(server)
     server.start()
+
+
+@pytest.mark.isolated
+def test_status_names_secrets_on_disk():
+    server = Server()
+    run("mount", "--bind", sandbox.directory(), "/run")
+    assert sh("stat -fc %T /run").strip() != "tmpfs", "the sandbox has no disk, so this test proves nothing"
+    server.start_node()
+    wait_for("the warning", lambda: "/run is not a tmpfs" in status(server))
+
+
+@pytest.mark.isolated
+def test_the_oom_killer_spares_skiff_but_not_its_containers():
+    may_lower = run("choom", "-n", "-999", "true", ok=False).returncode == 0
+    server = Server()
+    if run("choom", "-n", "0", "true", ok=False).returncode == 0:
+        server.prefix = ["choom", "-n", "0", "--"]
+    score = sh(" ".join([*server.prefix, "cat /proc/self/oom_score_adj"]))
+    server.start_node()
+    assert text_of(f"/proc/{server.process.pid}/oom_score_adj") == ("-999\n" if may_lower else score)
+    assert ("not protected from the OOM killer" in server.log()) == (not may_lower and score == "0\n")
+    assert server.run_script(BUSYBOX, "cat /proc/self/oom_score_adj") == "1000"
 
 
 def test_status_names_a_mistake_in_the_installed_configuration(tmp_path):
