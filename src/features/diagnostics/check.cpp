@@ -26,6 +26,7 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/daemon/data_ownership.hpp"
 #include "skiff/storage/store/log.hpp"
 
 namespace skiff::diagnostics {
@@ -86,6 +87,8 @@ Result<void> run_test_container() {
       ::mount(nullptr, "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0) {
     return errno_error(errno, "failed to create a mount namespace");
   }
+  // Hidden mounts stay in the mount table, where the runtime would find those of a running node.
+  SKIFF_CHECK(daemon::unmount_below(kScratchMount + std::string("/skiff/cgroup")));
   if (::mount("tmpfs", kScratchMount, "tmpfs", 0, "mode=0755") != 0) {
     return errno_error(errno, "failed to mount a tmpfs");
   }

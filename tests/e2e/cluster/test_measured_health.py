@@ -14,6 +14,7 @@ from api import Api, condition
 from clusters import Cluster, join_at, wait_for_kubelet, wait_for_status
 from common import SKIFF, run, text_of, wait_for
 from kubeconfig_agent import kubeconfig
+from machines import Machine
 from manifests import binding, manifest
 from networks import DUAL_STACK
 from nodes import Agent
@@ -300,3 +301,12 @@ def test_check_starts_a_container_and_removes_it(server):
     inject = "strace -f -o /dev/null --trace=pivot_root --inject=pivot_root:error=EINVAL".split()
     done = run(*inject, SKIFF, "check", "--data-dir", server.data, ok=False)
     assert done.returncode == 1 and re.search("^MISS +container: ", done.stdout, re.M)
+
+
+@pytest.mark.isolated
+def test_check_starts_a_container_beside_a_node_that_mounted_the_cgroups():
+    machine = Machine("box")
+    machine.shell("skiff server --node-name box")
+    wait_for("the node's mounts", lambda: "/run/skiff/cgroup" in machine.shell("cat /proc/mounts"))
+    assert re.search("^ok +container: started", machine.shell("skiff check || true"), re.M)
+    assert "/run/skiff/cgroup" in machine.shell("cat /proc/mounts")

@@ -1,5 +1,5 @@
 // The flags of `k3s server` and `k3s agent` that skiff does not have. Pure functions.
-// docs/migrating-from-k3s.md lists all flags.
+// docs/reference/k3s.md lists all flags.
 #pragma once
 
 #include <optional>
